@@ -137,6 +137,18 @@ impl ClusterImage {
         self.topics.get(&id)
     }
 
+    /// The topic that the topic `id` has become through one or more renames.
+    pub fn renamed_topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
+        /// The number of renames that a stopped broker may miss and still recognize its replicas.
+        const RENAMES_MAX: usize = 32;
+
+        if self.topics.contains_key(&id) {
+            return None;
+        }
+        let later = std::iter::successors(Some(id.after_rename()), |id| Some(id.after_rename()));
+        later.take(RENAMES_MAX).find_map(|id| self.topics.get(&id))
+    }
+
     /// All topics, sorted by name.
     pub fn topics_by_name(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topic_ids.values().filter_map(|id| self.topics.get(id))

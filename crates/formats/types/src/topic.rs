@@ -44,7 +44,15 @@ impl TopicId {
         Self(Uuid::from_parts(folded & (u64::MAX >> 1), random.least_significant()))
     }
 
-    /// Whether this is the ID of a topic that was created by undeleting the topic `earlier`.
+    /// Returns the ID that this topic gets when it is renamed. It depends on this ID alone, so a
+    /// broker recognizes its replicas without any record of the rename.
+    #[must_use]
+    pub const fn after_rename(self) -> Self {
+        self.continuation(Uuid::from_parts(0, self.0.least_significant().wrapping_add(1)))
+    }
+
+    /// Whether this is the ID of a topic that was created by undeleting or renaming the topic
+    /// `earlier`.
     pub fn continues(self, earlier: Self) -> bool {
         earlier.continuation(self.0) == self
     }

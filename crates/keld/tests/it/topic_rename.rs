@@ -1,9 +1,12 @@
 //! `keld topic rename` of topics that have been in use.
 
+use std::io::Write as _;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::Dev;
+use crate::link_offset_sync::wait_for;
 use crate::record_search::{ok, refused, run};
+use crate::{Dev, KELD, WITH_RIGHTS, text};
 
 #[test]
 fn a_trimmed_and_validated_topic_keeps_its_records_schemas_and_groups() {
@@ -28,7 +31,11 @@ fn a_trimmed_and_validated_topic_keeps_its_records_schemas_and_groups() {
     assert!(refused(&dev, "topic rename orders taken").contains("taken-value already has other"));
     assert!(!ok(&dev, "topic list", "").contains("taken"));
 
-    ok(&dev, "topic rename orders purchases", "");
+    ok(&dev, "topic rename orders moved", "");
+    assert_eq!(ok(&dev, "consume moved -o beginning -e -f %o,", ""), "2,3,4,");
+    ok(&dev, "topic rename moved orders", "");
+
+    ok(&dev, "topic rename orders purchases --copy", "");
     ok(&dev, "produce purchases --value-format avro", "{\"id\":3}\n");
     assert!(!run(&dev, &["produce", "purchases"], b"plain\n").status.success());
     let all = ok(&dev, "consume purchases -o beginning -e --value-format auto", "");
@@ -39,6 +46,12 @@ fn a_trimmed_and_validated_topic_keeps_its_records_schemas_and_groups() {
     );
     assert!(ok(&dev, "config get topic:purchases", "").contains("5000000"));
 
+    // `%S` is the length of the value as it is printed.
+    let length = |format: &str| {
+        ok(&dev, &format!("consume purchases -o 1 -c 1 --value-format {format} -f %S"), "")
+    };
+    assert_eq!([length("auto"), length("raw")], ["8", "6"]);
+
     // The old topic was deleted while it refused writes.
     ok(&dev, "topic undelete orders", "");
     ok(&dev, "produce orders --value-format avro", "{\"id\":4}\n");
@@ -46,6 +59,74 @@ fn a_trimmed_and_validated_topic_keeps_its_records_schemas_and_groups() {
     ok(&dev, "config set topic:orders max.message.bytes=0", "");
     assert!(!run(&dev, &["produce", "orders", "-Z"], b"\n").status.success());
     assert!(refused(&dev, "topic rename orders again").contains("an interrupted rename"));
+}
+
+#[test]
+fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start_with(dir.path(), &WITH_RIGHTS);
+    ok(&dev, "topic create orders input -p 1", "");
+    ok(&dev, "config set group:workers share.auto.offset.reset=earliest", "");
+    ok(&dev, "produce orders", "done\n");
+    ok(&dev, "consume orders --share workers -c 1", "");
+    ok(&dev, "produce orders", "waiting\n");
+    ok(&dev, "acl add anna read -t orders", "");
+    ok(&dev, "pipe create feed -c from=input -c to=orders", "");
+
+    let error = refused(&dev, "topic rename orders purchases --strict");
+    assert!(error.contains("User:anna has other ACLs on purchases than on orders"), "{error}");
+    assert!(error.contains("pipe feed still names orders"), "{error}");
+
+    let output = run(&dev, &["topic", "rename", "orders", "purchases", "--block-old-name"], b"");
+    let notes = text(&output.stderr);
+    assert!(output.status.success() && notes.contains("warning: pipe feed"), "{notes}");
+    assert_eq!(ok(&dev, "consume purchases --share workers -c 1", ""), "waiting\n");
+
+    let forgotten = ["produce", "orders", "-X", "max.block.ms=500"];
+    assert!(!run(&dev, &forgotten, b"lost\n").status.success());
+    assert!(!ok(&dev, "topic list", "").contains("orders"));
+}
+
+#[test]
+fn a_tenants_rename_warns_that_it_copies_and_cannot_see_every_group() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start_with(dir.path(), &[WITH_RIGHTS[0], "allow.everyone.if.no.acl.found=true"]);
+    ok(&dev, "topic create orders -p 1", "");
+    ok(&dev, "produce orders", "first\n");
+    ok(&dev, "acl add anna read -g *", "");
+    ok(&dev, "acl add ANONYMOUS cluster-action --cluster", "");
+
+    assert!(refused(&dev, "topic rename orders purchases --strict").contains("may not describe"));
+    let output = run(&dev, &["topic", "rename", "orders", "purchases"], b"");
+    let notes = text(&output.stderr);
+    assert!(output.status.success() && notes.contains("the records are copied"), "{notes}");
+    assert!(notes.contains("warning: groups that this user may not describe"), "{notes}");
+}
+
+#[test]
+fn an_open_transaction_commits_behind_the_fence() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create orders -p 1", "");
+    let mut producer = Command::new(KELD)
+        .args(["produce", "orders", "--sync", "--transactional-id", "load", "-b", &dev.address])
+        .stdin(Stdio::piped())
+        .spawn()
+        .expect("keld starts");
+    let mut input = producer.stdin.take().expect("its input");
+    input.write_all(b"in a transaction\n").expect("written");
+    wait_for(&true, || ok(&dev, "topic describe orders --json", "").contains("\"end\": 1"));
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| ok(&dev, "topic rename orders purchases", ""));
+        wait_for(&true, || ok(&dev, "config get topic:orders", "").contains("being renamed"));
+        let late = text(&run(&dev, &["produce", "orders"], b"late\n").stderr);
+        drop(input);
+        assert!(producer.wait().expect("its end").success());
+        assert!(late.contains("being renamed from orders to purchases"), "{late}");
+    });
+    let committed = ok(&dev, "consume purchases -o beginning -e --read-committed", "");
+    assert_eq!(committed, "in a transaction\n");
 }
 
 #[test]

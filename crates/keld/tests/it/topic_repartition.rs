@@ -1,7 +1,9 @@
 //! `keld topic copy --partitions` keeps each key's order and each group's unread records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::link_offset_sync::wait_for;
 use crate::record_search::{ok, refused, run};
 use crate::{Dev, text};
 
@@ -84,6 +86,76 @@ fn keys_stay_in_order_and_groups_repeat_exactly_the_printed_number() {
         produce(&dev, &to, partitioner, 180..210);
         assert_eq!(by_key(&dev, &to), by_key(&dev, &from));
     }
+}
+
+#[test]
+fn a_cutover_under_a_running_producer_keeps_order_and_skips_nothing() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    let cases = [(6, 12), (12, 4), (6, 7)].map(|counts| [(counts, CRC), (counts, MURMUR)]);
+    for (number, ((old, new), partitioner)) in cases.into_iter().flatten().enumerate() {
+        let (from, to) = (format!("old-{number}"), format!("new-{number}"));
+        ok(&dev, &format!("topic create {from} -p {old}"), "");
+        produce(&dev, &from, partitioner, 0..120);
+        ok(&dev, &format!("group reset billing {from} --to latest --execute"), "");
+        produce(&dev, &from, partitioner, 120..180);
+
+        // The producer writes until the fence stops it.
+        let has_failed = AtomicBool::new(false);
+        let write = || {
+            let mut values = (180..).take_while(|_| !has_failed.load(Ordering::Relaxed));
+            values.find(|value: &u32| {
+                let line = format!("k{}:{value}", value % 30);
+                let words = ["produce", &from, "-K", ":", "-X", partitioner];
+                !run(&dev, &words, line.as_bytes()).status.success()
+            })
+        };
+        let copy = format!("topic copy {from} {to} -p {new} --cutover --allow-repeats");
+        let words: Vec<&str> = copy.split(' ').collect();
+        let (output, first_refused) = std::thread::scope(|scope| {
+            let writer = scope.spawn(write);
+            let output = run(&dev, &words, b"");
+            has_failed.store(!output.status.success(), Ordering::Relaxed);
+            (output, writer.join().expect("no panic"))
+        });
+        let notes = text(&output.stderr);
+        let end = first_refused.filter(|_| output.status.success()).expect(&notes);
+
+        assert_eq!(by_key(&dev, &to), by_key(&dev, &from));
+        let unread = unread(&dev, &to);
+        assert!((120..end).all(|value| unread.contains(&value)), "{end}: {unread:?}");
+        match unread.range(..120).count() {
+            0 => assert!(!notes.contains("again"), "{notes}"),
+            repeats => assert!(notes.contains(&format!("consumes {repeats} record")), "{notes}"),
+        }
+
+        // A second run recognizes the copy, however the first one interleaved the partitions.
+        assert_eq!(ok(&dev, &copy, ""), text(&output.stdout));
+    }
+}
+
+#[test]
+fn a_cutover_waits_for_the_consumers_and_exchanges_the_names() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create orders -p 4", "");
+    produce(&dev, "orders", CRC, 0..60);
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| ok(&dev, "consume orders -g billing -o beginning -c 90", ""));
+        wait_for(&true, || ok(&dev, "topic readers orders", "").contains("billing"));
+        scope.spawn(|| ok(&dev, "topic copy orders next -p 2 --cutover --retire-as before", ""));
+        let copied = || text(&run(&dev, &["topic", "describe", "next", "--json"], b"").stdout);
+        wait_for(&true, || copied().contains("next") && records(&dev, "next").len() == 60);
+        produce(&dev, "orders", CRC, 60..90);
+    });
+
+    assert_eq!(by_key(&dev, "orders"), by_key(&dev, "before"));
+    produce(&dev, "orders", CRC, 90..120);
+    assert_eq!(unread(&dev, "orders"), (90..120).collect());
+    assert!(records(&dev, "orders").iter().all(|record| record.0 < 2));
+    let error = text(&run(&dev, &["produce", "before"], b"late\n").stderr);
+    assert!(error.contains("replaced by a new topic orders"), "{error}");
 }
 
 #[test]

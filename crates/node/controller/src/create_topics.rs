@@ -5,8 +5,9 @@ use crate::command::{DecideContext, Decision, Reply};
 use crate::configs::{ConfigOperation, clear_elr_records};
 use crate::controller::Controller;
 use crate::mirrors::{epoch_min, mirror_records};
+use crate::rename_topic::Rename;
 use crate::replica_placement::{Assignment, place, seed, validate_manual};
-use keld_config::{BrokerLayers, NodeConfig, Undelete, describe_configs};
+use keld_config::{BrokerLayers, NodeConfig, RENAME_OPTION, Undelete, describe_configs};
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResource, LeaderRecoveryState, MetadataRecord,
     PartitionRegistration, VersionedRecord,
@@ -107,8 +108,15 @@ impl Controller {
         let mut spellings = node.topics.names_ignore_case.then(|| Spellings::of(image));
         for topic in wanted {
             let checked = spellings.as_ref().map_or(Ok(()), |it| it.check(&topic.name));
-            let create = |()| self.create_topic(image, &node, &normalized, topic, context);
-            match checked.and_then(create) {
+            let name = checked.and_then(|()| free_name(image, &normalized, topic));
+            let created = name.and_then(|name| {
+                let mut configs = given_configs(topic)?;
+                match configs.remove(RENAME_OPTION) {
+                    Some(source_id) => renamed_topic(image, &node, request, &source_id, &name),
+                    None => self.create_topic(image, &node, (name, configs), topic, context),
+                }
+            });
+            match created {
                 Ok(new) => {
                     if let Some(spellings) = &mut spellings {
                         spellings.add(&topic.name);
@@ -132,25 +140,10 @@ impl Controller {
         &self,
         image: &ClusterImage,
         node: &NodeConfig,
-        normalized: &BTreeMap<String, &TopicName>,
+        (name, mut configs): (TopicName, ConfigMap),
         topic: &CreatableTopic,
         context: &mut DecideContext<'_>,
     ) -> Result<NewTopic, ApiError> {
-        if image.topic_ids.contains_key(&*topic.name) {
-            let why = format!("Topic '{}' already exists.", &*topic.name);
-            return Err(ApiError::new(ErrorCode::TOPIC_ALREADY_EXISTS, why));
-        }
-        let name: TopicName =
-            topic.name.parse().map_err(|error: keld_types::InvalidTopicName| {
-                ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())
-            })?;
-        if has_collision_characters(&topic.name)
-            && let Some(other) = normalized.get(&normalize(&topic.name))
-        {
-            let why = format!("Topic '{name}' collides with existing topic: {other}");
-            return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, why));
-        }
-        let mut configs = given_configs(topic)?;
         let undelete = take_undelete(image, &mut configs)?;
         let mut config_records = Vec::new();
         if !configs.is_empty() {
@@ -200,6 +193,60 @@ impl Controller {
         };
         Ok(NewTopic { records, result, configs })
     }
+}
+
+/// The name of the new `topic`, if it is valid and no other topic has it.
+fn free_name(
+    image: &ClusterImage,
+    normalized: &BTreeMap<String, &TopicName>,
+    topic: &CreatableTopic,
+) -> Result<TopicName, ApiError> {
+    if image.topic_ids.contains_key(&*topic.name) {
+        let why = format!("Topic '{}' already exists.", &*topic.name);
+        return Err(ApiError::new(ErrorCode::TOPIC_ALREADY_EXISTS, why));
+    }
+    let name: TopicName = topic.name.parse().map_err(|error: keld_types::InvalidTopicName| {
+        ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())
+    })?;
+    if has_collision_characters(&topic.name)
+        && let Some(other) = normalized.get(&normalize(&topic.name))
+    {
+        let why = format!("Topic '{name}' collides with existing topic: {other}");
+        return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, why));
+    }
+    Ok(name)
+}
+
+fn renamed_topic(
+    image: &ClusterImage,
+    node: &NodeConfig,
+    request: &CreateTopicsRequest,
+    source_id: &str,
+    name: &TopicName,
+) -> Result<NewTopic, ApiError> {
+    // Two renames of one topic in a batch would remove it twice.
+    if !matches!(&request.topics[..], [only] if only.configs.len() == 1) {
+        let why = "A rename must be the only topic and config of its request.";
+        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, why));
+    }
+    let rename = Rename::new(image, node, source_id, name)?;
+    if !request.validate_only {
+        rename.check_fenced()?;
+    }
+
+    let partitions = &rename.source.partitions;
+    let factor = partitions.values().next().map_or(0, |partition| partition.replicas.len());
+    let result = CreatableTopicResult {
+        name: Str::from(name.as_str()),
+        topic_id: rename.source.id.after_rename().uuid(),
+        error_code: ErrorCode::NONE,
+        error_message: None,
+        topic_config_error_code: ErrorCode::NONE,
+        num_partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
+        replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
+        ..CreatableTopicResult::default()
+    };
+    Ok(NewTopic { records: rename.records(image), result, configs: rename.configs })
 }
 
 /// Lists the configs of a newly created topic for the CreateTopics response.

@@ -91,6 +91,12 @@ pub trait Cluster: Debug + Send + Sync {
     /// Looks up a topic by ID.
     fn topic_by_id(&self, id: TopicId) -> Option<Topic>;
 
+    /// The name and ID that the topic `id` has after a rename. It reads the newest metadata, because
+    /// a deletion arrives without a new view.
+    fn renamed_topic(&self, _id: TopicId) -> Option<(TopicName, TopicId)> {
+        None
+    }
+
     /// The [`topic_hash`] of the topic `name`: a hash of the metadata that affects assignment.
     /// `None` if the topic does not exist.
     fn topic_hash(&self, name: &str) -> Option<i64>;

@@ -146,6 +146,7 @@ impl CoordinatorMachine for GroupShard {
         self.start_loaded_timers(now);
         self.start_loaded_share_timers(now);
         self.start_loaded_streams_timers(now);
+        self.find_renamed_topics(now);
         self.schedule(TimerKey::Sweep, self.config.retention_check_interval, now);
         self.step(now)
     }

@@ -8,8 +8,10 @@
 //! - After a failed write or sync, it stays offline until the process exits.
 
 mod purge;
+mod rename;
 mod undelete;
 
+pub use rename::RenamedLog;
 pub use undelete::UndeleteLog;
 
 use crate::checkpoint::{self, PartitionOffsets};

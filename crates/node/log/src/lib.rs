@@ -33,7 +33,7 @@ mod txn_index;
 
 pub use compact::{CompactError, CompactOptions, CompactStats, Compaction, Step};
 pub use config::{AppendRules, LogConfig};
-pub use directory::{LogDirectory, OpenLog, PartitionDirectory, UndeleteLog};
+pub use directory::{LogDirectory, OpenLog, PartitionDirectory, RenamedLog, UndeleteLog};
 pub use epochs::EpochEndOffset;
 pub use error::{AppendError, InvalidIndex, LogError};
 pub use file_names::DirectoryKind;

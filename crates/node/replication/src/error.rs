@@ -156,6 +156,14 @@ pub enum PartitionError {
         /// The name of the cluster link.
         link: Arc<str>,
     },
+    /// The topic has `keld.write.fence`. POLICY_VIOLATION.
+    #[error("Partition {partition} is read-only (keld.write.fence): {reason}")]
+    WriteFenced {
+        /// The partition that the client tried to write to.
+        partition: TopicPartition,
+        /// The reason from the topic's config.
+        reason: Arc<str>,
+    },
     /// DeleteRecords is not allowed with `cleanup.policy=compact` alone. POLICY_VIOLATION.
     #[error("Records of partition {partition} can not be deleted due to the configured policy")]
     NotDeletable {

@@ -316,9 +316,15 @@ impl State {
 
     /// Rejects an append by a local client or coordinator if the partition mirrors another cluster.
     /// Transaction markers are the exception: they are allowed until the mirror begins to fetch
-    /// from the source cluster.
+    /// from the source cluster. A write fence also rejects everything but markers.
     #[inline]
     pub(crate) fn check_appendable(&self, batches: &[Validated]) -> Result<(), PartitionError> {
+        if let Some(reason) = &self.settings.write_fence
+            && !batches.iter().all(|batch| batch.header.is_control())
+        {
+            let (partition, reason) = (self.partition.clone(), Arc::clone(reason));
+            return Err(PartitionError::WriteFenced { partition, reason });
+        }
         let Some(mirror) = &self.settings.mirror else { return Ok(()) };
         if !mirror.is_following && batches.iter().all(|batch| batch.header.is_control()) {
             return Ok(());

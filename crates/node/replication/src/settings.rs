@@ -34,6 +34,8 @@ pub struct Settings {
     /// The cluster link through which the topic mirrors a topic in another cluster. `None` for an
     /// ordinary topic.
     pub mirror: Option<Mirror>,
+    /// `keld.write.fence`: the reason why clients must not append. `None` if they may.
+    pub write_fence: Option<Arc<str>>,
 }
 
 /// The settings of a topic that mirrors a topic in another cluster through a cluster link.

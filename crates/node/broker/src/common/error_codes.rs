@@ -30,9 +30,9 @@ pub(crate) fn error_code(error: &PartitionError) -> ErrorCode {
         PartitionError::InvalidOffset { .. } | PartitionError::EndsElsewhere { .. } => {
             ErrorCode::OFFSET_OUT_OF_RANGE
         }
-        PartitionError::NotDeletable { .. } | PartitionError::Mirror { .. } => {
-            ErrorCode::POLICY_VIOLATION
-        }
+        PartitionError::NotDeletable { .. }
+        | PartitionError::Mirror { .. }
+        | PartitionError::WriteFenced { .. } => ErrorCode::POLICY_VIOLATION,
         PartitionError::Invalid(error) => validate_code(error),
         PartitionError::Append(error) => append_code(error),
         PartitionError::Log(error) => error.error_code(),

@@ -80,6 +80,7 @@ pub(super) fn changes(link: &LinkConfig, own: &ConfigMap, entries: &[ConfigEntry
 fn is_synced(link: &LinkConfig, name: &str) -> bool {
     keld_config::definition(Scope::Topic, name).is_some()
         && !is_link_option(name)
+        && name != keld_config::WRITE_FENCE
         && !TIERING_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         && !link.configs_exclude.iter().any(|excluded| excluded == name)
 }

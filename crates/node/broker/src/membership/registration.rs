@@ -4,7 +4,7 @@ use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::network::listeners::Listeners;
 use keld_config::Listener;
-use keld_controller::{REPORTS_FEATURE, supported_features};
+use keld_controller::{RENAME_FEATURE, REPORTS_FEATURE, supported_features};
 use keld_metadata::VersionRange;
 use keld_types::BrokerEpoch;
 use keld_wire::Str;
@@ -86,9 +86,10 @@ impl Registration {
     }
 }
 
-/// The features in a registration: Kafka's, and the one that marks the node as exchanging reports.
+/// The features in a registration: Kafka's, and those that mark what a Keld node supports.
 fn features() -> impl Iterator<Item = (&'static str, VersionRange)> {
-    supported_features().chain([(REPORTS_FEATURE, VersionRange { min: 0, max: 1 })])
+    let own = [REPORTS_FEATURE, RENAME_FEATURE];
+    supported_features().chain(own.map(|name| (name, VersionRange { min: 0, max: 1 })))
 }
 
 fn host(listener: &Listener) -> Str {

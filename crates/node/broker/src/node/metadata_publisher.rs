@@ -4,6 +4,7 @@
 //! The quorum publishes deltas one at a time. Disk work runs off the worker threads. When
 //! [`Publisher::publish`] returns, the partitions match the image and requests see it.
 
+mod rename;
 mod reopen;
 
 use super::undelete;
@@ -165,7 +166,11 @@ impl Publisher {
             self.reconfigure(after, &delta.changed_configs);
         }
         let progress = self.progress(loaded);
+        let renamed = self.stop_renamed(loaded);
         self.delete_topics(loaded, progress).await;
+        if progress == RegistrationProgress::JustRegistered || !renamed.is_empty() {
+            self.move_renamed(after, renamed).await;
+        }
         if progress == RegistrationProgress::JustRegistered {
             let me = loaded.before.broker(self.node_context.config().node_id);
             self.parts.logs.note_previous(me.map(|known| known.epoch));
@@ -250,7 +255,8 @@ impl Publisher {
             _ => BTreeMap::new(),
         };
         let mut deleted = Vec::new();
-        for id in loaded.delta.deleted_topics.keys().copied() {
+        let ids = loaded.delta.deleted_topics.keys().copied();
+        for id in ids.filter(|id| loaded.after.renamed_topic(*id).is_none()) {
             let mut logs = Vec::new();
             if let Some(entry) = self.parts.partitions.remove(id) {
                 tracing::info!(topic = %entry.name, topic_id = %id, "topic deleted");

@@ -1,4 +1,4 @@
-//! Removes expired offsets and the offsets of deleted topics.
+//! Removes expired offsets and the offsets of deleted topics, and moves those of renamed topics.
 //!
 //! Each call produces a bounded number of tombstones, because they are appended as one batch. The
 //! next call continues with the rest.
@@ -9,27 +9,87 @@ use crate::current_time::Now;
 use crate::offsets::CommittedOffset;
 use crate::record::{self, CoordinatorRecord};
 use crate::timers::TimerKey;
-use keld_types::{GroupId, TopicId};
+use keld_types::{GroupId, Offset, PartitionIndex, TopicId, TopicName};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Maximum bytes of tombstones that the group coordinator appends in one batch. It is well below
 /// any sensible `max.message.bytes`.
 const TOMBSTONE_BYTES_MAX: usize = 256 * 1024;
 
+fn is_of_topic(committed: &CommittedOffset, id: TopicId) -> bool {
+    committed.topic_id == id || committed.topic_id == TopicId::ZERO
+}
+
 impl GroupShard {
+    /// Schedules the move of offsets whose topic was renamed while no coordinator served them.
+    pub(super) fn find_renamed_topics(&mut self, now: Now) {
+        let mut stored = BTreeSet::new();
+        for (topic, partitions) in self.offsets.groups().flat_map(|(_, topics)| topics) {
+            stored.extend(partitions.values().map(|committed| (topic, committed.topic_id)));
+        }
+        let renamed =
+            stored.into_iter().filter(|(_, id)| self.cluster.renamed_topic(*id).is_some());
+        let renamed: Vec<_> = renamed.map(|(topic, id)| (topic.clone(), id)).collect();
+        if !renamed.is_empty() {
+            self.deleted_topics.extend(renamed);
+            self.schedule(TimerKey::TopicDeletion, Duration::ZERO, now);
+        }
+    }
+
+    /// The records that move a committed offset of the topic `from` to its new name `to`. None yet
+    /// while an offset of another deleted topic has that key.
+    fn moved_offset(
+        &self,
+        (group, partition): (&GroupId, PartitionIndex),
+        committed: &CommittedOffset,
+        from: &TopicName,
+        (to, topic_id): &(TopicName, TopicId),
+    ) -> Vec<CoordinatorRecord> {
+        let moved = CommittedOffset {
+            record_offset: Offset::NONE,
+            // The record format with an expiry has no topic ID.
+            expire_timestamp_ms: None,
+            topic_id: *topic_id,
+            ..committed.clone()
+        };
+        let commit = record::offset_commit(group, to, partition, &moved);
+        if from == to {
+            return vec![commit];
+        }
+
+        let tombstone = record::offset_tombstone(group, from, partition);
+        let is_leaving = |present: &CommittedOffset| {
+            self.deleted_topics.iter().any(|(name, id)| name == to && is_of_topic(present, *id))
+        };
+        let topics = self.offsets.of_group(group.as_str());
+        match topics.and_then(|topics| topics.get(to)?.get(&partition)) {
+            Some(present) if present.topic_id == *topic_id => vec![tombstone],
+            Some(present) if is_leaving(present) => Vec::new(),
+            _ => vec![commit, tombstone],
+        }
+    }
+
     pub(super) fn remove_deleted_topics(&mut self, now: Now) {
+        let renamed: Vec<_> =
+            self.deleted_topics.iter().map(|(_, id)| self.cluster.renamed_topic(*id)).collect();
+        let settled = self.offsets.groups().map(|entry| (entry, true));
+        let pending = self.offsets.pending().map(|entry| (entry, false));
+
         let mut records = Vec::new();
         let mut length = 0;
-        for (group, topics) in self.offsets.groups().chain(self.offsets.pending()) {
-            for (topic, id) in &self.deleted_topics {
+        for ((group, topics), is_settled) in settled.chain(pending) {
+            for ((topic, id), renamed) in self.deleted_topics.iter().zip(&renamed) {
                 for (partition, committed) in topics.get(topic).into_iter().flatten() {
-                    let is_of_topic =
-                        committed.topic_id == *id || committed.topic_id == TopicId::ZERO;
-                    if is_of_topic && length < TOMBSTONE_BYTES_MAX {
-                        let tombstone = record::offset_tombstone(group, topic, *partition);
-                        length += tombstone.length();
-                        records.push(tombstone);
+                    if !is_of_topic(committed, *id) || length >= TOMBSTONE_BYTES_MAX {
+                        continue;
                     }
+                    let more = match renamed.as_ref().filter(|_| is_settled) {
+                        Some(to) => self.moved_offset((group, *partition), committed, topic, to),
+                        None => vec![record::offset_tombstone(group, topic, *partition)],
+                    };
+                    length += more.iter().map(CoordinatorRecord::length).sum::<usize>();
+                    records.extend(more);
                 }
             }
         }

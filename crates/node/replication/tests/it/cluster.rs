@@ -121,6 +121,7 @@ impl Cluster {
             throttled_leading: ThrottledPartitions::None,
             throttled_following: ThrottledPartitions::None,
             mirror: None,
+            write_fence: None,
         };
         let mut cluster = Self {
             simulation: Simulation::new(7),

@@ -91,6 +91,7 @@ fn error_name(error: &PartitionError) -> &'static str {
         PartitionError::Log(keld_log::LogError::OffsetOutOfRange { .. }) => "OffsetOutOfRange",
         PartitionError::Log(_) => "Log",
         PartitionError::Mirror { .. } => "Mirror",
+        PartitionError::WriteFenced { .. } => "WriteFenced",
     }
 }
 

@@ -70,6 +70,8 @@ impl LogManagerConfig {
 pub struct TopicCreationConfig {
     /// Whether a topic is created when a producer or consumer first uses it.
     pub auto_create_topics_enable: bool,
+    /// The names that are never created automatically.
+    pub auto_create_exclude: Vec<String>,
     /// The default partition count of new topics.
     pub num_partitions: i32,
     /// The default replication factor of new topics.
@@ -93,6 +95,7 @@ impl TopicCreationConfig {
     pub(super) fn new(parsed: &Parsed) -> Self {
         Self {
             auto_create_topics_enable: parsed.boolean("auto.create.topics.enable"),
+            auto_create_exclude: parsed.list(crate::topic_rename::AUTO_CREATE_EXCLUDE).to_vec(),
             num_partitions: parsed.int("num.partitions"),
             default_replication_factor: parsed.int("default.replication.factor"),
             internal_replicas_min: parsed.int("keld.internal.topics.min.replicas"),

@@ -46,6 +46,7 @@ mod support;
 mod telemetry;
 mod tiering;
 mod timestamp_lookups;
+mod topic_rename;
 mod transactions;
 mod undelete;
 mod upgrade_compatibility;

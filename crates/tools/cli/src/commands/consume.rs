@@ -57,7 +57,8 @@ header.NAME, and .FIELD.FIELD[0] of a JSON value. Write .\"unit price\" for a na
 or, not, parentheses.
 
 Formats: %t topic, %p partition, %o offset, %k key, %K its length, %s value, %S its length,
-%R its length in 4 bytes, %T timestamp, %h headers, %% percent, \\n \\t \\r \\0 \\xNN.";
+%R its length in 4 bytes, %T timestamp, %h headers, %% percent, \\n \\t \\r \\0 \\xNN.
+The lengths are those of %k and %s as printed. `--value-format raw` gives the stored length.";
 
 /// Records per poll. The fixed cost of a poll equals that of a few thousand records.
 const POLL_RECORDS: &str = "10000";

@@ -15,8 +15,9 @@ use keld_ops::shared_arguments::topic_name;
 use keld_ops::storage_tasks;
 use keld_ops::text_formatting::plural;
 use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
+use keld_ops::topics::rename::{RenameRequest, rename};
 use keld_ops::topics::repartition::{RepartitionRequest, repartition};
-use keld_ops::topics::{self, CreateRequest, consumer_groups, copy, rename};
+use keld_ops::topics::{self, CreateRequest, consumer_groups, copy};
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
@@ -44,9 +45,12 @@ Examples:
   keld topic save orders                  # back up to orders.keld; restore with `keld topic load`";
 
 const RENAME_HELP: &str = "\
-The records are copied, so this takes as long as `keld topic save` and temporarily doubles the
-topic's disk usage. Stop its producers and consumers first. Replicas, configs, schemas and the
-positions of groups are preserved. ACLs, pipes and links still refer to the old name.";
+The topic keeps its records, offsets, replicas, configs, schemas and the positions of its groups.
+Stop its consumers first. Its producers get errors until they use the new name. ACLs, pipes and
+views are not changed; the command warns about those that depend on the old name.
+
+On Apache Kafka, in a cluster with older nodes, or without ALTER on the cluster, the records are
+copied and numbered from 0. That takes as long as `keld topic save`, and producers must stop too.";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Topic {
@@ -124,13 +128,22 @@ pub(super) enum Topic {
     /// Republish the dead-letter records of a pipe, Kafka Connect or Spring. Only a preview without
     /// `--execute`.
     Redrive(redrive::Redrive),
-    /// Rename a topic that has no active producers or consumers.
+    /// Rename a topic that has no active consumers.
     #[command(after_help = RENAME_HELP)]
     Rename {
         /// Topic to rename.
         topic: String,
         /// New topic name.
         to: String,
+        /// Stop clients from creating the old name again automatically.
+        #[arg(long, conflicts_with = "copy")]
+        block_old_name: bool,
+        /// Fail if the new name has other ACLs, or a pipe or view names the topic.
+        #[arg(long)]
+        strict: bool,
+        /// Copy the records and delete the old topic, instead of renaming in place.
+        #[arg(long)]
+        copy: bool,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -143,7 +156,7 @@ pub(super) enum Topic {
         /// Name of the new topic.
         to: String,
         /// Number of partitions of the new topic. Keeps each key's order and translates the groups'
-        /// offsets. Stop the topic's clients first.
+        /// offsets. Stop the topic's clients first, or add `--cutover`.
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..=100_000))]
         partitions: Option<i32>,
         /// The producers' partitioner: murmur2_random (Java), consistent_random (librdkafka) or
@@ -153,6 +166,14 @@ pub(super) enum Topic {
         /// Let groups with lag consume some records again, if partitions are merged.
         #[arg(long, requires = "partitions")]
         allow_repeats: bool,
+        /// Copy while clients use the topic. Once its consumers have stopped, make it read-only and
+        /// copy the rest.
+        #[arg(long, requires = "partitions")]
+        cutover: bool,
+        /// Also wait for the producers to stop. Then rename the topic to NAME, and give the copy its
+        /// name.
+        #[arg(long, value_name = "NAME", requires = "cutover")]
+        retire_as: Option<String>,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -253,23 +274,51 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             let columns = ["group", "type", "state", "members", "partitions", "lag"];
             print_list(terminal, shown.form(), &columns, &groups);
         }
-        Topic::Rename { topic, to, connect, shown } => {
+        Topic::Rename { topic, to, block_old_name, strict, copy: by_copy, connect, shown } => {
             let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
             connect.confirm(terminal, &format!("rename {from} to {to}"))?;
             let monitor = &mut TerminalMonitor::new(terminal, env);
-            let report = rename::rename(&connect.admin(env)?, &from, &to, monitor).await?;
+            let request = RenameRequest {
+                from,
+                to,
+                by_copy,
+                blocks_old_name: block_old_name,
+                is_strict: strict,
+            };
+            let report = Box::pin(rename(&connect.admin(env)?, &request, monitor)).await?;
             shown.done(terminal, &report.done);
         }
-        Topic::Copy { topic, to, partitions, partitioner, allow_repeats, connect, shown } => {
+        Topic::Copy {
+            topic,
+            to,
+            partitions,
+            partitioner,
+            allow_repeats,
+            cutover,
+            retire_as,
+            connect,
+            shown,
+        } => {
             let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
+            let retire_as = retire_as.as_deref().map(topic_name).transpose()?;
+            if cutover {
+                connect.confirm(terminal, &format!("replace {from} by {to}"))?;
+            }
             let monitor = &mut TerminalMonitor::new(terminal, env);
             let admin = connect.admin(env)?;
             let report = match partitions {
                 None => copy::copy(&admin, &from, &to, monitor).await?,
                 Some(partitions) => {
                     let partitioner = partitioner.as_deref().map(Partitioner::parse).transpose()?;
-                    let request =
-                        RepartitionRequest { from, to, partitions, partitioner, allow_repeats };
+                    let request = RepartitionRequest {
+                        from,
+                        to,
+                        partitions,
+                        partitioner,
+                        allow_repeats,
+                        cutover,
+                        retire_as,
+                    };
                     Box::pin(repartition(&admin, &request, monitor)).await?
                 }
             };

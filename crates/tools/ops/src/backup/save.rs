@@ -133,7 +133,11 @@ pub(crate) async fn describe(
     let mut configs = BTreeMap::new();
     for entries in admin.describe_configs(&[resource], false, false).await?.into_values() {
         // Config source 1 is a topic override.
-        let is_own = |entry: &ConfigEntry| entry.source == 1 && !is_link_option(&entry.name);
+        let is_own = |entry: &ConfigEntry| {
+            entry.source == 1
+                && !is_link_option(&entry.name)
+                && entry.name != keld_config::WRITE_FENCE
+        };
         let own = entries?.into_iter().filter(is_own);
         configs.extend(own.filter_map(|entry| Some((entry.name, entry.value?))));
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use keld_client::{Admin, GroupListing};
-use keld_types::{BrokerId, TopicName, TopicPartition};
+use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use keld_wire::messages::OffsetFetchRequest;
 use keld_wire::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
@@ -125,6 +125,34 @@ pub(super) async fn find(admin: &Admin, topic: &TopicName) -> Result<Vec<Reader>
     });
     let found: Vec<Option<Reader>> = asked.buffered(CONCURRENT_GROUPS_MAX).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
+}
+
+/// A warning if ACLs may hide groups of `topic` from this user, so that a copy lacks their offsets.
+pub(super) async fn hidden_groups_warning(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<Option<String>, Failure> {
+    // Only access to all groups covers a name that no ACL mentions.
+    let group = OffsetFetchRequestGroup {
+        group_id: "keld-group-access-check".into(),
+        topics: Some(Vec::new()),
+        ..OffsetFetchRequestGroup::default()
+    };
+    let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
+
+    let client = admin.client();
+    let broker = client.metadata().brokers.keys().next().copied();
+    let broker = broker.ok_or_else(|| Failure::failed("no broker is available"))?;
+    let timeout = client.config().request_timeout;
+    let response = client.call_broker(broker, request, BATCHED_VERSION, timeout).await?;
+    let is_denied =
+        response.groups.iter().any(|it| it.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    Ok(is_denied.then(|| {
+        format!(
+            "groups that this user may not describe can still be consuming {topic}, and \
+             their positions are not copied"
+        )
+    }))
 }
 
 /// Fetches the groups' committed offsets for the topic. Each broker responds for the groups that it

@@ -11,7 +11,9 @@ use keld_client::{
     SharedLog,
 };
 use keld_record::{BatchBuilder, Compression, RecordBatch};
-use keld_types::{GroupId, IsolationLevel, LeaderEpoch, Offset, TopicName, TopicPartition};
+use keld_types::{
+    ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, TopicName, TopicPartition,
+};
 
 use self::offset_translation::OffsetTranslator;
 use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
@@ -26,18 +28,19 @@ use crate::text_formatting::grouped_plural;
 
 /// The configs that the copy gets after its records, because they would reject or change records
 /// that were written earlier.
-const DEFERRED_CONFIGS: [&str; 5] = [
+const DEFERRED_CONFIGS: [&str; 6] = [
     TIMESTAMP_TYPE,
     "message.timestamp.before.max.ms",
     "message.timestamp.after.max.ms",
     "message.timestamp.difference.max.ms",
     schemas::VALIDATION,
+    "keld.conditional.append.enable",
 ];
 
 /// The committed offsets for a topic, by group.
 pub(super) type Committed = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
 
-type ConfigChanges = Vec<(String, ConfigOperation)>;
+pub(super) type ConfigChanges = Vec<(String, ConfigOperation)>;
 
 /// A topic to copy, as it was when the copy began.
 #[derive(Debug)]
@@ -73,6 +76,15 @@ pub async fn copy(
 impl SourceTopic {
     /// Fails if a transaction is open in the topic.
     pub(super) async fn describe(admin: &Admin, name: &TopicName) -> Result<Self, Failure> {
+        Self::describe_as(admin, name, false).await
+    }
+
+    /// With `is_in_use`, a partition's range ends before its first open transaction.
+    pub(super) async fn describe_as(
+        admin: &Admin,
+        name: &TopicName,
+        is_in_use: bool,
+    ) -> Result<Self, Failure> {
         let (saved, topic) = save::describe(admin, name).await?;
         let partitions = topic.partitions.iter();
         let partitions: Vec<TopicPartition> =
@@ -88,12 +100,13 @@ impl SourceTopic {
             offsets(admin, &partitions, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
         let mut ranges = BTreeMap::new();
         for (partition, end) in ends {
-            if stable.get(&partition).is_none_or(|stable| *stable < end) {
+            let stable_end = stable.get(&partition).map_or(0, |stable| end.min(*stable));
+            if stable_end < end && !is_in_use {
                 return Err(Failure::failed(format!("a transaction is open in {partition}"))
                     .with_hint("`keld transaction list --state Ongoing` shows its producer"));
             }
             let start = starts.get(&partition).copied().unwrap_or(0);
-            ranges.insert(partition, start..end);
+            ranges.insert(partition, start..stable_end.max(start));
         }
 
         Ok(Self {
@@ -105,6 +118,10 @@ impl SourceTopic {
                 .values()
                 .any(|entry| entry.value.as_deref() == Some("LogAppendTime")),
         })
+    }
+
+    pub(super) fn ends(&self) -> BTreeMap<TopicPartition, i64> {
+        self.ranges.iter().map(|(partition, range)| (partition.clone(), range.end)).collect()
     }
 
     /// Creates the topic `to` and fills it. If that fails, the new topic is deleted.
@@ -246,7 +263,14 @@ pub(super) fn resource(topic: &TopicName) -> ConfigResource {
 pub(super) async fn create(admin: &Admin, topic: NewTopic) -> Outcome {
     for (name, result) in admin.create_topics(&[topic], false).await? {
         result.map_err(|error| {
-            Failure::failed(format!("cannot create topic {name}: {}", kafka_message(&error)))
+            let why = kafka_message(&error);
+            let failure = Failure::failed(format!("cannot create topic {name}: {why}"));
+            match error.code {
+                ErrorCode::TOPIC_ALREADY_EXISTS => failure.with_hint(
+                    "choose another name, or delete that topic if an interrupted copy left it",
+                ),
+                _ => failure,
+            }
         })?;
     }
     Ok(())

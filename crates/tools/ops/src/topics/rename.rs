@@ -1,160 +1,83 @@
-//! Renames a topic by copying it, because the protocol has no rename (`docs/design/cli.md`).
-//!
-//! The old topic is deleted last, while its leaders refuse writes and have confirmed that the copy
-//! has every record. A failure before that deletes the copy and leaves the old topic as it was.
+//! Renames a topic: in place if the cluster and the user's permissions allow it, or else by copying
+//! (`docs/design/rename.md`).
 
-use std::collections::BTreeMap;
+mod by_copy;
+pub(super) mod in_place;
+mod references;
 
 use keld_client::Admin;
-use keld_types::{ErrorCode, TopicName};
+use keld_types::TopicName;
 
-use super::copy::{self, Committed, SourceTopic};
 use super::{consumer_groups, write_fence};
-use crate::command_error::{Failure, Outcome};
-use crate::kafka_error_messages::kafka_message;
+use crate::backup::save;
+use crate::command_error::Failure;
 use crate::progress_reporter::Monitor;
 use crate::shared_reports::Done;
-use crate::text_formatting::{grouped_plural, plural};
 
-/// Renames a topic that has no active producers or consumers. The groups' committed offsets are
-/// translated to the same records in the new topic.
+/// A request to rename a topic.
+#[derive(Clone, Debug)]
+pub struct RenameRequest {
+    /// The topic's name now.
+    pub from: TopicName,
+    /// The new name.
+    pub to: TopicName,
+    /// Whether to copy the records even if the topic could be renamed in place.
+    pub by_copy: bool,
+    /// Whether to stop the brokers from creating the old name automatically.
+    pub blocks_old_name: bool,
+    /// Whether to fail instead of warning if ACLs, pipes or views depend on the old name.
+    pub is_strict: bool,
+}
+
+/// Renames a topic that has no active consumers, or finishes a rename that was interrupted.
 pub async fn rename(
     admin: &Admin,
-    from: &TopicName,
-    to: &TopicName,
+    request: &RenameRequest,
     monitor: &mut dyn Monitor,
 ) -> Result<Done, Failure> {
-    let source = SourceTopic::describe(admin, from).await?;
-    if write_fence::is_set(&source.configs) {
-        return Err(Failure::failed(format!("an interrupted rename left {from} read-only"))
-            .with_hint(format!(
-                "run {}, delete the new topic, and try again",
-                unfence_command(&source)
-            )));
+    let RenameRequest { from, to, .. } = request;
+    if let Some(done) = in_place::resume(admin, from, to, monitor).await? {
+        return Ok(done);
     }
-    let before = committed(admin, from).await?;
+    let (saved, topic) = save::describe(admin, from).await?;
+    by_copy::check_not_interrupted(from, &saved.configs)?;
 
-    let not_renamed = |failure: Failure| match failure {
-        Failure::Failed { message, hint } => {
-            Failure::Failed { message: format!("topic {from} was not renamed: {message}"), hint }
-        }
-        other => other,
+    let obstacle = match request.by_copy {
+        true => None,
+        false => in_place::obstacle(admin, &topic, to).await?,
     };
-    let copied = source.copy_to(admin, to, &before, monitor).await.map_err(not_renamed)?;
-    let switch = async {
-        commit(admin, &copied.offsets).await?;
-        if committed(admin, from).await? != before {
-            return Err(Failure::failed(format!("a group is consuming {from}"))
-                .with_hint("stop its consumers, then try again"));
-        }
-        // So that a busy topic is never fenced.
-        check_unchanged(admin, &source, false).await?;
-        fence(admin, &source, monitor).await
-    };
-    if let Err(failure) = switch.await {
-        return Err(not_renamed(copy::discard(admin, to, failure).await));
+    if let Some(obstacle) = obstacle.as_ref().filter(|_| request.blocks_old_name) {
+        return Err(Failure::failed(format!("cannot block the name {from}: {obstacle}"))
+            .with_hint("leave out --block-old-name"));
+    }
+    let copies = request.by_copy || obstacle.is_some();
+    let mut references = references::find(admin, from, to).await;
+    if copies {
+        references.extend(consumer_groups::hidden_groups_warning(admin, from).await?);
+    }
+    if request.is_strict && !references.is_empty() {
+        return Err(Failure::failed(format!("{from} was not renamed: {}", references.join("; ")))
+            .with_hint("change them first, or leave out --strict"));
     }
 
-    // The deletion may have happened despite an error, so the copy stays.
-    if let Err(failure) = copy::delete(admin, from).await {
-        let message =
-            format!("{to} is complete, but {from} was not deleted: {}", failure.message());
-        let failure = Failure::failed(message).with_hint("delete one of the two topics");
-        return Err(unfence(admin, &source, failure).await);
-    }
-
-    let offsets: u64 = source.ranges.values().map(|range| range.end.unsigned_abs()).sum();
-    if offsets != copied.records {
-        monitor.note(&format!(
-            "note: the records of {to} are numbered from 0 without gaps, so offsets that \
-             applications store outside of groups no longer apply"
-        ));
-    }
-    let records = grouped_plural(copied.records, "record");
-    let groups = plural(copied.offsets.len(), "group");
-    Ok(Done::new(format!("renamed {from} to {to}, with {records} and the offsets of {groups}")))
-}
-
-/// Blocks writes to `source`, and checks that none came before. After an error it is writable.
-async fn fence(admin: &Admin, source: &SourceTopic, monitor: &mut dyn Monitor) -> Outcome {
-    let name = &source.name;
-    let checked = match write_fence::set(admin, name).await {
-        Ok(Ok(())) => check_unchanged(admin, source, true).await,
-        Ok(Err(error)) if error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+    let done = if copies {
+        if let Some(obstacle) = obstacle {
             monitor.note(&format!(
-                "warning: writes to {name} cannot be blocked without the ALTER_CONFIGS permission, \
-                 so a record that arrives just before its deletion is lost"
+                "note: the records are copied, because {from} cannot be renamed in place: {obstacle}"
             ));
-            return check_unchanged(admin, source, false).await;
         }
-        Ok(Err(error)) => Err(Failure::of_topic(name, &error)),
-        Err(failure) => Err(failure),
+        Box::pin(by_copy::rename(admin, from, to, monitor)).await?
+    } else {
+        let switch = in_place::Switch {
+            from,
+            to,
+            fence: write_fence::reason(admin, from).await?,
+            blocks_old_name: request.blocks_old_name,
+        };
+        Box::pin(switch.run(admin, monitor)).await?
     };
-    match checked {
-        Ok(()) => Ok(()),
-        Err(failure) => Err(unfence(admin, source, failure).await),
+    for reference in references {
+        monitor.note(&format!("warning: {reference}"));
     }
-}
-
-/// Makes `source` writable after `failure`, and returns the error to report.
-async fn unfence(admin: &Admin, source: &SourceTopic, failure: Failure) -> Failure {
-    match write_fence::lift(admin, &source.name, &source.configs).await {
-        Ok(()) => failure,
-        Err(_) => {
-            let hint =
-                format!("if {} refuses writes, run {}", source.name, unfence_command(source));
-            failure.with_hint(hint)
-        }
-    }
-}
-
-fn unfence_command(source: &SourceTopic) -> String {
-    let topic = &source.name;
-    let config = write_fence::CONFIG;
-    match source.configs.get(config).filter(|_| !write_fence::is_set(&source.configs)) {
-        Some(limit) => format!("`keld config set topic:{topic} {config}={limit}`"),
-        None => format!("`keld config unset topic:{topic} {config}`"),
-    }
-}
-
-async fn check_unchanged(admin: &Admin, source: &SourceTopic, is_fenced: bool) -> Outcome {
-    let copied = source.ranges.iter().map(|(name, range)| (name.partition.get(), range.end));
-    let copied: BTreeMap<i32, i64> = copied.collect();
-    if write_fence::log_ends(admin, &source.name, is_fenced).await? == copied {
-        return Ok(());
-    }
-    Err(Failure::failed(format!("a producer is writing to {}", source.name))
-        .with_hint("stop its producers, then try again"))
-}
-
-pub(super) async fn commit(admin: &Admin, offsets: &Committed) -> Outcome {
-    for (group, offsets) in offsets {
-        for (partition, result) in admin.alter_group_offsets(group, offsets).await? {
-            result.map_err(|error| {
-                Failure::failed(format!("group {group}, {partition}: {}", kafka_message(&error)))
-                    .with_hint("offsets can be set only while the group has no members")
-            })?;
-        }
-    }
-    Ok(())
-}
-
-/// Fetches the committed offsets of every group that consumes `topic`. Fails if such a group has
-/// active members. Also fails for a share group, because it has more state than offsets.
-pub(super) async fn committed(admin: &Admin, topic: &TopicName) -> Result<Committed, Failure> {
-    let mut committed = Committed::new();
-    for reader in consumer_groups::find(admin, topic).await? {
-        let group = reader.group.group;
-        if reader.members > 0 || reader.group.group_type.eq_ignore_ascii_case("share") {
-            let message = format!("group {group} is consuming {topic}");
-            return Err(
-                Failure::failed(message).with_hint("stop or delete the group, then try again")
-            );
-        }
-        let offsets = admin.list_group_offsets(&group, None).await?.into_iter();
-        let offsets = offsets.filter(|(partition, _)| partition.topic == *topic);
-        let offsets = offsets.filter_map(|(partition, offset)| Some((partition, offset.ok()?)));
-        committed.insert(group, offsets.collect());
-    }
-    Ok(committed)
+    Ok(done)
 }

@@ -1,10 +1,11 @@
 //! Copies a topic to one with another partition count, keeping each key's order and translating the
-//! groups' offsets (`docs/design/cli.md`).
+//! groups' offsets (`docs/design/rename.md`).
 //!
-//! The copy is a function of the source: its partitions are read one after the other, and each
-//! record goes to the partition of its key. A second run therefore needs no stored progress. It
-//! compares the records that the copy already has, and appends the rest.
+//! Each record goes to the partition of its key. A second run needs no stored progress: it compares
+//! the records that the copy already has, and appends the rest.
 
+mod copier;
+mod cutover;
 mod key_placement;
 mod positions;
 mod target_partition;
@@ -12,17 +13,17 @@ mod target_partition;
 use std::collections::BTreeMap;
 
 use keld_client::Admin;
-use keld_record::{BatchBuilder, BuildError, RecordBatch};
-use keld_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{ErrorCode, TopicName};
 
+use self::copier::Copier;
 use self::key_placement::KeyPlacement;
-use self::positions::Positions;
-use self::target_partition::{TargetPartition, not_a_copy};
-use super::copy::{self, Committed, SourceTopic};
-use super::rename;
-use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
+use self::positions::Translation;
+use self::target_partition::not_a_copy;
+use super::copy::{self, Committed, ConfigChanges, SourceTopic};
+use super::group_positions::{self, in_use, is_share_group};
+use super::rename::in_place::lasting_fence;
+use super::{consumer_groups, write_fence};
 use crate::command_error::{Failure, Outcome};
-use crate::decoded_batches::{self, DecodedBatch};
 use crate::partitioners::Partitioner;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::shared_reports::Done;
@@ -42,38 +43,81 @@ pub struct RepartitionRequest {
     pub partitioner: Option<Partitioner>,
     /// Whether groups may consume records again if their offsets cannot be translated exactly.
     pub allow_repeats: bool,
+    /// Whether to follow a source that is in use, and to leave it read-only.
+    pub cutover: bool,
+    /// The source's name after a cutover, if the copy is to get the source's name.
+    pub retire_as: Option<TopicName>,
 }
 
-/// Copies a topic that has no active producers or consumers. All checks come before the first
-/// change, and the source is never changed.
+/// Copies a topic. Without a cutover, it must have no active clients, and is never changed.
 pub async fn repartition(
     admin: &Admin,
     request: &RepartitionRequest,
     monitor: &mut dyn Monitor,
 ) -> Result<Done, Failure> {
-    let RepartitionRequest { from, to, partitions, .. } = request;
-    if from == to {
+    let RepartitionRequest { from, to, retire_as, .. } = request;
+    if from == to || retire_as.as_ref() == Some(to) {
         return Err(Failure::usage("the copy needs another name than its source"));
     }
-    let source = SourceTopic::describe(admin, from).await?;
-    let committed = rename::committed(admin, from).await?;
-    refuse_streams_applications(admin, &committed).await?;
-    let existing = existing_ends(admin, request).await?;
+    let Some(retired) = retire_as else {
+        return Box::pin(copy_records(admin, request, monitor)).await.map(Done::new);
+    };
 
-    let mut placement = KeyPlacement::new(&source, request.partitioner);
-    let mut scan = SourceScan::new(admin, &source, "checking keys", monitor);
-    while let Some((partition, batches)) = scan.next(monitor).await? {
-        for record in batches.iter().flat_map(|batch| &batch.records) {
-            placement.check(partition, record)?;
+    let mut copied = String::new();
+    if cutover::is_retired(admin, (from, to), retired).await? {
+        // An earlier cutover to another count can have used the same names.
+        let count = bounds(admin, from).await?.len();
+        if count > 0 && i32::try_from(count) != Ok(request.partitions) {
+            return Err(Failure::failed(format!("topic {retired} already exists"))
+                .with_hint("choose another name for --retire-as"));
         }
+    } else {
+        copied = format!("{}; ", Box::pin(copy_records(admin, request, monitor)).await?);
     }
-    let partitioner = placement.partitioner(*partitions)?;
+    let exchanged = Box::pin(cutover::exchange_names(admin, (from, to), retired, monitor)).await;
+    exchanged.map_err(|failure| unfinished("the names are not exchanged yet", failure))?;
+    Ok(Done::new(format!("{copied}renamed {from} to {retired}, and {to} to {from}")))
+}
+
+fn unfinished(state: &str, failure: Failure) -> Failure {
+    match failure {
+        Failure::Failed { message, hint } => Failure::Failed {
+            message: format!("{state}: {message}"),
+            hint: hint.or_else(|| Some("run the same command again to continue".to_owned())),
+        },
+        other => other,
+    }
+}
+
+/// Returns the sentence that reports the finished copy. All checks of a source at rest come before
+/// the first change.
+async fn copy_records(
+    admin: &Admin,
+    request: &RepartitionRequest,
+    monitor: &mut dyn Monitor,
+) -> Result<String, Failure> {
+    let RepartitionRequest { from, to, partitions, .. } = request;
+    let source = SourceTopic::describe_as(admin, from, request.cutover).await?;
+    refuse_stateful_groups(admin, from).await?;
+    let mut committed = Committed::new();
+    if request.cutover {
+        cutover::check_possible(admin, from, request.retire_as.as_ref()).await?;
+    } else {
+        committed = group_positions::committed(admin, from).await?;
+    }
+    if let Some(warning) = consumer_groups::hidden_groups_warning(admin, from).await? {
+        monitor.note(&format!("warning: {warning}"));
+    }
+    let existing = existing_ends(admin, request).await?;
+    let placement = check_keys(admin, &source, request.partitioner, monitor).await?;
 
     let ends = existing.clone().unwrap_or_else(|| (0..*partitions).map(|it| (it, 0)).collect());
-    let plan = Plan { admin, request, source: &source, committed: &committed, partitioner, ends };
+    let mut copier = Copier::new(admin, &source, &placement, to, &ends)?;
     let has_merges = !positions::is_split(source.ranges.len(), *partitions);
     if existing.is_some() || (has_merges && !committed.is_empty()) {
-        plan.place_records(None, monitor).await?;
+        let mut dry_run = Copier::new(admin, &source, &placement, to, &ends)?;
+        dry_run.advance(&source.ends(), monitor).await?;
+        translate(admin, request, &mut dry_run, &committed).await?;
     }
 
     let (mut topic, deferred) = source.definition(to);
@@ -84,42 +128,161 @@ pub async fn repartition(
     }
     let filled = async {
         copy::schemas::copy(admin, (from, to), &source.configs, monitor).await?;
-        let cursors = plan.ends.iter().map(|(index, end)| (*index, PartitionCursor::at(*end)));
-        let mut writer = BatchWriter::new(admin, to.clone(), cursors.collect()).await?;
-        let positions = plan.place_records(Some(&mut writer), monitor).await?;
-        writer.finish().await?;
-
-        plan.check_unchanged().await?;
-        copy::alter(admin, to, deferred).await?;
-        plan.commit(&positions).await?;
-        Ok::<_, Failure>(positions)
+        copier.start_writing().await?;
+        copier.advance(&source.ends(), monitor).await?;
+        match request.cutover {
+            true => Box::pin(cut_over(admin, request, &mut copier, deferred, monitor)).await,
+            false => complete(admin, request, &mut copier, &committed, deferred).await,
+        }
     };
-    let positions = Box::pin(filled).await.map_err(|failure| match failure {
-        Failure::Failed { message, hint } => Failure::Failed {
-            message: format!("the copy {to} is incomplete: {message}"),
-            hint: hint.or_else(|| Some("run the same command again to continue".to_owned())),
-        },
-        other => other,
-    })?;
+    let filled = Box::pin(filled).await;
+    let translation =
+        filled.map_err(|failure| unfinished(&format!("the copy {to} is incomplete"), failure))?;
 
-    for repeats in positions.repeats() {
+    for repeats in &translation.repeats {
         monitor.note(&format!("warning: {repeats}"));
     }
-    Ok(Done::new(format!(
+    if request.cutover && request.retire_as.is_none() {
+        monitor.note(&format!("note: {from} is read-only now; start its clients with {to}"));
+    }
+    Ok(format!(
         "copied {} from {from} to {to}, with {} and the offsets of {}",
-        grouped_plural(positions.records(), "record"),
+        grouped_plural(copier.positions.records(), "record"),
         plural(partitions, "partition"),
-        plural(committed.len(), "group")
+        plural(translation.offsets.len(), "group")
+    ))
+}
+
+/// Follows the source, fences it and copies the rest. After a failure, the fence is as before.
+async fn cut_over(
+    admin: &Admin,
+    request: &RepartitionRequest,
+    copier: &mut Copier<'_>,
+    deferred: ConfigChanges,
+    monitor: &mut dyn Monitor,
+) -> Result<Translation, Failure> {
+    let from = &request.from;
+    cutover::follow(admin, from, copier, request.retire_as.is_some(), monitor).await?;
+    // The slow and the fallible steps come before the fence.
+    refuse_stateful_groups(admin, from).await?;
+    let committed = group_positions::committed(admin, from).await?;
+    translate(admin, request, copier, &committed).await?;
+
+    let before = lasting_fence(write_fence::reason(admin, from).await?);
+    let fenced = async {
+        let reason = cutover::fence_reason(&request.to, request.retire_as.as_ref().map(|_| from));
+        let ends = write_fence::drain(admin, from, &reason).await?;
+        copier.advance(&ends, monitor).await?;
+        // Schemas that producers registered during the copy.
+        let configs = SourceTopic::describe(admin, from).await?.configs;
+        copy::schemas::copy(admin, (from, &request.to), &configs, monitor).await?;
+        complete(admin, request, copier, &committed, deferred).await
+    };
+    match fenced.await {
+        Ok(translation) => Ok(translation),
+        Err(failure) => Err(write_fence::restore(admin, from, before.as_deref(), failure).await),
+    }
+}
+
+/// Checks that the copy has everything, and gives it the last configs and the groups' offsets.
+async fn complete(
+    admin: &Admin,
+    request: &RepartitionRequest,
+    copier: &mut Copier<'_>,
+    committed: &Committed,
+    deferred: ConfigChanges,
+) -> Result<Translation, Failure> {
+    let from = &request.from;
+    let busy = |client: &str| {
+        Failure::failed(format!("{client} {from}"))
+            .with_hint("stop its clients, then run the same command again")
+    };
+    if SourceTopic::describe(admin, from).await?.ends() != copier.next {
+        return Err(busy("a producer is writing to"));
+    }
+    if group_positions::committed(admin, from).await? != *committed {
+        return Err(busy("a group is consuming"));
+    }
+
+    let translation = translate(admin, request, copier, committed).await?;
+    copy::alter(admin, &request.to, deferred).await?;
+
+    // A group that has consumed further in the copy stays there.
+    let mut forward = translation.offsets.clone();
+    for (group, offsets) in &mut forward {
+        let current = admin.list_group_offsets(group, None).await?;
+        offsets.retain(|partition, new| {
+            !matches!(current.get(partition), Some(Ok(old)) if old.offset >= new.offset)
+        });
+    }
+    forward.retain(|_, offsets| !offsets.is_empty());
+    group_positions::commit(admin, &forward).await?;
+    Ok(translation)
+}
+
+/// Translates `committed`. Fails if a group would repeat records that the user has not accepted.
+async fn translate(
+    admin: &Admin,
+    request: &RepartitionRequest,
+    copier: &mut Copier<'_>,
+    committed: &Committed,
+) -> Result<Translation, Failure> {
+    let translation = copier.positions.translate(admin, committed, &request.to).await?;
+    if translation.repeats.is_empty() || request.allow_repeats {
+        return Ok(translation);
+    }
+    Err(Failure::failed(format!(
+        "the new partitions would mix read and unread records: {}",
+        translation.repeats.join(", and ")
+    ))
+    .with_hint(format!(
+        "let the groups catch up, or add --allow-repeats; or choose a multiple of {}, and delete {} \
+         if it was created",
+        plural(copier.next.len(), "partition"),
+        request.to
     )))
 }
 
-/// Stream processors keep their state by partition number.
-async fn refuse_streams_applications(admin: &Admin, committed: &Committed) -> Outcome {
+async fn check_keys(
+    admin: &Admin,
+    source: &SourceTopic,
+    named: Option<Partitioner>,
+    monitor: &mut dyn Monitor,
+) -> Result<KeyPlacement, Failure> {
+    let mut placement = KeyPlacement::new(source, named);
+    let total: u64 = source.ranges.values().map(|range| range.end.abs_diff(range.start)).sum();
+    let mut done = 0;
+    monitor.start_phase();
+
+    for (partition, range) in &source.ranges {
+        let mut at = range.start;
+        while at < range.end {
+            let (batches, next) = copier::read(admin, partition, at, range.end).await?;
+            for record in batches.iter().flat_map(|batch| &batch.records) {
+                placement.check(partition, record)?;
+            }
+            done += next.abs_diff(at);
+            at = next;
+            monitor.progress(PhaseProgress { label: "checking keys", done, total, bytes: None });
+        }
+    }
+    Ok(placement)
+}
+
+/// Share groups and stream processors keep state by partition number.
+async fn refuse_stateful_groups(admin: &Admin, topic: &TopicName) -> Outcome {
+    let readers = consumer_groups::find(admin, topic).await?;
     let topics = admin.list_topics(false).await?;
-    let changelogs = topics.iter().map(|it| it.name.as_str());
-    for changelog in changelogs.filter(|name| name.ends_with("-changelog")) {
-        let mut groups = committed.keys();
-        if let Some(group) = groups.find(|group| changelog.starts_with(&format!("{group}-"))) {
+    for reader in &readers {
+        let group = &reader.group.group;
+        if is_share_group(reader) {
+            return Err(in_use(group, topic));
+        }
+        let prefix = format!("{group}-");
+        let mut names = topics.iter().map(|it| it.name.as_str());
+        if let Some(changelog) =
+            names.find(|it| it.starts_with(&prefix) && it.ends_with("-changelog"))
+        {
             return Err(Failure::failed(format!(
                 "group {group} is a stream processor whose state in {changelog} depends on the \
                  partition count"
@@ -156,163 +319,4 @@ async fn existing_ends(
         return Err(not_a_copy(to, "its oldest records are deleted"));
     }
     Ok(Some(bounds.into_iter().map(|(index, (_, end))| (index, end)).collect()))
-}
-
-/// A copy whose source has passed the checks.
-struct Plan<'a> {
-    admin: &'a Admin,
-    request: &'a RepartitionRequest,
-    source: &'a SourceTopic,
-    committed: &'a Committed,
-    partitioner: Partitioner,
-    /// The end offset of each partition of the copy before this run.
-    ends: BTreeMap<i32, i64>,
-}
-
-impl Plan<'_> {
-    /// Assigns each record its partition and offset in the copy. Records that the copy already has
-    /// are compared, and the others go to `writer`. Without one, this is a dry run.
-    async fn place_records(
-        &self,
-        mut writer: Option<&mut BatchWriter>,
-        monitor: &mut dyn Monitor,
-    ) -> Result<Positions, Failure> {
-        let RepartitionRequest { to, partitions, allow_repeats, .. } = self.request;
-        let mut positions = Positions::new(self.committed, self.source.ranges.len(), *partitions);
-        let mut targets = BTreeMap::new();
-        for (index, end) in &self.ends {
-            let partition = TopicPartition::new(to.clone(), PartitionIndex::new(*index));
-            targets.insert(*index, TargetPartition::new(partition, *end));
-        }
-
-        let unbuildable = |error: BuildError| Failure::failed(error.to_string());
-        let label = if writer.is_some() { "copying" } else { "checking offsets" };
-        let mut scan = SourceScan::new(self.admin, self.source, label, monitor);
-        while let Some((partition, batches)) = scan.next(monitor).await? {
-            let mut split: BTreeMap<i32, Vec<RecordBatch>> = BTreeMap::new();
-            for DecodedBatch { compression, records } in batches {
-                let mut builders: BTreeMap<i32, BatchBuilder> = BTreeMap::new();
-                for record in records {
-                    let by_key = self.partitioner.partition(record.key.as_deref(), *partitions);
-                    let index =
-                        by_key.map_or(partition.partition.get() % partitions, |it| it.get());
-                    let offset = positions.place(partition, record.offset, index);
-
-                    let is_there = match targets.get_mut(&index) {
-                        Some(target) => target.has(self.admin, offset, &record).await?,
-                        None => false,
-                    };
-                    if !is_there && writer.is_some() {
-                        let new = || BatchBuilder::new(compression).base_offset(offset);
-                        let builder = builders.entry(index).or_insert_with(new);
-                        builder.append_record(&record).map_err(unbuildable)?;
-                    }
-                }
-                for (index, builder) in builders {
-                    let batch = builder.finish_batch().map_err(unbuildable)?;
-                    split.entry(index).or_default().push(batch);
-                }
-            }
-            if let Some(writer) = writer.as_mut() {
-                for (index, batches) in split {
-                    writer.take(index, &batches).await?;
-                }
-            }
-        }
-
-        if self.ends.iter().any(|(index, end)| *end > positions.end(*index)) {
-            return Err(not_a_copy(to, "it has additional records"));
-        }
-        let repeats = positions.repeats();
-        if !repeats.is_empty() && !*allow_repeats {
-            return Err(Failure::failed(format!(
-                "the new partitions would mix read and unread records: {}",
-                repeats.join(", and ")
-            ))
-            .with_hint(format!(
-                "let the groups catch up, choose a multiple of {}, or add --allow-repeats",
-                plural(self.source.ranges.len(), "partition")
-            )));
-        }
-        Ok(positions)
-    }
-
-    /// Fails if a client has used the source since the copy began.
-    async fn check_unchanged(&self) -> Outcome {
-        let from = &self.source.name;
-        let now = SourceTopic::describe(self.admin, from).await?;
-        let ends = |topic: &SourceTopic| topic.ranges.values().map(|it| it.end).collect::<Vec<_>>();
-        let client = if ends(&now) != ends(self.source) {
-            "a producer is writing to"
-        } else if rename::committed(self.admin, from).await? != *self.committed {
-            "a group is consuming"
-        } else {
-            return Ok(());
-        };
-        Err(Failure::failed(format!("{client} {from}"))
-            .with_hint("stop its clients, then run the same command again"))
-    }
-
-    /// Commits the translated offsets, except where a group has already consumed further.
-    async fn commit(&self, positions: &Positions) -> Outcome {
-        let mut translated = positions.translated(&self.request.to);
-        for (group, offsets) in &mut translated {
-            let current = self.admin.list_group_offsets(group, None).await?;
-            offsets.retain(|partition, new| {
-                !matches!(current.get(partition), Some(Ok(old)) if old.offset >= new.offset)
-            });
-        }
-        translated.retain(|_, offsets| !offsets.is_empty());
-        rename::commit(self.admin, &translated).await
-    }
-}
-
-/// Reads the committed records of a topic, partition by partition, and reports the progress.
-struct SourceScan<'a> {
-    admin: &'a Admin,
-    label: &'static str,
-    /// The partitions that are left with their next and end offsets, the current one last.
-    remaining: Vec<(&'a TopicPartition, i64, i64)>,
-    done: u64,
-    total: u64,
-}
-
-impl<'a> SourceScan<'a> {
-    fn new(
-        admin: &'a Admin,
-        source: &'a SourceTopic,
-        label: &'static str,
-        monitor: &mut dyn Monitor,
-    ) -> Self {
-        monitor.start_phase();
-        let ranges = source.ranges.iter().rev().filter(|(_, range)| !range.is_empty());
-        let remaining = ranges.map(|(name, range)| (name, range.start, range.end)).collect();
-        let total = source.ranges.values().map(|range| range.end.abs_diff(range.start)).sum();
-        Self { admin, label, remaining, done: 0, total }
-    }
-
-    async fn next(
-        &mut self,
-        monitor: &mut dyn Monitor,
-    ) -> Result<Option<(&'a TopicPartition, Vec<DecodedBatch>)>, Failure> {
-        let Some((partition, at, end)) = self.remaining.pop() else { return Ok(None) };
-        let isolation = IsolationLevel::ReadCommitted;
-        let (mut batches, next) =
-            decoded_batches::read(self.admin, partition, Offset::new(at), isolation).await?;
-        let next = next.get().min(end);
-        if next <= at {
-            return Err(Failure::failed(format!("{partition} returned no records at offset {at}")));
-        }
-        if next < end {
-            self.remaining.push((partition, next, end));
-        }
-        for batch in &mut batches {
-            batch.records.retain(|record| record.offset.get() < end);
-        }
-
-        self.done += next.abs_diff(at);
-        let (done, total) = (self.done, self.total);
-        monitor.progress(PhaseProgress { label: self.label, done, total, bytes: None });
-        Ok(Some((partition, batches)))
-    }
 }

@@ -4,7 +4,6 @@
 //! complete what is missing, so an interrupted undelete can be run again.
 
 mod plan;
-mod topic_id_agreement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +18,8 @@ use keld_types::{
 use serde::Serialize;
 
 use self::plan::Source;
-use self::topic_id_agreement::agreed_id;
 use super::deleted::{self, BrokerResponses, KeptTopic};
+use super::topic_id_agreement::agreed_id;
 use super::write_fence;
 use crate::command_error::{Failure, Outcome};
 use crate::hanging_transactions;

@@ -1,13 +1,16 @@
-//! Blocks writes to a topic for the last step of a rename.
+//! Blocks writes to a topic for the last step of a rename or a cutover.
 //!
-//! The fence is `max.message.bytes=0`. Every Keld and Apache Kafka broker enforces it, and setting
-//! it needs no permission beyond the topic.
+//! The fence is `keld.write.fence`, which lets transactions end and holds a reason. A rename by
+//! copying uses `max.message.bytes=0` instead, which Apache Kafka and earlier releases enforce too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use keld_client::{Admin, ApiResult, ConfigOperation, ConfigResourceType, PartitionDescription};
-use keld_types::{BrokerId, ErrorCode, TopicName};
+use keld_client::{
+    Admin, ApiResult, ConfigOperation, ConfigResourceType, OffsetSpec, PartitionDescription,
+};
+use keld_config::WRITE_FENCE;
+use keld_types::{BrokerId, ErrorCode, IsolationLevel, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use keld_wire::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -17,13 +20,91 @@ use keld_wire::messages::{DescribeConfigsRequest, OffsetForLeaderEpochRequest};
 use super::copy::resource;
 use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
+use crate::start_positions::offsets;
 
 pub(super) const CONFIG: &str = "max.message.bytes";
-const FENCED: &str = "0";
+pub(super) const FENCED: &str = "0";
 
 /// How long a leader may take to apply the fence.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How long open transactions and followers may take to finish behind the fence.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The value of `keld.write.fence`. `None` if the topic is writable or does not exist.
+pub(super) async fn reason(admin: &Admin, topic: &TopicName) -> Result<Option<String>, Failure> {
+    let entries = admin.describe_config(&[resource(topic)], WRITE_FENCE).await?;
+    Ok(entries.into_values().find_map(|entry| entry.value).filter(|reason| !reason.is_empty()))
+}
+
+/// Checks that this user can set `keld.write.fence` in this cluster.
+pub(super) async fn probe(admin: &Admin, topic: &TopicName) -> Result<ApiResult<()>, Failure> {
+    let change = vec![(WRITE_FENCE.to_owned(), ConfigOperation::Set("probe".to_owned()))];
+    let changes = BTreeMap::from([(resource(topic), change)]);
+    Ok(admin.alter_configs(&changes, true).await?.into_values().collect())
+}
+
+/// Sets `keld.write.fence` to `reason`, or removes it. Returns the log end offsets from after every
+/// leader has applied that.
+pub(super) async fn apply(
+    admin: &Admin,
+    topic: &TopicName,
+    reason: Option<&str>,
+) -> Result<BTreeMap<i32, i64>, Failure> {
+    let operation =
+        reason.map_or(ConfigOperation::Delete, |it| ConfigOperation::Set(it.to_owned()));
+    let altered = alter(admin, topic, WRITE_FENCE, operation).await?;
+    altered.map_err(|error| Failure::of_topic(topic, &error))?;
+    log_ends(admin, topic, Some((WRITE_FENCE, reason.unwrap_or_default()))).await
+}
+
+/// Fences `topic`, and waits until its transactions have ended and all records are committed.
+/// Returns the final end offsets.
+pub(super) async fn drain(
+    admin: &Admin,
+    topic: &TopicName,
+    reason: &str,
+) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+    let clock = &admin.client().env().clock;
+    let mut ends = apply(admin, topic, Some(reason)).await?;
+    let deadline = clock.monotonic() + DRAIN_TIMEOUT;
+    loop {
+        let partition =
+            |index: &i32| TopicPartition::new(topic.clone(), PartitionIndex::new(*index));
+        let partitions: Vec<TopicPartition> = ends.keys().map(partition).collect();
+        let stable =
+            offsets(admin, &partitions, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
+        let behind = stable.iter().find(|(at, end)| ends.get(&at.partition.get()) != Some(*end));
+        let Some((behind, _)) = behind else { return Ok(stable) };
+        if clock.monotonic() >= deadline {
+            return Err(Failure::failed(format!(
+                "a transaction is open in {behind}, or its followers are behind"
+            ))
+            .with_hint("see `keld transaction list --state Ongoing` and `keld cluster health`"));
+        }
+
+        // A transaction's marker moves the end.
+        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+        ends = log_ends(admin, topic, None).await?;
+    }
+}
+
+/// Restores the fence from `before` after `failure`, and returns the error to report.
+pub(super) async fn restore(
+    admin: &Admin,
+    topic: &TopicName,
+    before: Option<&str>,
+    failure: Failure,
+) -> Failure {
+    match apply(admin, topic, before).await {
+        Ok(_) => failure,
+        Err(_) => failure.with_hint(format!(
+            "{topic} may be read-only: run the command again to finish, or \
+             `keld config unset topic:{topic} {WRITE_FENCE}` to give up"
+        )),
+    }
+}
 
 /// Whether a topic with these config overrides is fenced.
 pub(super) fn is_set(configs: &BTreeMap<String, String>) -> bool {
@@ -31,7 +112,7 @@ pub(super) fn is_set(configs: &BTreeMap<String, String>) -> bool {
 }
 
 pub(super) async fn set(admin: &Admin, topic: &TopicName) -> Result<ApiResult<()>, Failure> {
-    alter(admin, topic, ConfigOperation::Set(FENCED.to_owned())).await
+    alter(admin, topic, CONFIG, ConfigOperation::Set(FENCED.to_owned())).await
 }
 
 /// Restores the limit from `configs`, the topic's overrides before the fence.
@@ -41,24 +122,26 @@ pub(super) async fn lift(
     configs: &BTreeMap<String, String>,
 ) -> Outcome {
     let before = configs.get(CONFIG).cloned();
-    Ok(alter(admin, topic, before.map_or(ConfigOperation::Delete, ConfigOperation::Set)).await??)
+    let operation = before.map_or(ConfigOperation::Delete, ConfigOperation::Set);
+    Ok(alter(admin, topic, CONFIG, operation).await??)
 }
 
 async fn alter(
     admin: &Admin,
     topic: &TopicName,
+    config: &str,
     operation: ConfigOperation,
 ) -> Result<ApiResult<()>, Failure> {
-    let changes = BTreeMap::from([(resource(topic), vec![(CONFIG.to_owned(), operation)])]);
+    let changes = BTreeMap::from([(resource(topic), vec![(config.to_owned(), operation)])]);
     Ok(admin.alter_configs(&changes, false).await?.into_values().collect())
 }
 
-/// Returns the log end offset of each partition. With `is_fenced`, first waits until its leader
-/// enforces the fence. The high watermark would not do: it can be below an `acks=1` record.
+/// Returns the log end offset of each partition. With `fence`, first waits until its leader has
+/// that config and value. The high watermark would not do: it can be below an `acks=1` record.
 pub(super) async fn log_ends(
     admin: &Admin,
     topic: &TopicName,
-    is_fenced: bool,
+    fence: Option<(&str, &str)>,
 ) -> Result<BTreeMap<i32, i64>, Failure> {
     let mut by_leader: BTreeMap<BrokerId, Vec<PartitionDescription>> = BTreeMap::new();
     for partition in save::describe(admin, topic).await?.1.partitions {
@@ -70,8 +153,8 @@ pub(super) async fn log_ends(
     let client = admin.client();
     let mut ends = BTreeMap::new();
     for (leader, partitions) in by_leader {
-        if is_fenced {
-            wait_until_enforced(admin, topic, leader).await?;
+        if let Some(fence) = fence {
+            wait_until_applied(admin, topic, leader, fence).await?;
         }
         let partitions = partitions.iter().map(|partition| OffsetForLeaderPartition {
             partition: partition.index.get(),
@@ -103,14 +186,19 @@ pub(super) async fn log_ends(
     Ok(ends)
 }
 
-async fn wait_until_enforced(admin: &Admin, topic: &TopicName, broker: BrokerId) -> Outcome {
+async fn wait_until_applied(
+    admin: &Admin,
+    topic: &TopicName,
+    broker: BrokerId,
+    (config, value): (&str, &str),
+) -> Outcome {
     let client = admin.client();
     let clock = &client.env().clock;
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: ConfigResourceType::Topic.id(),
             resource_name: topic.as_str().into(),
-            configuration_keys: Some(vec![CONFIG.into()]),
+            configuration_keys: Some(vec![config.into()]),
             ..DescribeConfigsResource::default()
         }],
         ..DescribeConfigsRequest::default()
@@ -119,12 +207,12 @@ async fn wait_until_enforced(admin: &Admin, topic: &TopicName, broker: BrokerId)
     let deadline = clock.monotonic() + APPLY_TIMEOUT;
     while clock.monotonic() < deadline {
         let response = client.call_broker(broker, request.clone(), i16::MAX, APPLY_TIMEOUT).await?;
-        let is_enforced = (response.results.iter().flat_map(|result| &result.configs))
-            .any(|entry| &*entry.name == CONFIG && entry.value.as_deref() == Some(FENCED));
-        if is_enforced {
+        let is_applied = (response.results.iter().flat_map(|result| &result.configs))
+            .any(|entry| &*entry.name == config && entry.value.as_deref().unwrap_or("") == value);
+        if is_applied {
             return Ok(());
         }
         clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
     }
-    Err(Failure::failed(format!("broker {broker} has not blocked writes to {topic}")))
+    Err(Failure::failed(format!("broker {broker} has not applied {config} of {topic}")))
 }

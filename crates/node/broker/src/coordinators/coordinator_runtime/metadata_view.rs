@@ -49,16 +49,18 @@ pub(super) struct Metadata {
     topics_version: i64,
     image: Arc<ClusterImage>,
     config: Arc<NodeConfig>,
+    node_context: Arc<NodeContext>,
 }
 
 impl Metadata {
-    pub(super) fn new(node_context: &NodeContext, version: &TopicsVersion) -> Arc<Self> {
+    pub(super) fn new(node_context: &Arc<NodeContext>, version: &TopicsVersion) -> Arc<Self> {
         // Load the version before the image. A stale version only makes groups check once more.
         let topics_version = version.0.load(Ordering::Acquire);
         Arc::new(Self {
             topics_version,
             image: node_context.image(),
             config: node_context.config(),
+            node_context: Arc::clone(node_context),
         })
     }
 
@@ -102,6 +104,11 @@ impl Cluster for Metadata {
 
     fn topic_by_id(&self, id: TopicId) -> Option<Topic> {
         self.image.topic_by_id(id).map(|topic| summary(topic))
+    }
+
+    fn renamed_topic(&self, id: TopicId) -> Option<(TopicName, TopicId)> {
+        let image = self.node_context.image_now();
+        image.renamed_topic(id).map(|topic| (topic.name.clone(), topic.id))
     }
 
     fn mirror_epoch(&self, topic: &TopicName) -> Option<LeaderEpoch> {

@@ -7,6 +7,7 @@
 mod deleted_topics;
 pub(crate) mod directory_selection;
 mod opening;
+mod renamed_topics;
 mod undelete_state;
 mod unopened;
 

@@ -2,6 +2,7 @@
 
 use keld_config::{
     Durability, NodeConfig, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
+    WRITE_FENCE,
 };
 use keld_links::MirrorOptions;
 use keld_log::{AppendRules, LogConfig};
@@ -20,7 +21,14 @@ pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &Topic
             let MirrorOptions { link, source_id, .. } = MirrorOptions::of(Some(overrides));
             let is_following = source_id.is_some();
             let mirror = link.map(|link| Mirror { link: link.into(), is_following });
-            Settings { mirror, ..from_config(node, &TopicConfig::resolve(node, overrides)) }
+            let fence = overrides.get(WRITE_FENCE).map(|text| text.trim());
+            let fence = fence.filter(|text| !text.is_empty());
+            let write_fence = fence.and_then(|text| text.split(';').next()).map(Arc::from);
+            Settings {
+                mirror,
+                write_fence,
+                ..from_config(node, &TopicConfig::resolve(node, overrides))
+            }
         }
         None => from_config(node, &node.topic_defaults),
     };
@@ -112,6 +120,7 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
         throttled_leading: throttled_here(&config.leader_throttled_replicas, node.node_id),
         throttled_following: throttled_here(&config.follower_throttled_replicas, node.node_id),
         mirror: None,
+        write_fence: None,
     }
 }
 

@@ -8,11 +8,11 @@
 use super::Permissions;
 use super::topic_options::{adopts_records, is_quota};
 use crate::network::request_context::RequestContext;
-use keld_config::{Scope, describe_configs, redirected_credential};
+use keld_config::{RENAME_OPTION, Scope, describe_configs, redirected_credential};
 use keld_links::is_link_option;
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
-use keld_types::ErrorCode;
+use keld_types::{ErrorCode, TopicId};
 use keld_wire::messages::create_topics_request::CreatableTopic;
 use keld_wire::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
@@ -134,7 +134,23 @@ pub(super) fn creation_refusal(
     let mut configs = topic.configs.iter();
     let mark =
         configs.find(|it| adopts_records(&it.name, it.value.as_deref().unwrap_or_default()))?;
-    missing_permission(permissions, &mark.name)
+    missing_permission(permissions, &mark.name).or_else(|| rename_refusal(permissions, topic))
+}
+
+/// A rename deletes its source and moves the records, so it needs the permissions for both.
+fn rename_refusal(permissions: &Permissions<'_>, topic: &CreatableTopic) -> Option<String> {
+    let is_allowed = |id: &str| {
+        let image = permissions.image();
+        let source = id.parse().ok().and_then(|id| image.topic_by_id(TopicId::new(id)));
+        source.is_some_and(|source| {
+            let operations = [AclOperation::Read, AclOperation::Delete];
+            operations.into_iter().all(|it| permissions.topic(it, source.name.as_str()))
+        })
+    };
+    let mut renames = topic.configs.iter().filter(|it| &*it.name == RENAME_OPTION);
+    renames
+        .any(|it| !is_allowed(it.value.as_deref().unwrap_or_default()))
+        .then(|| "A rename requires READ and DELETE on an existing topic.".to_owned())
 }
 
 fn missing_permission(permissions: &Permissions<'_>, option: &str) -> Option<String> {

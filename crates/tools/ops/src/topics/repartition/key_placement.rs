@@ -8,6 +8,7 @@ use crate::command_error::{Failure, Outcome};
 use crate::partitioners::Partitioner;
 use crate::topics::copy::SourceTopic;
 
+#[derive(Clone)]
 pub(super) struct KeyPlacement {
     /// The partitioners that agree with all records so far. Never empty.
     candidates: Vec<Partitioner>,

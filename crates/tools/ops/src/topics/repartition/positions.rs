@@ -1,13 +1,19 @@
-//! Numbers the records of a copy with another partition count, and translates committed offsets.
+//! Remembers where a copy with another partition count put the records, and translates committed
+//! offsets.
 //!
 //! A group resumes at its first unread record in each new partition, so it skips nothing. Records
 //! after that one which it has already read are counted as repeats.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use keld_client::GroupOffset;
-use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_client::{Admin, GroupOffset};
+use keld_record::Record;
+use keld_types::{IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
+use crate::command_error::Failure;
+use crate::decoded_batches;
+use crate::partitioners::Partitioner;
 use crate::text_formatting::grouped_plural;
 use crate::topics::copy::Committed;
 
@@ -16,49 +22,68 @@ pub(super) fn is_split(old: usize, new: i32) -> bool {
     usize::try_from(new).is_ok_and(|new| new.checked_rem(old) == Some(0))
 }
 
-pub(super) struct Positions {
-    committed: Committed,
-    old_partitions: usize,
-    new_partitions: i32,
-    /// The number of records in each new partition so far.
-    ends: BTreeMap<i32, i64>,
-    /// The progress of each group, in the order of `committed`.
-    groups: Vec<GroupPosition>,
+/// The number of records in each new partition.
+type Counts = BTreeMap<i32, i64>;
+
+/// The records of at most one fetch from the source.
+pub(super) struct Chunk {
+    pub(super) source: TopicPartition,
+    pub(super) offsets: Range<i64>,
+    /// The records' offsets in each new partition.
+    pub(super) placed: BTreeMap<i32, Range<i64>>,
 }
 
-#[derive(Clone, Default)]
-struct GroupPosition {
-    /// The offset of the first unread record, in the new partitions that have one.
-    first_unread: BTreeMap<i32, i64>,
-    repeats: u64,
+pub(super) struct Positions {
+    pub(super) partitioner: Partitioner,
+    old_partitions: usize,
+    new_partitions: i32,
+    ends: Counts,
+    /// In the order in which they were copied.
+    chunks: Vec<Chunk>,
+    /// The records of a chunk below a committed offset, by the chunk's index and that offset.
+    partly_read: BTreeMap<(usize, i64), Counts>,
+}
+
+/// The groups' offsets in the copy.
+pub(super) struct Translation {
+    pub(super) offsets: Committed,
+    /// A sentence for each group that would consume records again.
+    pub(super) repeats: Vec<String>,
 }
 
 impl Positions {
-    pub(super) fn new(committed: &Committed, old_partitions: usize, new_partitions: i32) -> Self {
+    pub(super) fn new(
+        partitioner: Partitioner,
+        old_partitions: usize,
+        new_partitions: i32,
+    ) -> Self {
         Self {
-            committed: committed.clone(),
+            partitioner,
             old_partitions,
             new_partitions,
-            ends: BTreeMap::new(),
-            groups: vec![GroupPosition::default(); committed.len()],
+            ends: Counts::new(),
+            chunks: Vec::new(),
+            partly_read: BTreeMap::new(),
         }
     }
 
-    /// Appends the record at `offset` of `source` to the new partition `index`, and returns its new
-    /// offset.
-    pub(super) fn place(&mut self, source: &TopicPartition, offset: Offset, index: i32) -> Offset {
-        let end = self.ends.entry(index).or_default();
-        let new_offset = *end;
-        *end += 1;
+    /// The new partition of a record from `source`.
+    pub(super) fn index_of(&self, source: &TopicPartition, record: &Record) -> i32 {
+        let by_key = self.partitioner.partition(record.key.as_deref(), self.new_partitions);
+        by_key.map_or(source.partition.get() % self.new_partitions, |index| index.get())
+    }
 
-        for (committed, group) in self.committed.values().zip(&mut self.groups) {
-            if committed.get(source).is_some_and(|next| offset < next.offset) {
-                group.repeats += u64::from(group.first_unread.contains_key(&index));
-            } else {
-                group.first_unread.entry(index).or_insert(new_offset);
-            }
+    /// Gives the next offset of the new partition `index` to a record of `chunk`.
+    pub(super) fn place(&mut self, chunk: &mut Chunk, index: i32) {
+        let end = self.ends.entry(index).or_default();
+        chunk.placed.entry(index).or_insert(*end..*end).end += 1;
+        *end += 1;
+    }
+
+    pub(super) fn push(&mut self, chunk: Chunk) {
+        if !chunk.placed.is_empty() {
+            self.chunks.push(chunk);
         }
-        Offset::new(new_offset)
     }
 
     pub(super) fn end(&self, index: i32) -> i64 {
@@ -69,31 +94,34 @@ impl Positions {
         self.ends.values().map(|end| end.unsigned_abs()).sum()
     }
 
-    /// A sentence for each group that would consume records again.
-    pub(super) fn repeats(&self) -> Vec<String> {
-        let groups = self.committed.keys().zip(&self.groups).filter(|(_, it)| it.repeats > 0);
-        let sentences = groups.map(|(group, position)| {
-            format!("group {group} consumes {} again", grouped_plural(position.repeats, "record"))
-        });
-        sentences.collect()
-    }
-
-    /// The groups' offsets in the copy `topic`. The parts of a partition in which a group has no
+    /// Translates `committed` to the copy `topic`. The parts of a partition in which a group has no
     /// offset get none, so that `auto.offset.reset` still decides.
-    pub(super) fn translated(&self, topic: &TopicName) -> Committed {
+    pub(super) async fn translate(
+        &mut self,
+        admin: &Admin,
+        committed: &Committed,
+        topic: &TopicName,
+    ) -> Result<Translation, Failure> {
+        self.count_partly_read(admin, committed).await?;
         let is_split = is_split(self.old_partitions, self.new_partitions);
         let old_partitions = i32::try_from(self.old_partitions).unwrap_or(i32::MAX);
 
-        let mut translated = Committed::new();
-        for ((group, committed), position) in self.committed.iter().zip(&self.groups) {
-            let offsets = translated.entry(group.clone()).or_default();
+        let mut translation = Translation { offsets: Committed::new(), repeats: Vec::new() };
+        for (group, committed) in committed {
+            let (first_unread, repeats) = self.first_unread(committed);
+            if repeats > 0 {
+                let records = grouped_plural(repeats, "record");
+                translation.repeats.push(format!("group {group} consumes {records} again"));
+            }
+
+            let offsets = translation.offsets.entry(group.clone()).or_default();
             for index in 0..self.new_partitions {
                 let is_origin =
                     |old: &TopicPartition| old.partition.get() == index % old_partitions;
                 if is_split && !committed.keys().any(is_origin) {
                     continue;
                 }
-                let next = position.first_unread.get(&index).copied();
+                let next = first_unread.get(&index).copied();
                 let offset = GroupOffset {
                     offset: Offset::new(next.unwrap_or_else(|| self.end(index))),
                     leader_epoch: LeaderEpoch::NONE,
@@ -103,6 +131,77 @@ impl Positions {
                     .insert(TopicPartition::new(topic.clone(), PartitionIndex::new(index)), offset);
             }
         }
-        translated
+        Ok(translation)
+    }
+
+    /// Reads the chunks again in which a group has stopped. If compaction has removed records
+    /// since, the count is too low, which repeats records and skips none.
+    async fn count_partly_read(
+        &mut self,
+        admin: &Admin,
+        committed: &Committed,
+    ) -> Result<(), Failure> {
+        for (number, chunk) in self.chunks.iter().enumerate() {
+            let stops = committed.values().filter_map(|offsets| offsets.get(&chunk.source));
+            let stops: Vec<i64> = stops.map(|stop| stop.offset.get()).collect();
+            for stop in stops {
+                let is_inside = chunk.offsets.start < stop && stop < chunk.offsets.end;
+                if is_inside && !self.partly_read.contains_key(&(number, stop)) {
+                    let counts =
+                        self.count(admin, &chunk.source, chunk.offsets.start..stop).await?;
+                    self.partly_read.insert((number, stop), counts);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn count(
+        &self,
+        admin: &Admin,
+        source: &TopicPartition,
+        offsets: Range<i64>,
+    ) -> Result<Counts, Failure> {
+        let mut counts = Counts::new();
+        let mut at = Offset::new(offsets.start);
+        while at.get() < offsets.end {
+            let (batches, next) =
+                decoded_batches::read(admin, source, at, IsolationLevel::ReadCommitted).await?;
+            if next <= at {
+                return Err(Failure::failed(format!(
+                    "{source} returned no records at offset {at}"
+                )));
+            }
+            for record in batches.iter().flat_map(|batch| &batch.records) {
+                if record.offset.get() < offsets.end {
+                    *counts.entry(self.index_of(source, record)).or_default() += 1;
+                }
+            }
+            at = next;
+        }
+        Ok(counts)
+    }
+
+    /// The offset of a group's first unread record in the new partitions that have one, and the
+    /// number of read records behind those.
+    fn first_unread(&self, committed: &BTreeMap<TopicPartition, GroupOffset>) -> (Counts, u64) {
+        let mut first_unread = Counts::new();
+        let mut repeats = 0;
+        for (number, chunk) in self.chunks.iter().enumerate() {
+            let stop = committed.get(&chunk.source).map_or(0, |stop| stop.offset.get());
+            let partly = self.partly_read.get(&(number, stop));
+            for (index, placed) in &chunk.placed {
+                let read = match stop >= chunk.offsets.end {
+                    true => placed.end - placed.start,
+                    false => partly.and_then(|counts| counts.get(index)).copied().unwrap_or(0),
+                };
+                if first_unread.contains_key(index) {
+                    repeats += read.unsigned_abs();
+                } else if placed.start + read < placed.end {
+                    first_unread.insert(*index, placed.start + read);
+                }
+            }
+        }
+        (first_unread, repeats)
     }
 }

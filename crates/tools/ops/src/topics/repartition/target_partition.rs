@@ -9,6 +9,14 @@ use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 use crate::command_error::Failure;
 use crate::decoded_batches;
 
+/// The content of an offset in the copy, compared with a record of the source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Slot {
+    Free,
+    Copied,
+    Other,
+}
+
 /// A partition of the copy, as it was before this run.
 pub(super) struct TargetPartition {
     partition: TopicPartition,
@@ -24,16 +32,15 @@ impl TargetPartition {
         Self { partition, end, fetched: VecDeque::new(), next_fetch: Offset::ZERO }
     }
 
-    /// Whether `record` has already been copied to `offset`. Fails if another record is there.
-    /// Offsets must be passed in order.
-    pub(super) async fn has(
+    /// Compares `record` with the one at `offset`. Offsets must not decrease between calls.
+    pub(super) async fn compare(
         &mut self,
         admin: &Admin,
         offset: Offset,
         record: &Record,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Slot, Failure> {
         if offset >= self.end {
-            return Ok(false);
+            return Ok(Slot::Free);
         }
         let partition = &self.partition;
         while self.next_fetch <= offset {
@@ -48,15 +55,15 @@ impl TargetPartition {
         }
 
         // Compaction may have removed the record from the copy.
-        if self.fetched.front().is_some_and(|found| found.offset == offset)
-            && let Some(found) = self.fetched.pop_front()
-            && (&found.key, &found.value, &found.headers)
+        if let Some(found) = self.fetched.front().filter(|found| found.offset == offset) {
+            if (&found.key, &found.value, &found.headers)
                 != (&record.key, &record.value, &record.headers)
-        {
-            let reason = format!("{partition} has another record at offset {offset}");
-            return Err(not_a_copy(&partition.topic, &reason));
+            {
+                return Ok(Slot::Other);
+            }
+            self.fetched.pop_front();
         }
-        Ok(true)
+        Ok(Slot::Copied)
     }
 }
 

@@ -46,7 +46,8 @@ pub(crate) fn handle(
     named.iter_mut().for_each(|topic| leave_out_leaders(topic, &unreachable));
     for name in &asked.unknown_names {
         let valid = name.parse::<TopicName>();
-        if let (Ok(topic), true) = (&valid, may_create) {
+        let is_excluded = api.node_context.config().topics.auto_create_exclude.contains(name);
+        if let (Ok(topic), true) = (&valid, may_create && !is_excluded) {
             api.topics.create(topic.clone());
         }
         named.push(unknown_name(name, valid.is_ok()));

@@ -351,7 +351,7 @@ impl ProduceError {
         {
             refused.message = Some(message.clone());
         }
-        if matches!(error, PartitionError::Mirror { .. }) {
+        if matches!(error, PartitionError::Mirror { .. } | PartitionError::WriteFenced { .. }) {
             refused.message = Some(error.to_string());
         }
         if is_routine {

@@ -1,0 +1,287 @@
+//! Renames a topic without copying. One CreateTopics request does it, while writes are fenced.
+//!
+//! The fence moves to the new name and is lifted last. Its value holds what the later steps need,
+//! so a second run can finish them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use keld_client::{
+    Admin, ApiResult, ConfigOperation, ConfigResource, ConfigResourceType, NewTopic,
+    TopicDescription,
+};
+use keld_config::{AUTO_CREATE_EXCLUDE, RENAME_OPTION};
+use keld_types::{ErrorCode, GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use crate::backup::save;
+use crate::command_error::{Failure, Outcome};
+use crate::kafka_error_messages::kafka_message;
+use crate::progress_reporter::Monitor;
+use crate::shared_reports::Done;
+use crate::start_positions::bounds;
+use crate::text_formatting::{grouped_plural, plural};
+use crate::topics::copy::schemas;
+use crate::topics::group_positions::{in_use, is_share_group};
+use crate::topics::topic_id_agreement::agreed_id;
+use crate::topics::{consumer_groups, write_fence};
+
+/// The start of a rename's fence.
+const FENCE_PREFIX: &str = "being renamed from ";
+
+/// How long the coordinators may take to move the committed offsets.
+const OFFSETS_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The state that the fence carries to the new name, as JSON after a semicolon.
+#[derive(Default, Serialize, Deserialize)]
+struct Carried {
+    /// The fence that the topic had before the rename.
+    fence: Option<String>,
+    /// The start offsets of share groups by partition. Their coordinator drops them with the old ID.
+    shares: BTreeMap<String, BTreeMap<i32, i64>>,
+}
+
+impl Carried {
+    fn parse(fence: &str) -> Option<Self> {
+        serde_json::from_str(fence.strip_prefix(FENCE_PREFIX)?.split_once(';')?.1).ok()
+    }
+}
+
+fn fence_reason(from: &TopicName, to: &TopicName) -> String {
+    format!("{FENCE_PREFIX}{from} to {to};")
+}
+
+/// The fence that a topic has apart from that of an interrupted rename.
+pub(in crate::topics) fn lasting_fence(fence: Option<String>) -> Option<String> {
+    match fence.as_deref().and_then(Carried::parse) {
+        Some(carried) => carried.fence,
+        None => fence,
+    }
+}
+
+async fn send_rename(
+    admin: &Admin,
+    source: &TopicDescription,
+    to: &TopicName,
+    validate_only: bool,
+) -> Result<ApiResult<()>, Failure> {
+    let mut topic = NewTopic::new(to.clone());
+    topic.configs.insert(RENAME_OPTION.to_owned(), source.id.to_string());
+    let results = admin.create_topics(&[topic], validate_only).await?;
+    Ok(results.into_values().try_for_each(|result| result.map(drop)))
+}
+
+/// The reason why `source` cannot be renamed in place, if there is one. Fails if `to` is no
+/// possible name.
+pub(in crate::topics) async fn obstacle(
+    admin: &Admin,
+    source: &TopicDescription,
+    to: &TopicName,
+) -> Result<Option<String>, Failure> {
+    let denied = "that needs ALTER on the cluster, READ and DELETE on the topic, and ALTER_CONFIGS \
+                  on both names";
+    if let Err(error) = send_rename(admin, source, to, true).await? {
+        let message = kafka_message(&error);
+        return match error.code {
+            ErrorCode::TOPIC_ALREADY_EXISTS | ErrorCode::INVALID_TOPIC_EXCEPTION => {
+                Err(Failure::failed(format!("cannot create topic {to}: {message}")))
+            }
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED | ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                Ok(Some(denied.to_owned()))
+            }
+            ErrorCode::INVALID_CONFIG => {
+                Ok(Some("the controller runs Apache Kafka or an earlier Keld".to_owned()))
+            }
+            _ => Ok(Some(message)),
+        };
+    }
+
+    for name in [&source.name, to] {
+        let probed = write_fence::probe(admin, name).await?;
+        if probed.is_err_and(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
+            return Ok(Some(denied.to_owned()));
+        }
+    }
+    Ok(None)
+}
+
+/// Changes the list of names that the brokers never create automatically.
+pub(in crate::topics) async fn change_blocked_names(
+    admin: &Admin,
+    operation: ConfigOperation,
+) -> Outcome {
+    let cluster = ConfigResource::new(ConfigResourceType::Broker, "");
+    let changes = BTreeMap::from([(cluster, vec![(AUTO_CREATE_EXCLUDE.to_owned(), operation)])]);
+    for result in admin.alter_configs(&changes, false).await?.into_values() {
+        result.map_err(|error| {
+            let why = kafka_message(&error);
+            Failure::failed(format!("cannot change {AUTO_CREATE_EXCLUDE}: {why}"))
+                .with_hint("that needs the ALTER_CONFIGS permission on the cluster")
+        })?;
+    }
+    Ok(())
+}
+
+/// A rename that has no [`obstacle`].
+pub(in crate::topics) struct Switch<'a> {
+    pub(in crate::topics) from: &'a TopicName,
+    pub(in crate::topics) to: &'a TopicName,
+    /// The topic's write fence now.
+    pub(in crate::topics) fence: Option<String>,
+    pub(in crate::topics) blocks_old_name: bool,
+}
+
+impl Switch<'_> {
+    pub(in crate::topics) async fn run(
+        self,
+        admin: &Admin,
+        monitor: &mut dyn Monitor,
+    ) -> Result<Done, Failure> {
+        let Self { from, to, fence, blocks_old_name } = self;
+        let (saved, source) = save::describe(admin, from).await?;
+        let mut carried = Carried { fence: lasting_fence(fence), ..Carried::default() };
+        let mut groups = BTreeSet::new();
+        for reader in consumer_groups::find(admin, from).await? {
+            let group = &reader.group.group;
+            if reader.members > 0 {
+                return Err(in_use(group, from));
+            }
+            if is_share_group(&reader) {
+                carried.shares.insert(group.to_string(), share_starts(admin, group, from).await?);
+            } else {
+                groups.insert(group.clone());
+            }
+        }
+
+        schemas::copy(admin, (from, to), &saved.configs, monitor).await?;
+        if blocks_old_name {
+            change_blocked_names(admin, ConfigOperation::Append(from.to_string())).await?;
+        }
+
+        let reason = format!("{}{}", fence_reason(from, to), serde_json::json!(carried));
+        let switch = async {
+            write_fence::drain(admin, from, &reason).await?;
+            let renamed = send_rename(admin, &source, to, false).await?;
+            renamed.map_err(|error| Failure::of_topic(from, &error))
+        };
+        if let Err(failure) = switch.await {
+            // A request can succeed although its response is lost.
+            let id = agreed_id(admin, to, false).await;
+            if !matches!(id, Ok(Some(id)) if id == source.id.after_rename()) {
+                let before = carried.fence.as_deref();
+                return Err(write_fence::restore(admin, from, before, failure).await);
+            }
+        }
+        finish(admin, (from, to), &carried, &groups, monitor).await
+    }
+}
+
+/// Finishes the rename of `from` if an earlier run stopped after the topic got the name `to`.
+pub(in crate::topics) async fn resume(
+    admin: &Admin,
+    from: &TopicName,
+    to: &TopicName,
+    monitor: &mut dyn Monitor,
+) -> Result<Option<Done>, Failure> {
+    let fence = write_fence::reason(admin, to).await?;
+    let fence = fence.filter(|fence| fence.starts_with(&fence_reason(from, to)));
+    let Some(carried) = fence.as_deref().and_then(Carried::parse) else { return Ok(None) };
+    finish(admin, (from, to), &carried, &BTreeSet::new(), monitor).await.map(Some)
+}
+
+/// Waits for the offsets of `groups`, restores those of share groups, and lifts the fence.
+async fn finish(
+    admin: &Admin,
+    (from, to): (&TopicName, &TopicName),
+    carried: &Carried,
+    groups: &BTreeSet<GroupId>,
+    monitor: &mut dyn Monitor,
+) -> Result<Done, Failure> {
+    let steps = async {
+        agreed_id(admin, to, true).await?;
+        for (group, starts) in &carried.shares {
+            restore_share_starts(admin, &GroupId::new(group.as_str()), to, starts).await?;
+        }
+        let groups = wait_for_offsets(admin, to, groups).await?;
+        let bounds = bounds(admin, to).await?;
+        write_fence::apply(admin, to, carried.fence.as_deref()).await?;
+        Ok::<_, Failure>((groups, bounds))
+    };
+    let (groups, bounds) = steps.await.map_err(|failure| {
+        let why = failure.message();
+        Failure::failed(format!("{from} is now {to}, but may still be read-only: {why}"))
+            .with_hint("run the same command again to finish")
+    })?;
+
+    for group in carried.shares.keys() {
+        monitor.note(&format!(
+            "note: share group {group} continues at its start offsets, and receives later records \
+             again even if it has acknowledged them"
+        ));
+    }
+    let records: u64 = bounds.values().map(|(start, end)| end.abs_diff(*start)).sum();
+    let records = grouped_plural(records, "record");
+    let groups = plural(groups, "group");
+    Ok(Done::new(format!("renamed {from} to {to}, with {records} and the offsets of {groups}")))
+}
+
+/// Waits until all of `expected` have offsets in `topic`, and returns the number of its groups.
+async fn wait_for_offsets(
+    admin: &Admin,
+    topic: &TopicName,
+    expected: &BTreeSet<GroupId>,
+) -> Result<usize, Failure> {
+    let clock = &admin.client().env().clock;
+    let deadline = clock.monotonic() + OFFSETS_TIMEOUT;
+    loop {
+        let readers = consumer_groups::find(admin, topic).await?;
+        let found: BTreeSet<GroupId> = readers.into_iter().map(|it| it.group.group).collect();
+        let Some(missing) = expected.difference(&found).next() else { return Ok(found.len()) };
+        if clock.monotonic() >= deadline {
+            return Err(Failure::failed(format!("the offsets of group {missing} have not moved")));
+        }
+        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+    }
+}
+
+async fn share_starts(
+    admin: &Admin,
+    group: &GroupId,
+    topic: &TopicName,
+) -> Result<BTreeMap<i32, i64>, Failure> {
+    let mut starts = BTreeMap::new();
+    for (partition, offset) in admin.list_share_group_offsets(group, None).await? {
+        if partition.topic == *topic
+            && let Some(offset) = offset?
+            && offset.start_offset >= Offset::ZERO
+        {
+            starts.insert(partition.partition.get(), offset.start_offset.get());
+        }
+    }
+    Ok(starts)
+}
+
+async fn restore_share_starts(
+    admin: &Admin,
+    group: &GroupId,
+    topic: &TopicName,
+    starts: &BTreeMap<i32, i64>,
+) -> Outcome {
+    let present = share_starts(admin, group, topic).await?;
+    let mut missing = BTreeMap::new();
+    for (index, start) in starts.iter().filter(|(index, _)| !present.contains_key(*index)) {
+        let partition = TopicPartition::new(topic.clone(), PartitionIndex::new(*index));
+        missing.insert(partition, Offset::new(*start));
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    for result in admin.alter_share_group_offsets(group, &missing).await?.into_values() {
+        result.map_err(|error| {
+            Failure::failed(format!("share group {group}: {}", kafka_message(&error)))
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,133 @@
+//! The steps of a copy whose source is in use: following it, and exchanging the names.
+
+use std::time::Duration;
+
+use keld_client::{Admin, ConfigOperation};
+use keld_types::TopicName;
+
+use super::copier::Copier;
+use crate::backup::save;
+use crate::command_error::{Failure, Outcome};
+use crate::progress_reporter::Monitor;
+use crate::topics::copy::SourceTopic;
+use crate::topics::rename::in_place::{self, Switch};
+use crate::topics::topic_id_agreement::agreed_id;
+use crate::topics::{consumer_groups, write_fence};
+
+/// The copy has caught up once a round takes less than this. The round behind the fence then takes
+/// about as long.
+const ROUND_MAX: Duration = Duration::from_secs(1);
+
+/// The producers count as stopped after this time without a new record.
+const QUIET_PERIOD: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The write fence of a source that the topic `to` has replaced. `final_name` is the name that the
+/// copy gets afterwards, and then the only one that producers see.
+pub(super) fn fence_reason(to: &TopicName, final_name: Option<&TopicName>) -> String {
+    match final_name {
+        Some(name) => format!("replaced by a new topic {name}; copied as {to}"),
+        None => format!("replaced by topic {to}"),
+    }
+}
+
+/// Fails unless this user can cut over in this cluster.
+pub(super) async fn check_possible(
+    admin: &Admin,
+    from: &TopicName,
+    retired: Option<&TopicName>,
+) -> Outcome {
+    write_fence::probe(admin, from).await?.map_err(|error| {
+        Failure::of_topic(from, &error).with_hint(
+            "--cutover needs current Keld brokers and ALTER_CONFIGS on the topic; without the \
+             flag, stop the topic's clients first",
+        )
+    })?;
+
+    let Some(retired) = retired else { return Ok(()) };
+    let (_, source) = save::describe(admin, from).await?;
+    match in_place::obstacle(admin, &source, retired).await? {
+        Some(obstacle) => {
+            Err(Failure::failed(format!("cannot rename {from} in place: {obstacle}"))
+                .with_hint("leave out --retire-as"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Copies new records until the copy has caught up and the consumers have stopped. With
+/// `needs_quiet`, the producers must stop too.
+pub(super) async fn follow(
+    admin: &Admin,
+    from: &TopicName,
+    copier: &mut Copier<'_>,
+    needs_quiet: bool,
+    monitor: &mut dyn Monitor,
+) -> Outcome {
+    let clock = &admin.client().env().clock;
+    let mut quiet_at = clock.monotonic() + QUIET_PERIOD;
+    let mut last_note = String::new();
+    loop {
+        let ends = SourceTopic::describe_as(admin, from, true).await?.ends();
+        let slow_at = clock.monotonic() + ROUND_MAX;
+        if copier.advance(&ends, monitor).await? > 0 {
+            quiet_at = clock.monotonic() + QUIET_PERIOD;
+            if clock.monotonic() > slow_at {
+                continue;
+            }
+        }
+
+        let readers = consumer_groups::find(admin, from).await?;
+        let awaited = match readers.iter().find(|reader| reader.members > 0) {
+            Some(reader) => format!("group {}", reader.group.group),
+            None if needs_quiet && clock.monotonic() < quiet_at => "the producers".to_owned(),
+            None => return Ok(()),
+        };
+        let note = format!("note: the copy has caught up; waiting for {awaited} to stop");
+        if note != last_note {
+            monitor.note(&note);
+            last_note = note;
+        }
+        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+    }
+}
+
+/// Whether an earlier run has already renamed the source of the copy `to` to `retired`.
+pub(super) async fn is_retired(
+    admin: &Admin,
+    (from, to): (&TopicName, &TopicName),
+    retired: &TopicName,
+) -> Result<bool, Failure> {
+    let fence = write_fence::reason(admin, retired).await?;
+    Ok(in_place::lasting_fence(fence) == Some(fence_reason(to, Some(from))))
+}
+
+/// Renames the source `from` to `retired`, and the copy `to` to `from`. Skips what is done.
+pub(super) async fn exchange_names(
+    admin: &Admin,
+    (from, to): (&TopicName, &TopicName),
+    retired: &TopicName,
+    monitor: &mut dyn Monitor,
+) -> Outcome {
+    if is_retired(admin, (from, to), retired).await? {
+        in_place::resume(admin, from, retired, monitor).await?;
+    } else {
+        // Otherwise an idle client could create the name while it is free.
+        let fence = Some(fence_reason(to, Some(from)));
+        let switch = Switch { from, to: retired, fence, blocks_old_name: true };
+        Box::pin(switch.run(admin, monitor)).await?;
+    }
+
+    let is_done = agreed_id(admin, from, false).await?.is_some();
+    if is_done {
+        in_place::resume(admin, to, from, monitor).await?;
+        if agreed_id(admin, to, false).await?.is_some() {
+            return Err(Failure::failed(format!("both {from} and {to} exist"))
+                .with_hint("a client may have created one; delete that one and try again"));
+        }
+    } else {
+        let switch = Switch { from: to, to: from, fence: None, blocks_old_name: false };
+        Box::pin(switch.run(admin, monitor)).await?;
+    }
+    in_place::change_blocked_names(admin, ConfigOperation::Subtract(from.to_string())).await
+}
