@@ -76,6 +76,26 @@ fn a_run_that_failed_halfway_is_completed_without_duplicates() {
 }
 
 #[test]
+fn a_redrive_follows_a_renamed_topic_and_skips_a_recreated_one() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = broker(dir.path());
+    run(&dev, "config set group:workers errors.deadletterqueue.copy.record.enable=false");
+    run(&dev, "topic create mail -p 1");
+    reject(&dev, "jobs", 2);
+    reject(&dev, "mail", 1);
+
+    run(&dev, "topic rename mail post");
+    run(&dev, "topic delete jobs");
+    run(&dev, "topic create jobs -p 1");
+    produce(&dev, "jobs", 7..9);
+    let output = record_search::run(&dev, &REDRIVE.split(' ').collect::<Vec<_>>(), b"");
+    assert_eq!(text(&output.stdout), "republished 1 record to post\n");
+    assert!(text(&output.stderr).contains("skipped 2 records that the source topics no longer"));
+    assert_eq!(values(&dev, "jobs"), ["7", "8"]);
+    assert_eq!(values(&dev, "post"), ["0", "0"]);
+}
+
+#[test]
 fn dead_letters_of_pipes_connect_and_spring_return_to_their_partitions_once() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());

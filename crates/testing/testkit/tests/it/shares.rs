@@ -228,6 +228,7 @@ fn rejected_records_go_to_the_dead_letter_queue_and_can_be_redriven() {
         "__dlq.errors.group": group,
         "__dlq.errors.delivery.count": "1",
         "__dlq.errors.message": "Offset rejected by client.",
+        "__dlq.errors.topic.id": found[0]["headers"]["__dlq.errors.topic.id"].as_str().expect("ID"),
     });
     assert_eq!(found[0]["headers"], about);
     assert_eq!(found[0]["value"], Value::Null);

@@ -19,7 +19,7 @@ use keld_client::{
     OffsetAndMetadata, OffsetReset, OffsetSpec, Producer, ProducerConfig, ProducerRecord,
 };
 use keld_record::Record;
-use keld_types::{ErrorCode, GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
+use keld_types::{ErrorCode, GroupId, IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
@@ -45,6 +45,8 @@ const IDLE_WAIT: Duration = Duration::from_millis(200);
 const BATCH_RECORDS: usize = 500;
 /// The maximum number of bytes per fetch during a redrive of dead-letter records.
 const READ_BYTES: i32 = 1 << 20;
+/// The number of renames through which a dead-letter record still finds its topic.
+const RENAMES_MAX: usize = 32;
 /// Spring can write dead-letter records in transactions, and an aborted one is no dead letter.
 const LETTER_ISOLATION: IsolationLevel = IsolationLevel::ReadCommitted;
 
@@ -119,6 +121,9 @@ struct Redrive<'a> {
     without_origin: u64,
     /// The partition count of each source topic, or 0 if it does not exist.
     partition_counts: BTreeMap<TopicName, usize>,
+    /// The name of each source topic now, by its ID in the dead-letter records. `None` if it is
+    /// deleted.
+    names: BTreeMap<TopicId, Option<TopicName>>,
 }
 
 /// The part of one dead-letter partition whose records have not been republished yet.
@@ -157,6 +162,7 @@ impl<'a> Redrive<'a> {
             gone: 0,
             without_origin: 0,
             partition_counts: BTreeMap::new(),
+            names: BTreeMap::new(),
         })
     }
 
@@ -326,15 +332,27 @@ impl<'a> Redrive<'a> {
                 Some(group) => Origin::of_share_group(&letter, group),
                 None => Origin::of_application(&letter),
             };
-            let Some(origin) = origin else {
+            let Some(mut origin) = origin else {
                 // Share groups can have a dead-letter topic in common.
                 self.without_origin += u64::from(self.share_group.is_none());
                 continue;
             };
 
             let mut hasher = DefaultHasher::new();
-            (&letter.key, &letter.value).hash(&mut hasher);
+            (&letter.key, &letter.value, origin.topic_id).hash(&mut hasher);
             if self.seen.insert((origin.partition.clone(), origin.offset, hasher.finish())) {
+                if let Some(id) = origin.topic_id {
+                    match self.current_name(id).await? {
+                        Some(name) => origin.partition.topic = name,
+                        None if origin.is_copy => {}
+                        // A topic of the same name has other records at these offsets.
+                        None if self.exists(&origin.partition).await? => {
+                            self.gone += 1;
+                            continue;
+                        }
+                        None => {}
+                    }
+                }
                 match self.original(letter, &origin).await? {
                     Some(record) => records.push(record),
                     None => self.gone += 1,
@@ -378,7 +396,7 @@ impl<'a> Redrive<'a> {
             self.sources.seek(&origin.partition, origin.offset)?;
             let found = self.sources.poll(READ_TIMEOUT).await?.into_iter().next();
             // A share group's letters lack the original's timestamp, and its producer's clock may
-            // be ahead, so the offset alone decides.
+            // be ahead. They have the topic's ID instead.
             let is_share = self.share_group.is_some();
             let found = found.filter(|found| {
                 found.offset == origin.offset
@@ -397,6 +415,21 @@ impl<'a> Redrive<'a> {
             value,
             headers,
         }))
+    }
+
+    /// The name of the topic `id`, or of the topic that renames or an undelete have made of it.
+    async fn current_name(&mut self, id: TopicId) -> Result<Option<TopicName>, Failure> {
+        if let Some(name) = self.names.get(&id) {
+            return Ok(name.clone());
+        }
+        let topics = self.admin.list_topics(true).await?;
+        let ids = std::iter::successors(Some(id), |id| Some(id.after_rename()));
+        let name = ids.take(RENAMES_MAX).find_map(|id| {
+            let topic = topics.iter().find(|topic| topic.id == id || topic.id.continues(id))?;
+            Some(topic.name.clone())
+        });
+        self.names.insert(id, name.clone());
+        Ok(name)
     }
 
     async fn exists(&mut self, partition: &TopicPartition) -> Result<bool, Failure> {

@@ -33,7 +33,9 @@ const OFFSET: &str = "__dlq.errors.offset";
 const GROUP: &str = "__dlq.errors.group";
 const DELIVERIES: &str = "__dlq.errors.delivery.count";
 const MESSAGE: &str = "__dlq.errors.message";
-const OWN: [&str; 6] = [TOPIC, PARTITION, OFFSET, GROUP, DELIVERIES, MESSAGE];
+/// Keld's addition to Kafka's headers. It tells the topic from a later one of the same name.
+const TOPIC_ID: &str = "__dlq.errors.topic.id";
+const OWN: [&str; 7] = [TOPIC, PARTITION, OFFSET, GROUP, DELIVERIES, MESSAGE, TOPIC_ID];
 
 /// The size in bytes at which a batch of dead-letter records is closed and a new one is started.
 const BATCH_BYTES: usize = 256 << 10;
@@ -229,6 +231,7 @@ impl Writer<'_> {
             (GROUP, self.key.group.to_string()),
             (DELIVERIES, run.deliveries.to_string()),
             (MESSAGE, message.to_owned()),
+            (TOPIC_ID, self.partition.topic_id().to_string()),
         ];
         let mut headers: Vec<Header> =
             own.into_iter().map(|(name, text)| Header::new(name, text.into_bytes())).collect();

@@ -8,7 +8,7 @@
 //! | Spring | `kafka_dlt-original-*`, or `kafka_original-*` after retry topics | big-endian | the original's |
 
 use keld_record::{Header, Record};
-use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 const SHARE_PREFIX: &str = "__dlq.errors.";
 const CONNECT_PREFIX: &str = "__connect.errors.";
@@ -35,6 +35,8 @@ pub(super) struct Origin {
     pub(super) offset: Offset,
     /// Whether the dead-letter record has the original's key, value and headers.
     pub(super) is_copy: bool,
+    /// The ID of the original's topic, which only Keld's share groups record.
+    pub(super) topic_id: Option<TopicId>,
     /// The original's timestamp in epoch milliseconds, which only pipes record.
     timestamp: Option<i64>,
     /// The prefixes of the headers to leave out of the republished record.
@@ -53,6 +55,7 @@ impl Origin {
             partition: TopicPartition::new(TopicName::new(text("topic")?), index),
             offset: Offset::new(text("offset")?.parse().ok()?),
             is_copy: letter.key.is_some() || letter.value.is_some(),
+            topic_id: text("topic.id").and_then(|id| id.parse().ok()).map(TopicId::new),
             timestamp: None,
             failure_prefixes: &[SHARE_PREFIX],
         })
@@ -76,6 +79,7 @@ impl Origin {
             partition: TopicPartition::new(TopicName::new(text("topic")?), index),
             offset: Offset::new(text("offset")?.parse().ok()?),
             is_copy: text("task.id").is_some(),
+            topic_id: None,
             timestamp: text("timestamp").and_then(|digits| digits.parse().ok()),
             failure_prefixes: &FAILURE_PREFIXES,
         })
@@ -90,6 +94,7 @@ impl Origin {
             partition: TopicPartition::new(topic, PartitionIndex::new(index)),
             offset: Offset::new(i64::from_be_bytes(bytes("offset")?.try_into().ok()?)),
             is_copy: true,
+            topic_id: None,
             timestamp: None,
             failure_prefixes: &FAILURE_PREFIXES,
         })
