@@ -8,7 +8,7 @@ use anyhow::{Result, bail, ensure};
 pub(crate) const TOPICS: &[&str] = &["orders", "clicks", "alerts"];
 
 /// The number of keys per partition, as in `endurance_driver.py`.
-const KEYS: u64 = 5;
+pub(crate) const KEYS: u64 = 5;
 
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Model {

@@ -3,6 +3,7 @@
 mod acl_toggle;
 mod cluster_rebalance;
 mod group_reset;
+mod group_skip;
 mod link_create;
 mod link_failover;
 mod node_add;
@@ -17,6 +18,9 @@ mod topic_copy;
 mod topic_create;
 mod topic_delete;
 mod topic_grow;
+mod topic_redrive;
+mod topic_rename;
+mod topic_repartition;
 mod topic_restore;
 mod topic_tier;
 mod topic_trim;
@@ -38,6 +42,7 @@ pub(crate) static ALL: &[Operation] = &[
     acl_toggle::OPERATION,
     cluster_rebalance::OPERATION,
     group_reset::OPERATION,
+    group_skip::OPERATION,
     link_create::OPERATION,
     link_failover::OPERATION,
     node_add::OPERATION,
@@ -52,6 +57,9 @@ pub(crate) static ALL: &[Operation] = &[
     topic_create::OPERATION,
     topic_delete::OPERATION,
     topic_grow::OPERATION,
+    topic_redrive::OPERATION,
+    topic_rename::OPERATION,
+    topic_repartition::OPERATION,
     topic_restore::OPERATION,
     topic_tier::OPERATION,
     topic_trim::OPERATION,
