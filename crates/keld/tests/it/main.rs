@@ -12,6 +12,7 @@ mod exit_behavior;
 mod fixture;
 mod guides;
 mod input_validation;
+mod interrupted_commands;
 mod link_offset_sync;
 mod link_promotion;
 mod metrics_reference;

@@ -1,0 +1,226 @@
+//! Kills each command that changes a topic's data before each of its changing requests, and runs it
+//! again. The result must be that of a run without interruption.
+//!
+//! A command with many steps is killed only at every second one, unless `KELD_INTERRUPT_ALL` is set.
+
+mod request_gate;
+
+use std::process::{Command, Stdio};
+
+use keld_testkit::eventually;
+use serde_json::Value;
+
+use self::request_gate::RequestGate;
+use crate::record_search::{ok, run};
+use crate::{Dev, KELD, text};
+
+/// In every line, `@` stands for the name of a topic with keyed records and the group `@-group`.
+/// `DIR` stands for a temporary directory.
+struct Case {
+    prepare: &'static [&'static str],
+    command: &'static str,
+    /// A part of the error with which a second run may refuse, and the commands that it advises.
+    remedies: &'static [(&'static str, &'static [&'static str])],
+}
+
+const fn plain(command: &'static str) -> Case {
+    Case { prepare: &[], command, remedies: &[] }
+}
+
+/// The most steps of a command that are all tried by default.
+const ALL_STEPS_MAX: usize = 5;
+
+const DELETE_COPY: (&str, &[&str]) = ("an interrupted copy left it", &["topic delete @-new"]);
+
+const DEAD_LETTER: &str = "produce @-letters -H __connect.errors.topic=@ \
+    -H __connect.errors.partition=0 -H __connect.errors.offset=0 -H __connect.errors.task.id=0";
+
+const CASES: &[Case] = &[
+    plain("topic rename @ @-new --block-old-name"),
+    plain("topic copy @ @-new -p 3 --partitioner murmur2 --allow-repeats"),
+    plain("topic copy @ @-new -p 4 --partitioner murmur2 --cutover --retire-as @-old"),
+    plain("topic trim @ --to 2 --execute"),
+    plain("topic grow @ -p 3"),
+    plain("topic delete @"),
+    plain("topic delete @ --purge"),
+    plain("group reset @-group @ --to latest --execute"),
+    plain("group skip @-group @ -p 0 --offset 1 --execute"),
+    plain("group delete @-group"),
+    Case { prepare: &["topic delete @"], ..plain("topic undelete @ --as @-new") },
+    Case { remedies: &[DELETE_COPY], ..plain("topic copy @ @-new") },
+    Case {
+        prepare: &[],
+        command: "topic rename @ @-new --copy",
+        remedies: &[
+            DELETE_COPY,
+            (
+                "interrupted rename",
+                &["config unset topic:@ max.message.bytes", "topic delete @-new"],
+            ),
+        ],
+    },
+    Case {
+        prepare: &["topic save @ DIR/@.keld"],
+        command: "topic load DIR/@.keld --as @-new",
+        remedies: &[("--resume", &["topic load DIR/@.keld --as @-new --resume"])],
+    },
+    Case {
+        prepare: &["topic create @-letters -p 1", DEAD_LETTER],
+        ..plain("topic redrive @-letters --execute")
+    },
+];
+
+/// One run of a case, on topics of its own.
+struct Trial<'a> {
+    dev: &'a Dev,
+    gate: &'a RequestGate,
+    directory: &'a str,
+    case: &'a Case,
+    name: String,
+}
+
+impl Trial<'_> {
+    fn expand(&self, line: &str) -> String {
+        line.replace('@', &self.name).replace("DIR", self.directory)
+    }
+
+    fn prepare(&self) {
+        let records: String = (0..12).map(|number| format!("k{number}:{number}\n")).collect();
+        ok(self.dev, &self.expand("topic create @ -p 2 -c retention.ms=-1"), "");
+        ok(self.dev, &self.expand("produce @ -K :"), &records);
+        ok(self.dev, &self.expand("group reset @-group @ --to 1 --execute"), "");
+        for line in self.case.prepare {
+            ok(self.dev, &self.expand(line), "letter\n");
+        }
+    }
+
+    /// Runs the command, and kills it before the changing request after the first `allowed`.
+    /// Returns the number of those that it sent.
+    fn run_until(&self, allowed: usize) -> usize {
+        let line = self.expand(self.case.command);
+        let budget = self.gate.limit(&self.name, allowed);
+        let mut child = Command::new(KELD)
+            .args(line.split(' '))
+            .args(["-b", &self.gate.address(), "-X", &format!("client.id={}", self.name)])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("keld starts");
+
+        let status = eventually(&format!("`{line}` ends or is cut off"), || {
+            let status = child.try_wait().expect("a status");
+            let is_cut = budget.lock().expect("no panic").is_cut;
+            if is_cut || status.is_some() { Ok(status.filter(|_| !is_cut)) } else { Err("running") }
+        });
+        assert!(status.is_none_or(|status| status.success()), "{line}");
+        child.kill().ok();
+        child.wait().expect("its end");
+        budget.lock().expect("no panic").sent
+    }
+
+    /// Runs the command again, and follows its advice. A command that has nothing left to do may
+    /// fail, so only the state decides.
+    fn run_again(&self) -> String {
+        let line = self.expand(self.case.command);
+        let words: Vec<&str> = line.split(' ').collect();
+        let errors = text(&run(self.dev, &words, b"").stderr);
+        let remedy = self.case.remedies.iter().find(|(error, _)| errors.contains(error));
+        let Some((_, commands)) = remedy else { return errors };
+
+        for command in *commands {
+            ok(self.dev, &self.expand(command), "");
+        }
+        text(&run(self.dev, &words, b"").stderr)
+    }
+
+    /// The records, configs and committed offsets of the trial's topics, without its name.
+    fn state(&self) -> Vec<String> {
+        let rows = |line: &str| {
+            let line = self.expand(line);
+            let output = run(self.dev, &line.split(' ').collect::<Vec<_>>(), b"");
+            serde_json::from_slice::<Vec<Value>>(&output.stdout).unwrap_or_default()
+        };
+        let offsets = rows("group lag @-group --json");
+
+        let mut state = Vec::new();
+        let mut names = Vec::new();
+        for topic in rows("topic list --json") {
+            let name = topic["topic"].as_str().expect("a name");
+            if !name.starts_with(&self.name) {
+                continue;
+            }
+            state.push(format!("{name} has {} partitions", topic["partitions"]));
+            names.push(name.to_owned());
+            state.push(name.to_owned() + &ok(self.dev, &format!("config get topic:{name}"), ""));
+            for row in offsets.iter().filter(|row| row["topic"] == name) {
+                state.push(format!("{name}-{} is at {}", row["partition"], row["committed"]));
+            }
+        }
+        if !names.is_empty() {
+            let consume =
+                format!("consume {} -o beginning -e -f %t,%p,%o,%k,%s\\n", names.join(" "));
+            state.extend(ok(self.dev, &consume, "").lines().map(str::to_owned));
+        }
+        state.sort();
+        state.iter().map(|line| line.replace(&self.name, "@")).collect()
+    }
+}
+
+#[test]
+fn a_second_run_completes_a_rename_or_a_copy() {
+    interrupt_all(is_rename_or_copy);
+}
+
+#[test]
+fn a_second_run_completes_every_other_command() {
+    interrupt_all(|case| !is_rename_or_copy(case));
+}
+
+fn is_rename_or_copy(case: &Case) -> bool {
+    ["topic rename", "topic copy"].iter().any(|verb| case.command.starts_with(verb))
+}
+
+fn interrupt_all(is_selected: fn(&Case) -> bool) {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let gate = RequestGate::bind();
+    let advertised = format!("advertised.listeners=PLAINTEXT://{}", gate.address());
+    let dev = Dev::start_with(&dir.path().join("data"), &[&advertised]);
+    gate.forward_to(&dev.address);
+    let directory = dir.path().to_str().expect("a UTF-8 path");
+
+    for (number, case) in CASES.iter().filter(|case| is_selected(case)).enumerate() {
+        let trial = |step: usize| {
+            let name = format!("case{number:02}-{step:02}");
+            let trial = Trial { dev: &dev, gate: &gate, directory, case, name };
+            trial.prepare();
+            trial
+        };
+        let reference = trial(99);
+        let before = reference.state();
+        let steps = reference.run_until(usize::MAX);
+        let expected = reference.state();
+        assert!(steps > 0 && expected != before, "`{}` changed nothing", case.command);
+
+        let finish = |trial: &Trial<'_>, step: usize| {
+            let errors = trial.run_again();
+            let what = format!("`{}` after {step} of {steps} steps: {errors}", case.command);
+            eventually(&what, || match trial.state() {
+                state if state == expected => Ok(()),
+                state => Err(format!("{state:#?} instead of {expected:#?}")),
+            });
+        };
+        let tries_all = steps <= ALL_STEPS_MAX || std::env::var_os("KELD_INTERRUPT_ALL").is_some();
+        std::thread::scope(|scope| {
+            // Before the first step, nothing has changed.
+            for step in (1..steps).step_by(if tries_all { 1 } else { 2 }) {
+                scope.spawn(move || {
+                    let trial = trial(step);
+                    trial.run_until(step);
+                    finish(&trial, step);
+                });
+            }
+            // As if only the last response had been lost.
+            finish(&reference, steps);
+        });
+    }
+}
