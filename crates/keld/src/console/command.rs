@@ -50,6 +50,9 @@ struct Arguments {
     /// Reject every request that changes a cluster.
     #[arg(long)]
     read_only: bool,
+    /// JSON field or header to hide in records (repeatable). Turns off searches and SQL.
+    #[arg(long, value_name = "NAME")]
+    mask: Vec<String>,
     /// Require a password. FILE has a name=password line for each user.
     #[arg(long, value_name = "FILE")]
     users: Option<String>,
@@ -148,6 +151,7 @@ impl Arguments {
             users: users.unwrap_or_default(),
             allowed_hosts: self.allowed_host.clone(),
             is_read_only: self.read_only,
+            masked_fields: self.mask.clone(),
             version: env!("CARGO_PKG_VERSION"),
         })
     }

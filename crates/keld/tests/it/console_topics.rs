@@ -1,11 +1,11 @@
-//! The console's API for committed records, groups by lag, and undelete.
+//! The console's API for committed records, groups by lag, undelete, decoders and masks.
 
 use serde_json::json;
 
-use crate::Dev;
 use crate::link_offset_sync::wait_for;
 use crate::no_side_effects::{get_json, http};
 use crate::record_search::{ok, run};
+use crate::{Dev, WITH_RIGHTS};
 
 #[test]
 fn the_console_hides_aborted_records_sorts_groups_by_lag_and_undeletes() {
@@ -44,4 +44,43 @@ fn the_console_hides_aborted_records_sorts_groups_by_lag_and_undeletes() {
     let (status, response) = http(dev.http, &request, &body);
     assert_eq!(status, 200, "{response}");
     assert_eq!(shown("topic=purchases&read_committed=true"), (false, true));
+}
+
+#[test]
+fn viewers_get_decoded_records_with_masked_fields() {
+    let record = json!({
+        "key_hex": "0000000000003039",
+        "value": r#"{"order":{"items":[{"Card":"4111"}]},"city":"Oslo"}"#,
+        "headers": [{ "key": "card", "value": "4111" }],
+    });
+    let lines = format!("{record}\n{}\n", json!({ "value": "card=4111" }));
+    let mask = "keld.console.mask.fields=card";
+    let authorizer = [mask, WITH_RIGHTS[0], "allow.everyone.if.no.acl.found=true"];
+
+    for options in [&authorizer[..1], &authorizer[..]] {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let dev = Dev::start_with(dir.path(), options);
+        ok(&dev, "topic create orders -p 1", "");
+        ok(&dev, "produce orders -J", &lines);
+        let session = get_json(dev.http, "/console/api/session");
+        let token = session["token"].as_str().expect("a token");
+        let read = |query: &str| {
+            let query = format!("topic=orders&from=beginning&key_format=long{query}");
+            http(dev.http, &format!("GET /console/api/records?{query} {token}"), "")
+        };
+
+        if options.len() > 1 {
+            // The first ACL on the cluster takes ALTER from everybody else.
+            assert!(read("&find=12345").1.contains("4111"));
+            ok(&dev, "acl add ANONYMOUS describe,cluster-action --cluster", "");
+            wait_for(&403, || read("&find=12345").0);
+        }
+        for query in ["", "&raw=true", "&column=.order", "&export=jsonl"] {
+            let (_, events) = read(query);
+            assert!(events.contains("Oslo") && events.contains("12345"), "{query}: {events}");
+            assert!(events.contains("****") && !events.contains("4111\""), "{query}: {events}");
+            assert!(!events.contains("4111\\"), "{query}: {events}");
+        }
+        assert_eq!(read("&find=4111").0, 403);
+    }
 }

@@ -17,6 +17,10 @@ const WHOLE_MAX = 64 * 1024 * 1024;
 
 const WAYS = [['newest', 'Newest first'], ['live', 'Live tail'], ['beginning', 'Oldest first'], ['offset', 'From offset'], ['time', 'From timestamp']];
 
+const DECODERS = [['', 'automatic'], ['int', 'int'], ['long', 'long'], ['double', 'double'], ['uuid', 'UUID'], ['msgpack', 'MessagePack']];
+
+const decoder = (name, label, value) => select(name, DECODERS.map(([key, text]) => [key, `${label}: ${text}`]), value, { 'aria-label': `${label} decoder`, on: { change: (event) => event.target.form.requestSubmit() } });
+
 const id = (record) => `${record.partition}:${record.offset}`;
 
 /** A share group's dead letter has no value unless the group copies its records. */
@@ -45,13 +49,13 @@ const data = (record, name) => {
 };
 
 /** All of a record of which a list may have the first part. */
-const fetched = async (topic, record, raw, signal) => {
+const fetched = async (topic, record, decoding, signal) => {
   let [found, trouble] = [null, null];
   const on = {
     records: (piece) => { found ??= piece.records.find((one) => id(one) === id(record)); },
     trouble: (told) => { trouble = told.error; },
   };
-  await read({ topic, partition: record.partition, from: record.offset, count: 1, bytes: WHOLE_MAX, raw }, on, signal);
+  await read({ topic, partition: record.partition, from: record.offset, count: 1, bytes: WHOLE_MAX, ...decoding }, on, signal);
   if (!found) throw new Error(trouble ?? 'This record no longer exists.');
   return found;
 };
@@ -59,8 +63,9 @@ const fetched = async (topic, record, raw, signal) => {
 const isCut = (record) => [record, ...record.headers].some((one) => 'key_bytes' in one || 'value_bytes' in one);
 
 const writeAgain = async (visit, topic, record) => {
-  const stored = await fetched(topic, record, true, visit.signal);
-  const decoded = 'key_schema' in record || 'value_schema' in record ? await fetched(topic, record, null, visit.signal) : stored;
+  const stored = await fetched(topic, record, { raw: true }, visit.signal);
+  if (stored.is_masked) throw new Error('The console cannot republish a record with masked fields.');
+  const decoded = 'key_schema' in record || 'value_schema' in record ? await fetched(topic, record, {}, visit.signal) : stored;
   if (isCut(stored) || isCut(decoded)) throw new Error(`The console cannot republish a record larger than ${bytes(WHOLE_MAX)}.`);
   write(visit, topic, { stored, decoded });
 };
@@ -74,14 +79,14 @@ export const messages = (visit, topic) => {
   const open = new Set();
   const whole = new Map();
   const given = () => {
-    const { from = 'newest', at = '', partition = '', find = '', where = '', raw = '', exact = '', committed = '' } = visit.given;
-    return { from, at, partition, find, where, raw, exact, committed };
+    const { from = 'newest', at = '', partition = '', find = '', where = '', raw = '', exact = '', committed = '', keys = '', values: valueFormat = '' } = visit.given;
+    return { from, at, partition, find, where, raw, exact, committed, keys, valueFormat };
   };
 
   const asked = () => {
-    const { from, at, partition, find, where, raw, exact, committed } = given();
+    const { from, at, partition, find, where, raw, exact, committed, keys, valueFormat } = given();
     const begin = { offset: at || '0', time: at ? `s@${new Date(at).getTime()}` : 'beginning' }[from] ?? from;
-    return { topic, partition, find, where, raw, read_committed: committed, column: parseColumns(visit.given.columns), ignore_case: exact ? null : true, ...(from === 'live' ? { live: true } : { from: begin }) };
+    return { topic, partition, find, where, raw, key_format: keys, value_format: valueFormat, read_committed: committed, column: parseColumns(visit.given.columns), ignore_case: exact ? null : true, ...(from === 'live' ? { live: true } : { from: begin }) };
   };
 
   const stop = () => {
@@ -151,7 +156,7 @@ export const messages = (visit, topic) => {
   const failed = (error) => visit.signal.aborted || visit.toast(error.message);
 
   const showWhole = (record) =>
-    fetched(topic, record, given().raw, visit.signal).then((all) => {
+    fetched(topic, record, { raw: searched.raw, key_format: searched.key_format, value_format: searched.value_format }, visit.signal).then((all) => {
       whole.set(id(record), all);
       visit.draw();
     }, failed);
@@ -241,7 +246,7 @@ export const messages = (visit, topic) => {
   page.leave = stop;
   page.actions = () => button('Produce record…', () => write(visit, topic, null), { 'data-key': 'write' });
   page.view = () => {
-    const { from, at, partition, find, where, raw, exact, committed } = given();
+    const { from, at, partition, find, where, raw, exact, committed, keys, valueFormat } = given();
     const columns = searched?.column ?? [];
     const needsPlace = from === 'offset' || from === 'time';
     const place = input('at', { type: from === 'time' ? 'datetime-local' : 'text', value: at, step: from === 'time' ? 1 : null, 'aria-label': from === 'time' ? `Time (${zone})` : 'Offset (negative counts from the end)', placeholder: '0 or -10' });
@@ -259,6 +264,8 @@ export const messages = (visit, topic) => {
         h('label.check', h('input', { type: 'checkbox', name: 'exact', value: 'true', checked: exact === 'true' }), 'Match case'),
         h('label.check', { title: 'Do not deserialize with schemas' }, h('input', { type: 'checkbox', name: 'raw', value: 'true', checked: raw === 'true' }), 'Raw data'),
         h('label.check', { title: 'Hide the records of aborted and open transactions' }, h('input', { type: 'checkbox', name: 'committed', value: 'true', checked: committed === 'true' }), 'Committed only'),
+        decoder('keys', 'Key', keys),
+        decoder('values', 'Value', valueFormat),
         progress(),
         h('span.buttons', { 'data-key': 'list-actions' }, button('Columns…', () => chooseColumns(found, columns, setColumns)), button('Export…', () => exportRecords(visit, searched, found))),
       ),

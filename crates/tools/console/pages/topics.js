@@ -99,6 +99,36 @@ const undelete = (visit) =>
     },
   });
 
+const newName = () => field('New name', input('to', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,249}', title: 'Use letters, digits, dots, hyphens and underscores' }));
+
+/** Renames or copies a topic, and opens the result. */
+const relocate = async (visit, operation, given) => {
+  const { answer, said } = await post(`topics/${operation}`, given);
+  visit.go('topics', given.to);
+  visit.toast([answer.done, said].filter(Boolean).join('; '));
+};
+
+const rename = (visit, name) =>
+  dialog({
+    heading: `Rename topic ${name}`,
+    action: 'Rename',
+    danger: true,
+    fields: [
+      h('p', 'Stop its consumers first. Producers fail until they use the new name. ACLs, pipes and views keep the old name.'),
+      newName(),
+      h('label.check', h('input', { type: 'checkbox', name: 'block' }), 'Stop clients from creating the old name again'),
+    ],
+    act: ({ to: target, block }) => relocate(visit, 'rename', { topic: name, to: target, block_old_name: Boolean(block) }),
+  });
+
+const copy = (visit, name) =>
+  dialog({
+    heading: `Copy topic ${name}`,
+    action: 'Copy',
+    fields: [h('p', remedy('This copies its records, configuration and schemas. For a large topic, `keld topic copy` shows the progress.')), newName()],
+    act: ({ to: target }) => relocate(visit, 'copy', { topic: name, to: target }),
+  });
+
 export const topics = (visit) => {
   let [rows, total, more, sizes] = [[], 0, new Map(), new Map()];
   const rates = new Rates();
@@ -339,6 +369,8 @@ export const topic = (visit) => {
           name,
           usage && h('span.quiet', `${counted(usage.partitions, 'partition')} · ${counted(usage.records, 'record')} · ${bytes(usage.bytes)}`),
           inner.actions?.(),
+          button('Copy topic…', () => copy(visit, name), { 'data-key': 'copy' }),
+          button('Rename…', () => rename(visit, name), { 'data-key': 'rename' }),
           button('Delete', remove, { class: 'danger', 'data-key': 'delete' }),
         ),
         usage && topicFacts(configs, tiering),

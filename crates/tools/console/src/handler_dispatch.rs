@@ -21,7 +21,7 @@ use crate::endpoint_definition::{Call, Endpoint, Params};
 use crate::http_error::HttpError;
 use crate::pagination::Pagination;
 use crate::rebalance::{self, MOVES_START, MOVES_STOP};
-use crate::record_streaming::RecordsRequest;
+use crate::record_streaming::{RecordsRequest, would_unmask};
 use crate::runtime::ConsoleRuntime;
 use crate::{sql_streaming, users};
 
@@ -36,6 +36,12 @@ const DRY_RUN: &str = "dry_run";
 /// Whether a handler can validate a change without applying it.
 pub(crate) fn has_dry_run(handler: CallHandler) -> bool {
     matches!(handler, CallHandler::Operation(endpoint) if endpoint.takes(DRY_RUN))
+}
+
+/// Whether a handler's response can have the content of records.
+pub(crate) fn shows_records(handler: CallHandler) -> bool {
+    matches!(handler, CallHandler::Records | CallHandler::Sql)
+        || matches!(handler, CallHandler::Operation(endpoint) if endpoint.path == "pipes/test")
 }
 
 /// Reads the parameters of a request: the query string of a GET, or the JSON body of a POST.
@@ -93,6 +99,8 @@ pub(crate) struct Caller<'a> {
     pub(crate) target: &'a CommandTarget,
     /// The timeout of the client's calls in a request that changes nothing.
     pub(crate) read_timeout: Duration,
+    /// The fields of records that this caller must not see.
+    pub(crate) masked_fields: &'a [String],
 }
 
 impl Caller<'_> {
@@ -107,7 +115,11 @@ impl Caller<'_> {
             CallHandler::Records => {
                 let last = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
                 let request = RecordsRequest::of(&params, last, self.target.option().as_deref())?;
+                let request = request.masked(self.masked_fields)?;
                 return Ok(request.answer(self.runtime, self.client.clone()));
+            }
+            _ if shows_records(handler) && !self.masked_fields.is_empty() => {
+                return Err(would_unmask("run SQL or test pipes"));
             }
             CallHandler::Sql => return sql_streaming::run(self.runtime, &self.client, &params),
             CallHandler::WriteRecord => self.write(params).await?,

@@ -42,6 +42,10 @@ pub struct Console {
     guard: Guard,
     rest_guard: Guard,
     oidc: Option<OidcConfig>,
+    /// The fields of records that only users with ALTER on the cluster see.
+    masked_fields: Vec<String>,
+    /// Without an authorizer no user stands out, so the fields are masked for all.
+    has_authorizer: bool,
     runtime: OnceLock<ConsoleRuntime>,
     /// Held while the console's async runtime starts. A failed start is retried at the next
     /// request.
@@ -73,6 +77,8 @@ impl Console {
             guard,
             rest_guard: security.guard(Endpoint::RestProxy),
             oidc: config.console_oidc.clone(),
+            masked_fields: config.console.masked_fields.clone(),
+            has_authorizer: config.authorization.is_some(),
             runtime: OnceLock::new(),
             starting: Mutex::default(),
         })

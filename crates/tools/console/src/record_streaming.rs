@@ -23,6 +23,7 @@ use keld_ops::command_error::Failure;
 use keld_ops::records::{
     COLUMNS_MAX, Export, ExportFormat, OffsetSpan, RecordChunk, RecordQuery, Records, Tail,
 };
+use keld_ops::schemaless_formats::SchemalessFormat;
 use keld_ops::text_formatting::shell_quote;
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -73,7 +74,7 @@ impl RecordsRequest {
         last_event: Option<&str>,
         connection: Option<&str>,
     ) -> Result<Self, HttpError> {
-        const NAMES: [&str; 15] = [
+        const NAMES: [&str; 17] = [
             "topic",
             "partition",
             "from",
@@ -83,6 +84,8 @@ impl RecordsRequest {
             "ignore_case",
             "count",
             "raw",
+            "key_format",
+            "value_format",
             "read_committed",
             "bytes",
             "live",
@@ -101,6 +104,11 @@ impl RecordsRequest {
             let number = text(name).map(read).transpose();
             number.map_err(|_| HttpError::bad_request(format!("`{name}` must be a number")))
         };
+        let format = |name: &str| {
+            let invalid = || format!("`{name}` must be int, long, double, uuid or msgpack");
+            let read = |text: String| SchemalessFormat::from_name(&text).ok_or_else(invalid);
+            text(name).map(read).transpose().map_err(HttpError::bad_request)
+        };
         let partition = number("partition")?.map(i32::try_from).transpose();
         let query = RecordQuery {
             topic: text("topic").ok_or_else(|| HttpError::bad_request("`topic` is missing"))?,
@@ -113,6 +121,8 @@ impl RecordsRequest {
             ignore_case: is("ignore_case"),
             count: number("count")?.unwrap_or(COUNT).clamp(1, COUNT_MAX),
             is_raw: is("raw"),
+            formats: [format("key_format")?, format("value_format")?],
+            masked_fields: Vec::new(),
             is_read_committed: is("read_committed"),
             bytes_max: number("bytes")?.unwrap_or(BYTES).min(BYTES_MAX),
             columns: params.list("column")?,
@@ -132,6 +142,15 @@ impl RecordsRequest {
         }
         let shown = shown(&query, is_live, connection);
         Ok(Self { query, is_live, export, spans, shown })
+    }
+
+    /// Hides `fields` in the records. Fails for a search, whose matches would reveal them.
+    pub(crate) fn masked(mut self, fields: &[String]) -> Result<Self, HttpError> {
+        if !fields.is_empty() && is_search(&self.query) {
+            return Err(would_unmask("search records"));
+        }
+        self.query.masked_fields = fields.to_vec();
+        Ok(self)
     }
 
     /// Starts searching or following the topic, and returns an HTTP response that streams the
@@ -269,6 +288,12 @@ impl RecordsRequest {
     }
 }
 
+/// The error for an `action` through which a viewer could see masked fields.
+pub(crate) fn would_unmask(action: &str) -> HttpError {
+    let error = format!("this console masks fields for you, so you cannot {action}");
+    HttpError::new(StatusCode::FORBIDDEN, error)
+}
+
 fn is_search(query: &RecordQuery) -> bool {
     !query.patterns.is_empty() || !query.conditions.is_empty()
 }
@@ -308,7 +333,10 @@ fn shown(query: &RecordQuery, is_live: bool, connection: Option<&str>) -> String
     words.extend(query.patterns.iter().map(|it| format!("--grep={}", shell_quote(it))));
     words.extend(query.conditions.iter().map(|it| format!("--where={}", shell_quote(it))));
     words.extend((is_search && query.ignore_case).then(|| "-i".to_owned()));
-    words.extend((!query.is_raw).then(|| "--value-format auto".to_owned()));
+    let [key_format, value_format] = query.formats.map(|format| format.map(SchemalessFormat::name));
+    let value_format = value_format.or((!query.is_raw).then_some("auto"));
+    words.extend(key_format.map(|name| format!("--key-format {name}")));
+    words.extend(value_format.map(|name| format!("--value-format {name}")));
     words.extend(query.is_read_committed.then(|| "--read-committed".to_owned()));
     words.extend(connection.map(str::to_owned));
     words.join(" ")

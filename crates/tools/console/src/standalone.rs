@@ -50,6 +50,8 @@ pub struct StandaloneConfig {
     pub allowed_hosts: Vec<String>,
     /// Whether requests that change a cluster are rejected.
     pub is_read_only: bool,
+    /// The names of the JSON fields and headers that are hidden in records.
+    pub masked_fields: Vec<String>,
     /// Keld's version.
     pub version: &'static str,
 }
@@ -61,6 +63,7 @@ pub struct StandaloneConsole {
     clusters: Vec<Arc<Cluster>>,
     guard: Guard,
     is_read_only: bool,
+    masked_fields: Vec<String>,
     version: &'static str,
 }
 
@@ -86,11 +89,18 @@ impl StandaloneConsole {
     /// Creates the standalone web console, with one thread for each configured cluster. It connects
     /// to a cluster only when a web page first needs it.
     pub fn start(env: &Env, config: StandaloneConfig) -> Result<Arc<Self>, Failure> {
-        let StandaloneConfig { clusters, users, allowed_hosts, is_read_only, version } = config;
+        let StandaloneConfig {
+            clusters,
+            users,
+            allowed_hosts,
+            is_read_only,
+            masked_fields,
+            version,
+        } = config;
         let clusters = clusters.into_iter().map(Cluster::start).collect::<Result<_, _>>()?;
         let security = HttpSecurity::new(env, Arc::new(users), allowed_hosts, Vec::new());
         let guard = security.guard(Endpoint::Console);
-        Ok(Arc::new(Self { clusters, guard, is_read_only, version }))
+        Ok(Arc::new(Self { clusters, guard, is_read_only, masked_fields, version }))
     }
 
     /// The routes of the pages and their API.
@@ -205,7 +215,9 @@ impl StandaloneConsole {
             return Err(Failure::failed(error).with_hint(hint).into());
         }
         let (runtime, target) = (&cluster.runtime, &cluster.target);
-        let caller = Caller { runtime, client, user, target, read_timeout: READ_TIMEOUT };
+        let masked_fields = self.masked_fields.as_slice();
+        let caller =
+            Caller { runtime, client, user, target, read_timeout: READ_TIMEOUT, masked_fields };
         let result = tokio::select! {
             result = caller.call(handler, head, params) => result,
             error = cluster.outage(), if is_get => Err(error),

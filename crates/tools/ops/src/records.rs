@@ -3,6 +3,7 @@
 mod columns;
 mod export;
 mod export_format;
+mod masking;
 mod pagination;
 mod query;
 mod tail;
@@ -11,6 +12,7 @@ mod write;
 pub use self::columns::{COLUMNS_MAX, Column, InvalidColumn};
 pub use self::export::{Export, ExportChunk, ExportSummary, InvalidSpan, OffsetSpan};
 pub use self::export_format::{ExportFormat, UnknownFormat};
+pub use self::masking::may_alter_cluster;
 pub use self::pagination::{Encoding, Records, sample_encoding};
 pub use self::query::{RecordChunk, RecordQuery, detached};
 pub use self::tail::Tail;

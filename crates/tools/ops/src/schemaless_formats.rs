@@ -34,7 +34,26 @@ pub(crate) enum FormatError {
     MessagePack(&'static str),
 }
 
+/// The formats by the names that `keld consume --value-format` takes.
+const NAMES: [(&str, SchemalessFormat); 5] = [
+    ("int", SchemalessFormat::Int),
+    ("long", SchemalessFormat::Long),
+    ("double", SchemalessFormat::Double),
+    ("uuid", SchemalessFormat::Uuid),
+    ("msgpack", SchemalessFormat::MessagePack),
+];
+
 impl SchemalessFormat {
+    /// Looks up a format by its name, such as `long`.
+    pub fn from_name(name: &str) -> Option<Self> {
+        NAMES.into_iter().find(|(known, _)| *known == name).map(|(_, format)| format)
+    }
+
+    /// The format's name on the command line.
+    pub fn name(self) -> &'static str {
+        NAMES.into_iter().find(|(_, format)| *format == self).map_or("", |(name, _)| name)
+    }
+
     /// Converts `data` to text. MessagePack becomes JSON.
     pub(crate) fn decode(self, data: &[u8]) -> Result<String, FormatError> {
         Ok(match self {

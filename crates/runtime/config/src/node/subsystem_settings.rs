@@ -634,6 +634,8 @@ pub struct ConsoleConfig {
     /// `keld.console.hosts`: the host names under which the web console may be reached, in addition
     /// to those of the node's listeners.
     pub hosts: Vec<String>,
+    /// `keld.console.mask.fields`: the JSON fields and headers that viewers do not see in records.
+    pub masked_fields: Vec<String>,
 }
 
 impl ConsoleConfig {
@@ -641,6 +643,7 @@ impl ConsoleConfig {
         Self {
             is_enabled: parsed.boolean("keld.console.enable"),
             hosts: parsed.list("keld.console.hosts").to_vec(),
+            masked_fields: parsed.list("keld.console.mask.fields").to_vec(),
         }
     }
 }

@@ -375,6 +375,21 @@ fn change_cluster(visitor: &mut Visitor, bootstrap: &str) {
     visitor.answer("Add partitions");
     visitor.see("5 partitions · 1 record");
 
+    visitor.press("Copy topic");
+    visitor.fill("New name", "copied-here");
+    visitor.answer("Copy");
+    visitor.see("copied 1 record from from-here to copied-here");
+    visitor.see("keld consume copied-here");
+    visitor.press("Rename");
+    visitor.fill("New name", "renamed-here");
+    visitor.answer("Rename");
+    visitor.see("keld consume renamed-here");
+    let double = json!({ "value_hex": "4009000000000000" }).to_string();
+    keld(bootstrap, &["produce", "renamed-here", "-J"], &double);
+    visitor.choose("Value decoder", "double");
+    visitor.see("3.125");
+    keld(bootstrap, &["topic", "delete", "renamed-here"], "");
+
     visitor.go("brokers/1?match=log.retention.ms");
     visitor.press("Edit log.retention.ms");
     visitor.fill("Value", "987654321");

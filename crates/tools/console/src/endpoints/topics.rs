@@ -1,11 +1,17 @@
 //! Endpoints that list, describe and change topics.
 
+use keld_env::Env;
+use keld_ops::command_error::Failure;
 use keld_ops::partitioners::growth_warning;
+use keld_ops::progress_reporter::Monitor;
 use keld_ops::shared_arguments::topic_name;
+use keld_ops::shutdown_signal::Stop;
 use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
+use keld_ops::topics::rename::{self, RenameRequest};
 use keld_ops::topics::undelete::{self, UndeleteRequest};
 use keld_ops::topics::usage::{self, UsageRequest};
-use keld_ops::topics::{self, CreateRequest, consumer_groups};
+use keld_ops::topics::{self, CreateRequest, consumer_groups, copy};
+use tokio::sync::oneshot;
 
 use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, flag, get, option, positional, post, reply, reply_with_notes,
@@ -19,6 +25,8 @@ const USAGE: &[Param] = &[TOPIC, ALL, option("over", "--over")];
 const CREATE: &[Param] =
     &[TOPIC, PARTITIONS, option("replicas", "--replicas"), option("config", "--config")];
 const UNDELETE: &[Param] = &[TOPIC, option("as", "--as")];
+const COPY: &[Param] = &[TOPIC, positional("to")];
+const RENAME: &[Param] = &[TOPIC, positional("to"), flag("block_old_name", "--block-old-name")];
 const TRIM: &[Param] = &[TOPIC, option("to", "--to"), flag("execute", "--execute")];
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
@@ -30,8 +38,24 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     post("topics/grow", "topic grow", &[TOPIC, PARTITIONS], |call| Box::pin(grow(call))),
     post("topics/delete", "topic delete", &[TOPIC], |call| Box::pin(delete(call))),
     post("topics/undelete", "topic undelete", UNDELETE, |call| Box::pin(bring_back(call))),
+    post("topics/copy", "topic copy", COPY, |call| Box::pin(copy_topic(call))),
+    post("topics/rename", "topic rename", RENAME, |call| Box::pin(rename_topic(call))),
     post("topics/trim", "topic trim", TRIM, |call| Box::pin(trim(call))),
 ];
+
+/// Collects the notes of a long operation for the response.
+#[derive(Default)]
+struct Notes(Vec<String>);
+
+impl Monitor for Notes {
+    fn note(&mut self, text: &str) {
+        self.0.push(text.to_owned());
+    }
+
+    fn stop_handle(&mut self) -> Result<Stop, Failure> {
+        Ok(Stop::manual().1)
+    }
+}
 
 async fn list(Call { admin, params }: Call) -> Handled {
     let all = params.flag("all")?;
@@ -96,6 +120,46 @@ async fn bring_back(Call { admin, params }: Call) -> Handled {
         allow_data_loss: false,
     };
     reply(undelete::undelete(&admin, &request).await?.into_result()?)
+}
+
+async fn rename_topic(Call { admin, params }: Call) -> Handled {
+    let request = RenameRequest {
+        from: topic_name(&params.required::<String>("topic")?)?,
+        to: topic_name(&params.required::<String>("to")?)?,
+        by_copy: false,
+        blocks_old_name: params.flag("block_old_name")?,
+        is_strict: false,
+    };
+    let env = admin.client().env().clone();
+    detached(&env, async move {
+        let mut notes = Notes::default();
+        let done = rename::rename(&admin, &request, &mut notes).await?;
+        reply_with_notes(done, notes.0)
+    })
+    .await
+}
+
+async fn copy_topic(Call { admin, params }: Call) -> Handled {
+    let from = topic_name(&params.required::<String>("topic")?)?;
+    let to = topic_name(&params.required::<String>("to")?)?;
+    let env = admin.client().env().clone();
+    detached(&env, async move {
+        let mut notes = Notes::default();
+        let done = copy::copy(&admin, &from, &to, &mut notes).await?;
+        reply_with_notes(done, notes.0)
+    })
+    .await
+}
+
+/// Runs `work` to its end even if the browser disconnects, so that no half-done topic is left.
+async fn detached(env: &Env, work: impl Future<Output = Handled> + Send + 'static) -> Handled {
+    let (sender, result) = oneshot::channel();
+    let task = async move {
+        // Sending fails only if the browser has disconnected.
+        sender.send(work.await).ok();
+    };
+    env.spawn.spawn_on(0, "topic operation", Box::pin(task));
+    result.await.map_err(|_| Failure::task_lost())?
 }
 
 async fn trim(Call { admin, params }: Call) -> Handled {

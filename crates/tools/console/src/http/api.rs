@@ -8,12 +8,13 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use keld_http::access::Rule;
+use keld_ops::records::may_alter_cluster;
 
 use super::authentication::SESSION_ENDED;
 use super::{Console, login};
 use crate::api_routes::{self, CallHandler, Handler};
 use crate::cli_connection_option::CommandTarget;
-use crate::handler_dispatch::{Caller, has_dry_run, read_params};
+use crate::handler_dispatch::{Caller, has_dry_run, read_params, shows_records};
 use crate::http_error::HttpError;
 
 /// The timeout for the web console's read-only requests to brokers. It is short so that a dead
@@ -49,9 +50,20 @@ pub(super) async fn serve(
     };
     let session = console.admit_to_api(&head, route.rule).await?;
     let params = read_params(has_dry_run(handler), &head, body).await?;
+    let runtime = console.runtime()?;
+    let client = session.brokers.client("keld-console", session.identity.host());
+
+    let mut masked_fields = console.masked_fields.as_slice();
+    if !masked_fields.is_empty() && console.has_authorizer && shows_records(handler) {
+        let client = client.clone();
+        if runtime.run(async move { may_alter_cluster(&client).await }).await?? {
+            masked_fields = &[];
+        }
+    }
     let caller = Caller {
-        runtime: console.runtime()?,
-        client: session.brokers.client("keld-console", session.identity.host()),
+        runtime,
+        client,
+        masked_fields,
         user: session.user(),
         target: &CommandTarget { bootstrap: broker_access.advertised.clone(), profile: None },
         read_timeout: READ_TIMEOUT,

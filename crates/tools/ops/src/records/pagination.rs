@@ -266,7 +266,9 @@ impl Records {
         };
         if let Some(search) = search.map(Arc::new) {
             // The raw bytes of a schema-encoded value do not contain its numbers as text.
-            match !query.is_raw && source.sample_encoding(&parts).await? == Encoding::Schema {
+            let is_encoded = query.formats.iter().any(Option::is_some)
+                || (!query.is_raw && source.sample_encoding(&parts).await? == Encoding::Schema);
+            match is_encoded {
                 true => source.in_text = Some(search),
                 false => source.search = search,
             }

@@ -10,8 +10,10 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::columns::{Cells, Column};
+use super::masking::mask;
 use crate::json_record::{self, Binary};
 use crate::schema_serde::{Schemas, ValueFormat, schema_headers};
+use crate::schemaless_formats::SchemalessFormat;
 
 /// The maximum number of characters that the record browser shows in one column of a record.
 const CELL_CHARS_MAX: usize = 300;
@@ -41,6 +43,10 @@ pub struct RecordQuery {
     /// Whether to return keys and values as they are stored, without decoding them with their
     /// Schema Registry schema.
     pub is_raw: bool,
+    /// The formats of the key and of the value, if they are binary without a schema.
+    pub formats: [Option<SchemalessFormat>; 2],
+    /// The names of the JSON fields and headers to hide. Searches see them nevertheless.
+    pub masked_fields: Vec<String>,
     /// Whether to leave out the records of aborted and open transactions.
     pub is_read_committed: bool,
     /// Keys, values and header values are truncated to this many bytes.
@@ -67,7 +73,8 @@ pub struct RecordChunk {
     /// `value_schema` is the value's schema ID, `value_problem` its decoding error, and
     /// `value_bytes` its original length if it was truncated. Keys have the same fields, and a
     /// truncated header has `value_bytes`. `columns` holds the text of each field or header that
-    /// the query selects, truncated, or null if the record lacks it.
+    /// the query selects, truncated, or null if the record lacks it. `is_masked` is set if a part of
+    /// the record is hidden.
     pub records: Vec<Value>,
     /// The number of records that the query has scanned so far, whether or not they matched.
     pub looked: u64,
@@ -97,10 +104,12 @@ pub fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
 }
 
 /// Renders records for display.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RecordRenderer {
     /// The cache of schemas for decoding keys and values. `None` if records are shown raw.
     schemas: Option<Mutex<SchemaCache>>,
+    formats: [Option<SchemalessFormat>; 2],
+    masked_fields: Vec<String>,
     bytes_max: usize,
     columns: Vec<Column>,
 }
@@ -120,6 +129,8 @@ impl RecordRenderer {
         let known = |schemas| Mutex::new(SchemaCache { schemas, missing: BTreeSet::new() });
         Self {
             schemas: schemas.map(known),
+            formats: query.formats,
+            masked_fields: query.masked_fields.clone(),
             bytes_max: query.bytes_max,
             columns: query.columns.clone(),
         }
@@ -157,15 +168,32 @@ impl RecordRenderer {
         Some((id, text))
     }
 
+    /// Like [`Self::read`], but a `format` takes the place of the schema. The ID is then `None`.
+    async fn read_as(
+        &self,
+        format: Option<SchemalessFormat>,
+        data: Option<&Bytes>,
+        header: Option<&[u8]>,
+        has_zero_values: bool,
+    ) -> Option<(Option<i32>, Result<String, String>)> {
+        if let Some(format) = format {
+            return Some((None, format.decode(data?).map_err(|error| error.to_string())));
+        }
+        let (id, text) = self.read(data, header, has_zero_values).await?;
+        Some((Some(id), text))
+    }
+
     /// Returns a copy of `record` whose key and value are decoded with their Schema Registry
     /// schemas, where possible, for conditions to test. It includes Protobuf's zero values.
     pub(super) async fn decoded(&self, record: &ConsumerRecord) -> ConsumerRecord {
         self.decode(record.clone(), true).await.0
     }
 
-    /// Decodes the key and the value, and returns whether every part with a schema ID was decoded.
+    /// Decodes and masks the key and the value, and returns whether every encoded part was decoded.
     pub(super) async fn try_decode(&self, record: ConsumerRecord) -> (ConsumerRecord, bool) {
-        self.decode(record, false).await
+        let (mut record, is_decoded) = self.decode(record, false).await;
+        mask(&mut record, &self.masked_fields);
+        (record, is_decoded)
     }
 
     async fn decode(
@@ -175,8 +203,9 @@ impl RecordRenderer {
     ) -> (ConsumerRecord, bool) {
         let mut is_decoded = true;
         let headers = schema_headers(&record);
-        for (data, header) in [&mut record.key, &mut record.value].into_iter().zip(headers) {
-            match self.read(data.as_ref(), header.as_deref(), has_zero_values).await {
+        let parts = [&mut record.key, &mut record.value].into_iter().zip(headers);
+        for ((data, header), format) in parts.zip(self.formats) {
+            match self.read_as(format, data.as_ref(), header.as_deref(), has_zero_values).await {
                 Some((_, Ok(text))) => *data = Some(text.into()),
                 Some((_, Err(_))) => is_decoded = false,
                 None => {}
@@ -189,17 +218,22 @@ impl RecordRenderer {
     pub(super) async fn json(&self, mut record: ConsumerRecord) -> Value {
         let mut notes: Vec<(String, Value)> = Vec::new();
         let [key_header, value_header] = schema_headers(&record);
-        for (name, data, header) in
-            [("key", &mut record.key, key_header), ("value", &mut record.value, value_header)]
-        {
-            match self.read(data.as_ref(), header.as_deref(), false).await {
+        let [key_format, value_format] = self.formats;
+        for (name, data, header, format) in [
+            ("key", &mut record.key, key_header, key_format),
+            ("value", &mut record.value, value_header, value_format),
+        ] {
+            match self.read_as(format, data.as_ref(), header.as_deref(), false).await {
                 Some((id, Ok(text))) => {
-                    notes.push((format!("{name}_schema"), json!(id)));
+                    notes.extend(id.map(|id| (format!("{name}_schema"), json!(id))));
                     *data = Some(text.into());
                 }
                 Some((_, Err(reason))) => notes.push((format!("{name}_problem"), json!(reason))),
                 None => {}
             }
+        }
+        if mask(&mut record, &self.masked_fields) {
+            notes.push(("is_masked".to_owned(), json!(true)));
         }
         if !self.columns.is_empty() {
             let cells = Cells::of(&record);
@@ -243,7 +277,7 @@ mod tests {
 
     #[test]
     fn truncation_respects_character_boundaries() {
-        let shown = RecordRenderer { schemas: None, bytes_max: 5, columns: Vec::new() };
+        let shown = RecordRenderer { bytes_max: 5, ..RecordRenderer::default() };
         for (text, cut, length) in [
             ("short", "short", None),
             ("longer", "longe", Some(6)),
