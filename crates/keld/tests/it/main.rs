@@ -4,6 +4,7 @@ mod apply_command;
 mod backup_restore;
 mod cli_doc_examples;
 mod cli_doc_tasks;
+mod conditional_append;
 mod console_topics;
 mod container;
 mod demo;

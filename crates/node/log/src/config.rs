@@ -79,6 +79,9 @@ pub struct AppendRules {
     pub max_message_bytes: u32,
     /// `max.decompressed.message.bytes`: the maximum size of one record in a compressed batch.
     pub max_decompressed_message_bytes: u32,
+    /// `keld.conditional.append.enable`: whether a client's record must get the offset that its
+    /// header `keld-expected-offset` names.
+    pub is_conditional: bool,
 }
 
 impl Default for LogConfig {
@@ -122,6 +125,7 @@ impl Default for AppendRules {
             timestamp_after_max_ms: 3_600_000,
             max_message_bytes: 1_048_588,
             max_decompressed_message_bytes: 2_147_483_639,
+            is_conditional: false,
         }
     }
 }

@@ -14,6 +14,7 @@ mod append;
 mod boundary_producer_snapshot;
 mod checkpoint_files;
 mod compact;
+mod conditional_append;
 mod flush;
 mod journaling;
 mod late_retry;

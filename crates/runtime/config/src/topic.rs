@@ -141,6 +141,8 @@ pub struct TopicConfig {
     /// `keld.durability`: whether records must be fsynced before they are acknowledged with
     /// `acks=all` and shown to consumers.
     pub durability: Durability,
+    /// `keld.conditional.append.enable`: whether records must get the offsets that they expect.
+    pub conditional_append: bool,
     /// `keld.producer.byte.rate`: the quota shared by all producers of the topic, in bytes per
     /// second per broker. 0 is unlimited.
     pub producer_byte_rate: i64,
@@ -211,7 +213,10 @@ impl TopicConfig {
             segment_index_bytes: parsed.int("segment.index.bytes"),
             segment_jitter_ms: parsed.long("segment.jitter.ms"),
             segment_ms: parsed.long("segment.ms"),
-            unclean_leader_election_enable: parsed.boolean("unclean.leader.election.enable"),
+            // An unclean election would give an offset to two successful conditional appends.
+            unclean_leader_election_enable: parsed.boolean("unclean.leader.election.enable")
+                && !parsed.boolean("keld.conditional.append.enable"),
+            conditional_append: parsed.boolean("keld.conditional.append.enable"),
             durability: durability(parsed),
             producer_byte_rate: parsed.long("keld.producer.byte.rate"),
             consumer_byte_rate: parsed.long("keld.consumer.byte.rate"),

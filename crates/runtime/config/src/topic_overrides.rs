@@ -61,6 +61,16 @@ pub fn validate_topic_override(
              max.compaction.lag.ms ({max})"
         )));
     }
+    if parsed.boolean("keld.conditional.append.enable")
+        && overrides.contains_key("unclean.leader.election.enable")
+        && parsed.boolean("unclean.leader.election.enable")
+    {
+        return Err(ConfigError::Invalid(
+            "keld.conditional.append.enable=true cannot be combined with \
+             unclean.leader.election.enable=true, which gives offsets out twice"
+                .to_owned(),
+        ));
+    }
     let was_tiered = existing
         .get("remote.storage.enable")
         .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));

@@ -1,7 +1,7 @@
 //! Leader appends, which assign offsets, and follower appends, which keep them. Each append is a
 //! single write.
 
-use super::PartitionLog;
+use super::{PartitionLog, conditional_append};
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
 use crate::file_names::SegmentFile;
@@ -134,6 +134,15 @@ impl PartitionLog {
         for batch in batches.iter() {
             let head = Some(batch.header_bytes());
             to_write.push(Batch { header: batch.header, head, rest: &batch.payload });
+        }
+        if self.config.append.is_conditional
+            && rules == ProducerChecks::Client
+            && let Err(unmet) = conditional_append::check(batches)
+        {
+            // A late retry of a write that succeeded fails its condition too, and must not be
+            // reported as refused.
+            let error = self.check_producers(&to_write, rules).err();
+            return self.duplicate_or(error.unwrap_or(AppendError::Invalid(unmet)), batches);
         }
         let mut info = match self.append_batches(&to_write, rules, now_ms) {
             Ok(info) => info,

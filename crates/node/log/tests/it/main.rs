@@ -7,6 +7,7 @@ mod coalesced_append;
 mod compact_crash;
 mod compact_large;
 mod compacting;
+mod conditional_append;
 mod crash;
 mod disk_faults;
 mod durability;

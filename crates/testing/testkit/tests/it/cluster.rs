@@ -6,6 +6,7 @@
 //! Each scenario prints its record count and the longest time without an acknowledgement.
 
 mod admin_under_load;
+mod conditional_append;
 mod cpu_starvation;
 mod crashes;
 mod disk_faults;

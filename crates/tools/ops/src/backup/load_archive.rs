@@ -30,6 +30,10 @@ use crate::text_formatting::{grouped_plural, plural};
 /// would overwrite their saved timestamps.
 pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
+/// The configs that a restore sets after the records. A record's old condition would reject it at
+/// another offset.
+const DEFERRED_CONFIGS: [&str; 2] = [TIMESTAMP_TYPE, "keld.conditional.append.enable"];
+
 /// A request to restore a topic.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
@@ -99,8 +103,10 @@ pub async fn load(
             "run the same command with --resume, before any other producer writes to the topic",
         )
     })?;
-    if let Some(kind) = topic.configs.get(TIMESTAMP_TYPE).filter(|_| is_new && !load.no_configs) {
-        set_timestamp_type(admin, &name, kind).await?;
+    for config in DEFERRED_CONFIGS {
+        if let Some(value) = topic.configs.get(config).filter(|_| is_new && !load.no_configs) {
+            set_config(admin, &name, (config, value.as_str())).await?;
+        }
     }
     Ok(LoadReport {
         topic: name.to_string(),
@@ -209,7 +215,8 @@ async fn create(
 ) -> Result<i32, Failure> {
     let mut topic = NewTopic::new(name.clone()).with_partitions(saved.partitions.max(1));
     topic.replication_factor = replicas;
-    let configs = saved.configs.iter().filter(|(name, _)| *name != TIMESTAMP_TYPE);
+    let configs =
+        saved.configs.iter().filter(|(name, _)| !DEFERRED_CONFIGS.contains(&name.as_str()));
     topic.configs.extend(configs.map(|(name, value)| (name.clone(), value.clone())));
     let mut partitions = saved.partitions;
     for result in admin.create_topics(&[topic], false).await?.into_values() {
@@ -259,10 +266,9 @@ async fn cursors(
     Ok(cursors)
 }
 
-/// Sets `message.timestamp.type`. Call this after loading the records.
-async fn set_timestamp_type(admin: &Admin, name: &TopicName, kind: &str) -> Outcome {
+async fn set_config(admin: &Admin, name: &TopicName, (config, value): (&str, &str)) -> Outcome {
     let resource = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
-    let change = vec![(TIMESTAMP_TYPE.to_owned(), ConfigOperation::Set(kind.to_owned()))];
+    let change = vec![(config.to_owned(), ConfigOperation::Set(value.to_owned()))];
     for result in admin.alter_configs(&[(resource, change)].into(), false).await?.into_values() {
         result?;
     }

@@ -110,6 +110,7 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
                 max_decompressed_message_bytes: config
                     .max_decompressed_message_bytes
                     .unsigned_abs(),
+                is_conditional: config.conditional_append,
             },
         },
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),

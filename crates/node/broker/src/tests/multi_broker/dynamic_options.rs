@@ -42,6 +42,7 @@ const TOPIC: &[Check] = &[
     ("flush.ms=14", "flush_ms: 14,"),
     ("follower.replication.throttled.replicas=*", "throttled_following: All"),
     ("index.interval.bytes=15", "index_interval_bytes: 15,"),
+    ("keld.conditional.append.enable=true", "is_conditional: true"),
     ("keld.consumer.byte.rate=16", "topic quotas: [None, Some(16.0)]"),
     ("keld.producer.byte.rate=17", "topic quotas: [Some(17.0)"),
     ("keld.durability=replicated", "ack_policy: Appended"),

@@ -354,7 +354,12 @@ impl ProduceError {
         if matches!(error, PartitionError::Mirror { .. } | PartitionError::WriteFenced { .. }) {
             refused.message = Some(error.to_string());
         }
-        if is_routine {
+        // Competing writers fail conditional appends all the time.
+        let is_conflict = || {
+            refused.code == ErrorCode::INVALID_RECORD
+                && partition.settings().log.append.is_conditional
+        };
+        if is_routine || is_conflict() {
             tracing::debug!(partition = %partition.topic_partition(), %error, "append refused");
         } else {
             tracing::info!(partition = %partition.topic_partition(), %error, "append refused");
