@@ -27,7 +27,7 @@ const KNOWN: [(&str, &[&str], &str); 0] = [];
 ///
 /// Each entry is a top-level module with its submodules in order. The module's own file comes after
 /// its submodules. If no submodules are listed, all files of the module share one position.
-const BROKER: [(&str, &[&str]); 14] = [
+const BROKER: [(&str, &[&str]); 15] = [
     (
         "common",
         &[
@@ -60,6 +60,7 @@ const BROKER: [(&str, &[&str]); 14] = [
     ("coordinators", &["coordinator_runtime", "share_state", "shares", "transactions"]),
     ("links", &[]),
     ("restore_catalog", &[]),
+    ("erasure", &["pass"]),
     ("membership", &[]),
     ("observability", &["consumer_lag", "diagnostics", "metrics"]),
     ("request_handling", &["authorization", "expansion", "apis", "dispatch"]),

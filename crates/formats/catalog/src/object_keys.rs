@@ -13,6 +13,9 @@ use crate::stored_id::{Id, PartitionKey};
 /// The object store directory that has one subdirectory per restore catalog.
 pub const CATALOGS: &str = "keld/catalog/clusters";
 
+/// The object store directory that has one subdirectory per topic with backup copies.
+pub const COPIES: &str = "keld/catalog/copies";
+
 /// Returns the object store directory that holds a restore catalog's snapshots of the cluster
 /// metadata.
 pub fn metadata(catalog: Id) -> String {
@@ -26,7 +29,7 @@ pub fn marks(catalog: Id) -> String {
 
 /// Returns the object store directory that holds the backup copies of a compacted partition.
 pub fn copies((topic, partition): PartitionKey) -> String {
-    format!("keld/catalog/copies/{topic}/{partition}")
+    format!("{COPIES}/{topic}/{partition}")
 }
 
 /// Returns the object key of the metadata snapshot or offset checkpoint in `directory` that was

@@ -8,6 +8,7 @@
 mod consumer_lag;
 mod deleted_topics;
 mod describe_configs_query;
+mod erasure;
 mod metric_history;
 pub mod otlp;
 mod query_response;
@@ -24,6 +25,7 @@ pub use deleted_topics::{
     GraceStatus, KeptOffset, KeptReplica,
 };
 pub use describe_configs_query::{DiagnosticsQuery, Subject};
+pub use erasure::{ErasureQuery, ErasureStatus};
 pub use metric_history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
 pub use query_response::{
     ClientProfile, DiagnosticsResponse, DiskProfile, LatencyMillis, PartitionProfile, Profile,

@@ -9,6 +9,7 @@ mod backoff;
 pub mod base64;
 mod did_you_mean;
 mod epoch;
+mod erasure;
 mod error_code;
 mod ids;
 mod injected_bug;
@@ -25,6 +26,7 @@ pub use did_you_mean::nearest;
 pub use epoch::{
     BrokerEpoch, ControllerEpoch, Generation, LeaderEpoch, PartitionEpoch, ProducerEpoch,
 };
+pub use erasure::{ErasedOffsets, ErasureList, ErasureOption};
 pub use error_code::ErrorCode;
 pub use ids::{BrokerId, ClusterId, DirectoryId, GroupId, MemberId, ProducerId, TransactionalId};
 pub use injected_bug::InjectedBug;

@@ -40,6 +40,11 @@ const CASES: &[Case] = &[
     plain("topic copy @ @-new -p 3 --partitioner murmur2 --allow-repeats"),
     plain("topic copy @ @-new -p 4 --partitioner murmur2 --cutover --retire-as @-old"),
     plain("topic trim @ --to 2 --execute"),
+    plain("topic erase @ --key k3 --execute"),
+    Case {
+        prepare: &["config set topic:@ cleanup.policy=compact"],
+        ..plain("topic erase @ --where key=k3 --execute")
+    },
     plain("topic grow @ -p 3"),
     plain("topic delete @"),
     plain("topic delete @ --purge"),

@@ -11,6 +11,7 @@ mod common;
 mod controller_client;
 mod coordinators;
 mod data_plane;
+mod erasure;
 mod links;
 mod membership;
 mod network;

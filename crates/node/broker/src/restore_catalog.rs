@@ -27,6 +27,7 @@ pub(crate) use broker_handles::CatalogParts;
 use background_queries::{Jobs, Progress};
 use compacted_log_copier::Copier;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
+use keld_replication::Partition;
 use keld_tiering::StoreRole;
 use restore_tasks::Adoptions;
 use std::sync::Arc;
@@ -57,6 +58,11 @@ impl Catalog {
             copier,
             parts,
         })
+    }
+
+    /// Replaces all backup copies of a partition that this broker leads with one of its current log.
+    pub(crate) async fn replace_copies(&self, partition: &Arc<Partition>) -> Result<(), Problem> {
+        self.copier.replace(partition).await
     }
 
     /// Runs the background tasks that write the restore catalog, copy compacted partitions and fill

@@ -3,6 +3,8 @@
 
 mod background_work_limits;
 mod deletion;
+mod erasure;
+pub(crate) mod erasure_requests;
 mod fault_status;
 pub(crate) mod flush;
 pub(crate) mod manager;

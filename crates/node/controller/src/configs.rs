@@ -14,7 +14,7 @@ use keld_links::validate_marks;
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResource, ConfigResourceType, MetadataRecord, VersionedRecord,
 };
-use keld_types::{BrokerId, ErrorCode, TopicName};
+use keld_types::{BrokerId, ErasureOption, ErrorCode, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
@@ -297,8 +297,13 @@ impl Controller {
             })
             .map(|(name, value)| (name.clone(), Some(value.clone())))
             .collect();
-        let gone: Vec<_> =
-            existing.keys().filter(|name| !new.contains_key(*name)).cloned().collect();
+        // A client that replaces a topic's options does not know its erasure lists.
+        let is_gone = |name: &&String| {
+            !new.contains_key(*name)
+                && (resource.resource_type != ConfigResourceType::Topic
+                    || ErasureOption::parse(name).is_none())
+        };
+        let gone: Vec<_> = existing.keys().filter(is_gone).cloned().collect();
         self.validated(image, resource, &changes, &gone, false)?;
         let changes = changes.into_iter().map(|(name, value)| record(resource, &name, value));
         Ok(changes.chain(gone.iter().map(|name| record(resource, name, None))).collect())
@@ -358,6 +363,11 @@ impl Controller {
                 validate_topic_override(&node, existing, &without_leftovers(existing, all))
                     .map_err(|error| ApiError::config(&error))?;
                 check_tierable(&topic, all)?;
+                if keld_links::is_cluster_internal(&topic)
+                    && all.keys().any(|name| ErasureOption::parse(name).is_some())
+                {
+                    return Err(invalid_config("The records of internal topics cannot be erased."));
+                }
                 validate_marks(&topic, existing, all).map_err(invalid_config)
             }
             ConfigResourceType::Broker => match resource.name.parse::<i32>() {

@@ -8,6 +8,7 @@
 
 mod batch_retention;
 mod block_index;
+mod erase;
 mod error;
 mod hash;
 mod job;
@@ -24,6 +25,8 @@ mod swap;
 mod transactions;
 
 pub(crate) use batch_retention::LastOfProducer;
+pub(crate) use erase::encode_index;
+pub use erase::{EraseError, ErasedSegment, SegmentEraser};
 pub use error::CompactError;
 pub use job::Compaction;
 pub use options::{CompactOptions, CompactStats, Step};

@@ -31,7 +31,10 @@ mod segment_scan;
 mod shutdown_manifest;
 mod txn_index;
 
-pub use compact::{CompactError, CompactOptions, CompactStats, Compaction, Step};
+pub use compact::{
+    CompactError, CompactOptions, CompactStats, Compaction, EraseError, ErasedSegment,
+    SegmentEraser, Step,
+};
 pub use config::{AppendRules, LogConfig};
 pub use directory::{LogDirectory, OpenLog, PartitionDirectory, RenamedLog, UndeleteLog};
 pub use epochs::EpochEndOffset;
@@ -41,10 +44,10 @@ pub use journal::replay::JournalReplay;
 pub use journal::{Journal, JournalWrite};
 pub use keld_record::AppendOrigin;
 pub use log::{
-    AppendInfo, Compactable, DamagedRange, EndMark, ExpectedFiles, ExportedSegment, FetchData,
-    FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend, LocalSegment, LocalTrim,
-    LogStartCheckpoint, PartitionLog, Patch, ReadBounds, RemoteState, ScrubStep, SegmentExport,
-    SegmentRemoval, SegmentScrub, Shutdown, TimestampOffset, TruncatedRecords,
+    AppendInfo, Compactable, DamagedRange, EndMark, ErasureStart, ExpectedFiles, ExportedSegment,
+    FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend, LocalSegment,
+    LocalTrim, LogStartCheckpoint, PartitionLog, Patch, ReadBounds, RemoteState, ScrubStep,
+    SegmentExport, SegmentRemoval, SegmentScrub, Shutdown, TimestampOffset, TruncatedRecords,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

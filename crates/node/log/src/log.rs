@@ -43,7 +43,7 @@ mod truncated_segments;
 mod unsynced_writes;
 
 pub use append::{AppendInfo, LeaderAppend};
-pub use compact::Compactable;
+pub use compact::{Compactable, ErasureStart};
 pub use flush::{FlushJob, FlushOutcome, JournaledFlush};
 pub(crate) use load::LogSetup;
 pub use load::Shutdown;

@@ -191,6 +191,9 @@ pub fn links(options: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
 /// Whether an option's value must be hidden. Unknown options count as sensitive.
 pub fn is_secret(scope: Scope, name: &str) -> bool {
     let base = || listener_base_name(name).and_then(|base| definition(Scope::Broker, base));
+    if scope == Scope::Topic && keld_types::ErasureOption::parse(name).is_some() {
+        return false;
+    }
     definition(scope, name)
         .or_else(base)
         .or_else(|| link_row(name))

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use keld_types::ErasureOption;
+
 use crate::definition::Scope;
 use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
@@ -37,6 +39,14 @@ pub fn validate_topic_override(
     overrides: &BTreeMap<String, String>,
 ) -> Result<(), ConfigError> {
     for (name, value) in overrides {
+        if let Some(option) = ErasureOption::parse(name) {
+            if existing.get(name) == Some(value) || option.accepts(value) {
+                continue;
+            }
+            return Err(ConfigError::Invalid(format!(
+                "Invalid value for {name}, which only `keld topic erase` sets"
+            )));
+        }
         let Some(row) = definition(Scope::Topic, name) else {
             return Err(ConfigError::Invalid(format!("Unknown topic config name: {name}")));
         };

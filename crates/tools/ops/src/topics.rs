@@ -5,6 +5,7 @@ pub mod consumer_groups;
 pub mod copy;
 pub mod delete_records;
 pub mod deleted;
+pub mod erase;
 mod group_positions;
 pub mod rename;
 pub mod repartition;

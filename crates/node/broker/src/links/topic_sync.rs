@@ -12,7 +12,7 @@ use keld_links::{
     LocalTopic, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, MirrorOptions, MirrorSelection,
     NameFilter, ProblemKind, SourceTopic, Step, TopicProblem, is_cluster_internal, plan,
 };
-use keld_types::{ErrorCode, LeaderEpoch, TopicName};
+use keld_types::{ErasureOption, ErrorCode, LeaderEpoch, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use keld_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -295,18 +295,39 @@ impl Pass<'_> {
     async fn sync_settings(&mut self, mirrors: &[TopicName]) -> Result<(), ClientError> {
         let described = self.source_settings(mirrors).await?;
         let image = self.shared.node_context.image();
-        let changed = described.into_iter().filter_map(|(name, entries)| {
-            let own = image.config(&keld_metadata::ConfigResource::topic(name.as_str()))?;
+        let mut changed = Vec::new();
+        for (name, entries) in described {
+            let own = image.config(&keld_metadata::ConfigResource::topic(name.as_str()));
+            let Some(own) = own else { continue };
             // The topic may have been promoted while the request was in flight.
-            let is_mirror = MirrorOptions::of(Some(own)).link.as_deref() == Some(&*self.link.name);
-            let changes = mirror_topic_configs::changes(&self.link.config, own, &entries);
-            (is_mirror && !changes.is_empty()).then_some((name, changes))
-        });
-        let changed: Vec<_> = changed.collect();
+            if MirrorOptions::of(Some(own)).link.as_deref() != Some(&*self.link.name) {
+                continue;
+            }
+
+            let mut changes = mirror_topic_configs::changes(&self.link.config, own, &entries);
+            for entry in entries.iter().filter(|entry| !own.contains_key(&entry.name)) {
+                changes.extend(self.erasure_list(&name, &entry.name).await?);
+            }
+            if !changes.is_empty() {
+                changed.push((name, changes));
+            }
+        }
         if !changed.is_empty() {
             self.alter(changed).await;
         }
         Ok(())
+    }
+
+    /// Reads the source's `option` if it is an erasure list, whose value is sent only on request.
+    /// A mirror has the source's offsets and epochs, so it applies the same list.
+    async fn erasure_list(&self, mirror: &TopicName, option: &str) -> Result<Changes, ClientError> {
+        let source = ErasureOption::parse(option).and_then(|_| self.link.source_name(mirror));
+        let Some(source) = source else { return Ok(Changes::new()) };
+
+        let resource = [ConfigResource::new(ConfigResourceType::Topic, source.as_str())];
+        let described = self.link.source.admin.describe_config(&resource, option).await?;
+        let values = described.into_values().filter_map(|entry| entry.value);
+        Ok(values.map(|value| (option.to_owned(), Some(value))).collect())
     }
 }
 

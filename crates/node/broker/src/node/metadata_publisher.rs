@@ -22,6 +22,7 @@ use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
 use crate::data_plane::replicas::settings::settings_of;
 use crate::data_plane::replicas::throttles::Throttles;
 use crate::data_plane::schema_validation_settings::SchemaRules;
+use crate::erasure::Eraser;
 use crate::links::Links;
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::liveness::Liveness;
@@ -93,6 +94,7 @@ pub(crate) struct PublisherParts {
     pub(crate) touched: Arc<DirtyPartitions>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) cleaner: Arc<Cleaner>,
+    pub(crate) eraser: Arc<Eraser>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) share_states: Arc<ShareStates>,
@@ -208,6 +210,7 @@ impl Publisher {
         self.parts.schemas.follow(&self.node_context.config(), loaded);
         self.parts.links.follow(loaded);
         self.parts.tiering.iter().for_each(|tiering| tiering.follow(loaded));
+        self.parts.eraser.follow(loaded);
         self.parts.writer.published();
     }
 

@@ -21,6 +21,7 @@ use crate::data_plane::replicas::storage_queries::StorageQueries;
 use crate::data_plane::replicas::task_runs::TaskRuns;
 use crate::data_plane::replicas::throttles::Throttles;
 use crate::data_plane::schema_validation_settings::SchemaRules;
+use crate::erasure::{Eraser, EraserParts};
 use crate::links::Links;
 use crate::membership::disk_watch::DiskWatch;
 use crate::membership::leaderless_replicas::LeaderlessReplicas;
@@ -104,6 +105,7 @@ pub(super) struct Coordinators {
     pub(super) shares: Arc<Shares>,
     pub(super) links: Arc<Links>,
     pub(super) catalog: Option<Arc<Catalog>>,
+    eraser: Arc<Eraser>,
     producer_ids: Arc<ProducerIds>,
     share_persister: Arc<Persister>,
 }
@@ -274,10 +276,21 @@ impl Coordinators {
                 reader,
             })
         });
+        let eraser = Eraser::new(EraserParts {
+            node_context: Arc::clone(&base.node_context),
+            logs: Arc::clone(&data_plane.logs),
+            partitions: Arc::clone(&data_plane.partitions),
+            moves: Arc::clone(&data_plane.moves),
+            cleaner: Arc::clone(&data_plane.cleaner),
+            remote: base.remote.clone(),
+            reader: data_plane.reader.clone(),
+            catalog: catalog.clone(),
+        });
         Self {
             groups,
             transactions,
             catalog,
+            eraser,
             share_states,
             shares,
             links,
@@ -363,6 +376,7 @@ impl Components {
             touched: Arc::clone(&data_plane.touched),
             fetchers: Arc::clone(&data_plane.fetchers),
             cleaner: Arc::clone(&data_plane.cleaner),
+            eraser: Arc::clone(&coordinators.eraser),
             groups: Arc::clone(&coordinators.groups),
             transactions: Arc::clone(&coordinators.transactions),
             share_states: Arc::clone(&coordinators.share_states),
@@ -438,6 +452,7 @@ impl Components {
                 quotas: Arc::clone(&base.quotas),
                 links: Arc::clone(&coordinators.links),
                 catalog: coordinators.catalog.clone(),
+                eraser: Arc::clone(&coordinators.eraser),
                 diagnostics: Arc::clone(diagnostics),
                 storage: Arc::new(StorageQueries {
                     node_context: Arc::clone(&base.node_context),

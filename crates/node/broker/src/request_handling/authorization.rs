@@ -13,6 +13,7 @@ mod acls_and_credentials;
 mod admin;
 mod cluster;
 mod configs;
+pub(crate) mod erasure;
 mod group_describe;
 mod groups;
 pub(crate) mod links;

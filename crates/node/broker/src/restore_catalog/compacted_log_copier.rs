@@ -6,7 +6,7 @@
 //! has grown well beyond the compacted log, or can no longer be continued. If the log was
 //! truncated below the copy's end, the new generation is marked as a fork.
 
-use super::broker_handles::CatalogParts;
+use super::broker_handles::{CatalogParts, cluster_problem};
 use super::cluster_description::{SCHEMAS_TOPIC, storage_of};
 use super::object_io::store_problem;
 use crate::tiering::shared_handles::BackupPart;
@@ -18,7 +18,7 @@ use keld_log::ReadBounds;
 use keld_object_store::ObjectStore;
 use keld_record::stored_batches;
 use keld_replication::{Partition, Role};
-use keld_types::{LeaderEpoch, Offset, PartitionIndex};
+use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -30,6 +30,8 @@ const CHUNK_BYTES: usize = 16 << 20;
 /// The number of small objects after which a compacted partition's copy in the store is replaced by
 /// a new full copy. This bounds the number of requests in a restore.
 const SMALL_CHUNKS_MAX: u64 = 1_500;
+/// The most renames in a row, without a copy in between, across which a topic's copies are found.
+const RENAMES_MAX: usize = 32;
 /// How often new schemas are copied. They must reach the store before the records that use them,
 /// or a restored registry would give their IDs to other schemas.
 const SCHEMAS_INTERVAL: Duration = Duration::from_millis(250);
@@ -168,6 +170,44 @@ impl Copier {
             result = result.and(self.copy(key, &partition, leader_epoch).await);
         }
         result
+    }
+
+    /// Begins a new generation, and deletes all earlier ones, also those under the topic's earlier
+    /// IDs. They can hold erased records at offsets that compaction has removed from every replica.
+    pub(super) async fn replace(&self, partition: &Arc<Partition>) -> Result<(), Problem> {
+        let _turn = self.turn.lock().await;
+        let store = self.parts.store();
+        let key = Id::of_partition(partition.id());
+        let image = self.parts.node_context.image();
+        let topic = &partition.topic_partition().topic;
+        let listed = store.list_directories(object_keys::COPIES).await.map_err(store_problem)?;
+        let stored = listed.iter().filter_map(|name| name.parse::<Id>().ok()).map(Id::topic_id);
+        for id in earlier_ids(partition.topic_id(), stored.collect()) {
+            let earlier = (id.into(), key.1);
+            delete(store, earlier, list(store, earlier).await?).await?;
+        }
+
+        // The topic may have had another cleanup policy, so the store is asked in any case.
+        let old = list(store, key).await?;
+        let Some(newest) = old.iter().max().copied() else { return Ok(()) };
+        let Role::Leader(leadership) = partition.role() else {
+            return Err(cluster_problem("the partition's leader changed"));
+        };
+
+        let node = self.parts.node_context.config();
+        let storage = storage_of(&node, &image, topic);
+        self.parts.remote.store.may_write().await.map_err(store_problem)?;
+        if storage == Some(Storage::Copied) && node.catalog.interval_ms > 0 {
+            // A last chunk that ends before every log start is never continued.
+            let last = Some(Chunk { end: -1, ..newest });
+            self.copies().insert(key, CopyState { last, ..CopyState::new(leadership.epoch, None) });
+            let copied = self.copy(key, partition, leadership.epoch).await;
+            if copied.is_err() {
+                self.copies().remove(&key);
+            }
+            copied?;
+        }
+        delete(store, key, old).await
     }
 
     async fn copy(
@@ -319,6 +359,23 @@ fn read(
         }
     }
     Ok((chunk.freeze(), next.get(), epoch))
+}
+
+/// Those of `stored` that the topic `id` had before it was renamed or undeleted.
+fn earlier_ids(id: TopicId, mut stored: Vec<TopicId>) -> Vec<TopicId> {
+    // A name that the topic had only briefly may have no copy.
+    let precedes = |earlier: TopicId, later: TopicId| {
+        let renamed = std::iter::successors(Some(earlier), |id| Some(id.after_rename()));
+        renamed.take(RENAMES_MAX).any(|id| later.continues(id))
+    };
+
+    let mut found = vec![id];
+    while let Some(index) =
+        stored.iter().position(|earlier| found.iter().any(|later| precedes(*earlier, *later)))
+    {
+        found.push(stored.swap_remove(index));
+    }
+    found.split_off(1)
 }
 
 /// Batches of the oldest formats have no leader epoch.

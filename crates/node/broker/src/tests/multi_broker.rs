@@ -5,6 +5,7 @@ mod audit;
 mod dedicated_controller;
 mod disk_loss;
 mod dynamic_options;
+mod erasure;
 mod failover;
 mod follower_fetching;
 mod idle_partitions;

@@ -5,6 +5,7 @@ mod turning_off;
 
 use super::background_work_limits::ConcurrencyLimit;
 use super::deletion::{Deleter, ROUND_SEGMENTS_MAX};
+use super::erasure::ErasureRound;
 use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata::MetadataLoading;
 use super::planner_input::{ReplicaView, policy_of, topic_config};
@@ -116,6 +117,17 @@ impl ReplicaTasks {
         memory.adopting_since_ms = is_adopting.then(|| memory.adopting_since_ms.unwrap_or(now_ms));
         let is_overdue =
             memory.adopting_since_ms.map(|since| now_ms - since > ADOPTION_TOLERANCE_MS);
+        if !is_adopting {
+            let erasure = ErasureRound {
+                remote: &self.remote,
+                uploader: &self.uploader,
+                deleter: &self.deleter,
+                replica,
+                partition: &round.partition,
+                state: &round.view.state,
+            };
+            erasure.run().await;
+        }
         if !round.is_enabled && is_overdue != Some(false) {
             return self.turn_off(round, memory).await;
         }

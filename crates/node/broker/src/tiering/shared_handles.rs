@@ -1,6 +1,7 @@
 //! The handles that every part of tiered storage shares: the store, the segment metadata and the
 //! current faults.
 
+use super::erasure_requests::ErasureRequests;
 use super::fault_status::{FaultSlot, Faults, PartitionWork, StoreWork};
 use super::metadata::RemoteMetadata;
 use super::object_store_access::StoreClient;
@@ -10,8 +11,8 @@ use crate::controller_client::TopicCreator;
 use keld_config::TieringOptions;
 use keld_diagnostics::{FaultKind, RestorePoint};
 use keld_object_store::ObjectStore;
-use keld_types::TopicIdPartition;
-use std::collections::BTreeMap;
+use keld_types::{TopicIdPartition, Uuid};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
@@ -38,6 +39,7 @@ pub(crate) enum RecoveryCause {
 pub(crate) struct RemoteStorage {
     pub(crate) store: Arc<RemoteStore>,
     pub(crate) metadata: Arc<RemoteMetadata>,
+    pub(crate) erasures: ErasureRequests,
     pub(super) node_context: Arc<NodeContext>,
     pub(super) faults: Arc<Faults>,
     /// The tiered storage options at startup.
@@ -71,6 +73,7 @@ impl RemoteStorage {
         Some(Arc::new(Self {
             store: Arc::new(store),
             metadata,
+            erasures: ErasureRequests::default(),
             node_context: context(),
             faults,
             initial_options: options,
@@ -86,6 +89,18 @@ impl RemoteStorage {
     /// Calls `read` with the current tiered storage options, some of which can change at run time.
     pub(super) fn option<T>(&self, read: impl FnOnce(&TieringOptions) -> T) -> T {
         read(self.node_context.config().tiering.as_ref().unwrap_or(&self.initial_options))
+    }
+
+    /// Makes the tasks of all replicas run now.
+    pub(crate) fn run_tasks_now(&self) {
+        self.wakeup.notify_one();
+    }
+
+    /// The IDs of the segments that readers can ask for.
+    pub(crate) fn finished_segment_ids(&self) -> BTreeSet<Uuid> {
+        self.metadata.with_state(|state| {
+            state.partitions().flat_map(|it| it.segments.finished()).map(|it| it.id).collect()
+        })
     }
 
     /// Reports why `part` is not up to date in the store, or with `None` that it is.

@@ -16,7 +16,7 @@ use keld_tiering::{
     Manifest, MetadataRecord, ObjectKind, RemotePartition, RemoteSegment, SegmentIndexes,
     SegmentState,
 };
-use keld_types::{InjectedBug, LeaderEpoch, Offset};
+use keld_types::{InjectedBug, LeaderEpoch, Offset, Uuid};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -56,13 +56,26 @@ impl Uploader {
         leader_epoch: LeaderEpoch,
         base_offset: Offset,
     ) -> Result<(), TaskError> {
-        let RemoteStorage { store, metadata, node_context, .. } = &*self.remote;
+        let RemoteStorage { store, node_context, .. } = &*self.remote;
         let _permit = self.concurrency.enter(self.remote.option(|it| it.uploads_max)).await;
         store.may_upload().await?;
         let exporter = Arc::clone(replica);
         let export = move || exporter.export_segment(base_offset);
         let exported = node_context.env.block("export a segment", export).await;
         let local = exported.transpose()?.flatten().ok_or(TaskError::Interrupted)?;
+        self.upload_exported(replica, partition, leader_epoch, local).await.map(drop)
+    }
+
+    /// Uploads `local` as a new segment of the partition, and returns its ID.
+    pub(super) async fn upload_exported(
+        &self,
+        replica: &Arc<Partition>,
+        partition: &RemotePartition,
+        leader_epoch: LeaderEpoch,
+        local: ExportedSegment,
+    ) -> Result<Uuid, TaskError> {
+        let metadata = &self.remote.metadata;
+        let base_offset = local.base_offset;
         let segment = self.describe(&local)?;
         let attempt = Attempt { replica, leader_epoch, partition, segment, local };
         if !attempt.is_leader() {
@@ -83,7 +96,7 @@ impl Uploader {
         }
         let (partition, bytes) = (replica.topic_partition(), attempt.local.size);
         tracing::debug!(%partition, %base_offset, bytes, "segment uploaded");
-        Ok(())
+        Ok(attempt.segment.id)
     }
 
     fn describe(&self, local: &ExportedSegment) -> Result<RemoteSegment, TaskError> {

@@ -357,7 +357,11 @@ impl FilterBuffers {
 
 /// Appends to `out` a batch made of `header` and `records`, compressed with the header's codec.
 /// Fills in the batch length and the checksum.
-fn write(header: &mut BatchHeader, records: &[u8], out: &mut Vec<u8>) -> Result<(), FilterError> {
+pub(super) fn write(
+    header: &mut BatchHeader,
+    records: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), FilterError> {
     let id = header.attributes.compression_id();
     let codec =
         header.compression().ok_or_else(|| FilterError::Build(format!("unknown codec {id}")))?;

@@ -5,6 +5,8 @@
 //! files ([`PartitionLog::commit_compaction`](crate::PartitionLog)), holding the lock only for the
 //! renames (see `swap`). The caller schedules the steps, so it can throttle or cancel the work.
 
+mod erasure;
+
 use super::batch_retention::{
     Decision, FilterBuffers, FilterError, FilterOutcome, FilterRules, Payload, RecordCounts,
     RecordFilter, empty,
@@ -24,7 +26,7 @@ use super::transactions::Transactions;
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::file_names::{self, FileMark, SegmentFile};
-use crate::txn_index;
+use crate::txn_index::{self, AbortedTxn};
 use keld_env::OpenMode;
 use keld_record::BatchHeader;
 use keld_types::{Offset, TopicPartition};
@@ -180,7 +182,10 @@ impl Compaction {
         self.plan.shared.check()?;
         match std::mem::replace(&mut self.stage, Stage::Done) {
             Stage::Begin => self.begin(),
-            Stage::Map => self.map(),
+            Stage::Map => match self.plan.erased.clone() {
+                Some(offsets) => self.find_erased(&offsets),
+                None => self.map(),
+            },
             Stage::Filter(filtering) => self.filter(filtering),
             stage @ Stage::Commit { .. } => {
                 self.stage = stage;
@@ -221,21 +226,14 @@ impl Compaction {
         // Recovery must never begin among segments that have gaps.
         self.plan.shared.write_checkpoints()?;
         self.remove_leftovers()?;
+        if self.is_erasure() {
+            self.stage = Stage::Map;
+            return Ok(Step::Worked { bytes: 0 });
+        }
+
         let mut aborted = Vec::new();
         for base in &self.plan.bases {
-            let path = SegmentFile::TxnIndex.path(&self.plan.dir, *base);
-            let Some(file) = open(&self.plan.shared, &path, OpenMode::Read)? else { continue };
-            let read = txn_index::for_each(file.as_ref(), |_, txn| {
-                aborted.push(txn);
-                true
-            });
-            match read {
-                Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    return Err(self.plan.uncleanable(format!("{}: {error}", path.display())));
-                }
-                Err(error) => return Err(self.plan.shared.failure("read", &path, error).into()),
-            }
+            aborted.extend(self.read_aborted(*base)?);
         }
         self.fresh_transactions = Transactions::new(aborted);
         self.transactions = self.fresh_transactions.clone();
@@ -245,6 +243,26 @@ impl Compaction {
             self.stage = Stage::Map;
         }
         Ok(Step::Worked { bytes: 0 })
+    }
+
+    /// Reads the aborted transactions whose markers are in the segment at `base`.
+    fn read_aborted(&self, base: Offset) -> Result<Vec<AbortedTxn>, CompactError> {
+        let mut aborted = Vec::new();
+        let path = SegmentFile::TxnIndex.path(&self.plan.dir, base);
+        let Some(file) = open(&self.plan.shared, &path, OpenMode::Read)? else {
+            return Ok(aborted);
+        };
+        let read = txn_index::for_each(file.as_ref(), |_, txn| {
+            aborted.push(txn);
+            true
+        });
+        match read {
+            Ok(()) => Ok(aborted),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                Err(self.plan.uncleanable(format!("{}: {error}", path.display())))
+            }
+            Err(error) => Err(self.plan.shared.failure("read", &path, error).into()),
+        }
     }
 
     /// Removes `.cleaned` files that an interrupted compaction left behind. If they stayed,
@@ -392,9 +410,12 @@ impl Compaction {
         let (base, created_ms) = (first.base, last.created_ms);
         let last = members.iter().rposition(|source| source.size > 0);
         let last = last.map(|index| sources.start + index);
+        // An erasure keeps every transaction marker, and so every entry of the index.
+        let aborted = if self.is_erasure() { self.read_aborted(base)? } else { Vec::new() };
         let CompactionPlan { shared, dir, config, .. } = &self.plan;
         let output = SegmentWriter::create(shared, dir, (base, created_ms), config)?;
-        let output = output.ok_or_else(|| self.aborted())?;
+        let mut output = output.ok_or_else(|| self.aborted())?;
+        aborted.into_iter().for_each(|txn| output.push_aborted(txn));
         self.reader.seek(sources.start);
         self.stage = Stage::Filter(Box::new(Filtering { group, output, last }));
         Ok(Step::Worked { bytes: 0 })
@@ -458,6 +479,10 @@ impl Compaction {
         ends_group: bool,
         output: &mut SegmentWriter,
     ) -> Result<(), CompactError> {
+        if let Some(offsets) = self.plan.erased.clone() {
+            return self.erase_batch(source, header, &offsets, output);
+        }
+
         let is_discardable = if header.is_control() {
             let kind = self.reader.control_kind(&self.plan, source, header)?;
             let verdict = self.transactions.on_control(header, kind);
@@ -549,6 +574,11 @@ impl Compaction {
         let rest = output.buffer().len() as u64;
         let finished = output.finish(&self.plan.shared, has_old_txns)?;
         let (segment, kinds) = finished.ok_or_else(|| self.aborted())?;
+        if kinds.contains(&SegmentFile::TxnIndex) {
+            // Otherwise a power loss could keep the `.log.swap` and lose this index, without which
+            // aborted records count as committed. The other indexes can be rebuilt.
+            self.sync_dir()?;
+        }
         self.stats.bytes_before += before;
         self.stats.bytes_after += segment.size;
         self.stats.bytes_written += rest;
@@ -600,9 +630,11 @@ impl Compaction {
     /// Checkpoints the end of the compacted range, where the next compaction starts.
     fn finish(&mut self) -> Result<Step, CompactError> {
         self.plan.check()?;
-        let shared = &self.plan.shared;
-        shared.cleaned.set(&self.plan.partition, self.rules.mapped_end);
-        shared.write_cleaned()?;
+        if !self.is_erasure() {
+            let shared = &self.plan.shared;
+            shared.cleaned.set(&self.plan.partition, self.rules.mapped_end);
+            shared.write_cleaned()?;
+        }
         self.stage = Stage::Done;
         Ok(Step::Worked { bytes: 0 })
     }

@@ -6,7 +6,7 @@ use super::error::CompactError;
 use crate::config::LogConfig;
 use crate::directory_state::DirectoryState;
 use crate::file_names::SegmentFile;
-use keld_types::{Offset, ProducerId, TopicPartition};
+use keld_types::{ErasedOffsets, Offset, ProducerId, TopicPartition};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -47,6 +47,9 @@ pub(crate) struct CompactionPlan {
     /// The exclusive end offset of the range to compact, always a segment's base offset.
     pub(crate) end: Offset,
     pub(crate) last: BTreeMap<ProducerId, LastOfProducer>,
+    /// The records to erase. If set, no other record is removed, and `sources` has only the
+    /// segments that may hold one.
+    pub(crate) erased: Option<Arc<ErasedOffsets>>,
     /// Cancels the compaction. Set when the log is truncated, moved, deleted or closed.
     pub(crate) is_cancelled: Arc<AtomicBool>,
 }

@@ -13,7 +13,8 @@ use crate::compact::{
 use crate::error::LogError;
 use crate::file_names::{FileMark, SegmentFile};
 use keld_env::File;
-use keld_types::Offset;
+use keld_types::{ErasedOffsets, Offset};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -50,6 +51,17 @@ impl Compactable {
     pub fn is_due(&self, min_ratio: f64) -> bool {
         (self.delay_ms > 0 && self.cleanable_bytes > 0) || self.dirty_ratio() > min_ratio
     }
+}
+
+/// The result of [`PartitionLog::start_erasure`].
+#[derive(Debug)]
+pub enum ErasureStart {
+    /// No local segment has a listed offset.
+    Unaffected,
+    /// An affected segment is not synced yet. The caller flushes the log and tries again.
+    AwaitsFlush,
+    /// The caller runs this compaction.
+    Started(Box<Compaction>),
 }
 
 /// The log's state for a running compaction. Dropping it cancels the compaction.
@@ -162,6 +174,12 @@ impl PartitionLog {
         Ok(Some(found))
     }
 
+    /// Whether compaction may have removed records that the log would otherwise have, whatever the
+    /// cleanup policy is now.
+    pub fn has_been_compacted(&self) -> bool {
+        self.shared.cleaned.get(&self.partition).is_some_and(|end| end > self.log_start)
+    }
+
     /// Returns the first offset that is not compacted yet. This is the offset in the cleaner
     /// checkpoint if that is valid, or else the log start offset.
     fn first_dirty(&self) -> Offset {
@@ -252,20 +270,65 @@ impl PartitionLog {
         if found.first_dirty >= end {
             return Ok(None);
         }
-        // The swap syncs the directory, and so this removal, before it replaces a segment.
-        let removed = self.remove_leases(|base| base < end);
-        self.note(removed)?;
-        let bases: Vec<Offset> = self.segments.keys().copied().collect();
-        let mut sources = Vec::new();
-        for (index, base) in bases.iter().enumerate() {
-            let Some(segment) = self.segments.get(base).filter(|_| *base < end) else { break };
-            sources.push(SourceSegment {
-                base: *base,
-                size: segment.size,
-                end: bases.get(index + 1).copied().unwrap_or(self.log_end),
-                created_ms: segment.created_ms,
-            });
+        let sources = self.segment_sources().filter(|source| source.base < end).collect();
+        let plan = self.plan_compaction(sources, found.first_dirty..end)?;
+        Ok(Some(Compaction::new(plan, options)))
+    }
+
+    /// Starts a compaction that removes only the records in `offsets`, whatever the cleanup policy.
+    /// Rolls the active segment first if it may hold one, and cancels any running compaction.
+    pub fn start_erasure(
+        &mut self,
+        offsets: &Arc<ErasedOffsets>,
+        options: &CompactOptions,
+    ) -> Result<ErasureStart, LogError> {
+        self.check_usable()?;
+        self.forget_missing()?;
+        if let Some(range) = self.damaged.first() {
+            return Err(self.damaged_error(*range));
         }
+
+        let is_affected = |source: &SourceSegment| {
+            source.size > 0 && offsets.overlaps(&(source.base..source.end))
+        };
+        let sources: Vec<SourceSegment> = self.segment_sources().filter(is_affected).collect();
+        let (Some(first), Some(last)) = (sources.first().copied(), sources.last().copied()) else {
+            return Ok(ErasureStart::Unaffected);
+        };
+        if last.base == self.active_base() {
+            self.roll(options.now_ms)?;
+            return Ok(ErasureStart::AwaitsFlush);
+        }
+        if self.recovery_point() < last.end {
+            return Ok(ErasureStart::AwaitsFlush);
+        }
+
+        let interrupted = self.interrupt_compaction();
+        self.note(interrupted)?;
+        let plan = self.plan_compaction(sources, first.base..last.end)?;
+        let plan = CompactionPlan { erased: Some(Arc::clone(offsets)), ..plan };
+        Ok(ErasureStart::Started(Box::new(Compaction::new(plan, options))))
+    }
+
+    fn segment_sources(&self) -> impl Iterator<Item = SourceSegment> + '_ {
+        let ends = self.segments.keys().skip(1).copied().chain([self.log_end]);
+        self.segments.iter().zip(ends).map(|((base, segment), end)| SourceSegment {
+            base: *base,
+            size: segment.size,
+            end,
+            created_ms: segment.created_ms,
+        })
+    }
+
+    /// Makes the compaction of `sources`, which are sealed and durable, the running one.
+    fn plan_compaction(
+        &mut self,
+        sources: Vec<SourceSegment>,
+        dirty: Range<Offset>,
+    ) -> Result<CompactionPlan, LogError> {
+        // The swap syncs the directory, and so this removal, before it replaces a segment.
+        let removed = self.remove_leases(|base| base < dirty.end);
+        self.note(removed)?;
         let last = self.producers.entries().iter().map(|(id, entry)| {
             let data = entry.window.last().map(|batch| batch.last_offset);
             (*id, LastOfProducer { data, epoch: entry.producer_epoch })
@@ -276,19 +339,19 @@ impl PartitionLog {
         self.shared.raise_recovery_point(&self.partition, self.recovery_point());
         let token = Arc::new(AtomicBool::new(false));
         self.compacting.is_cancelled = Some(Arc::clone(&token));
-        let plan = CompactionPlan {
+        Ok(CompactionPlan {
             shared: Arc::clone(&self.shared),
             partition: self.partition.clone(),
             dir: self.dir.to_path_buf(),
             config: self.config.clone(),
             sources,
-            bases,
-            first_dirty: found.first_dirty,
-            end,
+            bases: self.segments.keys().copied().collect(),
+            first_dirty: dirty.start,
+            end: dirty.end,
             last,
+            erased: None,
             is_cancelled: token,
-        };
-        Ok(Some(Compaction::new(plan, options)))
+        })
     }
 
     /// Performs the next file rename that swaps in a compacted segment. Call it when a compaction
@@ -304,7 +367,7 @@ impl PartitionLog {
         if !is_ours {
             return Err(compaction.aborted());
         }
-        if !self.config.compact {
+        if !self.config.compact && !compaction.is_erasure() {
             let interrupted = self.interrupt_compaction();
             self.note(interrupted)?;
             return Err(compaction.aborted());

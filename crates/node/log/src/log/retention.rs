@@ -244,6 +244,14 @@ pub struct SegmentRemoval {
 }
 
 impl SegmentRemoval {
+    /// Durably removes the files of all deleted and replaced segments, without waiting for
+    /// `file.delete.delay.ms`. Blocks on I/O.
+    pub fn remove_all(&self) -> Result<(), LogError> {
+        self.run()?;
+        self.remove_due(i64::MAX)?;
+        self.shared.sync_dir(&self.dir)
+    }
+
     /// Renames the files of removed segments, and the snapshots at their base offsets, to
     /// `.deleted`. Blocks on I/O.
     pub fn run(&self) -> Result<(), LogError> {

@@ -7,11 +7,11 @@
 use super::PartitionLog;
 use super::boundary_producer_snapshot::SnapshotSource;
 use crate::checkpoint;
+use crate::compact::encode_index;
 use crate::config::LogConfig;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
-use crate::index::{Index, IndexEntry};
 use crate::remote_indexes::decode_aborted;
 use crate::segment::Segment;
 use crate::segment_scan::{HeaderScan, ScanError, scan_window};
@@ -130,8 +130,8 @@ impl SegmentExport {
             size: self.size,
             max_timestamp: segment.max_timestamp.map_or(-1, |max| max.timestamp),
             file: Arc::clone(&self.file),
-            offset_index: encode(&segment.offsets),
-            time_index: encode(&segment.times),
+            offset_index: encode_index(&segment.offsets),
+            time_index: encode_index(&segment.times),
             producer_snapshot: self.snapshot.load()?.bytes,
             transaction_index: self.transaction_index()?,
             leader_epochs: checkpoint::encode_epochs(self.epochs.entries()).into(),
@@ -184,13 +184,4 @@ impl SegmentExport {
         }
         Ok((!bytes.is_empty()).then(|| bytes.into()))
     }
-}
-
-fn encode<E: IndexEntry>(index: &Index<E>) -> Bytes {
-    let mut bytes = Vec::new();
-    if let Index::Memory(entries) = index {
-        bytes.reserve(entries.len() * E::SIZE);
-        entries.iter().for_each(|entry| entry.encode(&mut bytes));
-    }
-    bytes.into()
 }

@@ -12,6 +12,7 @@ mod crash;
 mod disk_faults;
 mod durability;
 mod epoch_recovery;
+mod erasing;
 mod file_descriptors;
 mod journal;
 mod kafka_fixture;

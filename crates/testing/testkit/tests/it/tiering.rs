@@ -2,6 +2,7 @@
 
 mod backup_safety;
 mod cluster;
+mod erasure;
 mod faults;
 mod fixture;
 mod kafka_interop;

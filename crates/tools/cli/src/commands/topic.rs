@@ -2,6 +2,7 @@
 
 mod backup;
 mod delete;
+mod erase;
 mod redrive;
 mod tiering;
 mod usage;
@@ -39,6 +40,7 @@ Examples:
   keld topic copy orders orders-before
   keld topic copy orders orders-12 -p 12  # another partition count, with each key in order
   keld topic trim orders --to 7d          # preview the records to delete
+  keld topic erase orders --key c-17      # preview the erasure of a key's records
   keld topic compact customers            # remove replaced values now
   keld topic delete orders
   keld topic undelete orders              # during the grace period
@@ -181,6 +183,8 @@ pub(super) enum Topic {
     },
     /// Delete a topic's oldest records. Only a preview without `--execute`.
     Trim(Trim),
+    /// Erase the records of a key or condition from every copy. Only a preview without `--execute`.
+    Erase(erase::Erase),
     /// Compact every replica of a compacted topic now, including its newest records.
     Compact {
         /// Topic name.
@@ -226,6 +230,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             reassign::set_replication_factor(terminal, env, verb).await?;
         }
         Topic::Trim(verb) => trim(terminal, env, verb).await?,
+        Topic::Erase(verb) => Box::pin(erase::run(terminal, env, verb)).await?,
         Topic::Compact { topic, connect, shown } => {
             let topic = topic_name(&topic)?;
             connect.confirm(terminal, &format!("compact {topic}"))?;

@@ -35,6 +35,13 @@ pub struct TopicReader {
     lag: Option<i64>,
 }
 
+impl TopicReader {
+    /// The group's ID.
+    pub(super) fn group(&self) -> &str {
+        &self.group
+    }
+}
+
 /// Lists the groups that consume a topic or have committed offsets for it.
 pub async fn list(admin: &Admin, topic: &TopicName) -> Result<Vec<TopicReader>, Failure> {
     if let Some(Err(error)) =

@@ -215,6 +215,19 @@ pub async fn bucket_caveat(admin: &Admin) -> Option<String> {
     ))
 }
 
+/// Purges the deleted topics named `name`, and leaves a live topic of that name alone. Returns
+/// whether there were any.
+pub(super) async fn purge_kept(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {
+    let kept = query(admin, None).await?.topics().into_iter();
+    let kept = kept.filter(|it| it.topic == name.as_str() && !it.is_undeleted);
+    let ids: Vec<String> = kept.map(|it| it.id).collect();
+    if ids.is_empty() {
+        return Ok(false);
+    }
+    record_purge(admin, &ids, false).await?;
+    wait_until_erased(admin, &ids).await.map(|()| true)
+}
+
 /// Adds `ids` to the cluster's list of purged topic IDs, and drops the oldest entries of that list.
 async fn record_purge(admin: &Admin, ids: &[String], validate_only: bool) -> Outcome {
     let cluster = ConfigResource::new(ConfigResourceType::Broker, "");

@@ -10,6 +10,7 @@
 //! until restart, logged once and counted. A full disk aborts the compaction, which is retried
 //! after the backoff.
 
+pub(crate) mod erasure;
 mod metrics;
 mod on_demand;
 
@@ -316,7 +317,18 @@ impl Cleaner {
         let begun = Arc::clone(partition);
         let begin = move || begun.with_log(|log| log.start_compaction(&options));
         let begun = self.node_context.env.block("begin compaction", begin).await.flatten();
-        let Some(mut compaction) = begun.transpose()?.flatten() else { return Ok(None) };
+        let Some(compaction) = begun.transpose()?.flatten() else { return Ok(None) };
+        self.run_compaction(partition, compaction, &|_: u64| {}).await
+    }
+
+    /// Runs the steps of a compaction, and passes the bytes of I/O of each to `on_step`. The result
+    /// is `None` if the node stops first.
+    async fn run_compaction(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        mut compaction: Compaction,
+        on_step: &(dyn Fn(u64) + Sync),
+    ) -> Result<Option<(CompactStats, (Offset, Offset))>, CompactError> {
         loop {
             let (this, held) = (Arc::clone(self), Arc::clone(partition));
             let step = move || {
@@ -332,6 +344,7 @@ impl Cleaner {
             compaction = back;
             match stepped {
                 Ok(Some(bytes)) if !self.node_context.is_stopping() => {
+                    on_step(bytes);
                     self.throttle_io(bytes).await
                 }
                 Ok(None) => return Ok(Some((compaction.stats(), compaction.dirty_range()))),

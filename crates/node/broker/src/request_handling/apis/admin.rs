@@ -33,6 +33,7 @@ use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::storage_queries::StorageQueries;
 use crate::data_plane::schema_validation_settings::SchemaRules;
+use crate::erasure::Eraser;
 use crate::links::Links;
 use crate::network::quotas::Quotas;
 use crate::observability::diagnostics::Diagnostics;
@@ -56,6 +57,7 @@ pub(crate) struct AdminApi {
     pub(crate) links: Arc<Links>,
     /// `None` without tiered storage.
     pub(crate) catalog: Option<Arc<Catalog>>,
+    pub(crate) eraser: Arc<Eraser>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) storage: Arc<StorageQueries>,
     pub(crate) schemas: Arc<SchemaRules>,

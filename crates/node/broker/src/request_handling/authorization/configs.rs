@@ -1,5 +1,6 @@
 //! Authorization of config APIs. The required permission depends on the resource type.
 
+use super::erasure::{may_erase, query_of};
 use super::schema_query::SchemaQuery;
 use super::{Authorize, Decision, Permissions, amend, error_text, links, remove_denied, repeated};
 use crate::security::authorizer::RequiredAcl;
@@ -42,6 +43,21 @@ fn refusal(permissions: &Permissions<'_>, resource_type: i8, name: &str) -> Opti
     }
 }
 
+/// Like [`refusal`], for a change that may include a topic's erasure lists.
+fn change_refusal(
+    permissions: &Permissions<'_>,
+    change: &links::ConfigChange<'_>,
+    (resource_type, name): (i8, &str),
+) -> Option<ErrorCode> {
+    let (has_erasure, has_others) = change.erasure_and_other_options();
+    // A link gives a mirror the lists of its source.
+    if has_erasure && !links::may_manage_links(permissions.context) && !may_erase(permissions, name)
+    {
+        return Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    }
+    if has_erasure && !has_others { None } else { refusal(permissions, resource_type, name) }
+}
+
 impl Authorize for DescribeConfigsRequest {
     fn authorize(&mut self, permissions: &Permissions<'_>) -> Decision {
         if SchemaQuery::of(self).is_some() {
@@ -60,6 +76,9 @@ impl Authorize for DescribeConfigsRequest {
                 {
                     let is_node = permissions.cluster(AclOperation::ClusterAction);
                     (!is_node).then_some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+                }
+                _ if query_of(resource).is_some() => {
+                    (!may_erase(permissions, name)).then_some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
                 }
                 _ => refusal(permissions, resource_type, name),
             };
@@ -95,14 +114,15 @@ macro_rules! alter {
                         // The controller rejects duplicates for any principal.
                         return true;
                     }
-                    let (error_code, error_message) =
-                        match refusal(permissions, resource_type, name) {
-                            Some(error_code) => (error_code, error_text(error_code)),
-                            None => match links::refusal(permissions, &resource.into()) {
-                                Some(why) => (links::DENIED, Some(why.into())),
-                                None => return true,
-                            },
-                        };
+                    let change = links::ConfigChange::from(resource);
+                    let denied = change_refusal(permissions, &change, (resource_type, &**name));
+                    let (error_code, error_message) = match denied {
+                        Some(error_code) => (error_code, error_text(error_code)),
+                        None => match links::refusal(permissions, &change) {
+                            Some(why) => (links::DENIED, Some(why.into())),
+                            None => return true,
+                        },
+                    };
                     refused.push($response::AlterConfigsResourceResponse {
                         error_code,
                         error_message,

@@ -12,7 +12,7 @@ use keld_config::{RENAME_OPTION, Scope, describe_configs, redirected_credential}
 use keld_links::is_link_option;
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
-use keld_types::{ErrorCode, TopicId};
+use keld_types::{ErasureOption, ErrorCode, TopicId};
 use keld_wire::messages::create_topics_request::CreatableTopic;
 use keld_wire::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
@@ -61,6 +61,14 @@ fn resource(resource_type: i8, name: &str) -> ConfigResource {
 }
 
 impl ConfigChange<'_> {
+    /// Whether this change names an erasure option of a topic, and whether it can change any other.
+    pub(super) fn erasure_and_other_options(&self) -> (bool, bool) {
+        let is_topic = self.resource.resource_type == ConfigResourceType::Topic;
+        let names = self.options.keys();
+        let count = names.filter(|name| is_topic && ErasureOption::parse(name).is_some()).count();
+        (count > 0, self.replaces_all || count < self.options.len())
+    }
+
     /// Returns the first option of a kind that this change sets, alters or removes, if there is one.
     /// `stored` holds the resource's current configs.
     fn changed<'a>(

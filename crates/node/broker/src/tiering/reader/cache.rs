@@ -15,6 +15,7 @@ use futures_util::FutureExt;
 use keld_config::TieringOptions;
 use keld_env::Monotonic;
 use keld_types::Uuid;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
@@ -190,6 +191,13 @@ impl RemoteCache {
         if entries.get(&key).is_some_and(|slot| matches!(slot.state, SlotState::Ready(_))) {
             entries.remove(&key);
         }
+    }
+
+    /// Removes the downloaded chunks of all segments but those in `ids`.
+    pub(super) fn retain(&self, ids: &BTreeSet<Uuid>) {
+        self.state().chunks.entries.retain(|(id, _, _), slot| {
+            ids.contains(id) || !matches!(slot.state, SlotState::Ready(_))
+        });
     }
 
     /// Converts a cache entry to the result for its reader: the cached value, or the reason to

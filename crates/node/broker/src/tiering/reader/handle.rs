@@ -15,7 +15,8 @@ use keld_env::{ColdReads, Monotonic};
 use keld_log::{CacheMiss, LogError};
 use keld_replication::{Partition, PartitionError, RateWindow, RemoteView, ThrottleWindow};
 use keld_tiering::{Lineage, RemotePartition, SegmentIndex};
-use keld_types::Offset;
+use keld_types::{Offset, Uuid};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -72,6 +73,11 @@ impl RemoteReader {
     /// The chunk cache's counters.
     pub(crate) fn stats(&self) -> CacheStats {
         self.cache.stats()
+    }
+
+    /// Removes the cached records of all segments but those in `ids`.
+    pub(crate) fn retain_cached(&self, ids: &BTreeSet<Uuid>) {
+        self.cache.retain(ids);
     }
 
     /// How long a fetch without other records waits for a download (`remote.fetch.max.wait.ms`).

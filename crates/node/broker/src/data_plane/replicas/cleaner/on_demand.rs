@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval between checks while a replica waits for another compaction, a sync or a commit.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a replica waits for its rolled segment to be synced and committed.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why a replica is not compacted up to its end.
 #[derive(Debug, thiserror::Error)]
-enum Incomplete {
+pub(super) enum Incomplete {
     #[error("the broker is stopping")]
     Stopping,
     #[error("the log is offline or damaged; see `keld cluster health`")]
@@ -83,7 +83,7 @@ impl Cleaner {
     }
 
     /// Waits until no other compaction has the log, and marks it as being compacted.
-    async fn reserve(&self, partition: &Partition) -> Result<(), Incomplete> {
+    pub(super) async fn reserve(&self, partition: &Partition) -> Result<(), Incomplete> {
         while !self.node_context.is_stopping() {
             if self.state().in_progress.insert(partition.topic_partition().clone()) {
                 return Ok(());

@@ -5,17 +5,19 @@ use super::schema_query;
 use crate::common::error_codes::INVALID_REQUEST;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
+use crate::request_handling::authorization::erasure;
 use crate::request_handling::authorization::schema_query::SchemaQuery;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{
-    DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse, StorageQuery,
+    DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse, ErasureStatus,
+    StorageQuery,
 };
 use keld_links::{LinkQuery, LinkResponse};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_security::acl::AclOperation;
 use keld_security::certificate_expiry::{EXPIRY_QUERY, StoreEntry};
-use keld_types::{ErrorCode, TopicName};
+use keld_types::{ErasureOption, ErrorCode, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use keld_wire::messages::describe_configs_response::{
@@ -222,12 +224,19 @@ fn describe_resource(
             if image.topic(&topic).is_none() {
                 return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, String::new()));
             }
+            if let Some(query) = erasure::query_of(resource) {
+                let status = api.eraser.query(&topic, query);
+                return Ok(entries(query.name(), status.iter().map(ErasureStatus::line)));
+            }
             // Describe only the requested options: a client may ask for one option of 10,000
             // topics.
             let names = resource.configuration_keys.as_deref().unwrap_or_default();
             let is_wanted =
                 |option: &str| names.is_empty() || names.iter().any(|name| name.as_str() == option);
-            Ok(describe_configs::topic(&layers, &config, &overrides(), is_wanted))
+            let overrides = overrides();
+            let mut described = describe_configs::topic(&layers, &config, &overrides, is_wanted);
+            described.extend(erasure_lists(&overrides, names));
+            Ok(described)
         }
         ConfigResourceType::Broker if name.is_empty() => {
             let options = describe_configs::broker_defaults(&layers).into_iter();
@@ -257,6 +266,24 @@ fn describe_resource(
         ConfigResourceType::Group => Ok(describe_configs::group(&layers, &config, &overrides())),
         ConfigResourceType::Unknown(id) => Err(invalid(format!("Unsupported resource type: {id}"))),
     }
+}
+
+/// Describes a topic's erasure lists, with the values of those in `asked`. They are read-only and
+/// no overrides, so that no tool copies them to a topic with other offsets.
+fn erasure_lists(overrides: &ConfigMap, asked: &[Str]) -> Vec<ConfigEntry> {
+    let is_list = |name: &str| matches!(ErasureOption::parse(name), Some(ErasureOption::List(_)));
+    let lists = overrides.iter().filter(|(name, _)| is_list(name));
+    let describe = |(name, value): (&String, &String)| ConfigEntry {
+        name: name.clone(),
+        value: asked.iter().any(|it| it.as_str() == name).then(|| value.clone()),
+        source: describe_configs::ConfigSource::Default,
+        is_sensitive: false,
+        is_read_only: true,
+        synonyms: Vec::new(),
+        type_id: 0,
+        documentation: None,
+    };
+    lists.map(describe).collect()
 }
 
 /// A cluster link's status report as config entries, if the resource's only requested config key is

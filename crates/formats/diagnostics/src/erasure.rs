@@ -1,0 +1,66 @@
+//! Queries about the erasure of a topic's records on one broker. A query is the name of a hidden
+//! config of that topic, and requires `READ` and `DELETE` on it.
+
+use serde::{Deserialize, Serialize};
+
+/// A query about the erasures of one topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ErasureQuery {
+    /// Asks which lists the topic has, and changes nothing.
+    Lists,
+    /// Asks the broker to confirm the pending lists. It then also erases the copies that the
+    /// command cannot search.
+    Confirm,
+}
+
+/// The response to an [`ErasureQuery`], sent as one line of JSON.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ErasureStatus {
+    /// The IDs of the lists that this status covers and that not all brokers have confirmed.
+    pub pending: Vec<String>,
+    /// The IDs of the other lists, oldest first.
+    pub confirmed: Vec<String>,
+    /// Whether the topic is compacted.
+    pub is_compacted: bool,
+    /// Whether a replica on this broker has been compacted, and so can differ from the others.
+    pub has_compacted_replica: bool,
+    /// Whether the topic is a mirror, or is being restored.
+    pub is_mirror: bool,
+    /// The names of the topics that this one was restored from.
+    pub restored_from: Vec<String>,
+    /// The copies that the broker is still erasing.
+    pub waiting: Vec<String>,
+    /// The copies that need an operator, each with the next step.
+    pub blocked: Vec<String>,
+    /// The copies that no list can describe.
+    pub unsearched: Vec<String>,
+    /// The bytes that the broker has read and written for the pending lists.
+    pub processed_bytes: u64,
+}
+
+impl ErasureQuery {
+    /// The name of the hidden config.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Lists => "keld.storage.erasure.lists",
+            Self::Confirm => "keld.storage.erasure.confirm",
+        }
+    }
+
+    /// Parses the name of a hidden config.
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Lists, Self::Confirm].into_iter().find(|query| query.name() == name)
+    }
+}
+
+impl ErasureStatus {
+    /// Encodes the status.
+    pub fn line(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Decodes a status.
+    pub fn parse(line: &str) -> Option<Self> {
+        serde_json::from_str(line).ok()
+    }
+}

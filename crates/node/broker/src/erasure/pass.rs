@@ -1,0 +1,352 @@
+//! One pass over a broker's copies of a topic: replicas, the bucket, the journal and leftovers.
+
+use crate::common::node_context::NodeContext;
+use crate::data_plane::replicas::cleaner::Cleaner;
+use crate::data_plane::replicas::cleaner::erasure::LocalErasureError;
+use crate::data_plane::replicas::directory_moves::DirectoryMoves;
+use crate::data_plane::replicas::logs::LogDirectories;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::restore_catalog::Catalog;
+use crate::tiering::erasure_requests::RemoteErasure;
+use crate::tiering::reader::RemoteReader;
+use crate::tiering::shared_handles::RemoteStorage;
+use keld_env::Monotonic;
+use keld_log::TruncatedRecords;
+use keld_metadata::{PartitionRegistration, TopicImage};
+use keld_replication::Partition;
+use keld_types::{ErasedOffsets, ErasureList, PartitionEpoch, PartitionIndex, TopicIdPartition};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time after which a rewrite that failed is repeated. It can read whole segments.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(60);
+
+/// The components that hold copies of records.
+#[derive(Debug)]
+pub(crate) struct EraserParts {
+    pub(crate) node_context: Arc<NodeContext>,
+    pub(crate) logs: Arc<LogDirectories>,
+    pub(crate) partitions: Arc<PartitionTable>,
+    pub(crate) moves: Arc<DirectoryMoves>,
+    pub(crate) cleaner: Arc<Cleaner>,
+    pub(crate) remote: Option<Arc<RemoteStorage>>,
+    pub(crate) reader: Option<Arc<RemoteReader>>,
+    pub(crate) catalog: Option<Arc<Catalog>>,
+}
+
+/// The work of a topic's task.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Job {
+    /// The IDs of the pending lists.
+    pub(super) lists: Vec<String>,
+    /// Whether a command waits for them. Only then are the copies erased that it cannot search,
+    /// because that also removes other records from backups.
+    pub(super) is_watched: bool,
+}
+
+/// The finished steps of a job.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub(super) job: Job,
+    records: BTreeMap<PartitionIndex, Arc<ErasedOffsets>>,
+    replicas: BTreeMap<PartitionIndex, ReplicaProgress>,
+    is_journal_erased: bool,
+}
+
+#[derive(Debug)]
+struct ReplicaProgress {
+    /// A new epoch voids the progress: the replica may have been truncated, moved or elected.
+    epoch: PartitionEpoch,
+    /// Whether the replica had all listed records when its segments were rewritten.
+    is_caught_up: bool,
+    is_rewritten: bool,
+    /// The cause of a failed rewrite, and the time of the next attempt.
+    failure: Option<(String, Monotonic)>,
+    remote: Option<Arc<RemoteErasure>>,
+    is_backup_replaced: bool,
+}
+
+/// The copies that a pass left, as in `ErasureStatus`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PassResult {
+    /// The local replicas that the pass saw.
+    pub(super) epochs: BTreeMap<PartitionIndex, PartitionEpoch>,
+    pub(super) waiting: Vec<String>,
+    pub(super) blocked: Vec<String>,
+    pub(super) unsearched: Vec<String>,
+}
+
+/// The reason why a replica's part of a job is not finished.
+enum Unfinished {
+    Waiting(String),
+    Blocked(String),
+}
+
+impl Progress {
+    pub(super) fn new(job: Job, records: ErasureList) -> Self {
+        let records = records.0.into_iter().map(|(index, offsets)| (index, Arc::new(offsets)));
+        Self { job, records: records.collect(), ..Self::default() }
+    }
+}
+
+impl EraserParts {
+    /// The partition epochs of the topic's replicas on this broker.
+    pub(super) fn epochs(&self, topic: &TopicImage) -> BTreeMap<PartitionIndex, PartitionEpoch> {
+        let local = self.node_context.config().node_id;
+        let held = topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&local));
+        held.map(|(index, it)| (*index, it.partition_epoch)).collect()
+    }
+
+    pub(super) fn evict_replaced_chunks(&self) {
+        if let Some((reader, remote)) = self.reader.as_ref().zip(self.remote.as_ref()) {
+            reader.retain_cached(&remote.finished_segment_ids());
+        }
+    }
+
+    pub(super) async fn pass(
+        &self,
+        topic: &TopicImage,
+        progress: &mut Progress,
+        on_bytes: &(dyn Fn(u64) + Sync),
+    ) -> PassResult {
+        let mut result = PassResult { epochs: self.epochs(topic), ..PassResult::default() };
+        progress.replicas.retain(|index, _| result.epochs.contains_key(index));
+        for index in result.epochs.clone().into_keys() {
+            let id = TopicIdPartition { topic_id: topic.id, partition: index };
+            let name = format!("{}-{index}", topic.name);
+            let replica = self.partitions.partition_by_id(id);
+            let Some((replica, known)) = replica.zip(topic.partition(index)) else {
+                result.waiting.push(format!("{name}: its log is not open"));
+                continue;
+            };
+
+            let mut outcome = self.erase_replica(&replica, known, progress, on_bytes).await;
+            if outcome.is_ok() && known.leader == self.node_context.config().node_id {
+                outcome = self.erase_bucket(&replica, progress, &mut result).await;
+            }
+            match outcome {
+                Ok(()) => {}
+                Err(Unfinished::Waiting(why)) => result.waiting.push(format!("{name}: {why}")),
+                Err(Unfinished::Blocked(why)) => result.blocked.push(format!("{name}: {why}")),
+            }
+            let remote = progress.replicas.get(&index).and_then(|it| it.remote.as_ref());
+            on_bytes(remote.map_or(0, |request| request.take_bytes()));
+        }
+
+        self.check_directories(topic, progress, &mut result).await;
+        result
+    }
+
+    async fn erase_replica(
+        &self,
+        replica: &Arc<Partition>,
+        known: &PartitionRegistration,
+        progress: &mut Progress,
+        on_bytes: &(dyn Fn(u64) + Sync),
+    ) -> Result<(), Unfinished> {
+        let Some(offsets) = replica.offsets() else {
+            return Err(Unfinished::Blocked(LocalErasureError::Offline.to_string()));
+        };
+        if self.moves.copy_of(replica.topic_partition()).is_some() {
+            return Err(Unfinished::Waiting("it is moving to another log directory".to_owned()));
+        }
+
+        // A replica that is behind can still fetch listed records, so it is rewritten once more.
+        let index = replica.id().partition;
+        let listed = progress.records.get(&index).cloned().unwrap_or_default();
+        let is_caught_up = known.isr.contains(&self.node_context.config().node_id)
+            && (replica.settings().mirror.is_none() || offsets.high_watermark >= listed.end());
+        let fresh = || ReplicaProgress {
+            epoch: known.partition_epoch,
+            is_caught_up,
+            is_rewritten: false,
+            failure: None,
+            remote: None,
+            is_backup_replaced: false,
+        };
+        let state = progress.replicas.entry(index).or_insert_with(fresh);
+        if (state.epoch, state.is_caught_up) != (known.partition_epoch, is_caught_up) {
+            *state = fresh();
+        }
+
+        let now = self.node_context.env.clock.monotonic();
+        if let Some((cause, _)) = state.failure.as_ref().filter(|(_, retry)| now < *retry) {
+            return Err(Unfinished::Blocked(cause.clone()));
+        }
+        if !state.is_rewritten {
+            let records = match progress.job.is_watched {
+                true => Arc::new(listed.with_floor(offsets.log_start)),
+                false => listed,
+            };
+            progress.is_journal_erased = false;
+            match self.cleaner.erase(replica, &records, on_bytes).await {
+                Ok(()) => state.is_rewritten = true,
+                Err(error @ LocalErasureError::Interrupted) => {
+                    return Err(Unfinished::Waiting(error.to_string()));
+                }
+                Err(error) => {
+                    let partition = replica.topic_partition();
+                    tracing::error!(%partition, %error, "cannot erase records");
+                    state.failure = Some((error.to_string(), now + FAILURE_BACKOFF));
+                    return Err(Unfinished::Blocked(error.to_string()));
+                }
+            }
+        }
+        let behind = || Unfinished::Waiting("the replica has not caught up".to_owned());
+        is_caught_up.then_some(()).ok_or_else(behind)
+    }
+
+    /// Erases a leader's remote segments and backup copies. Its own segments must be rewritten,
+    /// because it uploads from them.
+    async fn erase_bucket(
+        &self,
+        replica: &Arc<Partition>,
+        progress: &mut Progress,
+        result: &mut PassResult,
+    ) -> Result<(), Unfinished> {
+        let id = replica.id();
+        let is_watched = progress.job.is_watched;
+        let Some(state) = progress.replicas.get_mut(&id.partition) else { return Ok(()) };
+        if is_watched
+            && !state.is_backup_replaced
+            && let Some(catalog) = &self.catalog
+        {
+            let stop = self.node_context.stop_token();
+            match stop.run_until_cancelled(Box::pin(catalog.replace_copies(replica))).await {
+                Some(Ok(())) => state.is_backup_replaced = true,
+                Some(Err(problem)) => {
+                    return Err(Unfinished::Waiting(format!("its backup copy remains: {problem}")));
+                }
+                None => return Err(Unfinished::Waiting("the broker is stopping".to_owned())),
+            }
+        }
+        if !replica.is_tiered() {
+            return Ok(());
+        }
+
+        let Some(remote) = &self.remote else {
+            let why = "it is tiered, but the broker has no keld.remote.location";
+            return Err(Unfinished::Blocked(why.to_owned()));
+        };
+        let listed = progress.records.get(&id.partition).cloned().unwrap_or_default();
+        let request =
+            state.remote.get_or_insert_with(|| remote.erasures.request(id, listed, is_watched));
+        let Some(outcome) = request.outcome() else {
+            remote.run_tasks_now();
+            return Err(Unfinished::Waiting("its remote segments are being rewritten".to_owned()));
+        };
+        if !outcome.waiting.is_empty() {
+            remote.run_tasks_now();
+        }
+
+        let named = |why: String| format!("{}: {why}", replica.topic_partition());
+        result.waiting.extend(outcome.waiting.into_iter().map(named));
+        result.blocked.extend(outcome.blocked.into_iter().map(named));
+        result.unsearched.extend(outcome.unsearched.into_iter().map(named));
+        Ok(())
+    }
+
+    /// Erases the journals, and looks for copies outside the topic's logs.
+    async fn check_directories(
+        &self,
+        topic: &TopicImage,
+        progress: &mut Progress,
+        result: &mut PassResult,
+    ) {
+        let search = LeftoverSearch {
+            node_context: Arc::clone(&self.node_context),
+            logs: Arc::clone(&self.logs),
+            topic: topic.name.to_string(),
+            assigned: result.epochs.keys().copied().collect(),
+            erases_journals: !progress.is_journal_erased,
+        };
+        match self.node_context.env.block("erase", move || search.run()).await {
+            Some((found, is_journal_erased)) => {
+                progress.is_journal_erased = is_journal_erased;
+                result.waiting.extend(found.waiting);
+                result.blocked.extend(found.blocked);
+            }
+            None => result.waiting.push("the broker is stopping".to_owned()),
+        }
+    }
+}
+
+struct LeftoverSearch {
+    node_context: Arc<NodeContext>,
+    logs: Arc<LogDirectories>,
+    topic: String,
+    /// The partitions that have a replica on this broker.
+    assigned: Vec<PartitionIndex>,
+    erases_journals: bool,
+}
+
+impl LeftoverSearch {
+    /// Returns the copies that remain, and whether all journals are erased. Blocks on I/O.
+    fn run(&self) -> (PassResult, bool) {
+        let mut found = PassResult::default();
+        let kept = self.logs.deleted_topics(&self.node_context.config(), None).topics;
+        let is_kept =
+            kept.iter().any(|it| it.summary.topic == self.topic && !it.summary.is_undeleted);
+        if is_kept {
+            found.blocked.push(format!(
+                "a deleted topic named {} is kept for undelete; add --purge-deleted",
+                self.topic
+            ));
+        }
+
+        let mut is_journal_erased = true;
+        for dir in &self.logs.dirs {
+            let path = dir.path.display();
+            let Some(directory) = dir.directory.as_ref().filter(|_| dir.is_online()) else {
+                found.blocked.push(format!("the log directory {path} is offline"));
+                continue;
+            };
+            if self.erases_journals
+                && let Err(error) = directory.erase_journal()
+            {
+                is_journal_erased = false;
+                found.blocked.push(format!("the journal in {path} remains: {error}"));
+            }
+            if let Err(error) = self.search(&dir.path, is_kept, &mut found) {
+                found.waiting.push(format!("cannot list {path}: {error}"));
+            }
+        }
+        (found, is_journal_erased)
+    }
+
+    fn search(&self, log_dir: &Path, is_kept: bool, found: &mut PassResult) -> io::Result<()> {
+        let disk = self.node_context.env.disk.as_ref();
+        let prefix = format!("{}-", self.topic);
+        for entry in disk.list(log_dir)? {
+            // A directory is named `TOPIC-PARTITION`, or `TOPIC-PARTITION.ID-KIND`.
+            let Some(rest) = entry.name.strip_prefix(&prefix) else { continue };
+            let (index, suffix) = rest.split_once('.').unwrap_or((rest, ""));
+            let Some(index @ 0..) = index.parse::<i32>().ok() else { continue };
+            let is_assigned = self.assigned.contains(&PartitionIndex::new(index));
+
+            let dir = log_dir.join(&entry.name);
+            let path = dir.display();
+            match suffix.split_once('-').map(|(_, kind)| kind) {
+                None if suffix.is_empty() && !is_assigned => {
+                    found.blocked.push(format!("{path} belongs to no replica; remove it"));
+                }
+                None if suffix.is_empty() => {
+                    found.blocked.extend(TruncatedRecords::list(disk, &dir)?.iter().map(|copy| {
+                        let path = copy.path.display();
+                        format!("{path} has truncated records, which cannot be searched; remove it")
+                    }));
+                }
+                Some("delete") if is_kept => {}
+                Some("delete" | "future") => {
+                    found.waiting.push(format!("the copy {path} is not removed yet"));
+                }
+                Some("stray") => found.blocked.push(format!("{path} is a stray copy; remove it")),
+                Some(_) | None => {}
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,91 @@
+//! The erasures that the tiering tasks of this broker's leaders are asked to do, with their results.
+
+use keld_types::{ErasedOffsets, TopicIdPartition, Uuid};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// The requests by partition. A request ends when its requester drops it.
+#[derive(Debug, Default)]
+pub(crate) struct ErasureRequests(Mutex<BTreeMap<TopicIdPartition, Weak<RemoteErasure>>>);
+
+/// A request to erase records from the remote segments of one partition.
+#[derive(Debug)]
+pub(crate) struct RemoteErasure {
+    pub(super) offsets: Arc<ErasedOffsets>,
+    /// Whether the records below the log start are erased too.
+    pub(super) includes_deleted: bool,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// The segments that are known to have no listed record.
+    clean: BTreeSet<Uuid>,
+    bytes: u64,
+    outcome: Option<RemoteOutcome>,
+}
+
+/// The copies that one attempt left, as in `ErasureStatus`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RemoteOutcome {
+    pub(crate) waiting: Vec<String>,
+    pub(crate) blocked: Vec<String>,
+    pub(crate) unsearched: Vec<String>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl ErasureRequests {
+    /// Replaces the request of partition `id`.
+    pub(crate) fn request(
+        &self,
+        id: TopicIdPartition,
+        offsets: Arc<ErasedOffsets>,
+        includes_deleted: bool,
+    ) -> Arc<RemoteErasure> {
+        let progress = Mutex::default();
+        let request = Arc::new(RemoteErasure { offsets, includes_deleted, progress });
+        let mut requests = locked(&self.0);
+        requests.retain(|_, request| request.strong_count() > 0);
+        requests.insert(id, Arc::downgrade(&request));
+        request
+    }
+
+    pub(super) fn unfinished(&self, id: TopicIdPartition) -> Option<Arc<RemoteErasure>> {
+        let request = locked(&self.0).get(&id)?.upgrade()?;
+        let is_finished = request
+            .outcome()
+            .is_some_and(|outcome| outcome.waiting.is_empty() && outcome.blocked.is_empty());
+        (!is_finished).then_some(request)
+    }
+}
+
+impl RemoteErasure {
+    /// The outcome of the latest attempt, if one has ended.
+    pub(crate) fn outcome(&self) -> Option<RemoteOutcome> {
+        locked(&self.progress).outcome.clone()
+    }
+
+    /// Returns the bytes that were downloaded since the last call.
+    pub(crate) fn take_bytes(&self) -> u64 {
+        std::mem::take(&mut locked(&self.progress).bytes)
+    }
+
+    pub(super) fn report(&self, outcome: RemoteOutcome) {
+        locked(&self.progress).outcome = Some(outcome);
+    }
+
+    pub(super) fn add_bytes(&self, bytes: u64) {
+        locked(&self.progress).bytes += bytes;
+    }
+
+    pub(super) fn is_clean(&self, segment: Uuid) -> bool {
+        locked(&self.progress).clean.contains(&segment)
+    }
+
+    pub(super) fn mark_clean(&self, segment: Uuid) {
+        locked(&self.progress).clean.insert(segment);
+    }
+}

@@ -1,0 +1,148 @@
+//! `keld topic erase`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::{ArgGroup, Args};
+use keld_env::Env;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::input_files;
+use keld_ops::search::Search;
+use keld_ops::shared_arguments::topic_name;
+use keld_ops::text_formatting::{grouped_plural, plural};
+use keld_ops::time_spec::duration_ms;
+use keld_ops::topics::erase::{EraseOptions, ErasePlan, EraseReport, Selection};
+use keld_terminal::output::{OutputFormat, print_list};
+use keld_terminal::progress::TerminalMonitor;
+use keld_terminal::stdio::Terminal;
+
+use crate::commands::{Connect, OutputArgs};
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("selection").required(true).multiple(true)))]
+pub(in crate::commands) struct Erase {
+    /// Topic name.
+    topic: String,
+    /// Erase the records with this key (repeatable).
+    #[arg(long, group = "selection", allow_hyphen_values = true)]
+    key: Vec<String>,
+    /// Erase the records with the keys in this file, one per line.
+    #[arg(long, value_name = "FILE", group = "selection")]
+    keys_file: Option<String>,
+    /// The keys are given in hexadecimal.
+    #[arg(long)]
+    hex: bool,
+    /// Erase the records that satisfy this condition, as in `keld consume` (repeatable; all must
+    /// hold).
+    #[arg(
+        long = "where",
+        value_name = "CONDITION",
+        group = "selection",
+        conflicts_with_all = ["key", "keys_file", "hex"]
+    )]
+    conditions: Vec<String>,
+    /// Erase the records. This cannot be undone.
+    #[arg(long)]
+    execute: bool,
+    /// Also purge the deleted topics of this name, with all their records.
+    #[arg(long)]
+    purge_deleted: bool,
+    /// How long to wait for brokers that make no progress.
+    #[arg(long, value_name = "DURATION", default_value = "2m")]
+    timeout: String,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: OutputArgs,
+}
+
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, arguments: Erase) -> Outcome {
+    let topic = topic_name(&arguments.topic)?;
+    let selection = selection(&arguments)?;
+    let timeout = duration_ms(&arguments.timeout).and_then(|ms| u64::try_from(ms).ok());
+    let timeout = timeout.map(Duration::from_millis).ok_or_else(|| {
+        Failure::usage(format!("--timeout {}: expected a duration such as 30s", arguments.timeout))
+    })?;
+
+    let admin = arguments.connect.admin(env)?;
+    let plan = {
+        let monitor = &mut TerminalMonitor::new(terminal, env);
+        ErasePlan::new(&admin, &topic, &selection, monitor).await?
+    };
+    let mut report = plan.report().clone();
+    if arguments.execute {
+        let records = grouped_plural(report.records, "record");
+        arguments.connect.confirm(terminal, &format!("erase {records} of {topic}"))?;
+        let options = EraseOptions { purges_deleted: arguments.purge_deleted, timeout };
+        let monitor = &mut TerminalMonitor::new(terminal, env);
+        report = plan.execute(&admin, options, monitor).await?;
+    }
+
+    match arguments.shown.form() {
+        OutputFormat::Json => terminal.report(&report),
+        OutputFormat::Table => print_table(terminal, &report),
+    }
+    if report.records == 0 {
+        terminal.error(
+            "warning: no record matches. Either they are erased already, or the selection is \
+             wrong: keys are compared byte for byte, and `keld consume` shows them",
+        );
+    }
+    if !report.executed {
+        terminal.error("nothing was erased; add --execute to erase these records");
+    }
+    report.outcome()
+}
+
+fn selection(arguments: &Erase) -> Result<Selection, Failure> {
+    if let Some(search) = Search::new(&[], false, &arguments.conditions)? {
+        return Ok(Selection::Condition(search));
+    }
+
+    let file = arguments.keys_file.as_deref().map(input_files::text).transpose()?;
+    let lines = file.iter().flat_map(|text| text.lines()).filter(|line| !line.is_empty());
+    let mut keys = BTreeSet::new();
+    for (number, text) in arguments.key.iter().map(String::as_str).chain(lines).enumerate() {
+        let key = if arguments.hex { from_hex(text) } else { Some(text.as_bytes().to_vec()) };
+        // An empty key usually comes from an unset shell variable.
+        let key = key.filter(|key| !key.is_empty()).ok_or_else(|| {
+            let expected = if arguments.hex { "pairs of hexadecimal digits" } else { "some text" };
+            Failure::usage(format!("key number {} is invalid: expected {expected}", number + 1))
+        })?;
+        keys.insert(Bytes::from(key));
+    }
+    if keys.is_empty() {
+        return Err(Failure::usage("the file of --keys-file has no key"));
+    }
+    Ok(Selection::Keys(keys))
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: &u8| u8::try_from(char::from(*byte).to_digit(16)?).ok();
+    let pairs = text.as_bytes().chunks(2);
+    pairs.map(|pair| Some((digit(pair.first()?)? << 4) | digit(pair.get(1)?)?)).collect()
+}
+
+fn print_table(terminal: &mut Terminal, report: &EraseReport) {
+    if !report.partitions.is_empty() {
+        let columns = ["partition", "records", "first_offset", "last_offset", "tombstones"];
+        print_list(terminal, OutputFormat::Table, &columns, &report.partitions);
+    }
+    if report.complete {
+        terminal.line(format!(
+            "erased {} of {}; {} confirmed that no copy is left",
+            grouped_plural(report.records, "record"),
+            report.topic,
+            plural(report.confirmed_brokers.len(), "broker")
+        ));
+    }
+
+    terminal.line("not covered:");
+    for copy in &report.not_covered {
+        terminal.line(format!("  {copy}"));
+    }
+    for note in &report.notes {
+        terminal.error(format!("note: {note}"));
+    }
+}

@@ -1,0 +1,208 @@
+//! Asks every registered broker about a topic's erasure. A broker without a replica counts too,
+//! because its journal or a removed replica can hold the records.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use keld_client::{Admin, ConfigResourceType};
+use keld_diagnostics::{ErasureQuery, ErasureStatus};
+use keld_types::{BrokerId, ErrorCode, TopicName};
+use keld_wire::messages::DescribeConfigsRequest;
+use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
+
+use crate::command_error::Failure;
+use crate::progress_reporter::{Monitor, PhaseProgress};
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The brokers that take part in an erasure.
+#[derive(Debug)]
+pub(super) struct Brokers {
+    name: TopicName,
+    /// The topic's state before the erasure.
+    pub(super) topic: ErasureStatus,
+    /// Whether compaction may have left different records on the replicas.
+    pub(super) replicas_differ: bool,
+    /// The brokers without a replica that run Apache Kafka or an earlier Keld version.
+    pub(super) unsupported: Vec<BrokerId>,
+}
+
+/// The brokers' last responses.
+#[derive(Debug, Default)]
+pub(super) struct Confirmation {
+    /// The brokers that have no copy left.
+    pub(super) brokers: Vec<i32>,
+    pub(super) outstanding: Vec<String>,
+    pub(super) unsearched: Vec<String>,
+    is_working: bool,
+    processed_bytes: u64,
+    broker_count: usize,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum NoStatus {
+    #[error("it is not running; it erases the listed records when it returns")]
+    Down,
+    #[error("the READ and DELETE permissions on the topic are required")]
+    Denied,
+    #[error("it runs Apache Kafka or a Keld version without this command")]
+    Unsupported,
+    #[error("it did not respond: {0}")]
+    Failed(String),
+}
+
+type Responses = Vec<(BrokerId, Result<ErasureStatus, NoStatus>)>;
+
+impl Brokers {
+    /// Fails if the user may not erase records, or if one of `holders` would ignore an erasure.
+    pub(super) async fn ask(
+        admin: &Admin,
+        name: &TopicName,
+        holders: &BTreeSet<BrokerId>,
+    ) -> Result<Self, Failure> {
+        let mut topic = None;
+        let mut replicas_differ = false;
+        let mut unsupported = Vec::new();
+        let mut cause = "there is no broker".to_owned();
+        for (broker, response) in ask_all(admin, name, ErasureQuery::Lists).await? {
+            match response {
+                Ok(status) => {
+                    replicas_differ |= status.is_compacted || status.has_compacted_replica;
+                    topic = Some(status);
+                }
+                Err(error @ NoStatus::Denied) => {
+                    let message = format!("not authorized to erase records of {name}: {error}");
+                    return Err(
+                        Failure::failed(message).with_hint("`keld acl list` shows the ACLs")
+                    );
+                }
+                Err(error @ NoStatus::Unsupported) if holders.contains(&broker) => {
+                    return Err(Failure::failed(format!(
+                        "broker {broker} would keep its replica of {name} unchanged: {error}"
+                    ))
+                    .with_hint("upgrade the broker, or move its replicas to other brokers"));
+                }
+                Err(NoStatus::Unsupported) => unsupported.push(broker),
+                Err(error) => cause = format!("broker {broker}: {error}"),
+            }
+        }
+        let topic = topic.ok_or_else(|| Failure::failed(cause))?;
+        Ok(Self { name: name.clone(), topic, replicas_differ, unsupported })
+    }
+
+    /// Waits until no broker works on the lists `ids` any more, or none has made progress for
+    /// `timeout`.
+    pub(super) async fn confirm(
+        &self,
+        admin: &Admin,
+        ids: &[String],
+        timeout: Duration,
+        monitor: &mut dyn Monitor,
+    ) -> Confirmation {
+        let clock = &admin.client().env().clock;
+        let mut changed_at = clock.monotonic();
+        let mut last = Confirmation { is_working: true, ..Confirmation::default() };
+        monitor.start_phase();
+        loop {
+            let round = self.confirm_once(admin, ids).await;
+            let done = round.brokers.len() as u64;
+            let total = round.broker_count as u64;
+            let bytes = Some(round.processed_bytes);
+            monitor.progress(PhaseProgress { label: "erasing", done, total, bytes });
+
+            let now = clock.monotonic();
+            if (round.processed_bytes, &round.brokers) != (last.processed_bytes, &last.brokers) {
+                changed_at = now;
+            }
+            // In the second of two idle rounds, followers drop their caches of replaced segments.
+            let is_over = match round.is_working {
+                true => now.saturating_sub(changed_at) >= timeout,
+                false => !last.is_working,
+            };
+            if is_over {
+                return round;
+            }
+            last = round;
+            clock.sleep_until(now + POLL_INTERVAL).await;
+        }
+    }
+
+    async fn confirm_once(&self, admin: &Admin, ids: &[String]) -> Confirmation {
+        let mut round = Confirmation::default();
+        let mut responses = match ask_all(admin, &self.name, ErasureQuery::Confirm).await {
+            Ok(responses) => responses,
+            Err(failure) => {
+                let outstanding = vec![format!("the brokers are unknown: {}", failure.message())];
+                return Confirmation { outstanding, is_working: true, ..round };
+            }
+        };
+        responses.retain(|(broker, _)| !self.unsupported.contains(broker));
+
+        round.broker_count = responses.len();
+        for (broker, response) in responses {
+            let left = match response {
+                Ok(mut status) => {
+                    let knows = |id| status.pending.contains(id) || status.confirmed.contains(id);
+                    if !ids.iter().all(knows) {
+                        status.waiting = vec!["it has not received the list yet".to_owned()];
+                    }
+                    round.is_working |= !status.waiting.is_empty();
+                    round.processed_bytes += status.processed_bytes;
+                    round.unsearched.extend(status.unsearched);
+                    [status.blocked, status.waiting].concat()
+                }
+                Err(error) => vec![error.to_string()],
+            };
+            round.brokers.extend(left.is_empty().then_some(broker.get()));
+            round.outstanding.extend(left.iter().map(|copy| format!("broker {broker}: {copy}")));
+        }
+        round
+    }
+}
+
+async fn ask_all(
+    admin: &Admin,
+    topic: &TopicName,
+    query: ErasureQuery,
+) -> Result<Responses, Failure> {
+    let mut brokers = admin.describe_cluster(true).await?.brokers;
+    brokers.sort_by_key(|broker| broker.broker_id);
+    let requests = brokers.into_iter().map(|broker| async move {
+        let id = BrokerId::new(broker.broker_id);
+        match broker.is_fenced {
+            true => (id, Err(NoStatus::Down)),
+            false => (id, ask_broker(admin, id, topic, query).await),
+        }
+    });
+    Ok(join_all(requests).await)
+}
+
+async fn ask_broker(
+    admin: &Admin,
+    broker: BrokerId,
+    topic: &TopicName,
+    query: ErasureQuery,
+) -> Result<ErasureStatus, NoStatus> {
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: ConfigResourceType::Topic.id(),
+            resource_name: topic.as_str().into(),
+            configuration_keys: Some(vec![query.name().into()]),
+            ..DescribeConfigsResource::default()
+        }],
+        ..DescribeConfigsRequest::default()
+    };
+    let response = admin.client().call_broker(broker, request, i16::MAX, QUERY_TIMEOUT).await;
+    let response = response.map_err(|error| NoStatus::Failed(error.to_string()))?;
+
+    let result = response.results.first().ok_or(NoStatus::Unsupported)?;
+    match result.error_code {
+        ErrorCode::NONE => {}
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => return Err(NoStatus::Denied),
+        code => return Err(NoStatus::Failed(code.to_string())),
+    }
+    let line = result.configs.first().and_then(|entry| entry.value.as_deref());
+    line.and_then(ErasureStatus::parse).ok_or(NoStatus::Unsupported)
+}

@@ -1,0 +1,349 @@
+//! Finds the records to erase, including those of aborted and open transactions. The replicas of a
+//! compacted topic keep different records, so each of them is read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use keld_client::{
+    Admin, ConsumerRecord, PartitionDescription, ProducerRecord, SharedLog, StoredBatches,
+};
+use keld_record::{BatchHeader, Header, Record, RecordBatch, stored_batches};
+use keld_types::{
+    BrokerId, ErasureList, ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName,
+    TopicPartition,
+};
+use keld_wire::messages::FetchRequest;
+use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+
+use super::Selection;
+use crate::command_error::{Failure, Outcome};
+use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::schema_serde::{Schemas, ValueFormat, schema_headers};
+use crate::search::Search;
+use crate::start_positions::bounds;
+use crate::text_formatting::grouped_plural;
+
+const FETCH_BYTES_MAX: i32 = 8 << 20;
+
+/// The last version of Fetch that names topics.
+const FETCH_VERSION: i16 = 12;
+
+/// How long a follower may take to answer, and a replica to reach the end of the search.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The search of one topic.
+pub(super) struct Scanner<'a> {
+    pub(super) admin: &'a Admin,
+    pub(super) topic: &'a TopicName,
+    pub(super) partitions: &'a [PartitionDescription],
+    pub(super) is_compacted: bool,
+    pub(super) reads_followers: bool,
+}
+
+/// The result of a search.
+#[derive(Debug, Default)]
+pub(super) struct Matches {
+    pub(super) list: ErasureList,
+    /// The keys of the matches in a compacted topic, each with the header that names its schema.
+    keys: BTreeMap<(PartitionIndex, Bytes), Vec<Header>>,
+    /// The keys whose latest record is a tombstone that stays.
+    deleted_keys: BTreeSet<(PartitionIndex, Bytes)>,
+    /// The replicas that could not be read.
+    unread: BTreeSet<String>,
+    /// The number of records that name a schema and could not be decoded with it.
+    undecoded: u64,
+    /// The number of records without the fields that a condition could test.
+    unstructured: u64,
+}
+
+/// The search of one replica.
+struct ReplicaScan<'a> {
+    scanner: &'a Scanner<'a>,
+    selection: &'a Selection,
+    partition: TopicPartition,
+    /// `None` for the leader.
+    follower: Option<BrokerId>,
+    schemas: &'a mut Option<Schemas>,
+    matches: &'a mut Matches,
+}
+
+/// The number of offsets that a search has passed, and of all.
+struct Progress<'a> {
+    monitor: &'a mut dyn Monitor,
+    done: u64,
+    total: u64,
+}
+
+impl Matches {
+    pub(super) fn has_keys(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
+    pub(super) fn keys(&self) -> BTreeSet<Bytes> {
+        self.keys.keys().map(|(_, key)| key.clone()).collect()
+    }
+
+    /// The tombstones that make applications drop the erased keys. Each goes to the partition that
+    /// had the key, whatever partitioner wrote it.
+    pub(super) fn tombstones(&self, topic: &TopicName) -> Vec<ProducerRecord> {
+        let missing = self.keys.iter().filter(|(key, _)| !self.deleted_keys.contains(*key));
+        let tombstones = missing.map(|((partition, key), headers)| ProducerRecord {
+            topic: topic.clone(),
+            partition: Some(*partition),
+            timestamp: None,
+            key: Some(key.clone()),
+            value: None,
+            headers: headers.clone(),
+        });
+        tombstones.collect()
+    }
+
+    /// Describes the records that may match and were not tested.
+    pub(super) fn gaps(&self) -> Vec<String> {
+        let undecoded = (self.undecoded > 0).then(|| {
+            let records = grouped_plural(self.undecoded, "record");
+            format!("{records} could not be decoded with a schema; check the schema registry")
+        });
+        self.unread.iter().cloned().chain(undecoded).collect()
+    }
+
+    pub(super) fn unstructured_note(&self) -> Option<String> {
+        (self.unstructured > 0).then(|| {
+            let records = grouped_plural(self.unstructured, "record");
+            format!("{records} without valid JSON or a schema, which the condition cannot test")
+        })
+    }
+}
+
+impl Scanner<'_> {
+    /// Adds the records of `selection` below the current high watermarks to `matches`.
+    pub(super) async fn scan(
+        &self,
+        selection: &Selection,
+        matches: &mut Matches,
+        monitor: &mut dyn Monitor,
+    ) -> Outcome {
+        let ranges = bounds(self.admin, self.topic).await?;
+        let mut replicas = Vec::new();
+        for described in self.partitions {
+            let partition = TopicPartition::new(self.topic.clone(), described.index);
+            let Some(&(start, end)) = ranges.get(&described.index.get()) else {
+                matches.unread.insert(format!("{partition} is unavailable, and was not searched"));
+                continue;
+            };
+            let others = described.replicas.iter().filter(|it| Some(**it) != described.leader);
+            let followers = others.filter(|_| self.reads_followers).map(|broker| Some(*broker));
+            for follower in followers.chain([None]) {
+                replicas.push((partition.clone(), follower, start..end));
+            }
+        }
+
+        let total = replicas.iter().map(|(_, _, range)| range.end.abs_diff(range.start)).sum();
+        monitor.start_phase();
+        let mut progress = Progress { monitor, done: 0, total };
+        let mut schemas = Schemas::new(self.admin.client(), ValueFormat::Auto);
+        schemas.iter_mut().for_each(|schemas| schemas.set_zero_values(true));
+        for (partition, follower, range) in replicas {
+            let name = match follower {
+                Some(broker) => format!("the replica of {partition} on broker {broker}"),
+                None => partition.to_string(),
+            };
+            let mut scan = ReplicaScan {
+                scanner: self,
+                selection,
+                partition,
+                follower,
+                schemas: &mut schemas,
+                matches: &mut *matches,
+            };
+            if let Err(failure) = scan.run(range, &mut progress).await {
+                matches.unread.insert(format!("{name} was not searched: {}", failure.message()));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ReplicaScan<'_> {
+    async fn run(&mut self, range: Range<i64>, progress: &mut Progress<'_>) -> Outcome {
+        let Scanner { admin, topic, .. } = *self.scanner;
+        let clock = &admin.client().env().clock;
+        let mut deadline = clock.monotonic() + REPLICA_TIMEOUT;
+        let mut at = range.start;
+        while at < range.end {
+            let (batches, next) = match self.fetch(at, range.end).await {
+                Ok(fetched) => fetched,
+                // Retention may have deleted the records. The brokers erase those without a list.
+                Err(failure) => match bounds(admin, topic).await?.get(&self.index().get()) {
+                    Some(&(start, _)) if start > at => (Vec::new(), start),
+                    _ => return Err(failure),
+                },
+            };
+            for batch in batches.iter().filter(|batch| !batch.header().is_control()) {
+                self.search(batch, &(at..range.end)).await?;
+            }
+
+            if next > at {
+                progress.done += next.min(range.end).abs_diff(at);
+                let (done, total) = (progress.done, progress.total);
+                let label = "searching";
+                progress.monitor.progress(PhaseProgress { label, done, total, bytes: None });
+                at = next;
+                deadline = clock.monotonic() + REPLICA_TIMEOUT;
+            } else if clock.monotonic() < deadline {
+                clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+            } else {
+                return Err(Failure::failed(format!("it serves no records from offset {at} on")));
+            }
+        }
+        Ok(())
+    }
+
+    fn index(&self) -> PartitionIndex {
+        self.partition.partition
+    }
+
+    /// Returns the batches from `at` on, and the offset of the next fetch.
+    async fn fetch(&self, at: i64, end: i64) -> Result<(Vec<RecordBatch>, i64), Failure> {
+        let client = self.scanner.admin.client();
+        let Some(broker) = self.follower else {
+            let log = SharedLog::sharing(client, self.partition.clone(), FETCH_BYTES_MAX);
+            let read = log.stored_batches_for(Offset::new(at), IsolationLevel::ReadUncommitted);
+            let StoredBatches { batches, next } = read.await?;
+            return Ok((batches, next.get()));
+        };
+
+        let partition = FetchPartition {
+            partition: self.index().get(),
+            fetch_offset: at,
+            partition_max_bytes: FETCH_BYTES_MAX,
+            ..FetchPartition::default()
+        };
+        let topic = FetchTopic {
+            topic: self.partition.topic.as_str().into(),
+            partitions: vec![partition],
+            ..FetchTopic::default()
+        };
+        let request = FetchRequest {
+            replica_id: -1,
+            max_bytes: FETCH_BYTES_MAX,
+            session_epoch: -1,
+            topics: vec![topic],
+            ..FetchRequest::default()
+        };
+        let response = client.call_broker(broker, request, FETCH_VERSION, REPLICA_TIMEOUT).await?;
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let data = data.ok_or_else(|| Failure::failed("the response lacks the partition"))?;
+        match data.error_code {
+            ErrorCode::NONE => {}
+            ErrorCode::OFFSET_NOT_AVAILABLE | ErrorCode::REPLICA_NOT_AVAILABLE => {
+                return Ok((Vec::new(), at));
+            }
+            code => return Err(Failure::failed(code.to_string())),
+        }
+
+        let bytes = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        let batches: Result<Vec<RecordBatch>, _> = stored_batches(bytes).collect();
+        let batches = batches.map_err(|error| Failure::failed(error.to_string()))?;
+        let without_batches = if data.high_watermark >= end { end } else { at };
+        let next = batches.last().map_or(without_batches, |it| it.header().next_offset().get());
+        Ok((batches, next))
+    }
+
+    async fn search(&mut self, batch: &RecordBatch, range: &Range<i64>) -> Outcome {
+        let header = batch.header();
+        let unreadable = |cause: String| {
+            Failure::failed(format!("the batch at offset {}: {cause}", header.base_offset))
+        };
+        batch.verify_crc().map_err(|error| unreadable(error.to_string()))?;
+        let records: Result<Vec<Record>, _> = batch.records().and_then(Iterator::collect);
+        let records = records.map_err(|error| unreadable(error.to_string()))?;
+
+        for record in records.into_iter().filter(|it| range.contains(&it.offset.get())) {
+            let is_tombstone = self.scanner.is_compacted
+                && record.value.is_none()
+                && record.headers.iter().all(names_key_schema);
+            let is_match = match self.selection {
+                Selection::Keys(keys) => record.key.as_ref().is_some_and(|key| keys.contains(key)),
+                Selection::Condition(_) if is_tombstone => false,
+                Selection::Condition(search) => self.satisfies(search, header, &record).await?,
+            };
+            if is_match {
+                self.add(header, record, is_tombstone);
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes a match. A tombstone stays, because replicas and applications that are behind need it.
+    fn add(&mut self, header: &BatchHeader, record: Record, is_tombstone: bool) {
+        let index = self.index();
+        if !is_tombstone {
+            let offsets = self.matches.list.0.entry(index).or_default();
+            offsets.insert(header.partition_leader_epoch, record.offset..record.offset.next());
+        }
+
+        let Some(key) = record.key.filter(|_| self.scanner.is_compacted) else { return };
+        // A copy, because the record's key keeps its whole fetch response in memory.
+        let key = (index, Bytes::copy_from_slice(&key));
+        if !is_tombstone {
+            let mut headers = record.headers;
+            headers.retain(names_key_schema);
+            self.matches.deleted_keys.remove(&key);
+            self.matches.keys.insert(key, headers);
+        } else if self.follower.is_none() && !header.is_transactional() {
+            self.matches.deleted_keys.insert(key);
+        }
+    }
+
+    /// Tests a record, with the parts decoded whose fields the condition names.
+    async fn satisfies(
+        &mut self,
+        search: &Search,
+        header: &BatchHeader,
+        record: &Record,
+    ) -> Result<bool, Failure> {
+        let mut tested = ConsumerRecord {
+            partition: self.partition.clone(),
+            offset: record.offset,
+            leader_epoch: header.partition_leader_epoch,
+            timestamp: record.timestamp,
+            timestamp_type: header.timestamp_type(),
+            key: record.key.clone(),
+            value: record.value.clone(),
+            headers: record.headers.clone(),
+        };
+        let [key_header, value_header] = schema_headers(&tested);
+        let parts = [
+            (&mut tested.key, key_header, search.reads_key_fields()),
+            (&mut tested.value, value_header, search.reads_value_fields()),
+        ];
+        let is_counted = u64::from(self.follower.is_none());
+        for (data, schema, is_read) in parts {
+            let Some(data) = data.as_mut().filter(|_| is_read) else { continue };
+            let has_schema = schema.is_some() || Schemas::id_of(data).is_some();
+            if let Some(schemas) = self.schemas.as_mut().filter(|_| has_schema) {
+                match schemas.decode(data, schema.as_deref()).await {
+                    Ok(json) => *data = json.into(),
+                    Err(Failure::Failed { .. }) => {
+                        self.matches.undecoded += 1;
+                        return Ok(false);
+                    }
+                    Err(failure) => return Err(failure),
+                }
+            } else if serde_json::from_slice::<serde_json::Value>(data).is_err() {
+                // A negated condition would otherwise erase every record that it cannot read.
+                self.matches.unstructured += is_counted;
+                return Ok(false);
+            }
+        }
+        Ok(search.finds(&tested))
+    }
+}
+
+fn names_key_schema(header: &Header) -> bool {
+    header.key == keld_client::Schemas::KEY_HEADER
+}
