@@ -2,6 +2,7 @@
 
 mod acl_toggle;
 mod cluster_rebalance;
+mod conditional_append;
 mod group_reset;
 mod group_skip;
 mod link_create;
@@ -17,6 +18,7 @@ mod topic_compact;
 mod topic_copy;
 mod topic_create;
 mod topic_delete;
+mod topic_erase;
 mod topic_grow;
 mod topic_redrive;
 mod topic_rename;
@@ -41,6 +43,7 @@ use crate::world::World;
 pub(crate) static ALL: &[Operation] = &[
     acl_toggle::OPERATION,
     cluster_rebalance::OPERATION,
+    conditional_append::OPERATION,
     group_reset::OPERATION,
     group_skip::OPERATION,
     link_create::OPERATION,
@@ -56,6 +59,7 @@ pub(crate) static ALL: &[Operation] = &[
     topic_copy::OPERATION,
     topic_create::OPERATION,
     topic_delete::OPERATION,
+    topic_erase::OPERATION,
     topic_grow::OPERATION,
     topic_redrive::OPERATION,
     topic_rename::OPERATION,

@@ -1,0 +1,44 @@
+//! Turns conditional append on, and sends a record whose condition fails. The clients would report
+//! that record as changed if it reached the topic or a copy.
+
+use anyhow::{Result, ensure};
+
+use super::{Operation, Step};
+use crate::checks::eventually;
+use crate::model::{Model, TOPICS};
+use crate::world::World;
+
+const OPTION: &str = "keld.conditional.append.enable";
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "conditional-append",
+    arguments: &[("topic", TOPICS)],
+    stops_clients: false,
+    precondition,
+    action,
+    effect: |_, _| {},
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    model.topics.contains_key(step.topic())
+}
+
+fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    let resource = format!("topic:{}", step.topic());
+    world.keld(&["config", "set", &resource, &format!("{OPTION}=true")])?;
+    for broker in world.cluster.running_brokers() {
+        let address = world.cluster.node(broker).bootstrap();
+        eventually(|| {
+            let options = world.keld_at(&address, &["config", "get", &resource])?;
+            ensure!(options.contains(OPTION), "broker {broker} lacks {OPTION}");
+            Ok(())
+        })?;
+    }
+
+    let file = world.write_file("conditional.txt", "key:value\n")?;
+    let header = "keld-expected-offset=999999999";
+    let sent = world.keld(&["produce", step.topic(), "-K", ":", "-H", header, "-f", &file]);
+    let refusal = sent.err().map(|error| error.to_string()).unwrap_or_default();
+    ensure!(refusal.contains("would get offset"), "the record was not refused: {refusal}");
+    Ok(())
+}

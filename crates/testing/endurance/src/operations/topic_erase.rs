@@ -1,0 +1,36 @@
+//! Erases one key of a topic that is not compacted. The clients cannot read tombstones.
+
+use anyhow::Result;
+
+use super::{Operation, Step};
+use crate::model::{KEYS, Kind, Model, TOPICS};
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "topic-erase",
+    arguments: &[("topic", TOPICS), ("key", &["0", "3"])],
+    stops_clients: true,
+    precondition,
+    action,
+    effect,
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    model.topics.get(step.topic()).is_some_and(|topic| !topic.is_compacted)
+}
+
+fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    let key = format!("k0-{}", step.text("key"));
+    world.keld(&["topic", "erase", step.topic(), "--key", &key, "--execute"])
+}
+
+fn effect(model: &mut Model, step: &Step) {
+    let Some(topic) = model.topics.get_mut(step.topic()) else { return };
+    let key: u64 = step.number("key");
+
+    // Pipes and views keep the records.
+    let mirrors = topic.copies.iter_mut().filter(|it| it.kind == Kind::Mirror && it.is_following);
+    for logs in mirrors.map(|mirror| &mut mirror.partitions).chain([&mut topic.partitions]) {
+        logs[0].0.retain(|record| record.number % KEYS != key);
+    }
+}
