@@ -64,7 +64,7 @@ const BROKER: [(&str, &[&str]); 15] = [
     ("membership", &[]),
     ("observability", &["consumer_lag", "diagnostics", "metrics"]),
     ("request_handling", &["authorization", "expansion", "apis", "dispatch"]),
-    ("node", &["maintenance", "undelete", "metadata_publisher", "wiring"]),
+    ("node", &["maintenance", "undelete", "write_timeout", "metadata_publisher", "wiring"]),
     ("", &[]),
 ];
 

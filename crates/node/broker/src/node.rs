@@ -5,6 +5,7 @@ mod metadata_publisher;
 mod observability_hooks;
 mod undelete;
 mod wiring;
+mod write_timeout;
 
 use crate::common::fatal_error::Failure;
 use crate::common::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
@@ -149,16 +150,20 @@ impl Node {
 
     async fn open(
         properties: Properties,
-        env: Env,
+        mut env: Env,
         store: Option<Arc<dyn ObjectStore>>,
     ) -> Result<Arc<Self>, StartError> {
         let layers = BrokerLayers::new(properties);
         let config = Arc::new(layers.node_config()?);
         let others = PeerEnvironments::new(&env, &config)?;
+        let write_timeout = write_timeout::WriteTimeout::install(&config, &mut env);
         let (options, open_env) = (Arc::clone(&config), env.clone());
         let open = move || LogDirectories::open(&options, &open_env);
         let opened = env.block("open log directories", open).await;
         let logs = opened.ok_or(StartError::Failed("opening the log directories"))??;
+        if let Some(write_timeout) = write_timeout {
+            write_timeout.start(&logs);
+        }
         let writer = NodeContextWriter::new(env, others, logs.cluster_id.clone(), config, layers);
         let node = Arc::new(Self::compose(writer, Arc::new(logs), store));
         let begun = async {

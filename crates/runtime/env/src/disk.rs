@@ -120,6 +120,12 @@ pub trait Disk: Send + Sync + Debug {
         usize::MAX
     }
 
+    /// Whether the directory of `path` refuses changes, because an earlier one has not returned.
+    /// Only a [`TimeLimitedDisk`](crate::TimeLimitedDisk) can tell. Never blocks.
+    fn is_frozen(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// The capacity and free space of the volume that contains `dir`.
     fn space(&self, dir: &Path) -> io::Result<DiskSpace>;
 

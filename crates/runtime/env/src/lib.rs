@@ -13,6 +13,7 @@ mod page_cache_loader;
 mod random;
 pub mod sim;
 mod spawn;
+mod time_limited_disk;
 
 pub use clock::{Clock, Monotonic};
 pub use disk::{
@@ -24,6 +25,7 @@ pub use network::{Address, Datagrams, Listener, Network, Stream, Tuning};
 pub use page_cache_loader::ColdReads;
 pub use random::Random;
 pub use spawn::{BoxFuture, Spawn, Wakeup};
+pub use time_limited_disk::TimeLimitedDisk;
 
 /// The former name of [`Wakeup`].
 #[deprecated(note = "renamed to `Wakeup`")]

@@ -3,6 +3,7 @@
 //! ```text
 //! Healthy -> Stalled   one round of syncs has run for the timeout
 //! Stalled -> Hung      it has run for four times the timeout
+//! any     -> Hung      an abandoned write has not returned for the timeout
 //! either  -> Healthy   no round has taken half of the timeout for the whole probation
 //! Healthy <-> Full     by the free space, with a margin between the two directions
 //! ```
@@ -44,6 +45,8 @@ pub(super) struct DiskCondition {
     timeout: Duration,
     /// The round that each committer ran at the last sample, and for how long it has been seen.
     rounds: [(Option<Monotonic>, Duration); 2],
+    /// For how long the directory has refused writes (`keld.disk.write.timeout.ms`).
+    frozen_for: Duration,
     stall: Option<Impairment>,
     /// The time since a round was last seen to be slow.
     fast_for: Duration,
@@ -56,6 +59,7 @@ impl DiskCondition {
         Self {
             timeout,
             rounds: Default::default(),
+            frozen_for: Duration::ZERO,
             stall: None,
             fast_for: Duration::ZERO,
             probation: timeout,
@@ -65,6 +69,13 @@ impl DiskCondition {
 
     pub(super) fn impairment(&self) -> Option<Impairment> {
         self.stall.or(self.is_full.then_some(Impairment::Full))
+    }
+
+    /// Takes one sample of whether the directory refuses writes. It counts from the next sample of
+    /// the rounds on.
+    pub(super) fn note_frozen(&mut self, is_frozen: bool) {
+        self.frozen_for =
+            if is_frozen { self.frozen_for + SAMPLE_INTERVAL } else { Duration::ZERO };
     }
 
     /// Takes one sample of the rounds that the directory's committers are running.
@@ -79,10 +90,10 @@ impl DiskCondition {
             *known = round;
         }
         let age = self.rounds.iter().map(|(_, age)| *age).max().unwrap_or_default();
-        let is_slow = age * 2 >= self.timeout;
+        let is_slow = age * 2 >= self.timeout || !self.frozen_for.is_zero();
         self.fast_for = if is_slow { Duration::ZERO } else { self.fast_for + SAMPLE_INTERVAL };
 
-        if age >= self.timeout * HUNG_FACTOR {
+        if age >= self.timeout * HUNG_FACTOR || self.frozen_for >= self.timeout {
             self.stall = Some(Impairment::Hung);
         } else if age >= self.timeout {
             self.stall = self.stall.or(Some(Impairment::Stalled));
@@ -141,6 +152,19 @@ mod tests {
             round(&mut condition, id, 7);
             assert_eq!(probation(&mut condition), expected);
         }
+    }
+
+    #[test]
+    fn a_frozen_directory_is_hung_after_one_timeout() {
+        let mut condition = DiskCondition::new(TIMEOUT);
+        for sample in 1..=20 {
+            condition.note_frozen(true);
+            condition.note_rounds([None, None]);
+            assert_eq!(condition.impairment(), (sample >= 6).then_some(Impairment::Hung));
+        }
+
+        condition.note_frozen(false);
+        assert_eq!(probation(&mut condition), 6);
     }
 
     #[test]

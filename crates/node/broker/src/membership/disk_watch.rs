@@ -69,6 +69,7 @@ impl DiskWatch {
             }
 
             let before = condition.impairment();
+            condition.note_frozen(self.node_context.env.disk.is_frozen(&dir.path));
             condition.note_rounds(self.committers.running_rounds(&dir.path));
             if let Some(space) = self.poll_space(dir, &mut measurement) {
                 let reserve = self.node_context.config().log.disk_free_min_bytes;
@@ -181,7 +182,7 @@ fn log_change(dir: &LogDir, impairment: Option<Impairment>, may_step_aside: bool
              for syncs leave the ISR where another remains"
         ),
         Some(Impairment::Hung) => tracing::error!(
-            %dir, "the disk is hung; all its replicas leave the ISR where another remains"
+            %dir, "the disk is hung or frozen; all its replicas leave the ISR where another remains"
         ),
     }
 }

@@ -17,9 +17,18 @@ impl PartitionLog {
     /// Truncating below the high watermark is legal only after an unclean leader election. The
     /// caller counts and reports that case beforehand.
     pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, LogError> {
-        self.check_usable()?;
+        self.check_truncatable()?;
         let result = self.truncate(offset.max(Offset::ZERO), now_ms);
         self.note(result)
+    }
+
+    /// A frozen directory would refuse the truncation halfway.
+    fn check_truncatable(&self) -> Result<(), LogError> {
+        self.check_usable()?;
+        match self.shared.disk.is_frozen(&self.dir) {
+            true => Err(LogError::NoSpace { path: self.dir.to_path_buf() }),
+            false => Ok(()),
+        }
     }
 
     fn truncate(&mut self, offset: Offset, now_ms: i64) -> Result<bool, LogError> {
@@ -183,7 +192,7 @@ impl PartitionLog {
         offset: Offset,
         now_ms: i64,
     ) -> Result<(), LogError> {
-        self.check_usable()?;
+        self.check_truncatable()?;
         self.truncations += 1;
         let interrupted = self.interrupt_compaction();
         self.note(interrupted)?;

@@ -28,6 +28,8 @@ pub struct ReplicationConfig {
     pub replica_lag_time_max_ms: i64,
     /// The duration of a disk sync after which the replicas on that disk step aside. 0 is never.
     pub disk_stall_timeout_ms: i32,
+    /// The duration after which a write to a log directory is abandoned. 0 is never.
+    pub disk_write_timeout_ms: i32,
     /// The per-partition size limit of a follower fetch.
     pub replica_fetch_max_bytes: i32,
     /// The total size limit of a follower fetch response.
@@ -99,6 +101,7 @@ impl ReplicationConfig {
                 .long("replica.high.watermark.checkpoint.interval.ms"),
             replica_lag_time_max_ms: parsed.long("replica.lag.time.max.ms"),
             disk_stall_timeout_ms: parsed.int("keld.disk.stall.timeout.ms"),
+            disk_write_timeout_ms: parsed.int("keld.disk.write.timeout.ms"),
             replica_fetch_max_bytes: parsed.int("replica.fetch.max.bytes"),
             replica_fetch_response_max_bytes: parsed.int("replica.fetch.response.max.bytes"),
             replica_fetch_min_bytes: parsed.int("replica.fetch.min.bytes"),
