@@ -14,6 +14,7 @@ mod five_nodes;
 mod kafka_admin_tools;
 mod link_promotion;
 mod links;
+mod loop_devices;
 mod mixed_with_kafka;
 mod network_faults;
 mod network_namespaces;
