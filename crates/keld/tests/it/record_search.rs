@@ -126,6 +126,7 @@ fn records_are_found_by_time_and_content() {
         ("consume nothing", "topic nothing does not exist\nhint: "),
         ("topic describe nothing", "topic nothing does not exist"),
         ("topic grow nothing -p 2", "topic nothing does not exist"),
+        ("topic grow __transaction_state -p 99", "cannot add partitions to the internal topic"),
         ("topic delete nothing", "topic nothing does not exist"),
     ] {
         let told = refused(&dev, line);

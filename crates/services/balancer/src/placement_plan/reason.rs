@@ -206,7 +206,12 @@ impl Obstacle {
             ),
             Cause::LargePartition(name) => (
                 format!("moving a partition as large as {name} would cost more than it gains"),
-                format!("add partitions to topic {} with `keld topic grow`", name.topic),
+                match can_grow(name.topic.as_str()) {
+                    true => {
+                        format!("add partitions to topic {} with `keld topic grow`", name.topic)
+                    }
+                    false => "raise `keld.balancer.tolerance.percent`".to_owned(),
+                },
             ),
             Cause::NoGain => (
                 "no move would gain more than it costs".to_owned(),
@@ -278,6 +283,30 @@ impl HotPartition {
 
     /// Suggests how to spread the partition's traffic.
     pub fn remedy(&self) -> String {
-        format!("look for a dominant key with `keld why {}`, or add partitions", self.topic)
+        let or_grow = if can_grow(&self.topic) { ", or add partitions" } else { "" };
+        format!("look for a dominant key with `keld why {}`{or_grow}", self.topic)
+    }
+}
+
+/// Whether more partitions are safe advice. The owner of an internal topic finds its state by the
+/// partition count, and such topics start with an underscore.
+fn can_grow(topic: &str) -> bool {
+    !topic.starts_with('_')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keld_types::{PartitionIndex, TopicName};
+
+    #[test]
+    fn more_partitions_are_not_advised_for_internal_topics() {
+        for (topic, is_advised) in [("orders", true), ("__transaction_state", false)] {
+            let load = (BrokerId::new(1), 0);
+            let extremes = Extremes { goal: Goal::Disk, highest: load, lowest: load };
+            let name = TopicPartition::new(TopicName::new(topic), PartitionIndex::new(0));
+            let obstacle = Obstacle::uneven(extremes, Cause::LargePartition(&name));
+            assert_eq!(obstacle.remedy.contains("topic grow"), is_advised, "{obstacle:?}");
+        }
     }
 }

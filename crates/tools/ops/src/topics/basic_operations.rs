@@ -186,6 +186,15 @@ pub async fn overrides(
 
 /// Increases a topic's partition count to `partitions`.
 pub async fn grow(admin: &Admin, topic: &TopicName, partitions: i32) -> Result<Done, Failure> {
+    if topic.is_internal() || topic.as_str() == "__remote_log_metadata" {
+        let message = format!(
+            "cannot add partitions to the internal topic {topic}: brokers find its records by the \
+             partition count, so they would lose the state that it holds"
+        );
+        let hint = "to spread its load, run `keld cluster rebalance`";
+        return Err(Failure::failed(message).with_hint(hint));
+    }
+
     let result = admin.create_partitions(topic, partitions, None, false).await?;
     result.map_err(|error| Failure::of_topic(topic, &error))?;
     Ok(Done::new(format!("topic {topic} has {}", plural(partitions, "partition"))))
