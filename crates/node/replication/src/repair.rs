@@ -3,6 +3,7 @@
 use crate::error::PartitionError;
 use crate::follower::{Fetched, FollowerPosition};
 use crate::partition::Partition;
+use crate::partition_state::Role;
 use keld_log::{PartitionLog, Patch};
 use keld_types::Offset;
 
@@ -12,6 +13,12 @@ impl Partition {
     pub fn is_damaged(&self) -> bool {
         let is_damaged = |log: &PartitionLog| !log.damaged().is_empty();
         self.try_peek(|state| state.log.as_ref().is_some_and(is_damaged)).unwrap_or(false)
+    }
+
+    /// Whether [`truncate_damage`](Self::truncate_damage) would also remove intact records.
+    pub fn refetch_drops_intact_records(&self) -> bool {
+        let drops = |log: &PartitionLog| log.refetch_offset() != log.lost_tail();
+        self.peek(|state| state.log.as_ref().is_some_and(drops))
     }
 
     /// The first offset of each corrupt range that [`patch`](Self::patch) can repair now. Never
@@ -28,7 +35,11 @@ impl Partition {
     /// any role. Blocks on I/O.
     pub fn patch(&self, from: Offset, records: &[u8]) -> Result<Patch, PartitionError> {
         let now_ms = self.env.clock.wall_ms();
-        let patched = self.with_log(|log| log.patch(from, records, now_ms));
+        let is_last_in_sync = matches!(self.role(), Role::Leader(it) if it.isr.len() == 1);
+        let patched = self.with_log(|log| match log.patch(from, records, now_ms) {
+            Ok(Patch::Mismatch) if is_last_in_sync => log.refill(from, records, now_ms),
+            patched => patched,
+        });
         let patch = patched.transpose()?.unwrap_or(Patch::Nothing);
 
         // A damaged log is never flushed, so a leader may now have records to commit.

@@ -4,7 +4,9 @@
 //! next damaged offset and this log's leader epoch for that offset, and fits the damaged bytes. No
 //! intact byte is touched, so a repair can be interrupted at any point.
 
-use super::{DamageLocation, PartitionLog};
+mod refill;
+
+use super::{DamageLocation, DamagedRange, PartitionLog};
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use keld_env::OpenMode;
@@ -134,9 +136,17 @@ impl PartitionLog {
     ) -> Option<(usize, Offset)> {
         let end = location.end.unwrap_or_else(|| self.segment_size(location.base));
         let room = usize::try_from(end.checked_sub(location.start)?).ok()?;
+        let (length, next) = self.batches_of(location.range, records)?;
+        let fits = length <= room && (next == location.range.to) == (length == room);
+        fits.then_some((length, next))
+    }
+
+    /// Returns the length and end offset of the leading intact batches of `records`, up to the end of
+    /// `range`. Returns `None` if their offsets or leader epochs are not this log's.
+    fn batches_of(&self, range: DamagedRange, records: &[u8]) -> Option<(usize, Offset)> {
         let mut length = 0;
-        let mut next = location.range.from;
-        while next < location.range.to {
+        let mut next = range.from;
+        while next < range.to {
             let rest = records.get(length..)?;
             let Ok(header) = BatchHeader::parse_stored(rest) else { break };
             // The batch is cut off by the fetch size, or corrupt on the other replica too.
@@ -148,14 +158,13 @@ impl PartitionLog {
             length += header.size();
             let fits = header.base_offset == next
                 && self.epoch_for_offset(next) == Some(header.partition_leader_epoch)
-                && length <= room
-                && header.next_offset() <= location.range.to;
+                && header.next_offset() <= range.to;
             if !fits {
                 return None;
             }
             next = header.next_offset();
         }
-        ((next == location.range.to) == (length == room)).then_some((length, next))
+        Some((length, next))
     }
 
     /// Runs recovery from the first repaired offset, which rebuilds the indexes and producer state.

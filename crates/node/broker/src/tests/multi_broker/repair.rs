@@ -94,6 +94,32 @@ fn two_replicas_with_damage_in_different_places_repair_each_other() {
 }
 
 #[test]
+fn two_replicas_that_lack_different_bytes_repair_each_other() {
+    use keld_env::Disk as _;
+    for is_restarted in [false, true] {
+        let mut cluster = Cluster::with(2, without_journal);
+        let bytes = fill(&cluster, &[1, 2]);
+        let size = bytes.len() / RECORDS;
+        let follower = cluster.kill(2);
+        cluster.wait("it has left the ISR", |cluster| cluster.known(1, 0).isr.len() == 1);
+
+        // No batch fits the follower's gap, and only the follower has the leader's last records.
+        let with_gap = [&bytes[..3 * size - 9], &bytes[3 * size..]].concat();
+        follower.replace_file(Path::new(SEGMENT), &with_gap).unwrap();
+        let file = cluster.disk(1).open(Path::new(SEGMENT), keld_env::OpenMode::Write).unwrap();
+        file.truncate(7 * size as u64 + 5).unwrap();
+        if is_restarted {
+            let leader = cluster.kill(1);
+            cluster.start(1, leader);
+            cluster.wait("it is back", |cluster| cluster.active() == [1]);
+        }
+
+        cluster.start(2, follower);
+        wait_until_intact(&cluster, &bytes);
+    }
+}
+
+#[test]
 fn a_leader_that_lost_its_segment_steps_aside_and_copies_it_again() {
     let cluster = Cluster::new(3);
     let bytes = fill(&cluster, &[1, 2, 3]);

@@ -157,6 +157,8 @@ struct Task {
     unsettled: BTreeSet<Key>,
     /// The partitions whose logs must be truncated, because they cannot be repaired in place.
     refetches: BTreeSet<Key>,
+    /// The earliest time at which to ask other replicas for their damage again.
+    next_damage_query: Monotonic,
     /// The partitions whose log start offset has moved since the last request.
     moved_starts: Vec<Arc<Partition>>,
     tiered: TieredFollowers,
@@ -193,6 +195,7 @@ pub(super) async fn run(
         tracked: BTreeMap::new(),
         unsettled: BTreeSet::new(),
         refetches: BTreeSet::new(),
+        next_damage_query: Monotonic::ZERO,
         moved_starts: Vec::new(),
         tiered,
         interrupted_at,

@@ -2,12 +2,18 @@
 //! by truncating the log and fetching the rest again (`docs/design/log.md`).
 
 use super::{Key, Task, request};
+use crate::common::broker_client::BrokerClient;
 use keld_log::PartitionLog;
 use keld_replication::{FollowerPosition, Partition};
-use keld_types::ErrorCode;
+use keld_types::{BrokerId, ErrorCode};
+use keld_wire::messages::DescribeLogDirsRequest;
 use keld_wire::messages::fetch_response::PartitionData;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The timeout of a query for another broker's damaged replicas, and the backoff after one that found
+/// damage. The query makes that broker check all its segment files.
+const DAMAGE_QUERY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Task {
     /// Applies the leader's response for a damaged range.
@@ -36,16 +42,24 @@ impl Task {
     }
 
     /// Truncates the logs that cannot be repaired in place. A replica that can still be elected
-    /// keeps its log until the controller has removed it.
+    /// keeps its log until the controller has removed it. So does one whose intact records may be
+    /// the last copy.
     pub(super) async fn truncate_damaged(&mut self) {
         let local = self.node_context.config().node_id;
+        let may_query = self.now() >= self.next_damage_query;
         for key in std::mem::take(&mut self.refetches) {
             let Some(tracked) = self.tracked.get(&key) else { continue };
             let partition = Arc::clone(&tracked.partition);
             let asked = tracked.position;
             let image = self.node_context.image();
             let registration = image.partition(partition.id());
-            if registration.is_none_or(|it| it.isr.contains(&local) || it.elr.contains(&local)) {
+            let outside =
+                registration.filter(|it| !it.isr.contains(&local) && !it.elr.contains(&local));
+            let Some(isr) = outside.map(|it| it.isr.clone()) else { continue };
+            drop(image);
+            let is_safe = !partition.refetch_drops_intact_records()
+                || (may_query && self.is_any_intact(&partition, &isr).await);
+            if !is_safe {
                 continue;
             }
 
@@ -54,5 +68,28 @@ impl Task {
             let cut = self.node_context.env.block("truncate", work).await;
             self.after_truncation(&key, &partition, cut);
         }
+    }
+
+    /// Whether one of `brokers` reports no damage to its replica of `partition`. Apache Kafka never
+    /// reports any, and neither does a broker that denies the query.
+    async fn is_any_intact(&mut self, partition: &Partition, brokers: &[BrokerId]) -> bool {
+        let name = partition.topic_partition().to_string();
+        let client = BrokerClient::new(Arc::clone(&self.node_context), "repair", 1);
+        for broker in brokers {
+            let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
+            let response = client.call_within(*broker, request, DAMAGE_QUERY_INTERVAL).await;
+            let Ok(response) = response else { continue };
+            let mut damaged = response.results.iter().flat_map(|result| result.troubled());
+            if damaged.all(|(other, _)| other != name) {
+                return true;
+            }
+        }
+
+        tracing::warn!(
+            partition = name,
+            "keeping the damaged log, because no in-sync replica is known to be intact"
+        );
+        self.next_damage_query = self.now() + DAMAGE_QUERY_INTERVAL;
+        false
     }
 }
