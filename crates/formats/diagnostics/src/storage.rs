@@ -67,7 +67,7 @@ pub struct TaskProgress {
 pub struct StorageStatus {
     /// The time since the broker started.
     pub uptime_ms: u64,
-    /// The time since the last complete scrub ended. `None` if none has since the broker started.
+    /// The time since the last complete scrub ended. `None` if the broker knows of none.
     pub scrub_age_ms: Option<u64>,
     /// `keld.scrub.interval.ms`, or `None` if the scrub is disabled.
     pub scrub_interval_ms: Option<u64>,

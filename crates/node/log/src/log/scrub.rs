@@ -5,6 +5,7 @@
 //! appends or retention: the log's offsets and producer state are still right.
 
 mod index_check;
+mod txn_check;
 
 use super::{DamageLocation, DamagedRange, PartitionLog};
 use crate::error::LogError;
@@ -16,6 +17,7 @@ use keld_record::{BatchHeader, HEADER_LENGTH};
 use keld_types::Offset;
 use std::io;
 use std::sync::Arc;
+use txn_check::TxnCheck;
 
 /// The most findings that a log keeps. A later scrub finds the rest once these are repaired.
 const FINDINGS_MAX: usize = 64;
@@ -35,7 +37,7 @@ pub struct SegmentScrub {
     /// The position and header of the last intact batch.
     previous: Option<(u64, BatchHeader)>,
     /// `None` for the active segment, whose indexes are in memory, and after a suspect batch.
-    indexes: Option<IndexCheck>,
+    indexes: Option<(IndexCheck, TxnCheck)>,
     corrupt_ranges: u64,
 }
 
@@ -73,7 +75,8 @@ impl SegmentScrub {
     /// Whether the scrub is done and has found a wrong index. The caller then passes it to
     /// [`PartitionLog::repair_indexes`].
     pub fn has_wrong_index(&self) -> bool {
-        self.position >= self.size && self.indexes.as_ref().is_some_and(|check| !check.is_right())
+        let mut checks = self.indexes.iter().filter(|_| self.position >= self.size);
+        checks.any(|(offsets, txns)| !offsets.is_right() || txns.correction().is_some())
     }
 
     /// Verifies about `bytes` more bytes, and at least one batch. Blocks on I/O.
@@ -82,8 +85,9 @@ impl SegmentScrub {
         let mut window = vec![0; SCAN_WINDOW];
         let mut scan = HeaderScan::new(file.as_ref(), self.position, self.size, &mut window);
         let stop = self.position.saturating_add(bytes.max(1));
-        if let Some(check) = &mut self.indexes {
-            check.load();
+        if let Some((offsets, txns)) = &mut self.indexes {
+            offsets.load();
+            txns.load(self.base);
         }
 
         while self.position < self.size {
@@ -92,8 +96,11 @@ impl SegmentScrub {
             }
             match self.intact_batch(&mut scan) {
                 Ok(Some(header)) => {
-                    if let Some(check) = &mut self.indexes {
-                        check.pass(self.base, self.position, &header);
+                    if let Some((offsets, txns)) = &mut self.indexes {
+                        offsets.pass(self.base, self.position, &header);
+                        if let Err(error) = txns.pass(file.as_ref(), self.position, &header) {
+                            return ScrubStep::Unreadable(error);
+                        }
                     }
                     self.previous = Some((self.position, header));
                     self.position = scan.position();
@@ -141,6 +148,12 @@ impl PartitionLog {
             }
             let open = |kind| self.open_for_scrub(kind, base);
             let kinds = [SegmentFile::OffsetIndex, SegmentFile::TimeIndex];
+            let checks = |_| {
+                // Compaction can remove the marker of a transaction that the snapshot lists.
+                let snapshot = open(SegmentFile::Snapshot).filter(|_| !self.config.compact);
+                let txns = TxnCheck::new([open(SegmentFile::TxnIndex), snapshot], end);
+                (IndexCheck::new(kinds.map(open)), txns)
+            };
             Some(SegmentScrub {
                 file: open(SegmentFile::Log)?,
                 identity: self.identity(),
@@ -150,7 +163,7 @@ impl PartitionLog {
                 position: 0,
                 next: base,
                 previous: None,
-                indexes: later.map(|_| IndexCheck::new(kinds.map(open))),
+                indexes: later.map(checks),
                 corrupt_ranges: 0,
             })
         })
@@ -203,12 +216,23 @@ impl PartitionLog {
             "the scrub found an index that does not match the log; rebuilding it"
         );
         self.origin.is_unchanged = false;
-        let result = self.rewrite_indexes(scrub.base);
+        let txns = scrub.indexes.as_ref().and_then(|(_, txns)| txns.correction());
+        let result = self.rewrite_indexes(scrub.base, txns);
         self.note(result).map(|()| true)
     }
 
-    /// A crash in between leaves a shorter index, which is still valid.
-    fn rewrite_indexes(&mut self, base: Offset) -> Result<(), LogError> {
+    /// A crash in between leaves a shorter offset or time index, which is still valid. `txns` is the
+    /// new content of the transaction index, which must never be short.
+    fn rewrite_indexes(&mut self, base: Offset, txns: Option<Vec<u8>>) -> Result<(), LogError> {
+        if let Some(txns) = txns {
+            let kind = SegmentFile::TxnIndex;
+            self.shared.replace_file(&kind.path(&self.dir, base), &txns)?;
+            self.shared.forget(self.number, |name| name == kind.name(base));
+            if let Some(segment) = self.segments.get_mut(&base) {
+                segment.has_no_txn_index = false;
+            }
+        }
+
         self.rebuild_indexes(base)?;
         for file in self.seal(base)? {
             file.sync_data().map_err(|error| self.shared.failure("sync", &self.dir, error))?;

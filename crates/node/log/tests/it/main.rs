@@ -30,3 +30,4 @@ mod shutdown_manifest;
 mod support;
 mod tiering;
 mod truncating;
+mod txn_index_scrub;

@@ -1,7 +1,7 @@
 //! The background scrub: rereads every local segment once per `keld.scrub.interval.ms`, at
 //! `keld.scrub.bytes.per.second`. Health reports what it finds, and `peer_repair` repairs it.
 //!
-//! Progress is not stored. A pass starts at a random partition, so that a node that restarts often
+//! Only the end of the last pass is stored. A pass starts at a random partition, so that a node that restarts often
 //! still reaches all of them. `keld cluster scrub` starts an extra pass, or waits for the one that
 //! is running.
 
@@ -13,6 +13,7 @@ use keld_log::{LogError, ScrubStep, SegmentScrub};
 use keld_replication::Partition;
 use keld_types::Offset;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ const TICK: Duration = Duration::from_secs(5);
 const STEP_BYTES: u64 = 256 << 10;
 /// The least bytes that a step counts as, because opening a small segment also costs a disk read.
 const STEP_COST_MIN: u64 = 16 << 10;
+/// The file in the first log directory that holds the end of the last pass, in Unix milliseconds.
+const COMPLETED_FILE: &str = ".keld-scrubbed";
 
 /// Scrubs the node's partitions at each interval until the node stops.
 pub(crate) async fn run(
@@ -68,7 +71,29 @@ pub(crate) async fn scrub_all(
 
     let took = clock.monotonic() - began;
     tracing::info!(bytes, ?took, "scrubbed all segments");
+    store_completion(node_context).await;
     run.complete(clock.monotonic());
+}
+
+fn completed_path(node_context: &NodeContext) -> Option<PathBuf> {
+    node_context.config().log_dirs.first().map(|dir| dir.join(COMPLETED_FILE))
+}
+
+async fn store_completion(node_context: &NodeContext) {
+    let Some(path) = completed_path(node_context) else { return };
+    let text = node_context.env.clock.wall_ms().to_string();
+    let disk = Arc::clone(&node_context.env.disk);
+    let store = move || disk.replace_file(&path, text.as_bytes());
+    if let Some(Err(error)) = node_context.env.block("scrub", store).await {
+        tracing::warn!(%error, "cannot store the time of the scrub");
+    }
+}
+
+/// The milliseconds since the last pass that any process has completed, if that is known. Blocks.
+pub(crate) fn stored_age_ms(node_context: &NodeContext) -> Option<u64> {
+    let bytes = node_context.env.disk.read_file(&completed_path(node_context)?, 32).ok()?;
+    let completed_ms: i64 = std::str::from_utf8(&bytes).ok()?.parse().ok()?;
+    u64::try_from(node_context.env.clock.wall_ms().checked_sub(completed_ms)?).ok()
 }
 
 /// Describes the replicas that are damaged, or that the scrub could not read. Blocks.

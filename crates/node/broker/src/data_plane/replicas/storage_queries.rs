@@ -109,13 +109,14 @@ impl StorageQueries {
             u64::try_from(now.saturating_sub(then).as_millis()).unwrap_or(u64::MAX)
         };
         let interval_ms = self.node_context.config().log.scrub_interval_ms.unsigned_abs();
+        let scrub_age_ms = self.runs.completed_at(&StorageTask::Scrub).map(since);
 
         let mut truncations = self.truncations();
         let omitted_truncations = truncations.len().saturating_sub(TRUNCATIONS_MAX);
         truncations.truncate(TRUNCATIONS_MAX);
         StorageStatus {
             uptime_ms: since(self.node_context.opened_at),
-            scrub_age_ms: self.runs.completed_at(&StorageTask::Scrub).map(since),
+            scrub_age_ms: scrub_age_ms.or_else(|| scrubber::stored_age_ms(&self.node_context)),
             scrub_interval_ms: scrubber::rate(&self.node_context).map(|_| interval_ms),
             truncations,
             omitted_truncations,

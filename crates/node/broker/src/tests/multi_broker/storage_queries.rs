@@ -33,6 +33,20 @@ fn status(cluster: &Cluster, broker: i32) -> StorageStatus {
 }
 
 #[test]
+fn the_age_of_the_scrub_survives_a_restart() {
+    let mut cluster = Cluster::new(1);
+    assert_eq!(status(&cluster, 1).scrub_age_ms, None);
+    query(&cluster, 1, &StorageQuery::Start(StorageTask::Scrub));
+    cluster.run_for(5_000);
+
+    let disk = cluster.stop(1);
+    cluster.start(1, disk);
+    cluster.wait("it is back", |cluster| cluster.active() == [1]);
+    let status = status(&cluster, 1);
+    assert!(status.scrub_age_ms > Some(status.uptime_ms + 4_000), "{status:?}");
+}
+
+#[test]
 fn committed_records_that_an_unclean_election_drops_are_kept_and_reported() {
     let mut cluster = Cluster::with_controller(
         2,
