@@ -7,6 +7,7 @@ mod codec;
 mod error;
 mod manifest;
 mod metadata_record;
+mod metadata_rewrite;
 mod metadata_state;
 mod segment;
 mod segment_index;
@@ -20,6 +21,7 @@ pub use metadata_record::{
     METADATA_TOPIC, MetadataRecord, PartitionDeleteState, SegmentUpdate, adoption_records,
     metadata_partition,
 };
+pub use metadata_rewrite::RewriteItem;
 pub use metadata_state::{MetadataState, PartitionEntry};
 pub use segment::{ObjectKind, RemotePartition, RemoteSegment, SegmentState, parse_directory};
 pub use segment_index::{Lineage, SegmentIndex, SegmentSpan};

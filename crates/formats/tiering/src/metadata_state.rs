@@ -20,7 +20,7 @@ use keld_types::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 use crate::codec::{Reader, crc32c, put_varint};
 use crate::error::{FormatError, malformed};
 use crate::metadata_record::{
-    MetadataRecord, put_partition, put_segment, read_partition, read_segment,
+    MetadataRecord, metadata_partition, put_partition, put_segment, read_partition, read_segment,
 };
 use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
 use crate::segment_index::SegmentIndex;
@@ -113,6 +113,12 @@ impl MetadataState {
         if self.get(id).is_some_and(|entry| entry.segments.is_empty()) {
             self.partitions.remove(&id);
         }
+    }
+
+    /// Drops the entries of the partitions whose records are in the metadata partition `index` of
+    /// `count`, before that is read again.
+    pub fn forget_routed_to(&mut self, index: PartitionIndex, count: i32) {
+        self.partitions.retain(|id, _| metadata_partition(*id, count) != index);
     }
 
     /// Whether the remote `segment` of partition `owner` shares its objects with another partition,

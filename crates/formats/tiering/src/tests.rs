@@ -2,6 +2,7 @@
 
 mod formats;
 mod planning;
+mod rewriting;
 
 use keld_types::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName, Uuid,

@@ -11,6 +11,7 @@ pub(crate) mod manager;
 pub(crate) mod metadata;
 mod metadata_client;
 mod metadata_follower;
+mod metadata_rewriter;
 mod object_audit;
 mod object_store_access;
 mod obsolete_segments;

@@ -7,6 +7,7 @@
 use super::deletion::Deleter;
 use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata_follower::MetadataFollower;
+use super::metadata_rewriter::Rewriter;
 use super::object_audit;
 use super::obsolete_segments::Sweeper;
 use super::planner_input::{has_turned_tiering_off, topic_config};
@@ -43,6 +44,7 @@ pub(crate) struct TieringManager {
     follower: Arc<MetadataFollower>,
     tasks: ReplicaTasks,
     sweeper: Sweeper,
+    rewriter: Arc<Rewriter>,
     schedules: Mutex<BTreeMap<TopicIdPartition, Schedule>>,
 }
 
@@ -65,6 +67,7 @@ impl TieringManager {
             follower: Arc::new(follower),
             tasks: ReplicaTasks::new(Arc::clone(remote), Arc::clone(&deleter)),
             sweeper: Sweeper::new(Arc::clone(remote), deleter, quorum.clone()),
+            rewriter: Rewriter::new(Arc::clone(remote)),
             schedules: Mutex::default(),
         })
     }
@@ -191,6 +194,7 @@ impl TieringManager {
     async fn tick(self: &Arc<Self>) {
         loop {
             self.resume_turning_off();
+            self.rewriter.start_due(&self.partitions);
             let mut tiered = self.partitions.partitions();
             tiered.retain(|replica| replica.is_tiered());
             let mut ids: Vec<_> = tiered.iter().map(|replica| replica.id()).collect();

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 const BATCH_RECORDS_MAX: usize = 500;
 
 /// The partition of `__remote_log_metadata` that orders the claims to an object store.
-const CLAIM_PARTITION: PartitionIndex = PartitionIndex::new(0);
+pub(super) const CLAIM_PARTITION: PartitionIndex = PartitionIndex::new(0);
 
 /// Connections per broker. A write that awaits its commit delays later requests on its connection.
 const CONNECTIONS: usize = 2;
@@ -57,6 +57,8 @@ struct Replica {
     loaded: BTreeSet<PartitionIndex>,
     /// The number of segment metadata records applied since the last snapshot.
     unsaved_records: u64,
+    /// For each partition in which unread records were deleted, the offset at which reading resumes.
+    resumed_at: BTreeMap<PartitionIndex, Offset>,
 }
 
 /// The remote segments of all partitions of the cluster.
@@ -152,6 +154,15 @@ impl RemoteMetadata {
     pub(crate) async fn catch_up(&self, id: TopicIdPartition) -> Result<(), MetadataError> {
         let Some(topic) = self.topic() else { return Ok(()) };
         self.read_to_end(topic.id, BTreeMap::from([(route(&topic, id), None)])).await
+    }
+
+    /// Reads the partition `index` of the metadata topic `topic_id` up to its current end.
+    pub(super) async fn catch_up_partition(
+        &self,
+        topic_id: TopicId,
+        index: PartitionIndex,
+    ) -> Result<(), MetadataError> {
+        self.read_to_end(topic_id, BTreeMap::from([(index, None)])).await
     }
 
     /// Reads all partitions of `__remote_log_metadata` up to their current ends.
@@ -336,7 +347,14 @@ impl RemoteMetadata {
         if replica.state.topic_id != topic_id || asked > before {
             return;
         }
-        for (_, record) in new.records.into_iter().filter(|(offset, _)| *offset >= before) {
+        for (offset, record) in new.records.into_iter().filter(|(offset, _)| *offset >= before) {
+            if record.is_rewrite_marker()
+                && replica.resumed_at.remove(&partition) == Some(offset)
+                && let Some(topic) = self.topic()
+            {
+                // The skipped records may have deleted segments, and the rewrite repeats the others.
+                replica.state.forget_routed_to(partition, partition_count(&topic));
+            }
             replica.state.apply(record);
             replica.unsaved_records += 1;
         }
@@ -352,7 +370,8 @@ impl RemoteMetadata {
 
     /// Resumes reading a partition of `__remote_log_metadata` at its log start offset `start`,
     /// after the fetch offset `asked` was out of range. The segment metadata read so far is kept:
-    /// it may be the only record of some segments, and replaying records again is harmless.
+    /// it may be the only record of some segments, and replaying records again is harmless. Only a
+    /// rewrite that begins at `start` replaces it.
     fn reposition(
         &self,
         topic_id: TopicId,
@@ -362,11 +381,12 @@ impl RemoteMetadata {
     ) {
         let mut replica = self.lock();
         if replica.state.topic_id == topic_id && position(&replica.state, partition) == asked {
-            tracing::warn!(
+            tracing::info!(
                 %partition, position = %asked, log_start = %start,
-                "records of __remote_log_metadata were deleted or lost; reading from its start"
+                "records of __remote_log_metadata were rewritten or lost; reading from its start"
             );
             replica.state.positions.insert(partition, start);
+            replica.resumed_at.insert(partition, start);
             replica.loaded.remove(&partition);
         }
     }
@@ -468,9 +488,14 @@ impl RemoteMetadata {
 
 /// The partition of `__remote_log_metadata` that stores the segment metadata of partition `id`.
 pub(super) fn route(topic: &TopicImage, id: TopicIdPartition) -> PartitionIndex {
-    metadata_partition(id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
+    metadata_partition(id, partition_count(topic))
 }
 
-fn position(state: &MetadataState, partition: PartitionIndex) -> Offset {
+pub(super) fn partition_count(topic: &TopicImage) -> i32 {
+    i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
+}
+
+/// The next offset to apply from a partition of `__remote_log_metadata`.
+pub(super) fn position(state: &MetadataState, partition: PartitionIndex) -> Offset {
     state.positions.get(&partition).copied().unwrap_or(Offset::ZERO)
 }

@@ -74,6 +74,8 @@ pub struct TieringOptions {
     pub follower_starts_at_pending_upload: bool,
     /// `keld.remote.delete.delay.ms`: how long the objects of expired segments stay in the store.
     pub delete_delay_ms: i64,
+    /// The number of obsolete records from which a metadata partition is rewritten. 0 is never.
+    pub metadata_obsolete_records_max: i64,
 }
 
 /// A rate limit of tiered storage (KIP-956).
@@ -190,6 +192,7 @@ impl TieringOptions {
             follower_starts_at_pending_upload: !given.contains(FOLLOWER_START)
                 || parsed.boolean(FOLLOWER_START),
             delete_delay_ms: parsed.long("keld.remote.delete.delay.ms"),
+            metadata_obsolete_records_max: parsed.long("keld.remote.metadata.obsolete.records.max"),
         }))
     }
 

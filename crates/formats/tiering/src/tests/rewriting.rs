@@ -1,0 +1,64 @@
+//! Tests of rewriting a partition of `__remote_log_metadata`.
+
+use keld_types::PartitionIndex;
+
+use super::{BROKER, partition, segment};
+use crate::{MetadataRecord, MetadataState, PartitionDeleteState, SegmentState};
+
+/// Uploads, failed attempts and deletions of one partition, and then its own deletion.
+fn history() -> Vec<MetadataRecord> {
+    let partition = partition(0);
+    let segments =
+        [0, 1, 2, 3, 4].map(|id| segment(id, &[(0, id as i64 * 10)], id as i64 * 10 + 10));
+    let started = |segment| MetadataRecord::Segment { partition: partition.clone(), segment };
+    let mut records: Vec<_> = segments.iter().cloned().map(started).collect();
+    for (state, ids) in [
+        (SegmentState::CopyFinished, &[0_usize, 1, 2][..]),
+        (SegmentState::DeleteStarted, &[0, 1, 3][..]),
+        (SegmentState::DeleteFinished, &[0, 1][..]),
+    ] {
+        let update =
+            |id: &usize| MetadataRecord::update(&partition, &segments[*id], state, BROKER, 7);
+        records.extend(ids.iter().map(update));
+    }
+    records.push(MetadataRecord::PartitionDelete {
+        partition,
+        broker: BROKER,
+        event_timestamp_ms: 8,
+        state: PartitionDeleteState::Marked,
+        expires_ms: Some(9),
+    });
+    records
+}
+
+#[test]
+fn a_reader_that_starts_at_a_rewrite_gets_the_same_state_whatever_is_written_meanwhile() {
+    let history = history();
+    for (begin, pace) in (0..=history.len()).flat_map(|at| [0, 1, 2, 20].map(|pace| (at, pace))) {
+        let mut current = MetadataState::default();
+        history[..begin].iter().for_each(|record| current.apply(record.clone()));
+        let mut later = history[begin..].iter().cloned();
+        let mut fresh = MetadataState::default();
+        fresh.apply(MetadataRecord::rewrite_marker(BROKER, 0));
+
+        for item in current.rewrite_items(PartitionIndex::new(0), 1) {
+            for record in later.by_ref().take(pace) {
+                current.apply(record.clone());
+                fresh.apply(record);
+            }
+            let before = current.encode();
+            for record in current.rewrite_records(&item, BROKER) {
+                let record = MetadataRecord::decode(&record.encode()).unwrap();
+                current.apply(record.clone());
+                fresh.apply(record);
+            }
+            assert_eq!(current.encode(), before, "from record {begin}, {pace} in between");
+        }
+
+        for record in later {
+            current.apply(record.clone());
+            fresh.apply(record);
+        }
+        assert_eq!(fresh.encode(), current.encode(), "from record {begin}, {pace} in between");
+    }
+}
