@@ -69,6 +69,33 @@ class EventTime(unittest.TestCase):
             count = f'select count(*) from latest("{changelog}")'
             eventually(f"{store} to be empty", lambda count=count: connection.execute(count).fetchone() == (0,))
 
+    def test_a_row_joins_the_version_of_its_time(self):
+        create("rates", config={"retention.ms": "-1"})
+        create("bought", config={"retention.ms": "-1"})
+        for second, key, rate in [(10, "a", 1), (10, "b", 7), (20, "a", 2), (20, "a", 3), (30, "a", None), (40, "a", 4)]:
+            send("rates", rate and {"rate": rate}, key, timestamp=NEW_YEAR_MS + 1000 * second)
+        for second, currency in [(5, "a"), (10, "a"), (15, "b"), (16, None), (25, "a"), (35, "a"), (45, "a")]:
+            send("bought", {"id": second, "currency": currency}, timestamp=NEW_YEAR_MS + 1000 * second)
+        flush()
+
+        def nudge():
+            for topic in ["rates", "bought"]:
+                send(topic, {}, "later", timestamp=LATER_MS)
+            flush()
+
+        joined = "select b.id, r.rate from bought b {} join as_of(rates, b._time) r on r._key = b.currency"
+        cases = {
+            "priced": (joined.format("left"), [(5, None), (10, 1), (15, 7), (16, None), (25, 3), (35, None), (45, 4)]),
+            # A version that fails the condition still ends the one before it.
+            "filtered": (joined.format("inner") + " where r.rate <> 3", [(10, 1), (15, 7), (45, 4)]),
+        }
+        for name, (query, expected) in cases.items():
+            assert_same_rows(connection.execute(query).fetchall(), expected, query)
+            connection.execute(f"create stream {name} with (idle_timeout = '1 day') as {query}")
+        for name, (_, expected) in cases.items():
+            assert_same_rows(wait_for_rows(connection, name, len(expected), nudge), expected, name)
+        self.assertIn("right side of", error("select * from as_of(rates, now())"))
+
     def test_a_group_starts_again_after_keep(self):
         create("retries", [{"id": 1, "happened": NEW_YEAR_MS + 1000 * second} for second in [0, 5, 15, 26, 27]])
         connection.execute("create table retries (id int, happened timestamp)")

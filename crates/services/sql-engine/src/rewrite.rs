@@ -17,8 +17,8 @@ use crate::statement::parse_generated;
 use crate::table::{TableSpec, Tables};
 use crate::{ErrorKind, Result, Semantics, SqlError};
 pub(crate) use inlining::inline_views;
-use relation::Relation;
 pub(crate) use relation::TableReference;
+use relation::{Relation, Versions};
 use scopes::Scopes;
 use spelling::Spelling;
 use using::MergedColumns;
@@ -29,6 +29,7 @@ mod relation;
 mod scopes;
 mod select;
 mod spelling;
+mod temporal;
 mod using;
 
 /// The relations that a query names.
@@ -168,21 +169,28 @@ impl Rewriter<'_> {
         {
             alias.columns.iter_mut().for_each(|column| self.spelling.fix_name(&mut column.name));
         }
-        let Some(Relation { table, qualifier, window }) = Relation::of(factor)? else {
+        let Some(Relation { table, qualifier, window, versions }) = Relation::of(factor)? else {
             return Ok(());
         };
         let TableFactor::Table { name, alias: given, args, .. } = factor else { return Ok(()) };
         let target =
             self.scopes.find(&table).map_or_else(|| table.key(), |(name, _)| name.to_owned());
-        let needs_alias = window.is_some() || target != normalized(&qualifier);
+        let needs_alias = window.is_some()
+            || matches!(versions, Versions::All)
+            || target != normalized(&qualifier);
         let (target, named) = (
             Ident::with_quote('"', target),
             given.take().or(needs_alias.then(|| alias(qualifier))),
         );
-        match window {
+        let query = match versions {
+            Versions::No => window.map(|window| window.query(&target)),
+            Versions::All => Some(temporal::versions_query(&target)),
+            Versions::AsOf(_) => return Err(temporal::misplaced()),
+        };
+        match query {
             None => (*name, *given, *args) = (ObjectName::from(vec![target]), named, None),
-            Some(window) => {
-                let subquery = parse_generated(&window.query(&target))?;
+            Some(query) => {
+                let subquery = parse_generated(&query)?;
                 *factor =
                     TableFactor::Derived { lateral: false, subquery, alias: named, sample: None };
             }

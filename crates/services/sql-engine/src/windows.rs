@@ -1,8 +1,10 @@
-//! The functions behind `TUMBLE`, `HOP` and `SESSION`. Fixed windows are aligned to the Unix epoch.
+//! The functions behind `TUMBLE`, `HOP`, `SESSION` and `as_of`. Fixed windows are aligned to the Unix epoch.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray as _, ListBuilder, TimestampMicrosecondBuilder};
+use datafusion::arrow::array::{
+    ArrayRef, AsArray as _, BooleanArray, ListBuilder, TimestampMicrosecondBuilder,
+};
 use datafusion::arrow::compute::kernels::cast_utils::parse_interval_month_day_nano;
 use datafusion::arrow::datatypes::{DataType, TimestampMicrosecondType};
 use datafusion::common::{ScalarValue, exec_err};
@@ -26,6 +28,9 @@ pub const TUMBLE_START: &str = "tumble_start";
 
 /// `hop_starts(time, slide_ms, size_ms)` returns the starts of the windows that contain `time`.
 pub const HOP_STARTS: &str = "hop_starts";
+
+/// `valid_at(time, start, end)` tests whether `time` is from `start` to before `end`, or `end` is null.
+pub const VALID_AT: &str = "valid_at";
 
 /// The most hopping windows that one record can be in.
 pub(crate) const OVERLAP_MAX: i64 = 1000;
@@ -54,7 +59,7 @@ pub fn interval_ms(text: &str) -> Result<i64> {
     Ok(millis)
 }
 
-pub(crate) fn functions() -> [ScalarUDF; 2] {
+pub(crate) fn functions() -> [ScalarUDF; 3] {
     let time = ColumnType::Timestamp;
     let list = ColumnType::List(Box::new(time.clone())).arrow();
     let (tumble, hop) =
@@ -68,6 +73,13 @@ pub(crate) fn functions() -> [ScalarUDF; 2] {
             Arc::new(tumble_start),
         ),
         create_udf(HOP_STARTS, hop, list, Volatility::Immutable, Arc::new(hop_starts)),
+        create_udf(
+            VALID_AT,
+            vec![time.arrow(); 3],
+            DataType::Boolean,
+            Volatility::Immutable,
+            Arc::new(valid_at),
+        ),
     ]
 }
 
@@ -78,6 +90,17 @@ fn micros(argument: &ColumnarValue) -> datafusion::error::Result<i64> {
         }
         _ => exec_err!("the size of a window must be a positive constant"),
     }
+}
+
+fn valid_at(arguments: &[ColumnarValue]) -> datafusion::error::Result<ColumnarValue> {
+    let arrays = ColumnarValue::values_to_arrays(arguments)?;
+    let times = |index: usize| arrays[index].as_primitive::<TimestampMicrosecondType>().iter();
+    let is_valid = |((time, start), end): ((Option<i64>, Option<i64>), Option<i64>)| {
+        let time = time?;
+        Some(start? <= time && end.is_none_or(|end| time < end))
+    };
+    let results: BooleanArray = times(0).zip(times(1)).zip(times(2)).map(is_valid).collect();
+    Ok(ColumnarValue::Array(Arc::new(results)))
 }
 
 fn tumble_start(arguments: &[ColumnarValue]) -> datafusion::error::Result<ColumnarValue> {

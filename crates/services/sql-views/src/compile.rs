@@ -36,6 +36,7 @@ mod joins;
 mod prepare;
 mod row_numbers;
 mod sink;
+mod temporal_joins;
 mod time_roles;
 mod window_functions;
 

@@ -11,5 +11,6 @@ pub(crate) mod sessions;
 pub(crate) mod sort_key;
 pub(crate) mod source;
 pub(crate) mod stateless;
+pub(crate) mod temporal_join;
 pub(crate) mod time_order;
 pub(crate) mod top_rows;

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{Query, Statement, TableFactor, VisitMut as _, VisitorMut};
 
-use super::relation::Relation;
+use super::relation::{Relation, Versions};
 use super::scopes::Scopes;
 use super::{References, alias, flow};
 use crate::{ErrorKind, Result, SqlError};
@@ -27,7 +27,9 @@ pub(crate) fn inline_views(
 
 impl Inliner<'_> {
     fn replace(&mut self, factor: &mut TableFactor) -> Result<()> {
-        let Some(Relation { table, qualifier, window: None }) = Relation::of(factor)? else {
+        let Some(Relation { table, qualifier, window: None, versions: Versions::No }) =
+            Relation::of(factor)?
+        else {
             return Ok(());
         };
         let view = self.views.get(&table.key()).filter(|_| self.scopes.find(&table).is_none());

@@ -1,4 +1,4 @@
-//! Recognizes the relations of a `FROM` clause: names, `latest()`, `TUMBLE`, `HOP` and `SESSION`.
+//! Recognizes the relations of a `FROM` clause: names, `latest()`, `as_of()`, `TUMBLE`, `HOP` and `SESSION`.
 
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Interval, TableFactor};
 
@@ -22,6 +22,17 @@ pub(super) struct Relation {
     /// The alias, or the last part of the name.
     pub(super) qualifier: Ident,
     pub(super) window: Option<Window>,
+    pub(super) versions: Versions,
+}
+
+/// The internal table function that `as_of()` becomes once its join has the condition on time.
+pub(super) const VERSIONS: &str = "_versions";
+
+/// Whether a relation is the versions of each key.
+pub(super) enum Versions {
+    No,
+    AsOf(Box<Expr>),
+    All,
 }
 
 /// The arguments of `TUMBLE`, `HOP` or `SESSION`.
@@ -55,9 +66,18 @@ impl Relation {
         let parts: Vec<Ident> = name.0.iter().filter_map(|part| part.as_ident().cloned()).collect();
         let function = name.to_string().to_lowercase();
         let arguments = args.as_ref().map(|args| expressions(&args.args));
+        let mut versions = Versions::No;
         let ((parts, is_latest), window) = match (function.as_str(), arguments.as_deref()) {
             (_, None) => ((parts, false), None),
             ("latest", Some([Some(table)])) => ((table_name(table)?, true), None),
+            ("as_of", Some([Some(table), Some(time)])) => {
+                versions = Versions::AsOf(Box::new(Expr::clone(time)));
+                ((table_name(table)?, false), None)
+            }
+            (VERSIONS, Some([Some(table)])) => {
+                versions = Versions::All;
+                ((table_name(table)?, false), None)
+            }
             ("tumble", Some([Some(table), Some(time), Some(size)])) => {
                 (source(table)?, Some(Window::new(time, None, size)?))
             }
@@ -70,7 +90,7 @@ impl Relation {
                 let session_keys = Some(keys.ok_or_else(|| usage(factor))?);
                 (source(table)?, Some(Window { session_keys, ..Window::new(time, None, gap)? }))
             }
-            ("latest" | "tumble" | "hop" | "session", _) => return Err(usage(factor)),
+            ("latest" | "as_of" | "tumble" | "hop" | "session", _) => return Err(usage(factor)),
             _ => return Ok(None),
         };
         let qualifier = alias.as_ref().map(|alias| &alias.name).or(parts.last());
@@ -79,6 +99,7 @@ impl Relation {
             table: TableReference { name: Name::of_table(&parts), is_latest },
             qualifier,
             window,
+            versions,
         }))
     }
 }
@@ -160,7 +181,7 @@ fn duration(expr: &Expr) -> Result<i64> {
 
 fn usage(part: &dyn std::fmt::Display) -> SqlError {
     ErrorKind::Invalid.error(format!("invalid table function or argument: {part}")).with_hint(
-        "write latest(table), TUMBLE(table, _time, INTERVAL '1 minute'), HOP(table, _time, slide, \
+        "write latest(table), as_of(table, time), TUMBLE(table, _time, INTERVAL '1 minute'), HOP(table, _time, slide, \
          size) or SESSION(table, _time, gap, key). A name with a dash needs double quotes",
     )
 }

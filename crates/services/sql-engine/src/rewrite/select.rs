@@ -8,7 +8,8 @@ use datafusion::sql::sqlparser::ast::{
     Select, SelectItem, SelectItemQualifiedWildcardKind, TableFactor, WildcardAdditionalOptions,
 };
 
-use super::relation::Relation;
+use super::relation::{Relation, Versions};
+use super::temporal::{VALID_TO, bind_time};
 use super::using::{MergedColumns, flatten_first_join};
 use super::{Rewriter, WildcardSource, alias, alias_of, normalized};
 use crate::table::Metadata;
@@ -92,6 +93,7 @@ impl Rewriter<'_> {
         for join in &mut from.joins {
             use JoinOperator as Join;
             let first = sources.len();
+            bind_time(join)?;
             self.add_source(&mut join.relation, sources)?;
             let hidden_side = match &join.join_operator {
                 Join::Right(_) | Join::RightOuter(_) => first.checked_sub(1).filter(|_| first == 1),
@@ -151,7 +153,10 @@ impl Rewriter<'_> {
     ) -> Result<()> {
         let (mut metadata, mut spec) = (Vec::new(), None);
         let qualifier = match (Relation::of(factor)?, factor) {
-            (Some(Relation { table, qualifier, .. }), _) => {
+            (Some(Relation { table, qualifier, versions, .. }), _) => {
+                if matches!(versions, Versions::All) {
+                    metadata.push(ObjectName::from(vec![Ident::new(VALID_TO)]));
+                }
                 spec = self.tables.get(&table.key()).filter(|_| self.scopes.find(&table).is_none());
                 if spec.is_some_and(|spec| spec.hides_metadata()) {
                     metadata.extend(

@@ -18,6 +18,8 @@ use super::flow::Flow;
 use crate::changes::RowCodec;
 use crate::operators::accumulator::{Value, hexadecimal};
 use crate::operators::aggregate::{CallInput, STATE_KEY_BYTES_MAX};
+use crate::operators::interval_join::NULL_KEY;
+use crate::operators::lookup::JoinKey;
 use crate::operators::sort_key::SortKey;
 use crate::operators::source::TopicSource;
 use crate::operators::time_order::Event;
@@ -72,6 +74,21 @@ fn check_size(event: &Event) -> Result<()> {
 }
 
 impl EventEncoder {
+    /// The encoder for one side of a join. Only the outer side keeps rows with a null key.
+    pub(super) fn of_side(
+        side: &'static str,
+        key: JoinKey,
+        time: usize,
+        codec: RowCodec,
+        is_outer: bool,
+    ) -> Self {
+        let null_key = is_outer.then_some(Bytes::from_static(NULL_KEY));
+        let groups = Box::new(move |rows: &RecordBatch| -> Result<Vec<Option<Bytes>>> {
+            Ok(key.of(rows)?.into_iter().map(|it| it.or_else(|| null_key.clone())).collect())
+        });
+        Self { groups, time, order: EventOrder::Side(side), arguments: Vec::new(), codec }
+    }
+
     /// The events of `flow`, keyed by group.
     pub(super) fn attach(self, flow: Flow<'_>) -> Stream<'_, Bytes, Event> {
         flow.finish(true, move |changes, _| {
@@ -114,7 +131,26 @@ impl EventEncoder {
     }
 }
 
-impl Compiler<'_, '_> {
+impl<'t> Compiler<'t, '_> {
+    /// Partitions the two sides of a join by group, and returns them with the name of their stage.
+    ///
+    /// Merging a topic with a result of its own records would make their watermarks wait for each
+    /// other. So unless both sides read topics directly, each first has its own repartition topic.
+    pub(super) fn merge_sides(
+        &mut self,
+        sides: [Stream<'t, Bytes, Event>; 2],
+        is_direct: bool,
+        kind: &str,
+        layout: &str,
+    ) -> (String, Stream<'t, Bytes, Event>) {
+        let [left, right] = sides
+            .map(|it| if is_direct { it } else { it.repartition(&self.add_stage("side", "")) });
+        let name = self.add_stage(kind, layout);
+        let merged = left.merge(&right).repartition(&name);
+        self.has_windows = true;
+        (name, merged)
+    }
+
     /// Returns the column that holds the event time of `source`. If that is a field, it replaces
     /// the timestamp of the topic's records.
     pub(super) fn event_time(&self, source: &TopicSource) -> Result<String> {

@@ -3,20 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use datafusion::arrow::array::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{self as logical, BinaryExpr, Expr, LogicalPlan, Operator, lit};
 use keld_sql_engine::Result;
 
 use super::Compiler;
-use super::events::{EventEncoder, EventOrder};
+use super::events::EventEncoder;
 use super::flow::{Flow, Upstream};
 use super::prepare::unsupported;
 use super::time_roles::{TimeRole, shifted_column};
 use crate::changes::{RowCodec, schema_of};
-use crate::operators::interval_join::{IntervalJoin, NULL_KEY};
+use crate::operators::interval_join::IntervalJoin;
 use crate::operators::join::{LEFT, RIGHT};
 use crate::operators::lookup::JoinKey;
 use crate::operators::stateless::Step;
@@ -101,33 +99,17 @@ impl<'t> Compiler<'t, '_> {
         let layout =
             format!("{} on {} within {distance_ms}", codec.describe(), left_key.codec.describe());
 
-        // Merging a topic with a result of its own records would make their watermarks wait for
-        // each other, so then each side has its own repartition topic first.
         let is_direct = [&left, &right].iter().all(|it| matches!(it.upstream, Upstream::Topic(..)));
-        let mut events = |flow: Flow<'t>,
-                          key: JoinKey,
-                          time: usize,
-                          side: &'static str,
-                          codec: RowCodec| {
-            let null_key = (is_outer && side == LEFT).then_some(Bytes::from_static(NULL_KEY));
-            let groups = Box::new(move |rows: &RecordBatch| -> Result<Vec<Option<Bytes>>> {
-                Ok(key.of(rows)?.into_iter().map(|it| it.or_else(|| null_key.clone())).collect())
-            });
-            let order = EventOrder::Side(side);
-            let events =
-                EventEncoder { groups, time, order, arguments: Vec::new(), codec }.attach(flow);
-            if is_direct { events } else { events.repartition(&self.add_stage("side", side)) }
-        };
-        let left = events(left, left_key, left_time, LEFT, left_codec);
-        let right = events(right, right_key, right_time, RIGHT, right_codec);
+        let sides = [
+            EventEncoder::of_side(LEFT, left_key, left_time, left_codec, is_outer).attach(left),
+            EventEncoder::of_side(RIGHT, right_key, right_time, right_codec, false).attach(right),
+        ];
+        let (name, merged) = self.merge_sides(sides, is_direct, "interval", &layout);
 
-        let name = self.add_stage("interval", &layout);
         let condition = self.physical(join.filter.as_ref().unwrap_or(&lit(true)), &joined)?;
         let outer = is_outer.then(|| (Arc::clone(&condition), codec.clone()));
-        let merged = left.merge(&right).repartition(&name);
         let rows = in_time_order(&merged, &name, self.grace_ms + delay_ms, &[distance_ms])
             .process(&name, IntervalJoin { distance_ms, outer });
-        self.has_windows = true;
 
         let mut flow = Flow::of_changes(rows, codec, schema, false);
         flow.delay_ms = delay_ms + distance_ms + 1;

@@ -12,6 +12,7 @@ use keld_streams::{BatchOutput, Stream};
 use super::Compiler;
 use super::flow::Flow;
 use super::prepare::unsupported;
+use super::temporal_joins::validity;
 use super::time_roles::TimeRole;
 use crate::changes::{Change, RowCodec, schema_of};
 use crate::operators::join::{Join, LEFT, RIGHT};
@@ -45,13 +46,18 @@ impl<'t> Compiler<'t, '_> {
                 )));
             }
         };
+        if self.is_materialized && validity(join).is_some() {
+            return Err(
+                unsupported("as_of() in a materialized view").with_hint("use CREATE STREAM")
+            );
+        }
         if join.on.is_empty() || join.null_equality == NullEquality::NullEqualsNull {
             return Err(unsupported("a join without an = condition"));
         }
         let (left, right) = if is_swapped { (right, left) } else { (left, right) };
         let lookup = if self.is_materialized { None } else { self.lookup_source(right.plan)? };
-        let is_interval = !self.is_materialized && lookup.is_none();
-        if is_outer && join.filter.is_some() && !is_interval {
+        let is_timed = !self.is_materialized && lookup.is_none();
+        if is_outer && join.filter.is_some() && !is_timed {
             return Err(unsupported(
                 "an outer join with a condition other than = between its sides",
             ));
@@ -59,10 +65,14 @@ impl<'t> Compiler<'t, '_> {
         let joined = left.plan.schema().join(right.plan.schema())?;
         let mut flow = match lookup {
             Some(table) => self.lookup_join(&left, &right, table, is_outer)?,
-            None if is_interval => {
+            None if is_timed => {
                 let sides =
                     [(left.plan, self.join_key(&left)?), (right.plan, self.join_key(&right)?)];
-                self.interval_join(join, sides, is_outer)?
+                if validity(join).is_some() {
+                    self.temporal_join(join, sides, is_outer)?
+                } else {
+                    self.interval_join(join, sides, is_outer)?
+                }
             }
             None => self.stored_join(&left, &right, is_outer)?,
         };
@@ -70,7 +80,7 @@ impl<'t> Compiler<'t, '_> {
             let columns: Vec<Expr> = join.schema.columns().into_iter().map(Expr::Column).collect();
             self.project(&mut flow, &columns, &joined)?;
         }
-        if let Some(condition) = join.filter.as_ref().filter(|_| !is_interval) {
+        if let Some(condition) = join.filter.as_ref().filter(|_| !is_timed) {
             flow.steps.push(Arc::new(Step::Filter(self.physical(condition, &join.schema)?)));
         }
         Ok(flow)
