@@ -23,6 +23,7 @@ fn capitalized(text: &str) -> String {
 fn title(name: &str) -> String {
     match name {
         "http" | "otlp" => name.to_uppercase(),
+        "mysql" => "MySQL".to_owned(),
         "opensearch" => "OpenSearch".to_owned(),
         "postgres" => "PostgreSQL".to_owned(),
         _ => capitalized(name),

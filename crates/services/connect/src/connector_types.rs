@@ -13,6 +13,7 @@ pub const KINDS: ConnectorTypes = ConnectorTypes {
         sources::syslog::SOURCE.kind,
         sources::otlp::SOURCE.kind,
         sources::postgres::SOURCE.kind,
+        sources::mysql::SOURCE.kind,
         sources::generate::SOURCE.kind,
     ],
     sinks: &[
@@ -26,12 +27,13 @@ pub const KINDS: ConnectorTypes = ConnectorTypes {
     ],
 };
 
-const SOURCES: [Source; 6] = [
+const SOURCES: [Source; 7] = [
     sources::http::SOURCE,
     sources::file::SOURCE,
     sources::syslog::SOURCE,
     sources::otlp::SOURCE,
     sources::postgres::SOURCE,
+    sources::mysql::SOURCE,
     sources::generate::SOURCE,
 ];
 const SINKS: [SinkKind; 6] = [

@@ -59,13 +59,13 @@ async fn read_state(client: &Client) -> Result<State, ClientError> {
     Ok(store.state().clone())
 }
 
-/// The pipes that have a `postgres` source or sink.
+/// The pipes that have a `postgres` source or sink, or a `mysql` source.
 fn postgres_pipes(state: &State) -> Vec<Pipe> {
     let pipes = state.pipes.iter().map(|(name, it)| Pipe::parse(name, &it.settings, KINDS));
-    pipes.flatten().filter(|pipe| pipe.kind().name == "postgres").collect()
+    pipes.flatten().filter(|pipe| matches!(pipe.kind().name, "postgres" | "mysql")).collect()
 }
 
-/// The tables of all `postgres` sources of the cluster.
+/// The tables of all `postgres` and `mysql` sources of the cluster.
 async fn source_tables(client: &Client, state: &State) -> Result<Vec<SourceTable>, ClientError> {
     let mut tables = Vec::new();
     for pipe in postgres_pipes(state) {

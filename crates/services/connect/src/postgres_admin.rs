@@ -12,6 +12,7 @@ use keld_transport::timer;
 
 use crate::postgres::{PgConfig, PgConnection};
 use crate::sinks;
+use crate::sources::mysql;
 use crate::sources::postgres::cleanup::OwnedObjects;
 use crate::sources::postgres::preflight;
 pub use crate::sources::postgres::preflight::DatabaseProblems;
@@ -37,26 +38,28 @@ pub enum PostgresAdminError {
     Database(String),
 }
 
-/// A pipe that has a `postgres` source or sink.
+/// A pipe that has a `postgres` source or sink, or a `mysql` source.
 #[derive(Clone, Debug)]
 pub struct PostgresPipe {
     name: String,
     options: Options,
     /// The topics of a sink, or `None` for a source.
     from: Option<Vec<String>>,
+    is_mysql: bool,
 }
 
 impl PostgresPipe {
-    /// Wraps a pipe that has a `postgres` source or sink. Returns `None` for any other pipe.
+    /// Wraps a pipe that connects to a database. Returns `None` for any other pipe.
     pub fn of(pipe: &Pipe) -> Option<Self> {
+        let is_mysql = pipe.kind().name == "mysql";
         let (options, from) = match &pipe.way {
-            _ if pipe.kind().name != "postgres" => return None,
+            _ if pipe.kind().name != "postgres" && !is_mysql => return None,
             PipeDirection::In { options, .. } => (options, None),
             PipeDirection::Out { options, .. } => {
                 (options, Some(pipe.consumed_topics().map(str::to_owned).collect()))
             }
         };
-        Some(Self { name: pipe.name.clone(), options: options.clone(), from })
+        Some(Self { name: pipe.name.clone(), options: options.clone(), from, is_mysql })
     }
 
     /// The host name or address of the database server.
@@ -78,6 +81,10 @@ impl PostgresPipe {
     pub async fn check(&self, env: &Env) -> Result<DatabaseProblems, PostgresAdminError> {
         let config = self.config()?;
         let check = async {
+            if self.is_mysql {
+                let checked = Box::pin(mysql::preflight::check(env, &config, &self.options)).await;
+                return checked.map_err(|error| error.to_string());
+            }
             let Some(topics) = &self.from else {
                 return preflight::check(env, &config, &self.name, &self.options).await;
             };
@@ -93,7 +100,7 @@ impl PostgresPipe {
 
     /// Returns the source's replication slot, or `None` if the pipe is a sink or never got one.
     pub async fn slot(&self, client: &Client) -> Result<Option<PipeSlot>, PostgresAdminError> {
-        if self.from.is_some() {
+        if self.from.is_some() || self.is_mysql {
             return Ok(None);
         }
         let clock = &*client.env().clock;

@@ -26,6 +26,7 @@ mod log_normalization;
 pub mod logical_types;
 mod lookup_tables;
 mod memory_budget;
+pub mod mysql;
 pub mod otlp;
 mod pipe;
 mod pipe_owner;

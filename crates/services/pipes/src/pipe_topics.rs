@@ -53,11 +53,11 @@ impl Pipe {
     }
 
     /// The topics that the pipe may write to, including its dead-letter topic. The per-table topics
-    /// of the PostgreSQL source are not known in advance, and are missing.
+    /// of the CDC sources are not known in advance, and are missing.
     pub fn output_topics(&self, classes: &Classes) -> BTreeSet<String> {
         let mut topics = BTreeSet::from([self.errors.clone()]);
         match &self.way {
-            PipeDirection::In { kind, .. } if kind.name == "postgres" => {}
+            PipeDirection::In { kind, .. } if matches!(kind.name, "postgres" | "mysql") => {}
             PipeDirection::In { to, class, .. } => {
                 let is_used = |name: &&str| {
                     class.is_empty()

@@ -427,7 +427,7 @@ impl Change<'_> {
 }
 
 /// Joins the parts of a topic name. As in Debezium, `_` replaces each character that is not allowed.
-fn topic_name(parts: [&str; 3]) -> String {
+pub(crate) fn topic_name(parts: [&str; 3]) -> String {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     let mut name = parts.join(".").replace(|letter| !is_allowed(letter), "_");
     name.truncate(TOPIC_CHARS_MAX);

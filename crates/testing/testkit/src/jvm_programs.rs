@@ -43,6 +43,13 @@ impl Program {
         Self::run(java(HEAP_MB, class_path), WORKER, &[settings])
     }
 
+    /// Runs a Kafka Connect worker with Debezium's connector for MySQL.
+    pub fn debezium_mysql(settings: &str) -> Result<Self> {
+        let jars = [setup::connector_jars()?, setup::debezium_mysql_jars()?];
+        let class_path = jars.map(|jars| jars.join("*").display().to_string()).join(":");
+        Self::run(java(HEAP_MB, class_path), WORKER, &[settings])
+    }
+
     /// Runs SQL statements in Apache Flink, with checkpoints in `folder`.
     pub fn flink(folder: &str, statements: &[String]) -> Result<Self> {
         let (jars, classes) = (setup::flink_jars()?.join("*"), setup::flink_sql()?);

@@ -80,6 +80,7 @@ pub fn extended_tier() -> Result<()> {
     default_tier()?;
     aiven_plugin()?;
     connector_jars()?;
+    debezium_mysql_jars()?;
     flink_sql()?;
     iceberg_catalog_jars()?;
     fixture_class_path()?;
@@ -228,6 +229,11 @@ pub fn spark_jars() -> Result<PathBuf> {
 /// Jars of Debezium for PostgreSQL, to be used together with the Kafka Connect jars.
 pub fn debezium_jars() -> Result<PathBuf> {
     maven("debezium", "pom-debezium.xml")
+}
+
+/// Jars of Debezium for MySQL, to be used together with the Kafka Connect jars.
+pub fn debezium_mysql_jars() -> Result<PathBuf> {
+    maven("debezium-mysql", "pom-debezium-mysql.xml")
 }
 
 /// The class path of the Java programs for the connector (pipe) tests: an OpenSearch node and an

@@ -24,6 +24,7 @@ const HINTS = {
   otlp: 'An OTLP log request in JSON.',
   generate: 'This source generates its own sample.',
   postgres: 'This source takes no sample. To try its transforms, test a sink on one of its topics.',
+  mysql: 'This source takes no sample. To try its transforms, test a sink on one of its topics.',
 };
 
 /** @param {TestedRecord} record

@@ -46,7 +46,7 @@ impl Resync {
             [] => {
                 let named = pipe.map(|pipe| format!(" named {pipe}")).unwrap_or_default();
                 return Err(CopyError::Refused(format!(
-                    "no postgres source{named} has captured a table {table}: give SCHEMA.TABLE as \
+                    "no postgres or mysql source{named} has captured a table {table}: give SCHEMA.TABLE as \
                      in the source database"
                 )));
             }

@@ -150,6 +150,9 @@ impl CopyPair {
                 Some(table) if !table.pipe.steps.is_empty() => {
                     Err(format!("pipe {} has transforms", table.pipe.name))
                 }
+                Some(table) if table.pipe.kind().name == "mysql" => {
+                    Err("only PostgreSQL sources can be compared".to_owned())
+                }
                 Some(table) => Ok(table),
             };
             pairs.push(Self { sink: sink.clone(), topic: topic.clone(), source });

@@ -1,5 +1,5 @@
-//! The connection settings of the `postgres` source and sink. TLS settings have libpq's names and
-//! meanings.
+//! The connection settings of the `postgres` source and sink, which the `mysql` source shares. TLS
+//! settings have libpq's names and meanings.
 
 use std::path::{Path, PathBuf};
 
@@ -82,7 +82,7 @@ pub(crate) const PASSWORD: Setting = Setting {
 
 /// libpq's `sslmode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum SslMode {
+pub(crate) enum SslMode {
     Disable,
     /// Plaintext first, then TLS if the server rejects the connection.
     Allow,
@@ -107,8 +107,8 @@ pub(crate) struct PgConfig {
     pub(crate) address: Address,
     pub(crate) database: String,
     pub(crate) user: String,
-    pub(super) password: String,
-    pub(super) ssl_mode: SslMode,
+    pub(crate) password: String,
+    pub(crate) ssl_mode: SslMode,
     pub(super) binding_mode: BindingMode,
     ca_file: Option<PathBuf>,
     certificate_file: Option<PathBuf>,
@@ -201,7 +201,7 @@ impl PgConfig {
     }
 
     /// Builds the TLS client. Blocks while reading certificates and keys.
-    pub(super) fn tls_connector(&self, env: &Env) -> Result<TlsConnector, String> {
+    pub(crate) fn tls_connector(&self, env: &Env) -> Result<TlsConnector, String> {
         let mut keystore =
             StoreOptions { key_password: self.key_password.clone(), ..StoreOptions::default() };
         match (&self.certificate_file, &self.key_file) {
@@ -240,7 +240,7 @@ fn read_pem(env: &Env, setting: &str, path: &Path) -> Result<Secret, String> {
 }
 
 /// Replaces the names of Kafka's TLS options in an error message by those of the pipe's settings.
-pub(super) fn with_libpq_names(message: &str) -> String {
+pub(crate) fn with_libpq_names(message: &str) -> String {
     [
         ("ssl.keystore.certificate.chain", SSL_CERT.name),
         ("ssl.keystore.location", SSL_CERT.name),

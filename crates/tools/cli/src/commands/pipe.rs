@@ -36,7 +36,7 @@ docs/pipes/connectors.md has recipes for applications, hosts and databases.";
 
 const CREATE_EXAMPLES: &str = "\
 The file has one setting per line:
-  source=http                       the source: http, file, syslog, otlp, postgres, generate
+  source=http                       the source: http, file, syslog, otlp, postgres, mysql, generate
   source.listen=127.0.0.1:8088      a source setting
   to=shop-{class}                   the topic; {class} is critical, normal or debug
   step.1=filter .level != trace     a transform: also rename, project, remove, mask, compute, key, enrich, route, class

@@ -83,8 +83,8 @@ pub fn connector_forms() -> Vec<ConnectorForm> {
 
 fn form(direction: &'static str, kind: &Kind) -> ConnectorForm {
     let (topics, advanced): (&[Setting], &[Setting]) = match (direction, kind.name) {
-        // This source names its topics after the tables.
-        ("source", "postgres") => (&[], &SOURCE_SETTINGS),
+        // These sources name their topics after the tables.
+        ("source", "postgres" | "mysql") => (&[], &SOURCE_SETTINGS),
         ("source", _) => (&[TO], &SOURCE_SETTINGS),
         (_, "topic") => (&[FROM, TARGET], &[]),
         _ => (&[FROM], &[]),

@@ -72,6 +72,11 @@ fn endpoints(pipe: &Pipe) -> (String, String) {
             let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
             (kind.name.to_owned(), format!("{}.SCHEMA.TABLE", prefix.unwrap_or(&pipe.name)))
         }
+        keld_pipes::PipeDirection::In { kind, options, .. } if kind.name == "mysql" => {
+            let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
+            let database = options.text("database");
+            (kind.name.to_owned(), format!("{}.{database}.TABLE", prefix.unwrap_or(&pipe.name)))
+        }
         keld_pipes::PipeDirection::In { kind, to, .. } => (kind.name.to_owned(), to.clone()),
         keld_pipes::PipeDirection::Out { from, kind, .. } => {
             (from.join(","), pipe.target_topic().unwrap_or(kind.name).to_owned())

@@ -1,0 +1,296 @@
+//! The `mysql` source: change data capture (CDC) from the binlog of MySQL or MariaDB.
+//!
+//! | state | action |
+//! |---|---|
+//! | no position | start at the server's current GTIDs; every table needs a snapshot |
+//! | tables need a snapshot | begin a consistent read, stream up to its position, read the tables |
+//! | the binlog does not continue the position | start at the current GTIDs, and read all tables again |
+//! | otherwise | stream from the position |
+//!
+//! Records and the position are written in one transaction. Nothing is stored in the database.
+
+mod catalog;
+mod checkpoint;
+mod connection;
+mod handshake;
+mod packets;
+pub(crate) mod preflight;
+mod snapshot;
+mod stream;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use keld_env::Monotonic;
+use keld_pipes::mysql::{BinlogCapture, BinlogError, MySqlEnvelope};
+use keld_pipes::{Item, Kind, Options, Setting, SettingType};
+use keld_transport::timer;
+
+use self::catalog::TableScope;
+use self::checkpoint::Checkpoint;
+use self::connection::MySqlConnection;
+use self::packets::MySqlError;
+use self::snapshot::SNAPSHOT_BACKOFF;
+use crate::config_store::PipeStore;
+use crate::connector_traits::{Source, SourceContext, SourceFuture};
+use crate::postgres::{PgConfig, config};
+
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sample, run };
+
+const KIND: Kind = Kind {
+    name: "mysql",
+    about: "Captures changes from MySQL or MariaDB tables (CDC) in Debezium's format, on one node at a time.",
+    settings: &[
+        Setting { about: "the host name or address of the server", ..config::HOST },
+        Setting { default: Some("3306"), about: "the port of the server", ..config::PORT },
+        Setting {
+            name: "sslmode",
+            default: Some("prefer"),
+            form: SettingType::Word(&["disable", "prefer", "require", "verify-ca", "verify-full"]),
+            about: "whether to use TLS; prefer and require accept any certificate unless sslrootcert is set",
+        },
+        Setting {
+            about: "a file of trusted CA certificates; if empty, verify-full uses the system's CAs",
+            ..config::SSL_ROOT_CERT
+        },
+        config::SSL_CERT,
+        config::SSL_KEY,
+        config::SSL_PASSWORD,
+        config::DATABASE,
+        Setting {
+            name: "user",
+            default: None,
+            form: SettingType::Text,
+            about: "a user with REPLICATION SLAVE, REPLICATION CLIENT, SELECT and LOCK TABLES",
+        },
+        config::PASSWORD,
+        Setting {
+            name: "tables",
+            default: Some(""),
+            form: SettingType::Text,
+            about: "tables to capture, comma separated; if empty, all tables of the database, including later ones",
+        },
+        Setting {
+            name: "prefix",
+            default: Some(""),
+            form: SettingType::Text,
+            about: "the prefix of the topics, which are named PREFIX.DATABASE.TABLE; if empty, the pipe's name",
+        },
+        Setting {
+            name: "transactions",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether records get the header __keld.order, which a sink with sink.transactions=true needs",
+        },
+        Setting {
+            name: "server.id",
+            default: Some("0"),
+            form: SettingType::Number(0, 4_294_967_295),
+            about: "the pipe's ID among the server's replicas; if 0, a random one",
+        },
+    ],
+};
+
+/// The size of the records in one Kafka transaction. Nothing is read while it commits.
+const BYTES_MAX: usize = 4 << 20;
+
+/// The interval between checks of the server's settings and tables, unless DDL causes one earlier.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The maximum number of warnings in the pipe's status.
+const WARNINGS_MAX: usize = 20;
+
+/// The server's error for a binlog that it cannot send.
+const BINLOG_UNREADABLE: u64 = 1236;
+
+fn sample(_options: &Options, _body: &[u8], _now_ns: i64) -> Result<Vec<Item>, String> {
+    Err("the mysql source takes no sample input: test the transforms with a sink pipe on a record of its topic".to_owned())
+}
+
+fn run(ctx: SourceContext) -> SourceFuture {
+    Box::pin(async move {
+        let mut session = Box::pin(Session::open(&ctx)).await.map_err(|error| error.to_string())?;
+        Box::pin(session.run()).await.map_err(|error| error.to_string())
+    })
+}
+
+/// A running `mysql` source.
+struct Session<'a> {
+    /// The connection settings, which are those of the `postgres` source.
+    config: PgConfig,
+    scope: TableScope,
+    /// The connection for catalog queries.
+    control: MySqlConnection,
+    server_id: u64,
+    replica_id: u32,
+    checkpoint: Checkpoint<'a>,
+    /// Follows `__keld_pipes` for resync requests.
+    requests: PipeStore,
+    refresh_at: Monotonic,
+    snapshot_at: Monotonic,
+    snapshot_backoff: Duration,
+    /// Why the last snapshot of a table failed, by table.
+    snapshot_errors: BTreeMap<String, String>,
+    server_warnings: Vec<String>,
+    /// Why the position was discarded since the pipe started, if it was.
+    reset_warning: Option<String>,
+}
+
+impl<'a> Session<'a> {
+    async fn open(ctx: &'a SourceContext) -> Result<Self, MySqlError> {
+        let env = &ctx.place.env;
+        let config =
+            PgConfig::new(&ctx.place.folders, &ctx.options).map_err(MySqlError::Settings)?;
+        let scope = TableScope::new(&ctx.options);
+        let mut control = MySqlConnection::open(env, &config).await?;
+        let server_id = control.server_id().await?;
+        let replica_id = match ctx.options.number("server.id") {
+            // Administrators choose small IDs.
+            0 => (env.random.next_u64() >> 32) | (1 << 31),
+            chosen => chosen,
+        };
+
+        let prefix = Some(ctx.options.text("prefix")).filter(|it| !it.is_empty());
+        let envelope = MySqlEnvelope {
+            flavor: control.flavor,
+            prefix: prefix.unwrap_or(&ctx.pipe.name).to_owned(),
+            database: scope.database.clone(),
+        };
+        let capture = BinlogCapture::new(envelope, server_id, control.charsets().await?);
+        let executed = control.executed().await?;
+        let checkpoint = Checkpoint::load(ctx, capture, executed).await?;
+        Ok(Self {
+            config,
+            scope,
+            control,
+            server_id,
+            replica_id: u32::try_from(replica_id).unwrap_or(u32::MAX),
+            checkpoint,
+            requests: PipeStore::new(&ctx.place.client),
+            refresh_at: env.clock.monotonic(),
+            snapshot_at: env.clock.monotonic(),
+            snapshot_backoff: SNAPSHOT_BACKOFF,
+            snapshot_errors: BTreeMap::new(),
+            server_warnings: Vec::new(),
+            reset_warning: None,
+        })
+    }
+
+    async fn run(&mut self) -> Result<Infallible, MySqlError> {
+        loop {
+            let reason = match Box::pin(self.snapshot_and_stream()).await {
+                Ok(()) => continue,
+                Err(MySqlError::Binlog(BinlogError::Gap(reason))) => reason.to_owned(),
+                // The same error ends a connection whose `server.id` another replica has taken.
+                Err(MySqlError::Server { code: BINLOG_UNREADABLE, message })
+                    if !message.contains("same server") =>
+                {
+                    if self.checkpoint.capture.position.skip_last() {
+                        continue;
+                    }
+                    tracing::warn!(pipe = self.checkpoint.ctx.pipe.name, "{message}");
+                    "the server no longer has the binlog at the pipe's position".to_owned()
+                }
+                Err(error) => return Err(error),
+            };
+            self.start_over(&reason).await?;
+        }
+    }
+
+    async fn snapshot_and_stream(&mut self) -> Result<(), MySqlError> {
+        self.refresh().await?;
+        Box::pin(self.snapshot()).await?;
+        Box::pin(self.stream(None)).await
+    }
+
+    /// Discards the position, so that every table gets a new snapshot.
+    async fn start_over(&mut self, reason: &str) -> Result<(), MySqlError> {
+        let ctx = self.checkpoint.ctx;
+        let warning = format!("{reason}, so all tables are read again; some changes have no event");
+        if self.reset_warning.replace(warning).is_some() {
+            timer::sleep(&*ctx.place.env.clock, SNAPSHOT_BACKOFF).await;
+        }
+
+        let executed = self.control.executed().await?;
+        self.checkpoint.capture.reset(executed, reason);
+        self.checkpoint.capture.is_catalog_stale = true;
+        self.checkpoint.save().await
+    }
+
+    /// Opens another connection, which a load balancer must not take to another server.
+    async fn connect(&mut self) -> Result<MySqlConnection, MySqlError> {
+        let env = &self.checkpoint.ctx.place.env;
+        let mut connection = MySqlConnection::open(env, &self.config).await?;
+        if connection.server_id().await? != self.server_id {
+            return Err(MySqlError::Connection(
+                "the address now leads to another server".to_owned(),
+            ));
+        }
+        Ok(connection)
+    }
+
+    /// Reads the server's settings and tables again, if that is due.
+    async fn refresh(&mut self) -> Result<(), MySqlError> {
+        let now = self.checkpoint.ctx.place.env.clock.monotonic();
+        if !std::mem::take(&mut self.checkpoint.capture.is_catalog_stale) && now < self.refresh_at {
+            return Ok(());
+        }
+        self.refresh_at = now + REFRESH_INTERVAL;
+        let problems = preflight::settings(&mut self.control, &self.scope).await?;
+        if !problems.errors.is_empty() {
+            return Err(MySqlError::Settings(problems.errors.join(" ")));
+        }
+        self.server_warnings = problems.warnings;
+
+        let catalog = self.scope.catalog(&mut self.control, None).await?;
+        let capture = &mut self.checkpoint.capture;
+        let is_ignored = |table: &&String| {
+            !self.scope.wants(table) || catalog.get(table.as_str()).is_some_and(Result::is_err)
+        };
+        capture.ignored = capture.tables.topics.keys().filter(is_ignored).cloned().collect();
+        for table in &capture.ignored {
+            capture.tables.request_snapshot(table, "it was not captured for a time");
+        }
+        capture.catalog = catalog;
+        Ok(())
+    }
+
+    /// Names each table whose topic does not describe its rows, and the reason.
+    fn report_warnings(&self) {
+        let Checkpoint { ctx, capture, .. } = &self.checkpoint;
+        let name = |table: &str| format!("table {}.{table}", self.scope.database);
+        let mut warnings: Vec<String> = self.reset_warning.iter().cloned().collect();
+        warnings.extend(self.scope.warnings(&capture.catalog));
+        for (table, error) in &self.snapshot_errors {
+            warnings.push(format!("the snapshot of {} failed: {error}", name(table)));
+        }
+        for (table, column) in &capture.tables.invalid_dates {
+            warnings.push(format!(
+                "{} has zero or invalid dates in column {column}, which are null in events, or \
+                 1970-01-01 if the column is NOT NULL",
+                name(table)
+            ));
+        }
+        warnings.extend(self.server_warnings.iter().cloned());
+        for (table, reason) in &capture.tables.pending {
+            match capture.catalog.get(table) {
+                Some(Ok(_)) => {
+                    warnings.push(format!("{} is being read again: {reason}", name(table)))
+                }
+                None if self.scope.listed.is_empty() => {
+                    warnings.push(format!("{} no longer exists, but its copies stay", name(table)));
+                }
+                _ => {}
+            }
+        }
+
+        let more = warnings.len().saturating_sub(WARNINGS_MAX);
+        warnings.truncate(WARNINGS_MAX);
+        warnings.extend((more > 0).then(|| format!("and {more} more warnings")));
+        let warning = warnings.join("; ");
+        if ctx.report.warn(&warning) && !warning.is_empty() {
+            tracing::warn!(pipe = ctx.pipe.name, "{warning}");
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Stores the state of a `mysql` source in the positions topic, atomically with its records.
+
+use std::collections::BTreeMap;
+
+use keld_pipes::Item;
+use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES};
+use keld_pipes::commit_order::{COUNTER_KEY, OrderCounter};
+use keld_pipes::mysql::{BinlogCapture, CapturedBatch, GtidSet};
+use keld_pipes::postgres::Column;
+use ring::digest;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::packets::MySqlError;
+use crate::connector_traits::SourceContext;
+use crate::postgres::captured_tables::{CapturedTable, KEY_PREFIX, ResyncResponse};
+use crate::source_offsets::{Position, PositionScope, Positions, to_value};
+
+const POSITION_KEY: &str = "binlog";
+const TABLES_KEY: &str = "binlog-tables";
+
+/// The key of the topic prefix and the database. If they change, the source starts over.
+const SCOPE_KEY: &str = "binlog-scope";
+
+/// A [`BinlogCapture`], and the transactional producer that stores its records and its state.
+pub(super) struct Checkpoint<'a> {
+    pub(super) ctx: &'a SourceContext,
+    pub(super) capture: BinlogCapture,
+    positions: Positions,
+    /// The last stored value of each key that every commit compares.
+    stored: BTreeMap<String, Value>,
+    /// Numbers the records if the pipe has `source.transactions=true`.
+    order: Option<OrderCounter>,
+    /// The descriptions that sinks read, by topic.
+    descriptions: BTreeMap<String, CapturedTable>,
+    unsaved: Vec<Position>,
+}
+
+fn scope(capture: &BinlogCapture) -> Value {
+    to_value(&[&capture.envelope.prefix, &capture.envelope.database])
+}
+
+fn key(columns: &[Column]) -> Vec<&str> {
+    columns.iter().filter(|column| column.is_key).map(|column| column.name.as_str()).collect()
+}
+
+impl<'a> Checkpoint<'a> {
+    /// Fences the pipe's previous instance, and restores the state of `capture`. A new pipe starts
+    /// after the transactions `executed`.
+    pub(super) async fn load(
+        ctx: &'a SourceContext,
+        mut capture: BinlogCapture,
+        executed: GtidSet,
+    ) -> Result<Self, MySqlError> {
+        let begun = Positions::begin(ctx, PositionScope::Cluster).await;
+        let (positions, stored) = begun.map_err(MySqlError::Cluster)?;
+        if stored.get(SCOPE_KEY) == Some(&scope(&capture)) {
+            let value = |key: &str| stored.get(key).cloned().unwrap_or_default();
+            let invalid = |error: serde_json::Error| {
+                MySqlError::Cluster(format!("the pipe's stored position is invalid: {error}"))
+            };
+            capture.position = serde_json::from_value(value(POSITION_KEY)).map_err(invalid)?;
+            capture.tables = serde_json::from_value(value(TABLES_KEY)).map_err(invalid)?;
+        } else {
+            capture.reset(executed, "");
+        }
+
+        let mut descriptions = BTreeMap::new();
+        for (key, value) in &stored {
+            if let Some(topic) = key.strip_prefix(KEY_PREFIX)
+                && let Ok(table) = CapturedTable::deserialize(value)
+            {
+                descriptions.insert(topic.to_owned(), table);
+            }
+        }
+        let counter = stored.get(COUNTER_KEY).and_then(|it| OrderCounter::deserialize(it).ok());
+        let order = counter.unwrap_or_else(|| OrderCounter::new(ctx.place.env.clock.wall_ms()));
+        let order = ctx.options.is("transactions").then_some(order);
+        Ok(Self { ctx, capture, positions, stored, order, descriptions, unsaved: Vec::new() })
+    }
+
+    /// Writes the captured changes and the state, if there is anything new.
+    pub(super) async fn save(&mut self) -> Result<(), MySqlError> {
+        let CapturedBatch { items, boundary, columns, .. } = self.capture.take_batch();
+        for (table, columns) in columns {
+            if let Some(topic) = self.capture.tables.topics.get(&table).cloned() {
+                // Adding or dropping a unique index changes the key of a table without a primary key.
+                if self.descriptions.get(&topic).is_some_and(|it| key(&it.columns) != key(&columns))
+                {
+                    self.capture.tables.request_snapshot(&table, "its key was changed");
+                }
+                self.describe(&table, &topic, columns);
+            }
+        }
+        self.commit(items, boundary).await
+    }
+
+    /// Writes rows of a snapshot and the state. The captured changes must have been saved.
+    pub(super) async fn write_rows(&mut self, rows: Vec<Item>) -> Result<(), MySqlError> {
+        let boundary = Some(rows.len());
+        self.commit(rows, boundary).await
+    }
+
+    async fn commit(
+        &mut self,
+        mut items: Vec<Item>,
+        boundary: Option<usize>,
+    ) -> Result<(), MySqlError> {
+        for item in &mut items {
+            if let Some(table) = self.descriptions.get(&item.topic).filter(|it| it.snapshot > 0) {
+                item.headers.push((SNAPSHOT.into(), Some(table.snapshot.to_string().into())));
+                if table.is_snapshot_open {
+                    item.headers.push((SNAPSHOT_CONTINUES.into(), Some("true".into())));
+                }
+            }
+        }
+        if let Some(counter) = &mut self.order {
+            counter.number(&mut items, boundary);
+        }
+
+        let mut entries = std::mem::take(&mut self.unsaved);
+        for (key, value) in [
+            (SCOPE_KEY, Some(scope(&self.capture))),
+            (POSITION_KEY, Some(to_value(&self.capture.position))),
+            (TABLES_KEY, Some(to_value(&self.capture.tables))),
+            (COUNTER_KEY, self.order.map(|counter| to_value(&counter))),
+        ] {
+            if self.stored.remove(key) != value {
+                entries.push((key.to_owned(), value.clone()));
+            }
+            self.stored.extend(value.map(|value| (key.to_owned(), value)));
+        }
+        if items.is_empty() && entries.is_empty() {
+            return Ok(());
+        }
+        self.positions.write(self.ctx, items, entries).await.map_err(MySqlError::Cluster)
+    }
+
+    /// The topic of `table`. If another table has its usual topic, it ends with a hash of the name.
+    pub(super) fn topic(&self, table: &str) -> String {
+        let topic = self.capture.envelope.topic(table);
+        let owner = self.descriptions.get(&topic).and_then(|it| it.name.as_ref());
+        if owner.is_none_or(|(_, name)| name == table) {
+            return topic;
+        }
+        let hash = digest::digest(&digest::SHA256, table.as_bytes());
+        let hash: String = hash.as_ref().iter().take(4).map(|it| format!("{it:02x}")).collect();
+        format!("{topic:.240}-{hash}")
+    }
+
+    fn describe(&mut self, table: &str, topic: &str, columns: Vec<Column>) {
+        let known = self.descriptions.get(topic);
+        if known.is_some_and(|it| it.columns == columns) {
+            return;
+        }
+        let description = CapturedTable {
+            name: Some((self.capture.envelope.database.clone(), table.to_owned())),
+            columns,
+            since_ms: self.ctx.place.env.clock.wall_ms(),
+            snapshot: known.map_or(0, |it| it.snapshot),
+            is_snapshot_open: known.is_some_and(|it| it.is_snapshot_open),
+            resync: known.and_then(|it| it.resync),
+        };
+        self.unsaved.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&description))));
+        self.descriptions.insert(topic.to_owned(), description);
+    }
+
+    fn update(&mut self, topic: &str, change: impl FnOnce(&mut CapturedTable)) {
+        if let Some(description) = self.descriptions.get_mut(topic) {
+            change(description);
+            self.unsaved.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&*description))));
+        }
+    }
+
+    /// Begins a snapshot at `now_ms`. Returns whether it replaces earlier records of `topic`.
+    pub(super) fn begin_snapshot(
+        &mut self,
+        (table, topic): (&str, &str),
+        columns: Vec<Column>,
+        now_ms: i64,
+    ) -> bool {
+        let is_repeated = self.descriptions.contains_key(topic);
+        self.describe(table, topic, columns);
+        if is_repeated {
+            self.update(topic, |description| {
+                description.snapshot = now_ms.max(description.snapshot + 1);
+                description.is_snapshot_open = true;
+            });
+        }
+
+        self.capture.ignored.remove(table);
+        self.capture.tables.topics.insert(table.to_owned(), topic.to_owned());
+        self.capture.tables.request_snapshot(table, "its snapshot was interrupted");
+        is_repeated
+    }
+
+    /// Marks the next record of `topic` as the last of its snapshot.
+    pub(super) fn end_snapshot(&mut self, (table, topic): (&str, &str)) {
+        self.update(topic, |description| description.is_snapshot_open = false);
+        self.capture.tables.pending.remove(table);
+    }
+
+    /// Responds to the request `id` of `keld pipe resync`, unless it has a response.
+    pub(super) fn respond_to_resync(&mut self, topic: &str, id: i64) {
+        let description = self.descriptions.get(topic);
+        let unanswered = description.filter(|it| it.resync.is_none_or(|response| response.id < id));
+        let Some((_, table)) = unanswered.and_then(|it| it.name.clone()) else { return };
+
+        let is_accepted = self.capture.catalog.get(&table).is_some_and(Result::is_ok)
+            && self.capture.tables.topics.get(&table).is_some_and(|it| it == topic);
+        if is_accepted {
+            self.capture.tables.request_snapshot(&table, "a resync was requested");
+        }
+        self.update(topic, |description| {
+            description.resync =
+                Some(ResyncResponse { id, is_accepted, after: description.snapshot });
+        });
+    }
+}

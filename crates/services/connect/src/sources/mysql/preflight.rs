@@ -1,0 +1,168 @@
+//! Checks a server's settings and the user's privileges, for `keld pipe create` and while the
+//! `mysql` source runs. Changes nothing.
+
+use std::collections::BTreeMap;
+
+use keld_env::Env;
+use keld_pipes::Options;
+use keld_pipes::mysql::{MySqlFlavor, quoted_name};
+
+use super::catalog::{Catalog, TableScope};
+use super::connection::MySqlConnection;
+use super::packets::MySqlError;
+use crate::postgres::PgConfig;
+use crate::sources::postgres::preflight::DatabaseProblems;
+
+/// The error numbers of a missing privilege.
+const DENIED: [u64; 5] = [1044, 1045, 1142, 1143, 1227];
+
+const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', \
+    'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', \
+    'gtid_mode', 'gtid_slave_pos', 'log_slave_updates', 'log_replica_updates', \
+    'innodb_native_foreign_keys')";
+
+/// Checks the server of a source that is about to be created.
+pub(crate) async fn check(
+    env: &Env,
+    config: &PgConfig,
+    options: &Options,
+) -> Result<DatabaseProblems, MySqlError> {
+    let scope = TableScope::new(options);
+    let mut connection = MySqlConnection::open(env, config).await?;
+    let catalog = scope.catalog(&mut connection, None).await?;
+    let mut problems = settings(&mut connection, &scope).await?;
+    problems.warnings.extend(scope.warnings(&catalog));
+    problems.errors.extend(missing_grants(connection, &scope, &catalog).await?);
+    Ok(problems)
+}
+
+/// Finds the server settings with which the binlog lacks changes.
+pub(super) async fn settings(
+    connection: &mut MySqlConnection,
+    scope: &TableScope,
+) -> Result<DatabaseProblems, MySqlError> {
+    let rows = connection.rows::<2>(VARIABLES).await?;
+    let variables: BTreeMap<String, String> =
+        rows.into_iter().map(|[name, value]| (name, value)).collect();
+    let is_mysql = connection.flavor == MySqlFlavor::MySql;
+    let mut problems = DatabaseProblems::default();
+    for (name, wanted, applies) in [
+        ("log_bin", "ON", true),
+        ("binlog_format", "ROW", true),
+        ("binlog_row_image", "FULL", true),
+        ("binlog_row_metadata", "FULL", true),
+        ("binlog_row_value_options", "", is_mysql),
+        ("gtid_mode", "ON", is_mysql),
+    ] {
+        let advice = match name {
+            "log_bin" => "restart the server with log_bin".to_owned(),
+            "gtid_mode" => {
+                "restart the server with gtid_mode=ON and enforce_gtid_consistency=ON".to_owned()
+            }
+            _ if is_mysql => format!("run SET PERSIST {name} = '{wanted}';"),
+            _ => format!(
+                "run SET GLOBAL {name} = '{wanted}'; and add it to the server's option file"
+            ),
+        };
+        match variables.get(name) {
+            _ if !applies => {}
+            Some(value) if value == wanted => {}
+            Some(value) => problems.errors.push(format!("{name} is {value}: {advice}")),
+            None => problems
+                .errors
+                .push(format!("the server has no {name}: upgrade to MySQL 8.0 or MariaDB 10.5")),
+        }
+    }
+
+    let is_off = |name: &str| variables.get(name).is_some_and(|value| value == "OFF");
+    let may_be_replica = variables.get("gtid_slave_pos").is_none_or(|it| !it.is_empty());
+    if may_be_replica && (is_off("log_slave_updates") || is_off("log_replica_updates")) {
+        let name = if is_mysql { "log_replica_updates" } else { "log_slave_updates" };
+        problems.warnings.push(format!(
+            "{name} is OFF, so the changes that this server replicates are not captured"
+        ));
+    }
+    if !is_off("innodb_native_foreign_keys") {
+        for table in scope.cascading_tables(connection).await? {
+            problems.warnings.push(format!(
+                "table {}.{table} has a cascading foreign key, whose changes the binlog lacks: \
+                 run `keld pipe resync` after them",
+                scope.database
+            ));
+        }
+    }
+
+    let filters = match binlog_filters(connection).await {
+        Err(error) if DENIED.contains(&error.code()) => {
+            problems.warnings.push(format!("the binlog's filters were not checked: {error}"));
+            Vec::new()
+        }
+        filters => filters?,
+    };
+    for [_file, _position, only, except] in filters {
+        let has_database = |list: &str| list.split(',').any(|name| name == scope.database);
+        let is_omitted = if only.is_empty() { has_database(&except) } else { !has_database(&only) };
+        if is_omitted {
+            problems.errors.push(format!(
+                "the binlog omits database {}: correct binlog_do_db or binlog_ignore_db",
+                scope.database
+            ));
+        }
+    }
+    Ok(problems)
+}
+
+async fn binlog_filters(connection: &mut MySqlConnection) -> Result<Vec<[String; 4]>, MySqlError> {
+    const SYNTAX_ERROR: u64 = 1064;
+    match connection.rows::<4>("SHOW BINARY LOG STATUS").await {
+        Err(error) if error.code() == SYNTAX_ERROR => {
+            connection.rows::<4>("SHOW MASTER STATUS").await
+        }
+        status => status,
+    }
+}
+
+/// Tries each privilege, because roles and wildcards make `SHOW GRANTS` hard to interpret. Returns
+/// the statements that grant the missing ones.
+async fn missing_grants(
+    mut connection: MySqlConnection,
+    scope: &TableScope,
+    catalog: &Catalog,
+) -> Result<Option<String>, MySqlError> {
+    let current = connection.value("SELECT CURRENT_USER()").await?;
+    let (user, host) = current.rsplit_once('@').unwrap_or((current.as_str(), "%"));
+    let account = format!("{}@{}", quoted_name(user), quoted_name(host));
+    let database = quoted_name(&scope.database);
+
+    // Without `LOCK TABLES` this gives error 1044, before the server looks for the table.
+    let lock = format!("LOCK TABLES {database}.`keld privilege check` READ");
+    let mut may_read = !connection.execute(&lock).await.is_err_and(|error| error.code() == 1044);
+    for table in catalog.keys() {
+        let select = format!("SELECT * FROM {database}.{} LIMIT 0", quoted_name(table));
+        may_read &= !is_denied(connection.execute(&select).await)?;
+    }
+    let mut may_replicate = !is_denied(binlog_filters(&mut connection).await)?;
+    let executed = connection.executed().await?;
+    connection.request_binlog(&executed, 0).await?;
+    may_replicate &= !is_denied(connection.packets.receive().await)?;
+
+    let mut grants = String::new();
+    if !may_read {
+        grants.push_str(&format!("\n  GRANT SELECT, LOCK TABLES ON {database}.* TO {account};"));
+    }
+    if !may_replicate {
+        grants.push_str(&format!(
+            "\n  GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account};"
+        ));
+    }
+    let advice = format!("user {user} lacks privileges: as an administrator, run{grants}");
+    Ok((!grants.is_empty()).then_some(advice))
+}
+
+fn is_denied<T>(result: Result<T, MySqlError>) -> Result<bool, MySqlError> {
+    match result {
+        Ok(_) => Ok(false),
+        Err(MySqlError::Server { code, .. }) => Ok(DENIED.contains(&code)),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,174 @@
+//! Reads the existing rows of tables, as of one position in the binlog.
+//!
+//! The tables are locked only while a consistent read begins and the position is read. The source
+//! streams up to that position, and then reads the rows, so each change is either in the snapshot
+//! or after it.
+
+use std::time::Duration;
+
+use keld_pipes::mysql::{ColumnDefinition, GtidSet, SnapshotRows, quoted_name};
+
+use super::connection::MySqlConnection;
+use super::packets::MySqlError;
+use super::{BYTES_MAX, Session};
+
+/// How long the source streams before it retries a snapshot that failed. The time doubles up to
+/// `SNAPSHOT_BACKOFF_MAX`, because writers wait during each attempt to lock their table.
+pub(super) const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(5);
+const SNAPSHOT_BACKOFF_MAX: Duration = Duration::from_secs(160);
+
+/// The maximum number of tables that are locked together.
+const TABLES_MAX: usize = 1000;
+
+/// Bounds how long writers queue behind the lock request, and how long the lock is held if this
+/// node stalls. Without `autocommit`, InnoDB also waits for prepared XA transactions.
+const LOCK_SETTINGS: &str =
+    "SET autocommit = 0, lock_wait_timeout = 1, innodb_lock_wait_timeout = 1, wait_timeout = 10";
+
+const LOCK_TIMEOUT: u64 = 1205;
+
+impl Session<'_> {
+    /// The tables that need a snapshot and can have one.
+    pub(super) fn unread_tables(&self) -> Vec<String> {
+        let capture = &self.checkpoint.capture;
+        let readable = capture.catalog.iter().filter(|(_, columns)| columns.is_ok());
+        let unread = readable.filter(|(table, _)| capture.tables.needs_snapshot(table));
+        unread.map(|(table, _)| table.clone()).collect()
+    }
+
+    /// Takes a snapshot of the unread tables. After a failure it takes one table at a time, in
+    /// turn, so that a locked or forbidden table does not hold up the others.
+    pub(super) async fn snapshot(&mut self) -> Result<(), MySqlError> {
+        let mut tables = self.unread_tables();
+        self.snapshot_errors.retain(|table, _| tables.contains(table));
+        if tables.is_empty() {
+            return Ok(());
+        }
+        if self.snapshot_errors.is_empty() {
+            tables.truncate(TABLES_MAX);
+            self.snapshot_together(&tables).await?;
+        } else {
+            for table in tables {
+                self.snapshot_together(&[table]).await?;
+            }
+        }
+
+        if self.snapshot_errors.is_empty() {
+            self.snapshot_backoff = SNAPSHOT_BACKOFF;
+        } else {
+            self.snapshot_at =
+                self.checkpoint.ctx.place.env.clock.monotonic() + self.snapshot_backoff;
+            self.snapshot_backoff = SNAPSHOT_BACKOFF_MAX.min(self.snapshot_backoff * 2);
+        }
+        self.report_warnings();
+        Ok(())
+    }
+
+    async fn snapshot_together(&mut self, tables: &[String]) -> Result<(), MySqlError> {
+        let mut reader = self.connect().await?;
+        let position = match self.begin_read(&mut reader, tables).await {
+            Err(error @ MySqlError::Server { .. }) => {
+                let reason = format!("it cannot be locked for a moment: {error}");
+                self.snapshot_errors.extend(tables.iter().map(|it| (it.clone(), reason.clone())));
+                return Ok(());
+            }
+            position => position?,
+        };
+        self.stream(Some(&position)).await?;
+
+        reader.execute("SAVEPOINT unread").await?;
+        for table in tables {
+            self.snapshot_errors.remove(table);
+            self.report_warnings();
+            match self.read_table(&mut reader, table).await {
+                Err(error @ MySqlError::Server { .. }) => {
+                    // The transaction may have ended.
+                    self.snapshot_errors.insert(table.clone(), error.to_string());
+                    return Ok(());
+                }
+                read => read?,
+            }
+            // This releases the table's metadata lock, for which DDL would wait.
+            reader.execute("ROLLBACK TO SAVEPOINT unread").await?;
+        }
+        Ok(())
+    }
+
+    /// Begins a consistent read on `reader`, and returns its position for `tables`.
+    async fn begin_read(
+        &mut self,
+        reader: &mut MySqlConnection,
+        tables: &[String],
+    ) -> Result<GtidSet, MySqlError> {
+        let database = quoted_name(&self.scope.database);
+        let lock = |mode: &str| {
+            let locks: Vec<String> =
+                tables.iter().map(|it| format!("{database}.{} {mode}", quoted_name(it))).collect();
+            format!("LOCK TABLES {}", locks.join(", "))
+        };
+        let [read_lock, write_lock] = ["READ", "WRITE"].map(lock);
+        reader.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
+
+        let mut locker = self.connect().await?;
+        locker.execute(LOCK_SETTINGS).await?;
+        match locker.execute(&read_lock).await {
+            // In MySQL, overlapping writers can overtake a read lock forever, but not a write lock.
+            Err(error) if error.code() == LOCK_TIMEOUT => locker.execute(&write_lock).await?,
+            locked => locked?,
+        }
+        reader.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY").await?;
+        let position = locker.executed().await?;
+        // This fails if the lock was lost.
+        locker.execute("UNLOCK TABLES").await?;
+        Ok(position)
+    }
+
+    async fn read_table(
+        &mut self,
+        reader: &mut MySqlConnection,
+        table: &str,
+    ) -> Result<(), MySqlError> {
+        // From this statement on, the table's columns cannot change.
+        let name = format!("{}.{}", quoted_name(&self.scope.database), quoted_name(table));
+        reader.execute(&format!("SELECT * FROM {name} LIMIT 0")).await?;
+        let mut catalog = self.scope.catalog(&mut self.control, Some(table)).await?;
+        let Some(Ok(columns)) = catalog.remove(table) else {
+            self.checkpoint.capture.is_catalog_stale = true;
+            return Ok(());
+        };
+        let list: Vec<String> = columns.iter().map(ColumnDefinition::select_expression).collect();
+        reader.query(&format!("SELECT {} FROM {name}", list.join(", "))).await?;
+
+        let checkpoint = &mut self.checkpoint;
+        let topic = checkpoint.topic(table);
+        let names = (table, topic.as_str());
+        let now_ms = checkpoint.capture.later_time_ms(checkpoint.ctx.place.env.clock.wall_ms());
+        let portable = columns.iter().map(ColumnDefinition::portable).collect();
+        let is_repeated = checkpoint.begin_snapshot(names, portable, now_ms);
+        let mut rows = SnapshotRows::new(&checkpoint.capture.envelope, names, &columns, now_ms);
+
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        while let Some(row) = reader.next_row().await? {
+            if bytes >= BYTES_MAX {
+                checkpoint.write_rows(std::mem::take(&mut items)).await?;
+                bytes = 0;
+            }
+            let item = rows.row(&row).ok_or(MySqlError::Malformed)?;
+            bytes += item.bytes().map_or(0, |value| value.len());
+            items.push(item);
+        }
+
+        // Only the last record of a repeated snapshot says that it is complete.
+        if is_repeated {
+            let last = items.pop().unwrap_or_else(|| rows.empty());
+            checkpoint.write_rows(std::mem::replace(&mut items, vec![last])).await?;
+        }
+        let invalid_dates = &mut checkpoint.capture.tables.invalid_dates;
+        invalid_dates.remove(table);
+        invalid_dates.extend(rows.invalid_date.map(|column| (table.to_owned(), column)));
+        checkpoint.end_snapshot(names);
+        checkpoint.capture.later_time_ms(now_ms);
+        checkpoint.write_rows(items).await
+    }
+}

@@ -1,0 +1,122 @@
+//! Turns the rows of binlog events and of snapshots into records.
+
+use serde_json::Value;
+
+use super::column_types::ColumnDefinition;
+use super::cursor::PacketCursor;
+use super::envelope::{EncodedRow, MySqlEnvelope, RecordBuilder};
+use super::events::RowOperation;
+use super::table_map::{LoggedColumn, bit};
+use super::values::{self, Cell};
+use crate::change_event::SNAPSHOT_EMPTY;
+use crate::pipe_record::Item;
+
+/// Builds the records of one table's snapshot.
+pub struct SnapshotRows<'a> {
+    columns: &'a [ColumnDefinition],
+    builder: RecordBuilder,
+    /// A column in which an invalid date was replaced.
+    pub invalid_date: Option<String>,
+}
+
+impl<'a> SnapshotRows<'a> {
+    /// `names` are the table and its topic.
+    pub fn new(
+        envelope: &MySqlEnvelope,
+        names: (&str, &str),
+        columns: &'a [ColumnDefinition],
+        now_ms: i64,
+    ) -> Self {
+        Self { columns, builder: envelope.builder(names, None, now_ms), invalid_date: None }
+    }
+
+    /// The record (`"op":"r"`) for a row of the text protocol. Returns `None` if it is malformed.
+    pub fn row(&mut self, row: &[u8]) -> Option<Item> {
+        let mut cursor = PacketCursor(row);
+        let mut cells = Vec::with_capacity(self.columns.len());
+        for column in self.columns {
+            let cell = match cursor.nullable_bytes()? {
+                Some(bytes) => values::of_snapshot(column.of, bytes)?,
+                None => Cell::Value(Value::Null),
+            };
+            cells.push((column, value_of(column, cell, &mut self.invalid_date)));
+        }
+        Some(self.builder.record("r", None, Some(&EncodedRow::new(&cells)), 0))
+    }
+
+    /// The record (`"op":"t"`) that stands for a repeated snapshot without rows.
+    pub fn empty(&self) -> Item {
+        let headers = vec![(SNAPSHOT_EMPTY.into(), Some("true".into()))];
+        Item { headers, ..self.builder.record("t", None, None, 0) }
+    }
+}
+
+fn value_of(column: &ColumnDefinition, cell: Cell, invalid_date: &mut Option<String>) -> Value {
+    match cell {
+        Cell::Value(value) => value,
+        Cell::InvalidDate => {
+            invalid_date.get_or_insert_with(|| column.name.clone());
+            column.date_substitute()
+        }
+    }
+}
+
+/// Decodes one row event.
+pub(super) struct RowDecoder<'a> {
+    pub(super) columns: &'a [LoggedColumn],
+    pub(super) cursor: PacketCursor<'a>,
+    pub(super) invalid_date: Option<String>,
+}
+
+impl RowDecoder<'_> {
+    /// The error says why the table must be read again.
+    pub(super) fn records(
+        &mut self,
+        operation: RowOperation,
+        builder: &RecordBuilder,
+    ) -> Result<Vec<Item>, &'static str> {
+        const UNREADABLE: &str = "a row in the binlog cannot be decoded";
+        if operation == RowOperation::PartialUpdate {
+            return Err("a session wrote with binlog_row_value_options=PARTIAL_JSON");
+        }
+        let has_before = operation != RowOperation::Insert;
+        let has_after = operation != RowOperation::Delete;
+        let count = self.columns.len();
+        if count == 0 {
+            return Err(UNREADABLE);
+        }
+        for _ in 0..usize::from(has_before) + usize::from(has_after) {
+            let present = self.cursor.bytes(count.div_ceil(8)).ok_or(UNREADABLE)?;
+            if !(0..count).all(|index| bit(present, index)) {
+                return Err("a session wrote without binlog_row_image=FULL");
+            }
+        }
+
+        let mut records = Vec::new();
+        let mut number = 0;
+        while !self.cursor.0.is_empty() {
+            let before = has_before.then(|| self.row().ok_or(UNREADABLE)).transpose()?;
+            let after = has_after.then(|| self.row().ok_or(UNREADABLE)).transpose()?;
+            records.extend(builder.change(before.as_ref(), after.as_ref(), number));
+            number += 1;
+        }
+        Ok(records)
+    }
+
+    fn row(&mut self) -> Option<EncodedRow> {
+        let columns = self.columns;
+        let nulls = self.cursor.bytes(columns.len().div_ceil(8))?;
+        let mut cells = Vec::with_capacity(columns.len());
+        for (index, column) in columns.iter().enumerate() {
+            let cell = match bit(nulls, index) {
+                true => Cell::Value(Value::Null),
+                false => values::of_binlog(column, &mut self.cursor)?,
+            };
+            if !column.is_internal {
+                let definition = &column.definition;
+                cells.push((definition, value_of(definition, cell, &mut self.invalid_date)));
+            }
+        }
+        Some(EncodedRow::new(&cells))
+    }
+}
