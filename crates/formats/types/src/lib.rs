@@ -19,6 +19,7 @@ mod offset;
 mod principal;
 mod topic;
 mod uuid;
+mod wildcard;
 
 pub use acks::RequiredAcks;
 pub use backoff::Backoff;
@@ -37,3 +38,4 @@ pub use topic::{
     InvalidTopicName, PartitionIndex, TopicId, TopicIdPartition, TopicName, TopicPartition,
 };
 pub use uuid::{InvalidUuid, Uuid};
+pub use wildcard::wildcard_matches;

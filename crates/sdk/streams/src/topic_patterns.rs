@@ -3,6 +3,7 @@
 //! A pattern is expanded once, at the start, to a source for each topic that matches it.
 
 use crate::topology_graph::{Plan, Reader, Topic};
+use keld_types::wildcard_matches;
 use std::sync::Arc;
 
 impl Plan {
@@ -42,31 +43,8 @@ impl Plan {
     /// A pattern never selects an output topic, whose records would circle, or a global table.
     fn selects(&self, pattern: &str, name: &str) -> bool {
         let topic = Topic::External(name.to_owned());
-        matches(pattern, name)
+        wildcard_matches(pattern, name)
             && !self.sinks.iter().any(|(sink, _)| *sink == topic)
             && !self.globals.iter().any(|global| global.topic == name)
-    }
-}
-
-fn matches(pattern: &str, name: &str) -> bool {
-    let Some((first, others)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
-    let between = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
-    let Some(between) = between else { return false };
-    middle.split('*').try_fold(between, |rest, part| Some(rest.split_once(part)?.1)).is_some()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::matches;
-
-    #[test]
-    fn a_star_stands_for_any_characters() {
-        for (pattern, name) in [("a*", "a"), ("*", "ab"), ("a*c*e", "abcde"), ("*b*", "abc")] {
-            assert!(matches(pattern, name), "{pattern} {name}");
-        }
-        for (pattern, name) in [("a*a", "a"), ("a*", "ba"), ("a*d*c*e", "abcde"), ("a", "ab")] {
-            assert!(!matches(pattern, name), "{pattern} {name}");
-        }
     }
 }

@@ -2,22 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use keld_types::wildcard_matches;
+
 use crate::error::ConfigError;
 use crate::event_priority_class::Classes;
 use crate::pipe::{CLASS, Pipe, PipeDirection, WILDCARD};
 use crate::transform::Transform;
-
-fn matches(pattern: &str, topic: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once(WILDCARD) else { return false };
-    let (middle, last) = rest.rsplit_once(WILDCARD).unwrap_or(("", rest));
-    let between = topic.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
-    let Some(mut text) = between else { return false };
-    for part in middle.split(WILDCARD) {
-        let Some((_, after)) = text.split_once(part) else { return false };
-        text = after;
-    }
-    true
-}
 
 impl Pipe {
     /// The patterns in `from`.
@@ -30,7 +20,7 @@ impl Pipe {
     pub fn consumes(&self, topic: &str) -> bool {
         let may_match = !topic.starts_with('_') && topic != self.errors;
         self.consumed_topics().any(|name| name == topic)
-            || may_match && self.topic_patterns().any(|pattern| matches(pattern, topic))
+            || may_match && self.topic_patterns().any(|pattern| wildcard_matches(pattern, topic))
     }
 
     /// Returns the pipe with its patterns replaced by those of `topics` that they match.
@@ -114,24 +104,5 @@ impl Pipe {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_wildcard_matches_any_characters_and_a_dot_only_itself() {
-        for (pattern, topic, expected) in [
-            ("db.*", "db.public.orders", true),
-            ("db.*", "dbx.orders", false),
-            ("*.orders", "db.orders.old", false),
-            ("a*b*c", "a-b-c", true),
-            ("a*b*c", "a-c", false),
-            ("ab*ba", "aba", false),
-        ] {
-            assert_eq!(matches(pattern, topic), expected, "{pattern} {topic}");
-        }
     }
 }
