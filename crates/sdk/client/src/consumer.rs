@@ -15,6 +15,7 @@ mod fetch_buffer;
 mod group;
 mod positions;
 mod reconcile_assignment;
+mod rewinds;
 mod subscription;
 
 pub use conditional_append_log::{Append, LogRead, SharedLog, StoredBatches};
@@ -23,6 +24,7 @@ pub use config::{
     RebalanceEvent,
 };
 pub(crate) use fetch_buffer::Buffer;
+pub use rewinds::{Rewind, RewindCause};
 
 use crate::admin::{Admin, ApiResult, GroupOffset, OffsetSpec, fetch_offsets};
 use crate::client::Client;
@@ -35,6 +37,7 @@ use group::Group;
 use keld_env::Monotonic;
 use keld_transport::timer;
 use keld_types::{LeaderEpoch, Offset, TopicName, TopicPartition};
+use rewinds::TopicIdentity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -81,6 +84,26 @@ struct PartitionState {
     /// The partition's place in the round-robin order in which `poll` returns records. The
     /// partition that was served most recently goes last.
     turn: u64,
+    topic: TopicIdentity,
+    /// The offset after the last fetched batch, and that batch's leader epoch.
+    fetched_end: Option<(Offset, LeaderEpoch)>,
+    /// A rewind that the application has not taken yet.
+    rewind: Option<Rewind>,
+    /// The error that `poll` returns until a seek, because the position's log is gone.
+    failure: Option<ClientError>,
+}
+
+impl PartitionState {
+    /// The part of the state that outlasts a seek.
+    fn without_position(&self) -> Self {
+        Self {
+            is_paused: self.is_paused,
+            turn: self.turn,
+            topic: self.topic,
+            rewind: self.rewind.clone(),
+            ..Self::default()
+        }
+    }
 }
 
 /// Consumes records from assigned partitions or as a member of a consumer group.
@@ -108,6 +131,8 @@ pub struct Consumer {
     /// topic ID in its assignment.
     resolve_not_before: Monotonic,
     fails_on_data_loss: bool,
+    /// The cluster that the topic IDs in `assigned` belong to.
+    cluster_id: Option<String>,
 }
 
 impl Consumer {
@@ -157,12 +182,13 @@ impl Consumer {
             retry_at: None,
             resolve_not_before: Monotonic::ZERO,
             fails_on_data_loss: false,
+            cluster_id: None,
         })
     }
 
     /// Makes [`poll`](Self::poll) fail with `OFFSET_OUT_OF_RANGE` if the records at a partition's
-    /// position have been deleted. `auto.offset.reset` then applies only to partitions without a
-    /// committed offset.
+    /// position have been deleted, the log was truncated, or the topic was recreated.
+    /// `auto.offset.reset` then applies only to partitions without a committed offset.
     pub fn fail_on_data_loss(&mut self) {
         self.fails_on_data_loss = true;
     }
@@ -251,12 +277,7 @@ impl Consumer {
     /// Sets the offset of the next record to return from `partition`.
     pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) -> Result<(), ClientError> {
         let assigned = self.assigned_mut(partition)?;
-        *assigned = PartitionState {
-            position: Some(offset),
-            is_paused: assigned.is_paused,
-            turn: assigned.turn,
-            ..PartitionState::default()
-        };
+        *assigned = PartitionState { position: Some(offset), ..assigned.without_position() };
         Ok(())
     }
 
@@ -267,12 +288,9 @@ impl Consumer {
         spec: OffsetSpec,
     ) -> Result<(), ClientError> {
         let assigned = self.assigned_mut(partition)?;
-        *assigned = PartitionState {
-            reset: Some(spec),
-            is_paused: assigned.is_paused,
-            turn: assigned.turn,
-            ..PartitionState::default()
-        };
+        // The lookup is by name, so its result refers to the topic that has the name then.
+        let topic = TopicIdentity::default();
+        *assigned = PartitionState { reset: Some(spec), topic, ..assigned.without_position() };
         Ok(())
     }
 
@@ -400,7 +418,7 @@ impl Consumer {
     ) -> BTreeMap<TopicPartition, GroupOffset> {
         self.assigned
             .iter()
-            .filter(|(partition, _)| of(partition))
+            .filter(|(partition, assigned)| of(partition) && assigned.failure.is_none())
             .filter_map(|(partition, assigned)| {
                 let offset = GroupOffset {
                     offset: assigned.position?,
@@ -429,10 +447,15 @@ impl Consumer {
                 group.polled(now);
             }
             self.maintain_metadata().await?;
+            // A rewind comes before the commits below, which name topics.
+            self.check_topic_ids();
             self.maintain_membership().await?;
             self.reconcile().await?;
             self.commit_if_due(now).await;
             self.find_positions().await?;
+            if let Some(error) = self.assigned.values().find_map(|it| it.failure.clone()) {
+                return Err(error);
+            }
             let records = self.drain_records()?;
             self.start_fetches();
             if !records.is_empty() || now >= deadline {

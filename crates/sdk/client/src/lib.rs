@@ -80,7 +80,7 @@ pub use client::Client;
 pub use config::{ClientConfig, InvalidAddress, parse_addresses};
 pub use consumer::{
     Append, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata, GroupProtocol, LogRead,
-    OffsetAndMetadata, OffsetReset, RebalanceEvent, SharedLog, StoredBatches,
+    OffsetAndMetadata, OffsetReset, RebalanceEvent, Rewind, RewindCause, SharedLog, StoredBatches,
 };
 pub use error::{ApiError, ClientError};
 pub use external_registry::{ExternalRegistry, RegistryCallError, RegistryRequest};

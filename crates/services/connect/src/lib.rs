@@ -29,7 +29,6 @@ mod pipe_transactions;
 mod postgres;
 pub mod postgres_admin;
 mod preview;
-mod recreated_topics;
 mod rest;
 mod schema_decoding;
 mod sink_positions;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use keld_client::{
     ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, ProducerConfig,
-    ProducerRecord, RebalanceEvent, Schemas, SharedLog,
+    ProducerRecord, RebalanceEvent, RewindCause, Schemas, SharedLog,
 };
 use keld_env::Monotonic;
 use keld_pipes::change_event::{SnapshotMark, snapshot_end};
@@ -26,7 +26,6 @@ use crate::output_topics::{RECORD_BYTES_MAX, Topics};
 use crate::pipe_context::{
     GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, group_id,
 };
-use crate::recreated_topics::InputTopicIds;
 use crate::schema_decoding::{Decoding, decode};
 use crate::sink_positions::{Offsets, SinkPositions};
 use crate::status::Wait;
@@ -106,12 +105,10 @@ impl SinkRunner<'_> {
         let mut group_wait = GroupWait::new(&self.job.report);
         let clock = Arc::clone(&self.job.place.env.clock);
         let mut skip_at = clock.monotonic();
-        let mut topic_ids = InputTopicIds::new(&self.job.place.client);
         loop {
             self.resume_deferred();
             let mut records = self.consumer.poll(POLL).await.map_err(|error| error.to_string())?;
-            let recreated = topic_ids.rewind_recreated(&mut self.consumer, &mut records).await;
-            let recreated = recreated.map_err(|error| error.to_string())?;
+            let recreated = self.take_recreated(&mut records).map_err(|error| error.to_string())?;
             self.positions.record_poll(&records);
             group_wait.update(&self.consumer);
             self.take_partitions().await?;
@@ -134,6 +131,23 @@ impl SinkRunner<'_> {
                 }
             }
         }
+    }
+
+    /// Returns the partitions whose topic was recreated. Their `records` are removed and read again
+    /// once the sink has started over.
+    fn take_recreated(
+        &mut self,
+        records: &mut Vec<ConsumerRecord>,
+    ) -> Result<Vec<TopicPartition>, ClientError> {
+        let mut recreated = Vec::new();
+        for rewind in self.consumer.take_rewinds() {
+            if rewind.cause == RewindCause::Recreated {
+                self.consumer.seek(&rewind.partition, rewind.offset)?;
+                recreated.push(rewind.partition);
+            }
+        }
+        records.retain(|record| !recreated.contains(&record.partition));
+        Ok(recreated)
     }
 
     /// Makes the sink begin `partitions` anew, because their topic was recreated.

@@ -20,7 +20,6 @@ use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item};
 use crate::pipe_transactions::{Consumed, PipeTransactions};
-use crate::recreated_topics::InputTopicIds;
 use crate::schema_decoding::{Decoding, decode};
 
 pub(crate) const KIND: Kind = Kind {
@@ -83,11 +82,8 @@ impl TopicCopier<'_> {
         self.lookups.ready().await;
         let mut group_wait = GroupWait::new(report);
         let mut committed = BTreeMap::new();
-        let mut topic_ids = InputTopicIds::new(&place.client);
         loop {
-            let mut records = consumer.poll(POLL_TIMEOUT).await.map_err(message)?;
-            let recreated = topic_ids.rewind_recreated(consumer, &mut records).await;
-            recreated.map_err(message)?;
+            let records = consumer.poll(POLL_TIMEOUT).await.map_err(message)?;
             group_wait.update(consumer);
             // Nothing is buffered between polls, so a rebalance needs no action.
             consumer.take_events();

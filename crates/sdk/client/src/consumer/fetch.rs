@@ -7,7 +7,7 @@
 //! seek, resume or assignment) is fetched on a second connection once its buffer is empty.
 
 use super::fetch_buffer::{AbortedRange, Buffer};
-use super::{Consumer, ConsumerRecord};
+use super::{Consumer, ConsumerRecord, Rewind, RewindCause};
 use crate::client::Client;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
@@ -15,8 +15,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use keld_env::BoxFuture;
 use keld_types::{
-    BrokerId, ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerId, TopicName,
-    TopicPartition,
+    BrokerId, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId,
+    TopicName, TopicPartition,
 };
 use keld_wire::Str;
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -27,6 +27,7 @@ use std::sync::{Mutex, PoisonError};
 
 /// The last version of Fetch that names topics; later ones use ids.
 const FETCH_BY_NAME_VERSION: i16 = 12;
+const FETCH_BY_ID_VERSION: i16 = 13;
 
 /// Identifies one of the consumer's connections to a broker. Each connection has at most one Fetch
 /// request in flight.
@@ -46,8 +47,21 @@ enum Lane {
     Secondary,
 }
 
-/// The fetch offset of each partition in a request.
-type FetchOffsets = BTreeMap<TopicPartition, Offset>;
+/// The place in a partition's log from which a fetch reads.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct FetchPosition {
+    /// Zero if the broker has no topic IDs.
+    topic_id: TopicId,
+    offset: Offset,
+    /// The leader epoch of the batch before `offset`, or `NONE` if it is unknown.
+    epoch: LeaderEpoch,
+}
+
+/// The position of each partition in a request.
+type FetchOffsets = BTreeMap<TopicPartition, FetchPosition>;
+
+/// A partition to fetch, after its place in the round-robin order.
+type Wanted = (u64, TopicPartition, FetchPosition);
 
 /// The outcome of one fetch.
 #[derive(Debug)]
@@ -90,11 +104,16 @@ impl Fetches {
         }
     }
 
-    /// Whether an in-flight fetch to `broker` covers `partition` at `offset`.
-    fn is_requested(&self, broker: BrokerId, partition: &TopicPartition, offset: Offset) -> bool {
+    /// Whether an in-flight fetch to `broker` covers `partition` at `from`.
+    fn is_requested(
+        &self,
+        broker: BrokerId,
+        partition: &TopicPartition,
+        from: FetchPosition,
+    ) -> bool {
         [Lane::Primary, Lane::Secondary].into_iter().any(|lane| {
             let asked = self.asked.get(&FetchSlot { broker, lane });
-            asked.is_some_and(|asked| asked.get(partition) == Some(&offset))
+            asked.is_some_and(|asked| asked.get(partition) == Some(&from))
         })
     }
 
@@ -112,11 +131,12 @@ impl Fetches {
             Lane::Primary => self.primary.clone(),
             Lane::Secondary => self.secondary.clone(),
         };
+        let has_ids = asked.values().all(|from| from.topic_id != TopicId::ZERO);
+        let version_max = if has_ids { FETCH_BY_ID_VERSION } else { FETCH_BY_NAME_VERSION };
         self.asked.insert(slot, asked);
         let in_flight = in_flight(&mut self.in_flight);
         in_flight.push(Box::pin(async move {
             let timeout = client.config().request_timeout;
-            let version_max = FETCH_BY_NAME_VERSION;
             let answer = client.call_broker(slot.broker, request, version_max, timeout).await;
             CompletedFetch { slot, answer }
         }));
@@ -138,7 +158,7 @@ impl Consumer {
     /// Sends Fetch requests for the assigned partitions that are not already being fetched.
     pub(super) fn start_fetches(&mut self) {
         let metadata = self.client.metadata();
-        let mut by_leader: BTreeMap<BrokerId, Vec<(u64, TopicPartition, Offset)>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<BrokerId, Vec<Wanted>> = BTreeMap::new();
         let mut urgent: BTreeSet<BrokerId> = BTreeSet::new();
         let mut is_leaderless = false;
         for (partition, assigned) in
@@ -146,18 +166,27 @@ impl Consumer {
         {
             let Some(position) = assigned.position else { continue };
             let offset = assigned.buffer.as_ref().map_or(position, Buffer::end);
-            let known = metadata.partition(&partition.topic, partition.partition);
-            let Some(leader) = known.and_then(|known| known.leader) else {
+            let topic = metadata.topics.get(&partition.topic);
+            let leader = topic.and_then(|topic| topic.partition(partition.partition)?.leader);
+            let Some((topic, leader)) = topic.zip(leader) else {
                 is_leaderless = true;
                 continue;
             };
-            if self.fetches.is_requested(leader, partition, offset) {
+            // Only a broker that has responded with a topic ID is known to accept an epoch.
+            let has_id = assigned.topic.id.is_some();
+            let fetched_end = assigned.fetched_end.filter(|(end, _)| has_id && *end == offset);
+            let from = FetchPosition {
+                topic_id: assigned.topic.id.unwrap_or(topic.id),
+                offset,
+                epoch: fetched_end.map_or(LeaderEpoch::NONE, |(_, epoch)| epoch),
+            };
+            if self.fetches.is_requested(leader, partition, from) {
                 continue;
             }
             if assigned.buffer.is_none() {
                 urgent.insert(leader);
             }
-            by_leader.entry(leader).or_default().push((assigned.turn, partition.clone(), offset));
+            by_leader.entry(leader).or_default().push((assigned.turn, partition.clone(), from));
         }
         if is_leaderless {
             self.schedule_metadata_refresh();
@@ -171,25 +200,29 @@ impl Consumer {
             partitions.sort();
             let request = self.fetch_request(&partitions);
             let asked =
-                partitions.into_iter().map(|(_, partition, offset)| (partition, offset)).collect();
+                partitions.into_iter().map(|(_, partition, from)| (partition, from)).collect();
             self.fetches.start(slot, asked, request);
         }
     }
 
-    fn fetch_request(&self, partitions: &[(u64, TopicPartition, Offset)]) -> FetchRequest {
+    fn fetch_request(&self, partitions: &[Wanted]) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for (_, partition, offset) in partitions {
+        for (_, partition, from) in partitions {
             let entry = FetchPartition {
                 partition: partition.partition.get(),
-                fetch_offset: offset.get(),
+                fetch_offset: from.offset.get(),
+                last_fetched_epoch: from.epoch.get(),
                 partition_max_bytes: self.config.partition_fetch_bytes_max,
                 ..FetchPartition::default()
             };
-            let index = topics.iter().position(|t| t.topic.as_str() == partition.topic.as_str());
-            match index.and_then(|index| topics.get_mut(index)) {
+            let topic_id = from.topic_id.uuid();
+            let name = partition.topic.as_str();
+            match topics.iter_mut().find(|it| it.topic_id == topic_id && it.topic.as_str() == name)
+            {
                 Some(topic) => topic.partitions.push(entry),
                 None => topics.push(FetchTopic {
-                    topic: Str::from(partition.topic.as_str()),
+                    topic: Str::from(name),
+                    topic_id,
                     partitions: vec![entry],
                     ..FetchTopic::default()
                 }),
@@ -226,30 +259,54 @@ impl Consumer {
             Err(error) => return Err(error),
         };
         ClientError::check(|| format!("fetching from broker {broker}"), response.error_code, None)?;
+
+        let names: BTreeMap<TopicId, &TopicName> =
+            all_asked.iter().map(|(partition, from)| (from.topic_id, &partition.topic)).collect();
         for topic in response.responses {
-            let name = TopicName::new(topic.topic.as_str());
+            let id = Some(TopicId::new(topic.topic_id)).filter(|id| *id != TopicId::ZERO);
+            let name = match id.and_then(|id| names.get(&id).copied()) {
+                Some(name) => name.clone(),
+                None => TopicName::new(topic.topic.as_str()),
+            };
             for data in topic.partitions {
                 let index = PartitionIndex::new(data.partition_index);
                 let partition = TopicPartition::new(name.clone(), index);
-                let asked = all_asked.get(&partition).copied();
+                let Some(from) = all_asked.get(&partition) else { continue };
                 let is_current = self.assigned.get(&partition).is_some_and(|assigned| {
-                    asked.is_some() && assigned.position == asked && assigned.buffer.is_none()
+                    assigned.position == Some(from.offset)
+                        && assigned.buffer.is_none()
+                        && assigned.topic.id.is_none_or(|id| id == from.topic_id)
                 });
                 if is_current {
-                    self.handle_partition(partition, data)?;
+                    self.handle_partition(partition, (id, from.epoch), data)?;
                 }
             }
         }
         Ok(())
     }
 
+    /// `id` is the topic ID in the response, if it has one, and `epoch` the one in the request.
     fn handle_partition(
         &mut self,
         partition: TopicPartition,
+        (id, epoch): (Option<TopicId>, LeaderEpoch),
         data: PartitionData,
     ) -> Result<(), ClientError> {
+        let Some(assigned) = self.assigned.get_mut(&partition) else { return Ok(()) };
+        let Some(position) = assigned.position else { return Ok(()) };
+        assigned.topic.is_rejected = assigned.topic.id.is_some()
+            && matches!(
+                data.error_code,
+                ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::INCONSISTENT_TOPIC_ID
+            );
+
         match data.error_code {
-            ErrorCode::NONE => {}
+            ErrorCode::NONE => assigned.topic.id = id.or(assigned.topic.id),
+            // The leader also reports an epoch that it does not know this way, so ask without it.
+            ErrorCode::OFFSET_OUT_OF_RANGE if epoch != LeaderEpoch::NONE => {
+                assigned.fetched_end = None;
+                return Ok(());
+            }
             ErrorCode::OFFSET_OUT_OF_RANGE if !self.fails_on_data_loss => {
                 tracing::warn!(%partition, "fetch offset is out of range; applying auto.offset.reset");
                 return self.reset(&partition);
@@ -264,14 +321,22 @@ impl Consumer {
                 return Err(ClientError::Api { what, error: ApiError { code, message: None } });
             }
         }
+
+        if data.diverging_epoch.epoch >= 0 {
+            assigned.fetched_end = None;
+            let offset = Offset::new(data.diverging_epoch.end_offset);
+            if offset >= Offset::ZERO && offset < position {
+                self.rewind(Rewind { partition, offset, cause: RewindCause::Truncated });
+            }
+            return Ok(());
+        }
+
         self.turn += 1;
         let turn = self.turn;
         let isolation = self.config.isolation;
-        let Some(assigned) = self.assigned.get_mut(&partition) else { return Ok(()) };
         assigned.high_watermark = Some(Offset::new(data.high_watermark));
         let records = data.records.as_ref().and_then(keld_wire::Records::to_bytes);
         let Some(records) = records.filter(|records| !records.is_empty()) else { return Ok(()) };
-        let Some(position) = assigned.position else { return Ok(()) };
         assigned.turn = turn;
         let aborted = data
             .aborted_transactions
@@ -282,7 +347,9 @@ impl Consumer {
                 producer_id: ProducerId::new(aborted.producer_id),
             })
             .collect();
-        assigned.buffer = Some(Buffer::new(partition, position, records, isolation, aborted));
+        let buffer = Buffer::new(partition, position, records, isolation, aborted);
+        assigned.fetched_end = buffer.end_epoch().map(|epoch| (buffer.end(), epoch));
+        assigned.buffer = Some(buffer);
         Ok(())
     }
 

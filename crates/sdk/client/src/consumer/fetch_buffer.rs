@@ -9,7 +9,7 @@ use bytes::Bytes;
 use keld_record::{
     Batches, ControlRecord, EndTxnMarker, RecordBatch, RecordIterator, stored_batches,
 };
-use keld_types::{IsolationLevel, Offset, ProducerId, TopicPartition};
+use keld_types::{IsolationLevel, LeaderEpoch, Offset, ProducerId, TopicPartition};
 use std::collections::{BTreeSet, VecDeque};
 
 /// An aborted transaction listed in a Fetch response.
@@ -35,6 +35,8 @@ pub(crate) struct Buffer {
     position: Offset,
     /// The offset after the last complete batch, where the next fetch starts.
     end: Offset,
+    /// The leader epoch of the last complete batch.
+    end_epoch: Option<LeaderEpoch>,
     /// The first error from decoding the fetched record batches. The buffer returns no records
     /// after that point.
     failed: Option<ClientError>,
@@ -51,6 +53,7 @@ impl Buffer {
     ) -> Self {
         aborted.sort_unstable();
         let whole = stored_batches(records.clone()).map_while(Result::ok).last();
+        let end_epoch = whole.as_ref().map(|batch| batch.header().partition_leader_epoch);
         let end = whole.map_or(position, |batch| batch.header().next_offset().max(position));
         Self {
             partition,
@@ -61,6 +64,7 @@ impl Buffer {
             aborting: BTreeSet::new(),
             position,
             end,
+            end_epoch,
             failed: None,
         }
     }
@@ -74,6 +78,10 @@ impl Buffer {
     /// consumed.
     pub(crate) fn end(&self) -> Offset {
         self.end
+    }
+
+    pub(super) fn end_epoch(&self) -> Option<LeaderEpoch> {
+        self.end_epoch
     }
 
     /// Returns the next record, or `None` at the end. After an error, every call returns that

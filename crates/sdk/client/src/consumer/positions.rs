@@ -103,6 +103,7 @@ impl Consumer {
         assigned.position = None;
         assigned.leader_epoch = None;
         assigned.buffer = None;
+        assigned.fetched_end = None;
         assigned.reset = Some(spec);
         Ok(())
     }

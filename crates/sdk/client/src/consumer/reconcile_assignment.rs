@@ -12,7 +12,7 @@ use keld_types::{TopicId, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Consumer {
-    fn member(&self) -> Option<&Member> {
+    pub(super) fn member(&self) -> Option<&Member> {
         match &self.group {
             Some(Group::Consumer(member)) => Some(member),
             Some(Group::Classic(_)) | None => None,

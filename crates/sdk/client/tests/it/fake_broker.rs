@@ -336,6 +336,9 @@ impl FakeBroker {
                     min_version: api.versions().min,
                     max_version: if api == ApiKey::ApiVersions {
                         newest
+                    } else if api == ApiKey::Fetch {
+                        // The last version with topic names.
+                        12
                     } else {
                         api.versions().max
                     },

@@ -7,4 +7,5 @@ mod examples;
 mod fake_broker;
 mod group_protocol;
 mod producing;
+mod rewinds;
 mod transacting;

@@ -1,6 +1,10 @@
 //! Helpers for reading changelog and global topics up to an end offset.
 
-use keld_client::{Admin, Client, ClientError, Consumer, ConsumerConfig, OffsetReset, OffsetSpec};
+use super::ApplicationError;
+use keld_client::{
+    Admin, Client, ClientError, Consumer, ConsumerConfig, OffsetReset, OffsetSpec, Rewind,
+    RewindCause,
+};
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -14,6 +18,17 @@ pub(super) fn reader(client: &Client) -> Result<Consumer, ClientError> {
         ..ConsumerConfig::default()
     };
     Consumer::new(client, config)
+}
+
+/// Fails if the topic of a table was recreated, because the table still has the old rows.
+pub(super) fn check_table(rewind: &Rewind) -> Result<(), ApplicationError> {
+    if rewind.cause != RewindCause::Recreated {
+        return Ok(());
+    }
+    Err(ApplicationError::Topics(format!(
+        "topic {} was deleted and recreated: restart the application to load the new table",
+        rewind.partition.topic
+    )))
 }
 
 /// Looks up the end offsets of `partitions`.

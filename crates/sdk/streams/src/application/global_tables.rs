@@ -39,6 +39,7 @@ pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), 
         }
         match consumer.poll(POLL).await {
             Ok(records) => {
+                consumer.take_rewinds().iter().try_for_each(changelog_reader::check_table)?;
                 for record in &records {
                     // Retry while the schema registry is unreachable, because no record can be
                     // decoded without it.

@@ -13,6 +13,7 @@ mod input_order;
 mod input_partitions;
 mod membership;
 mod partitioner_check;
+mod rewinds;
 mod watermarks;
 
 use super::instance_state::{Process, StateQuery};
@@ -364,6 +365,7 @@ impl Worker {
             records = self.consumer.poll(timeout) => records?,
             () = self.process.call(self.thread) => Vec::new(),
         };
+        self.apply_rewinds()?;
         // Queue records for existing tasks before applying the assignment, because a commit uses
         // the consumer's position.
         let records = self.enqueue_records(records);

@@ -103,6 +103,24 @@ impl StringNode {
         })
     }
 
+    /// Deletes a topic and creates it again with one partition.
+    pub(crate) fn recreate(&self, name: &str) {
+        let new = topic(name, 1);
+        let id = self.run(|client| async move {
+            let admin = Admin::new(client);
+            let deleted = admin.delete_topics(std::slice::from_ref(&new.name)).await;
+            assert!(deleted.expect("a response").values().all(Result::is_ok));
+            let created = admin.create_topics(&[new], false).await.expect("a response");
+            created.into_values().flatten().next().expect("a topic").id
+        });
+
+        eventually_within("the broker knows the new topic", RECORD_TIMEOUT, || {
+            let known = self.run(|client| async move { client.refresh_all().await });
+            let is_known = known.expect("metadata").topics.values().any(|topic| topic.id == id);
+            is_known.then_some(()).ok_or("not yet")
+        });
+    }
+
     pub(crate) fn grow(&self, topic: &str, total: i32) {
         let name = TopicName::new(topic);
         let grown = self.run(|client| async move {

@@ -1,5 +1,6 @@
 //! Deleting a topic while an application uses it.
 
+use crate::fixture::{StringNode, await_read, keyed, topic};
 use crate::support::{connect, read_all, start_node, topics, write};
 use keld_client::Admin;
 use keld_env::os::OsRuntime;
@@ -40,4 +41,41 @@ fn deleting_an_input_topic_stops_the_application_with_an_error_naming_it() {
         }
     });
     assert!(done.is_some(), "it panicked");
+}
+
+#[test]
+fn a_stream_continues_at_the_start_of_a_recreated_topic_and_a_table_stops() {
+    let node = StringNode::start(vec![topic("letters", 1), topic("rows", 1)]);
+    let words = || {
+        let topology = Topology::new();
+        let letters = topology.stream::<String, String>("letters").group_by_key();
+        letters.reduce("word", |word, letter| word.push_str(letter)).to("words");
+        node.application("words", topology).expect("it starts")
+    };
+    let send = |letters: &str| node.produce(letters.chars().map(|it| keyed("letters", "k", it)));
+
+    let application = words();
+    send("abc");
+    await_read(&application, 3);
+    node.recreate("letters");
+    send("de");
+    await_read(&application, 5);
+    application.stop().expect("it stops");
+
+    // The committed offset is that of the new topic, although it is lower than the one before.
+    let application = words();
+    send("f");
+    assert_eq!(node.read("words", 6), ["a", "ab", "abc", "abcd", "abcde", "abcdef"]);
+    application.stop().expect("it stops");
+
+    let topology = Topology::new();
+    let rows = topology.global_table::<String, String>("rows");
+    let letters = topology.stream::<String, String>("letters");
+    letters.join_global(&rows, |key, _| key.clone(), |_, _, row| row.clone()).to("joined");
+    node.produce([keyed("rows", "k", "old")]);
+    let application = node.application("table", topology).expect("it starts");
+    await_read(&application, 3);
+    node.recreate("rows");
+    let error = node.failure(application).to_string();
+    assert!(error.contains("topic rows was deleted and recreated"), "{error}");
 }

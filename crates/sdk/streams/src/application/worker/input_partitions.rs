@@ -37,6 +37,8 @@ pub(super) struct Input {
     /// The records below this offset were written before the other inputs' `until` was looked up.
     ordered_below: Offset,
     is_paused: bool,
+    /// Whether the group may still have an offset from before a rewind.
+    is_rewound: bool,
 }
 
 impl Input {
@@ -59,11 +61,22 @@ impl Input {
             is_behind: false,
             ordered_below: Offset::ZERO,
             is_paused: false,
+            is_rewound: false,
         }
     }
 
     pub(super) fn push(&mut self, record: ConsumerRecord) {
         self.queue.push_back(record);
+    }
+
+    /// Forgets the records from `offset` on, which the partition no longer has.
+    pub(super) fn rewind(&mut self, offset: Offset) {
+        self.queue.retain(|record| record.offset < offset);
+        for known in [&mut self.next, &mut self.committed, &mut self.until, &mut self.ordered_below]
+        {
+            *known = offset.min(*known);
+        }
+        self.is_rewound = true;
     }
 
     /// Applies the partition's `end` offset, which was looked up together with those of the task's
@@ -202,7 +215,7 @@ impl Inputs {
     ) -> impl Iterator<Item = (TopicPartition, Offset)> {
         self.all.iter().filter_map(move |input| {
             let next = input.next_offset(position(&input.partition));
-            let is_news = next > input.committed || tells_all && input.is_new;
+            let is_news = next > input.committed || input.is_rewound || tells_all && input.is_new;
             is_news.then(|| (input.partition.clone(), next))
         })
     }
@@ -212,6 +225,7 @@ impl Inputs {
             if let Some(offset) = offsets.get(&input.partition) {
                 input.committed = *offset;
                 input.is_new = false;
+                input.is_rewound = false;
             }
         }
     }
