@@ -15,6 +15,8 @@ mod fetch_buffer;
 mod group;
 mod positions;
 mod reconcile_assignment;
+mod record_stream;
+mod revocation;
 mod rewinds;
 mod subscription;
 
@@ -37,6 +39,7 @@ use group::Group;
 use keld_env::Monotonic;
 use keld_transport::timer;
 use keld_types::{LeaderEpoch, Offset, TopicName, TopicPartition};
+use revocation::RevocationHook;
 use rewinds::TopicIdentity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -133,6 +136,11 @@ pub struct Consumer {
     fails_on_data_loss: bool,
     /// The cluster that the topic IDs in `assigned` belong to.
     cluster_id: Option<String>,
+    /// The assignment from the last classic join, until it is applied.
+    next_assignment: Option<BTreeSet<TopicPartition>>,
+    revocation_hook: Option<RevocationHook>,
+    /// The partition from whose buffer `recv` may take records without a poll, and until when.
+    receiving: Option<(TopicPartition, Monotonic)>,
 }
 
 impl Consumer {
@@ -183,6 +191,9 @@ impl Consumer {
             resolve_not_before: Monotonic::ZERO,
             fails_on_data_loss: false,
             cluster_id: None,
+            next_assignment: None,
+            revocation_hook: None,
+            receiving: None,
         })
     }
 
@@ -433,8 +444,17 @@ impl Consumer {
     /// Waits up to `timeout` for records. Returns an empty list if none arrive, for example during
     /// a rebalance.
     ///
-    /// With auto-commit off this method is cancel safe: dropping the future loses no records.
+    /// This method is cancel safe: dropping the future loses no records, and the next call continues
+    /// a rebalance.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ClientError> {
+        self.poll_up_to(timeout, self.config.poll_records_max).await
+    }
+
+    async fn poll_up_to(
+        &mut self,
+        timeout: Duration,
+        records_max: usize,
+    ) -> Result<Vec<ConsumerRecord>, ClientError> {
         let clock = Arc::clone(&self.client.env().clock);
         let deadline = clock.monotonic() + timeout;
         if matches!(self.subscription, Subscription::None) {
@@ -446,6 +466,7 @@ impl Consumer {
             if let Some(group) = &self.group {
                 group.polled(now);
             }
+            self.apply_assignment().await;
             self.maintain_metadata().await?;
             // A rewind comes before the commits below, which name topics.
             self.check_topic_ids();
@@ -456,7 +477,7 @@ impl Consumer {
             if let Some(error) = self.assigned.values().find_map(|it| it.failure.clone()) {
                 return Err(error);
             }
-            let records = self.drain_records()?;
+            let records = self.drain_records(records_max)?;
             self.start_fetches();
             if !records.is_empty() || now >= deadline {
                 return Ok(records);
@@ -470,7 +491,7 @@ impl Consumer {
                 biased;
                 joined = group::event(&mut self.group) => {
                     if let Some(joined) = joined {
-                        self.apply_assignment(joined).await?;
+                        self.accept_join(joined)?;
                     }
                 }
                 Some(fetched) = self.fetches.next() => self.handle_response(fetched)?,
@@ -485,9 +506,9 @@ impl Consumer {
         let deadline = clock.monotonic() + timeout;
         let close = async {
             let is_member = self.is_subscribed();
-            if self.config.auto_commit {
-                self.commit_best_effort(|_| true).await;
-            }
+            let has_partitions = is_member && self.group_metadata().is_ok();
+            let revoked = if has_partitions { self.assignment() } else { Vec::new() };
+            self.prepare_revocation(&revoked, |_| true).await;
             match self.group.take() {
                 Some(group) if is_member => group.leave().await,
                 Some(_) | None => Ok(()),

@@ -94,6 +94,7 @@ pub use streams::{StreamsMember, StreamsMemberConfig, SubtopologySpec};
 pub use transactions::{TransactionConfig, TransactionError, TransactionalProducer};
 
 pub use bytes::Bytes;
+pub use futures_util::stream::{Stream, StreamExt};
 pub use keld_config::ConnectionProtection;
 pub use keld_env::{Address, Env};
 pub use keld_record::{

@@ -359,8 +359,11 @@ impl Consumer {
         self.schedule_retry();
     }
 
-    /// Returns up to `poll_records_max` buffered records, one partition after another.
-    pub(super) fn drain_records(&mut self) -> Result<Vec<ConsumerRecord>, ClientError> {
+    /// Returns up to `records_max` buffered records, one partition after another.
+    pub(super) fn drain_records(
+        &mut self,
+        records_max: usize,
+    ) -> Result<Vec<ConsumerRecord>, ClientError> {
         let mut records = Vec::new();
         let mut order: Vec<(u64, TopicPartition)> = self
             .assigned
@@ -372,7 +375,7 @@ impl Consumer {
         for (_, partition) in order {
             let Some(assigned) = self.assigned.get_mut(&partition) else { continue };
             let Some(buffer) = &mut assigned.buffer else { continue };
-            while records.len() < self.config.poll_records_max {
+            while records.len() < records_max {
                 let next = match buffer.next() {
                     Ok(next) => next,
                     // Return the records before the corruption. The next poll reports the error.

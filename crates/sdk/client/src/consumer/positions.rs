@@ -1,7 +1,7 @@
 //! Consumer positions: initial lookup, offset reset and auto-commit.
 
 use super::{Consumer, OffsetReset};
-use crate::admin::{OffsetSpec, fetch_offsets};
+use crate::admin::{GroupOffset, OffsetSpec, fetch_offsets};
 use crate::error::ClientError;
 use keld_env::Monotonic;
 use keld_types::{Offset, TopicPartition};
@@ -11,17 +11,18 @@ impl Consumer {
     pub(super) async fn commit_if_due(&mut self, now: Monotonic) {
         let is_due = now.saturating_sub(self.committed_at) >= self.config.auto_commit_interval;
         if self.group.is_some() && self.config.auto_commit && is_due {
-            self.commit_best_effort(|_| true).await;
+            // This comes first, so that polls which are cancelled during the commit make progress.
             self.committed_at = now;
+            let positions = self.positions(|_| true);
+            self.commit_best_effort(&positions).await;
         }
     }
 
-    /// Commits the consumer's positions in the partitions that the predicate `of` selects. A
-    /// failure is only logged, because at worst it causes records to be consumed again.
-    pub(super) async fn commit_best_effort(&self, of: impl Fn(&TopicPartition) -> bool) {
-        let positions = self.positions(of);
-        let Some(group) = self.group.as_ref().filter(|_| !positions.is_empty()) else { return };
-        if let Err(error) = group.commit(&positions, self.committer()).await {
+    /// Commits `offsets`. A failure is only logged, because at worst it causes records to be
+    /// consumed again.
+    pub(super) async fn commit_best_effort(&self, offsets: &BTreeMap<TopicPartition, GroupOffset>) {
+        let Some(group) = self.group.as_ref().filter(|_| !offsets.is_empty()) else { return };
+        if let Err(error) = group.commit(offsets, self.committer()).await {
             tracing::warn!(group = %group.id(), %error, "auto-commit failed");
         }
     }

@@ -78,7 +78,7 @@ impl Consumer {
         if revoked.is_empty() {
             return;
         }
-        if self.config.auto_commit {
+        if self.config.auto_commit || self.revocation_hook.is_some() {
             // Commits name topics, so a deleted topic's position must not reach its successor.
             let topics = revoked.values().map(|partition| partition.topic.clone()).collect();
             if let Err(error) = self.client.refresh(Topics::These(topics), false).await {
@@ -87,7 +87,9 @@ impl Consumer {
             let names = self.topic_names();
             let existing = revoked.iter().filter(|(id, _)| names.contains_key(&id.topic_id));
             let existing: BTreeSet<&TopicPartition> = existing.map(|(_, it)| it).collect();
-            self.commit_best_effort(|partition| existing.contains(partition)).await;
+            let mut partitions: Vec<TopicPartition> = revoked.values().cloned().collect();
+            partitions.sort();
+            self.prepare_revocation(&partitions, |partition| existing.contains(partition)).await;
         }
         // The commit may have shown that the member was fenced.
         self.drop_lost_partitions();

@@ -143,21 +143,17 @@ impl Consumer {
             self.retry_at = Some(self.retry_at.map_or(at, |known| known.min(at)));
             return Ok(());
         }
-        if self.config.auto_commit {
-            self.commit_best_effort(|_| true).await;
-        }
+
+        // A cooperative member revokes only the topics that it no longer subscribes to.
         let is_cooperative = self.config.assignors.iter().all(|a| a.is_cooperative());
-        if !is_cooperative {
-            let revoked = self.assignment();
-            self.assigned.clear();
-            self.note(RebalanceEvent::Revoked, revoked);
-        } else {
-            // Revoke only the partitions of topics that are no longer subscribed.
-            let revoked: Vec<TopicPartition> =
-                self.assigned.keys().filter(|p| !topics.contains(&p.topic)).cloned().collect();
-            self.assigned.retain(|partition, _| topics.contains(&partition.topic));
-            self.note(RebalanceEvent::Revoked, revoked);
-        }
+        let is_kept =
+            |partition: &TopicPartition| is_cooperative && topics.contains(&partition.topic);
+        let mut revoked = self.assignment();
+        revoked.retain(|partition| !is_kept(partition));
+        self.prepare_revocation(&revoked, |_| true).await;
+        self.assigned.retain(|partition, _| is_kept(partition));
+        self.note(RebalanceEvent::Revoked, revoked);
+
         let owned = self.assigned.keys().cloned().collect();
         if let Some(Group::Classic(group)) = &mut self.group {
             group.start_join(topics, owned);
@@ -175,6 +171,10 @@ impl Consumer {
     pub(super) fn lose_all_partitions(&mut self) {
         let lost = self.assignment();
         self.assigned.clear();
+        self.next_assignment = None;
+        if let Some(hook) = &mut self.revocation_hook {
+            hook.call = None;
+        }
         self.note(RebalanceEvent::Lost, lost);
     }
 
@@ -188,9 +188,8 @@ impl Consumer {
         }
     }
 
-    /// Applies the partition assignment that the consumer received when it joined its classic
-    /// group.
-    pub(super) async fn apply_assignment(
+    /// Stores the result of a classic join for [`apply_assignment`](Self::apply_assignment).
+    pub(super) fn accept_join(
         &mut self,
         joined: Result<Joined, ClientError>,
     ) -> Result<(), ClientError> {
@@ -206,7 +205,17 @@ impl Consumer {
         // If the member was evicted during the join, only the new assignment counts.
         self.drop_lost_partitions();
         self.snapshot = joined.snapshot;
-        let assigned: BTreeSet<TopicPartition> = joined.assignment.into_iter().collect();
+        self.next_assignment = Some(joined.assignment.into_iter().collect());
+        Ok(())
+    }
+
+    /// Applies the assignment of the last classic join. If this is cancelled, the next call does.
+    pub(super) async fn apply_assignment(&mut self) {
+        if self.next_assignment.is_some() {
+            self.drop_lost_partitions();
+        }
+        let Some(assigned) = self.next_assignment.clone() else { return };
+
         let revoked: Vec<TopicPartition> = self
             .assigned
             .keys()
@@ -214,14 +223,14 @@ impl Consumer {
             .cloned()
             .collect();
         if !revoked.is_empty() {
-            if self.config.auto_commit {
-                self.commit_best_effort(|partition| !assigned.contains(partition)).await;
-            }
+            self.prepare_revocation(&revoked, |partition| !assigned.contains(partition)).await;
             self.assigned.retain(|partition, _| assigned.contains(partition));
             self.note(RebalanceEvent::Revoked, revoked);
             // A second rebalance gives the revoked partitions to their new owners (KIP-429).
             self.rejoin();
         }
+
+        self.next_assignment = None;
         let added: Vec<TopicPartition> = assigned
             .into_iter()
             .filter(|partition| !self.assigned.contains_key(partition))
@@ -230,6 +239,5 @@ impl Consumer {
             self.assigned.insert(partition.clone(), PartitionState::default());
         }
         self.note(RebalanceEvent::Assigned, added);
-        Ok(())
     }
 }

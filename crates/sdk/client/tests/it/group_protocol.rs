@@ -1,6 +1,6 @@
 //! The consumer group protocol (KIP-848) over real sockets, against Keld and Apache Kafka.
 
-mod support;
+pub(crate) mod support;
 
 use keld_client::{
     ErrorCode, Offset, OffsetAndMetadata, PartitionIndex, RebalanceEvent, TopicName,

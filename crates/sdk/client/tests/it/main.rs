@@ -7,5 +7,6 @@ mod examples;
 mod fake_broker;
 mod group_protocol;
 mod producing;
+mod revocation;
 mod rewinds;
 mod transacting;

@@ -8,12 +8,12 @@ use keld_client::{
 };
 use std::time::Duration;
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of partitions in each test topic. Each partition has one record.
-pub(super) const PARTITIONS: usize = 4;
+pub(crate) const PARTITIONS: usize = 4;
 /// Broker settings for quick rebalances. The session timeout is long, so that only an explicit
 /// leave removes a member.
-pub(super) const FAST_HEARTBEATS: [(&str, &str); 5] = [
+pub(crate) const FAST_HEARTBEATS: [(&str, &str); 5] = [
     ("group.consumer.min.heartbeat.interval.ms", "100"),
     ("group.consumer.heartbeat.interval.ms", "100"),
     ("group.consumer.assignment.interval.ms", "0"),
@@ -23,26 +23,26 @@ pub(super) const FAST_HEARTBEATS: [(&str, &str); 5] = [
 
 /// Calls `is_true` until it returns `true`, and panics with the message `what` on a timeout. The
 /// loop does not sleep, so `is_true` must itself wait, for example by polling a consumer.
-pub(super) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     let wait = async { while !is_true().await {} };
     assert!(tokio::time::timeout(TIMEOUT, wait).await.is_ok(), "{what}: not within {TIMEOUT:?}");
 }
 
 /// Polls briefly and returns the number of records.
-pub(super) async fn poll(consumer: &mut Consumer) -> usize {
+pub(crate) async fn poll(consumer: &mut Consumer) -> usize {
     consumer.poll(Duration::from_millis(30)).await.expect("no error").len()
 }
 
-pub(super) struct TestGroup {
-    pub(super) admin: Admin,
-    pub(super) topic: TopicName,
+pub(crate) struct TestGroup {
+    pub(crate) admin: Admin,
+    pub(crate) topic: TopicName,
     id: GroupId,
 }
 
 impl TestGroup {
     /// Sets up a test group named `name`: creates a topic with the same name and produces the test
     /// records to it.
-    pub(super) async fn new(bootstrap: &str, name: &str) -> Self {
+    pub(crate) async fn new(bootstrap: &str, name: &str) -> Self {
         println!("group {name}");
         let client = Client::builder(bootstrap).api_timeout(TIMEOUT).connect().await;
         let admin = Admin::new(client.expect("a connection"));
@@ -52,7 +52,7 @@ impl TestGroup {
         group
     }
 
-    pub(super) async fn create_topic(&self, name: &TopicName) {
+    pub(crate) async fn create_topic(&self, name: &TopicName) {
         let count = i32::try_from(PARTITIONS).expect("a small number");
         let topics = [NewTopic::new(name.clone()).with_partitions(count)];
         let created = self.admin.create_topics(&topics, false).await.expect("a response");
@@ -71,7 +71,7 @@ impl TestGroup {
         .await;
     }
 
-    pub(super) async fn produce(&self) {
+    pub(crate) async fn produce(&self) {
         let producer = Producer::builder(self.admin.client()).create_topics(false).build();
         let producer = producer.expect("valid settings");
         for index in (0..).take(PARTITIONS) {
@@ -83,7 +83,7 @@ impl TestGroup {
 
     /// Creates a consumer that subscribes to the test group's topic and joins the group at its
     /// first poll. `with` adjusts the consumer's settings.
-    pub(super) fn join(&self, with: impl FnOnce(ConsumerBuilder) -> ConsumerBuilder) -> Consumer {
+    pub(crate) fn join(&self, with: impl FnOnce(ConsumerBuilder) -> ConsumerBuilder) -> Consumer {
         let builder = Consumer::builder(self.admin.client())
             .group_id(self.id.as_str())
             .group_protocol(GroupProtocol::Consumer)
@@ -93,7 +93,7 @@ impl TestGroup {
         consumer
     }
 
-    pub(super) async fn read_all(&self, consumer: &mut Consumer) {
+    pub(crate) async fn read_all(&self, consumer: &mut Consumer) {
         let mut count = 0;
         until("every record is read", async || {
             count += poll(consumer).await;
@@ -103,7 +103,7 @@ impl TestGroup {
         assert_eq!(count, PARTITIONS);
     }
 
-    pub(super) async fn await_all_partitions(&self, consumer: &mut Consumer) {
+    pub(crate) async fn await_all_partitions(&self, consumer: &mut Consumer) {
         until("the consumer has every partition", async || {
             poll(consumer).await;
             consumer.next_offsets().len() == PARTITIONS
@@ -111,14 +111,14 @@ impl TestGroup {
         .await;
     }
 
-    pub(super) async fn describe(&self) -> GroupDescription {
+    pub(crate) async fn describe(&self) -> GroupDescription {
         let described = self.admin.describe_groups(std::slice::from_ref(&self.id)).await;
         described.expect("a response").remove(&self.id).expect("an entry").expect("a group")
     }
 
     /// Removes `member` from the group at the coordinator without telling the member, as a session
     /// timeout does.
-    pub(super) async fn remove(&self, member: &GroupMetadata) {
+    pub(crate) async fn remove(&self, member: &GroupMetadata) {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: self.id.as_str().into(),
             member_id: member.member_id.as_str().into(),
