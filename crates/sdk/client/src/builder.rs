@@ -2,6 +2,7 @@
 
 mod client;
 mod consumer;
+mod option_values;
 mod producer;
 mod security;
 mod setter_macro;

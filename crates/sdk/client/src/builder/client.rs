@@ -1,6 +1,7 @@
 //! The builder of a [`Client`].
 
-use super::security::{Sasl, Tls, protection};
+use super::option_values::OptionValue;
+use super::security::{NamedSecurity, Sasl, Tls, protection};
 use super::setter_macro::{check_durations, require, setters};
 use crate::client::Client;
 use crate::config::{ClientConfig, parse_addresses};
@@ -19,6 +20,7 @@ pub struct ClientBuilder {
     tls: Option<Tls>,
     sasl: Option<Sasl>,
     protection: Option<ConnectionProtection>,
+    named: NamedSecurity,
     env: Option<Env>,
 }
 
@@ -31,6 +33,7 @@ impl Client {
             tls: None,
             sasl: None,
             protection: None,
+            named: NamedSecurity::default(),
             env: None,
         }
     }
@@ -65,6 +68,26 @@ impl ClientBuilder {
         response_bytes_max(bytes: usize) => config.response_bytes_max;
         /// The runtime for the client's tasks. Default: the current Tokio runtime.
         env(env: Env) => env;
+    }
+
+    /// Sets an option by the Kafka name that its setter documents, or `security.protocol` and the
+    /// `ssl.*` and `sasl.*` options of the Java client. An unknown name is an error.
+    pub fn set(mut self, name: &str, text: &str) -> Result<Self, ClientError> {
+        let value = OptionValue { name, text };
+        Ok(match name {
+            "bootstrap.servers" => Self { bootstrap: text.to_owned(), ..self },
+            "client.id" => self.client_id(text),
+            "request.timeout.ms" => self.request_timeout(value.millis()?),
+            "default.api.timeout.ms" => self.api_timeout(value.millis()?),
+            "socket.connection.setup.timeout.ms" => self.connect_timeout(value.millis()?),
+            "retry.backoff.ms" => self.retry_backoff(value.millis()?),
+            "retry.backoff.max.ms" => self.retry_backoff_max(value.millis()?),
+            "metadata.max.age.ms" => self.metadata_max_age(value.millis()?),
+            _ => {
+                self.named.set(value)?;
+                self
+            }
+        })
     }
 
     /// Validates the settings and connects to a bootstrap broker, retrying until
@@ -107,7 +130,13 @@ impl ClientBuilder {
             self.protection.is_none() || self.tls.is_none() && self.sasl.is_none(),
             "`protection` cannot be combined with `tls` or `sasl`",
         )?;
-        config.protection = match self.protection {
+        let named = self.named.protection()?;
+        require(
+            named.is_none()
+                || self.protection.is_none() && self.tls.is_none() && self.sasl.is_none(),
+            "`security.protocol` cannot be combined with `protection`, `tls` or `sasl`",
+        )?;
+        config.protection = match self.protection.or(named) {
             Some(given) => given,
             None => protection(self.tls.as_ref(), self.sasl.as_ref())?,
         };

@@ -1,5 +1,6 @@
 //! The builder of a [`Consumer`].
 
+use super::option_values::OptionValue;
 use super::setter_macro::{check_durations, check_fetch, check_id, require, setters};
 use crate::assignor::Assignor;
 use crate::client::Client;
@@ -108,6 +109,47 @@ impl ConsumerBuilder {
         fetch_wait_max(wait: Duration) => config.fetch_wait_max;
         /// `allow.auto.create.topics`: subscribing may create missing topics. Default: `true`.
         create_topics(allow: bool) => config.create_topics;
+    }
+
+    /// Sets an option by the Kafka name that its setter documents. An unknown name is an error.
+    pub fn set(self, name: &str, text: &str) -> Result<Self, ClientError> {
+        let value = OptionValue { name, text };
+        Ok(match name {
+            "group.id" => self.group_id(text),
+            "group.instance.id" => self.instance_id(text),
+            "group.remote.assignor" => self.remote_assignor(text),
+            "partition.assignment.strategy" => {
+                let assignors: Option<Vec<Assignor>> =
+                    text.split(',').map(|name| Assignor::from_name(name.trim())).collect();
+                let expected = "a list of range, roundrobin and cooperative-sticky";
+                self.assignors(assignors.ok_or_else(|| value.invalid(expected))?)
+            }
+            "group.protocol" => self.group_protocol(value.one_of(&[
+                ("classic", GroupProtocol::Classic),
+                ("consumer", GroupProtocol::Consumer),
+            ])?),
+            "session.timeout.ms" => self.session_timeout(value.millis()?),
+            "heartbeat.interval.ms" => self.heartbeat_interval(value.millis()?),
+            "enable.auto.commit" => self.auto_commit(value.boolean()?),
+            "auto.commit.interval.ms" => self.auto_commit_interval(value.millis()?),
+            "auto.offset.reset" => self.offset_reset(value.one_of(&[
+                ("earliest", OffsetReset::Earliest),
+                ("latest", OffsetReset::Latest),
+                ("none", OffsetReset::None),
+            ])?),
+            "isolation.level" => self.isolation(value.one_of(&[
+                ("read_uncommitted", IsolationLevel::ReadUncommitted),
+                ("read_committed", IsolationLevel::ReadCommitted),
+            ])?),
+            "max.poll.interval.ms" => self.poll_interval_max(value.millis()?),
+            "max.poll.records" => self.poll_records_max(value.number()?),
+            "fetch.min.bytes" => self.fetch_bytes_min(value.number()?),
+            "fetch.max.bytes" => self.fetch_bytes_max(value.number()?),
+            "max.partition.fetch.bytes" => self.partition_fetch_bytes_max(value.number()?),
+            "fetch.max.wait.ms" => self.fetch_wait_max(value.millis()?),
+            "allow.auto.create.topics" => self.create_topics(value.boolean()?),
+            _ => return Err(value.unknown("ConsumerBuilder")),
+        })
     }
 
     /// Validates the settings and creates the consumer. A setting that the chosen group protocol

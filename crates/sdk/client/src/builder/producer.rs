@@ -1,11 +1,12 @@
 //! The builders of a [`Producer`] and a [`TransactionalProducer`].
 
+use super::option_values::OptionValue;
 use super::setter_macro::{check_durations, check_id, require, setters};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::producer::{Producer, ProducerConfig};
 use crate::transactions::{TransactionConfig, TransactionError, TransactionalProducer};
-use keld_record::CompressionWithLevel;
+use keld_record::{Compression, CompressionWithLevel};
 use keld_types::{RequiredAcks, TransactionalId};
 use std::time::Duration;
 
@@ -51,7 +52,7 @@ impl TransactionalProducer {
 macro_rules! batching_setters {
     () => {
         setters! {
-            /// `compression.type`: a [`Compression`](crate::Compression), optionally with a level.
+            /// `compression.type`: a [`Compression`], optionally with a level.
             /// Default: no compression.
             compression(codec: impl Into<CompressionWithLevel>) => config.compression;
             /// `linger.ms`: how long a batch waits for more records. Default: 5 ms.
@@ -78,6 +79,22 @@ macro_rules! batching_setters {
             /// Default: `true`.
             create_topics(allow: bool) => config.create_topics;
         }
+
+        fn set_batching(self, value: OptionValue<'_>, builder: &str) -> Result<Self, ClientError> {
+            Ok(match value.name {
+                "compression.type" => {
+                    self.compression(value.one_of(&Compression::ALL.map(|it| (it.name(), it)))?)
+                }
+                "linger.ms" => self.linger(value.millis()?),
+                "batch.size" => self.batch_bytes(value.number()?),
+                "max.request.size" => self.request_bytes_max(value.number()?),
+                "buffer.memory" => self.buffer_bytes(value.number()?),
+                "max.block.ms" => self.block_max(value.millis()?),
+                "delivery.timeout.ms" => self.delivery_timeout(value.millis()?),
+                "max.in.flight.requests.per.connection" => self.in_flight_max(value.number()?),
+                _ => return Err(value.unknown(builder)),
+            })
+        }
     };
 }
 
@@ -90,6 +107,21 @@ impl ProducerBuilder {
         idempotence(enable: bool) => config.idempotence;
     }
     batching_setters!();
+
+    /// Sets an option by the Kafka name that its setter documents. An unknown name is an error.
+    pub fn set(self, name: &str, text: &str) -> Result<Self, ClientError> {
+        let value = OptionValue { name, text };
+        match name {
+            "acks" => Ok(self.acks(value.one_of(&[
+                ("all", RequiredAcks::AllInSync),
+                ("-1", RequiredAcks::AllInSync),
+                ("0", RequiredAcks::None),
+                ("1", RequiredAcks::Leader),
+            ])?)),
+            "enable.idempotence" => Ok(self.idempotence(value.boolean()?)),
+            _ => self.set_batching(value, "ProducerBuilder"),
+        }
+    }
 
     /// Validates the settings and starts the producer.
     pub fn build(self) -> Result<Producer, ClientError> {
@@ -105,6 +137,15 @@ impl TransactionalProducerBuilder {
         transaction_timeout(timeout: Duration) => transactions.timeout;
     }
     batching_setters!();
+
+    /// Sets an option by the Kafka name that its setter documents. An unknown name is an error.
+    pub fn set(self, name: &str, text: &str) -> Result<Self, ClientError> {
+        let value = OptionValue { name, text };
+        match name {
+            "transaction.timeout.ms" => Ok(self.transaction_timeout(value.millis()?)),
+            _ => self.set_batching(value, "TransactionalProducerBuilder"),
+        }
+    }
 
     /// Validates the settings and initializes the transactional ID. This fences other producers
     /// with that ID and aborts their open transaction.

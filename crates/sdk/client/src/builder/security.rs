@@ -1,5 +1,7 @@
 //! Typed TLS and SASL settings, which translate to Kafka's client properties.
 
+use super::option_values::OptionValue;
+use super::setter_macro::require;
 use crate::error::ClientError;
 use keld_config::{ConnectionProtection, Properties, Secret};
 use keld_security::kerberos::{CredentialSource, Keytab};
@@ -159,6 +161,60 @@ impl Sasl {
     }
 }
 
+/// The security options that were set by name.
+#[derive(Clone, Debug, Default)]
+pub(super) struct NamedSecurity(Options);
+
+impl NamedSecurity {
+    const NAMES: [&'static str; 19] = [
+        "security.protocol",
+        "sasl.jaas.config",
+        "sasl.kerberos.service.name",
+        "sasl.mechanism",
+        "sasl.oauthbearer.client.credentials.client.id",
+        "sasl.oauthbearer.client.credentials.client.secret",
+        "sasl.oauthbearer.scope",
+        "sasl.oauthbearer.token.endpoint.url",
+        "ssl.cipher.suites",
+        "ssl.enabled.protocols",
+        HOST_NAME_CHECK,
+        "ssl.key.password",
+        "ssl.keystore.certificate.chain",
+        "ssl.keystore.key",
+        "ssl.keystore.location",
+        "ssl.keystore.password",
+        "ssl.truststore.certificates",
+        "ssl.truststore.location",
+        "ssl.truststore.password",
+    ];
+
+    pub(super) fn set(&mut self, value: OptionValue<'_>) -> Result<(), ClientError> {
+        let name = Self::NAMES.into_iter().find(|name| *name == value.name);
+        let name = name.ok_or_else(|| value.unknown("ClientBuilder"))?;
+        self.0.insert(name, Secret::from(value.text));
+        Ok(())
+    }
+
+    /// Returns `None` without options. Fails if `security.protocol` would ignore one.
+    pub(super) fn protection(&self) -> Result<Option<ConnectionProtection>, ClientError> {
+        if self.0.is_empty() {
+            return Ok(None);
+        }
+
+        let protocol = self.0.get("security.protocol").map_or("PLAINTEXT", Secret::reveal);
+        let protection = from_options(protocol, self.0.iter())?;
+        for name in self.0.keys() {
+            let is_ignored = name.starts_with("ssl.") && !protection.protocol.has_tls()
+                || name.starts_with("sasl.") && !protection.protocol.has_login();
+            require(
+                !is_ignored,
+                &format!("`{name}` does not apply to `security.protocol={protocol}`"),
+            )?;
+        }
+        Ok(Some(protection))
+    }
+}
+
 /// Combines the TLS and SASL settings, and derives `security.protocol` from which of the two are
 /// present.
 pub(super) fn protection(
@@ -171,10 +227,18 @@ pub(super) fn protection(
         (None, Some(_)) => "SASL_PLAINTEXT",
         (Some(_), Some(_)) => "SASL_SSL",
     };
+    let options = tls.map(|tls| &tls.0).into_iter().chain(sasl.map(|it| &it.0)).flatten();
+    from_options(protocol, options)
+}
+
+fn from_options<'a>(
+    protocol: &str,
+    options: impl Iterator<Item = (&'a &'static str, &'a Secret)>,
+) -> Result<ConnectionProtection, ClientError> {
     let mut properties = Properties::new();
     properties.set("security.protocol", protocol);
     properties.set(HOST_NAME_CHECK, "https");
-    for (option, value) in tls.map(|tls| &tls.0).into_iter().chain(sasl.map(|it| &it.0)).flatten() {
+    for (option, value) in options {
         properties.set(*option, value.reveal());
     }
     ConnectionProtection::from_properties(&properties)

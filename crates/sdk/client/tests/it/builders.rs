@@ -109,3 +109,34 @@ fn issue_certificates(node: &TestNode) -> [String; 2] {
     assert!(output.status.success(), "{output:?}");
     ["ca.pem", "node.pem"].map(|file| directory.join(file).display().to_string())
 }
+
+#[tokio::test]
+async fn options_are_set_by_their_kafka_names() -> Result<(), ClientError> {
+    let config = offline()
+        .set("request.timeout.ms", "1500")?
+        .set("security.protocol", "SASL_SSL")?
+        .set("sasl.mechanism", "PLAIN")?
+        .into_config()?;
+    assert_eq!(config.request_timeout, Duration::from_millis(1500));
+    assert_eq!(config.protection.mechanism, "PLAIN");
+    assert!(config.protection.ssl.checks_host_names);
+
+    let secret = offline().set("sasl.jaas.config", "hush")?;
+    assert!(!format!("{secret:?}").contains("hush"));
+    assert_rejected(secret.build(), "does not apply to `security.protocol=PLAINTEXT`");
+    assert_rejected(offline().set("linger.ms", "5"), "`ClientBuilder` has no option `linger.ms`");
+
+    let client = offline().build()?;
+    let producer = || Producer::builder(&client);
+    let by_name = producer().set("acks", "1")?.set("compression.type", "zstd")?;
+    let typed = producer().acks(RequiredAcks::Leader).compression(keld_client::Compression::Zstd);
+    assert_eq!(format!("{by_name:?}"), format!("{typed:?}"));
+    assert_rejected(producer().set("linger.ms", "5s"), "a number of milliseconds, but is `5s`");
+
+    let consumer = || Consumer::builder(&client);
+    let by_name = consumer().set("group.id", "g")?.set("enable.auto.commit", "false")?;
+    let typed = consumer().group_id("g").auto_commit(false);
+    assert_eq!(format!("{by_name:?}"), format!("{typed:?}"));
+    assert_rejected(consumer().set("auto.offset.reset", "first"), "one of earliest, latest, none");
+    Ok(())
+}
