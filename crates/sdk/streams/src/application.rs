@@ -20,6 +20,7 @@ mod settings;
 mod start_position;
 mod topic_configs;
 mod topic_layout;
+mod trimmed_changelogs;
 mod worker;
 
 pub use builder::{InvalidSettings, SettingsBuilder};

@@ -151,6 +151,13 @@ impl SettingsBuilder {
         self
     }
 
+    /// Whether the application expires changelog records by stream time, instead of the broker by
+    /// its clock. See [`Settings::trim_changelogs`]. Default: `true`.
+    pub fn trim_changelogs(mut self, trim: bool) -> Self {
+        self.settings.trim_changelogs = trim;
+        self
+    }
+
     /// The largest record that the application writes, in bytes, up to 1 GiB. Default: 32 MiB.
     pub fn record_bytes_max(mut self, bytes: usize) -> Self {
         self.settings.record_bytes_max = bytes;

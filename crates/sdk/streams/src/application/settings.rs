@@ -106,6 +106,11 @@ pub struct Settings {
     /// Whether the application stops if retention deletes input records before it has read them.
     /// Default: `false`, which logs a warning and continues with the oldest remaining record.
     pub fail_on_data_loss: bool,
+    /// Whether the changelogs of windows and keys with a time to live have unlimited retention, and
+    /// the application deletes their expired records. With `false`, or without the ACL Delete on
+    /// them, the broker expires the records by its clock, which can delete the open windows of a
+    /// backfill. Default: `true`.
+    pub trim_changelogs: bool,
     /// The largest record that the application writes, in bytes. An input record whose output is
     /// larger goes to the dead-letter topic. Default: 32 MiB.
     pub record_bytes_max: usize,
@@ -150,6 +155,7 @@ impl Settings {
             keep_late: false,
             ahead_max: Duration::from_secs(24 * 60 * 60),
             fail_on_data_loss: false,
+            trim_changelogs: true,
             record_bytes_max: 32 << 20,
             compression: Compression::None,
             linger: Duration::from_millis(5),

@@ -46,6 +46,19 @@ async fn try_apply(
             }
             None => continue,
         };
+
+        // Unlimited retention may be the user's choice, so it is never lowered.
+        let is_trimmed = configs.iter().any(|(name, _)| *name == "retention.ms");
+        let is_unlimited = |entry: &ConfigEntry| {
+            entry.name == "retention.ms" && entry.value.as_deref() == Some("-1")
+        };
+        if let Some(retention) = retentions.get(&topic)
+            && !is_trimmed
+            && entries.iter().any(is_unlimited)
+        {
+            tracing::warn!(%topic, "the changelog never shrinks: set its `retention.ms` to {retention}");
+        }
+
         for (name, value) in configs {
             let is_outdated = |entry: &ConfigEntry| match name {
                 "retention.ms" => entry.value.as_deref() == retentions.get(&topic).map(|it| &**it),

@@ -2,7 +2,7 @@
 
 use super::manifest::{self, StoreRecord};
 use super::partition_counts::{self, ExistingTopics, await_partitions, partitions};
-use super::{ApplicationError, Settings, topic_configs};
+use super::{ApplicationError, Settings, topic_configs, trimmed_changelogs};
 use crate::store::Kind;
 use crate::task_state::StoreId;
 use crate::topology_graph::{Log, Plan, Subtopology, Topic};
@@ -66,6 +66,8 @@ pub(super) struct Layout {
     /// For each state store, the topic from which it is restored: its changelog topic or its
     /// table's source topic.
     pub(super) logs: Vec<TopicName>,
+    /// The changelogs whose expired records the application deletes itself.
+    pub(super) trimmed: BTreeSet<TopicName>,
     pub(super) dead_letters: TopicName,
     /// Whether added partitions can corrupt a result before the periodic check finds them: keys
     /// reach the wrong task, or windows close without the new partitions' records.
@@ -159,6 +161,7 @@ impl Layout {
             subtopologies,
             sinks,
             logs,
+            trimmed: BTreeSet::new(),
             dead_letters,
             is_sensitive_to_growth,
             globals,
@@ -169,6 +172,8 @@ impl Layout {
             .iter()
             .map(|place| layout.internal_topics(place, settings))
             .collect();
+        let expiring = layout.wall_clock_retentions().into_keys().collect();
+        layout.trimmed = trimmed_changelogs::choose(&client, settings, expiring).await?;
 
         // This comes before any topic is created, so that a refused start changes nothing.
         manifest::check_and_update(&client, settings, layout.store_records(&known)).await?;
@@ -257,8 +262,8 @@ impl Layout {
             }
         }
 
-        for log in self.wall_clock_retentions().into_keys() {
-            configs.entry(log).or_default().push(("retention.ms", "-1".to_owned()));
+        for log in &self.trimmed {
+            configs.entry(log.clone()).or_default().push(("retention.ms", "-1".to_owned()));
         }
 
         if settings.dead_letters.is_none() {
@@ -269,7 +274,7 @@ impl Layout {
 
     /// The changelogs whose entries expire, with the `retention.ms` that [`Self::for_broker`] gives
     /// them. That value would delete the live windows of a backfill, so the application replaces it
-    /// with unlimited retention, and trims these topics itself.
+    /// with unlimited retention on those that it trims itself.
     fn wall_clock_retentions(&self) -> BTreeMap<TopicName, String> {
         let stores = self.plan.stores.iter().zip(&self.logs);
         let stores = stores.filter(|(store, _)| store.log == Log::Changelog);
@@ -380,8 +385,7 @@ impl Layout {
         for topic in &mut wanted {
             topic.replication_factor = settings.replication_factor;
         }
-        let trimmed = self.wall_clock_retentions();
-        wanted.extend(self.internal().map(|topic| match trimmed.contains_key(&topic.name) {
+        wanted.extend(self.internal().map(|topic| match self.trimmed.contains(&topic.name) {
             true => topic.clone().with_config("retention.ms", "-1"),
             false => topic.clone(),
         }));

@@ -2,9 +2,10 @@
 
 use crate::fixture::{StringNode, await_read, keyed, topic};
 use crate::support::RECORD_TIMEOUT;
+use keld_client::security::{Acl, AclFilter, AclOperation, PatternType, Permission, ResourceType};
 use keld_client::{Admin, ConfigResource, ConfigResourceType, OffsetSpec, ProducerRecord};
-use keld_streams::{Topology, Windows};
-use keld_testkit::{eventually_within, now_ms};
+use keld_streams::{Application, Topology, Windows};
+use keld_testkit::{Broker, NodeOptions, TestNode, eventually_within, now_ms};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,4 +73,41 @@ fn a_changelog_keeps_the_windows_of_a_backfill_and_loses_the_expired_ones() {
     let windows: Vec<(i64, u64)> = application.windows("days", &"ann".to_owned()).expect("windows");
     assert_eq!(windows.last(), Some(&(open, 2)));
     application.stop().expect("it stops");
+}
+
+#[test]
+fn the_broker_expires_a_changelog_that_the_application_may_not_trim() {
+    let options = NodeOptions::default()
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("allow.everyone.if.no.acl.found", "true");
+    let node = TestNode::started(Broker::under_test(), options).expect("a node");
+    let node = StringNode::on(node, vec![topic("visits", 1)]);
+    let acl = |operation, permission| Acl {
+        resource_type: ResourceType::Topic,
+        pattern: PatternType::Prefixed,
+        name: "denied-".to_owned(),
+        principal: "User:*".to_owned(),
+        host: "*".to_owned(),
+        operation,
+        permission,
+    };
+    let acls =
+        [acl(AclOperation::All, Permission::Allow), acl(AclOperation::Delete, Permission::Deny)];
+    let created = node.run(|client| async move { Admin::new(client).create_acls(&acls).await });
+    assert!(created.expect("a response").iter().all(Result::is_ok));
+    eventually_within("the ACLs apply", RECORD_TIMEOUT, || {
+        let listed = node
+            .run(|client| async move { Admin::new(client).describe_acls(&AclFilter::ALL).await });
+        let count = listed.expect("a response").len();
+        (count == 2).then_some(()).ok_or(count)
+    });
+
+    for (id, trim, expected) in
+        [("denied", true, 2 * DAY_MS), ("off", false, 2 * DAY_MS), ("on", true, -1)]
+    {
+        let settings = node.settings(id).trim_changelogs(trim).build().expect("valid settings");
+        Application::start(daily_counts(), settings).expect("it starts").stop().expect("it stops");
+        let found = retention(&node, &format!("{id}-days-changelog"));
+        assert_eq!(found, Some(expected.to_string()), "{id}");
+    }
 }

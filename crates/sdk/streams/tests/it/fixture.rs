@@ -34,8 +34,11 @@ pub(crate) fn await_read(application: &Application, count: u64) {
 
 impl StringNode {
     pub(crate) fn start(topics: Vec<NewTopic>) -> Self {
-        let fixture =
-            Self { node: start_node(), runtime: OsRuntime::start(1, 1).expect("threads") };
+        Self::on(start_node(), topics)
+    }
+
+    pub(crate) fn on(node: TestNode, topics: Vec<NewTopic>) -> Self {
+        let fixture = Self { node, runtime: OsRuntime::start(1, 1).expect("threads") };
         let created = fixture
             .run(|client| async move { Admin::new(client).create_topics(&topics, false).await });
         assert!(created.expect("a response").values().all(Result::is_ok));

@@ -24,7 +24,9 @@ impl Worker {
         let mut cutoffs = BTreeMap::new();
         for (id, work) in &mut self.tasks {
             let Phase::Running(task, _) = &mut work.phase else { continue };
-            for store in work.logs.keys().filter(|store| !layout.is_table(**store)) {
+            for store in
+                work.logs.keys().filter(|store| layout.trimmed.contains(&layout.logs[store.0]))
+            {
                 let horizon = task.state_mut().store_mut(*store).horizon();
                 let cutoff = horizon.min(clock.wall_ms()).saturating_sub(CHANGELOG_EXTRA_MS);
                 if cutoff > 0 {
