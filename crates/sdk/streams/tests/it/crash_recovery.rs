@@ -2,6 +2,7 @@
 //!
 //! `KELD_TEST_MINUTES` sets the duration. `KELD_TEST_SEED` repeats a run.
 
+use crate::generated_topologies::cluster as generated;
 use crate::kafka_streams_parity::Random;
 use crate::support::{
     FAST_FAILURE_DETECTION, RECORD_TIMEOUT, connect, read_updates, reader, seed, start_node,
@@ -43,10 +44,10 @@ fn words(name: &str) -> Topology {
     topology
 }
 
-/// Returns how the test application `name` emits table updates. The application `streams` emits
-/// every update. The other one emits only each key's last update, at each commit.
+/// Returns how the test application `name` emits table updates. The application `classic` emits
+/// only each key's last update, at each commit. The others emit every update.
 fn updates(name: &str) -> Updates {
-    if name == "streams" { Updates::Each } else { Updates::Last }
+    if name == "classic" { Updates::Last } else { Updates::Each }
 }
 
 /// This test has two roles. Run on its own, it checks that an application reports an unreachable
@@ -73,20 +74,21 @@ fn an_application_reports_an_unreachable_cluster() {
     if name == "streams" {
         settings.protocol = GroupProtocol::Streams;
     }
-    let application = Application::start(words(name), settings);
+    let topology = if name == generated::APPLICATION { generated::topology() } else { words(name) };
+    let application = Application::start(topology, settings);
     let ended = application.and_then(|application| application.wait());
     panic!("it ended by itself: {ended:?}");
 }
 
 /// An application instance. It is killed on drop, and its log is printed if the test failed.
-struct Instance {
+pub(crate) struct Instance {
     child: Child,
     log: PathBuf,
     is_paused: bool,
 }
 
 impl Instance {
-    fn start(bootstrap: &str, name: &str, directory: &Path) -> Self {
+    pub(crate) fn start(bootstrap: &str, name: &str, directory: &Path) -> Self {
         let orders = format!("{bootstrap} {name} {}", directory.display());
         let log = directory.join(format!("{name}-{}.txt", now_ms()));
         let child = Command::new(std::env::current_exe().expect("this test"))
@@ -212,14 +214,18 @@ fn records_are_counted_exactly_once_despite_killed_and_paused_instances() {
     count_all(node.bootstrap(), 6, seed(), Arc::default());
 }
 
-#[test]
-fn records_are_counted_exactly_once_when_leaders_are_also_killed() {
+pub(crate) fn start_cluster() -> TestCluster {
     let plan = ClusterPlan::keld(3)
         .with("transaction.state.log.replication.factor", "3")
         .with("transaction.state.log.min.isr", "2");
     let plan =
         FAST_FAILURE_DETECTION.iter().fold(plan, |plan, (name, value)| plan.with(name, value));
-    let mut cluster = TestCluster::start(plan).unwrap_or_else(|error| panic!("{error:#}"));
+    TestCluster::start(plan).unwrap_or_else(|error| panic!("{error:#}"))
+}
+
+#[test]
+fn records_are_counted_exactly_once_when_leaders_are_also_killed() {
+    let mut cluster = start_cluster();
     let (bootstrap, seed) = (cluster.bootstrap(), seed());
     let mut random = Random(seed / 2);
     thread::scope(|scope| {

@@ -1,172 +1,138 @@
-//! Random topologies, each compared with itself across partition counts and restarts.
+//! Random topologies, each compared with Kafka Streams, and with itself across partition counts and
+//! restarts.
 //!
-//! Every stage maps a `Stream<String, i64>` to another, so each operator is compiled once.
 //! `KELD_TEST_SEED` sets the first seed, and `KELD_TEST_TOPOLOGIES` their number.
 
-use keld_streams::{
-    Context, JoinWindows, ProcessError, Processor, Record, Sessions, Stream, Table, TestDriver,
-    Topology, Windowed, Windows,
-};
+pub(crate) mod cluster;
+mod plan;
+
+use crate::kafka_streams_parity::{Random, java_main, theirs};
+use keld_streams::{TestDriver, Topology, Windows};
+use keld_testkit::setup;
+use plan::{Differences, GRACE, Input, JOIN, OUTPUTS, Plan, SIZE, Stage, add, window_updates};
+use std::fmt::Write as _;
+use std::ops::Range;
 use std::time::Duration;
 
-type Numbers<'t> = Stream<'t, String, i64>;
 type Output = Vec<(String, i64, i64)>;
 
-const RECORDS: i64 = 30;
-const SIZE: Duration = Duration::from_millis(10);
-const GRACE: Duration = Duration::from_millis(4);
-const JOIN: JoinWindows = JoinWindows { before: GRACE, after: GRACE, grace: GRACE };
+const RECORDS: i64 = 40;
 
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
-}
-
-/// Emits the difference from the key's previous value.
-struct Differences;
-
-impl Processor for Differences {
-    type Key = String;
-    type Value = i64;
-    type StateKey = String;
-    type StateValue = i64;
-    type OutKey = String;
-    type OutValue = i64;
-
-    fn process(
-        &self,
-        record: Record<'_, String, i64>,
-        context: &mut Context<'_, Self>,
-    ) -> Result<(), ProcessError> {
-        let difference = record.value - context.get(record.key)?.unwrap_or(0);
-        context.put(record.key, record.value)?;
-        context.forward(Record { value: &difference, ..record })
-    }
-}
-
-fn key_of(number: i64) -> String {
-    format!("key-{}", number.rem_euclid(5))
-}
-
-fn add(sum: &mut i64, number: &i64) {
-    *sum += number;
-}
-
-fn updates<'t>(table: &Table<'t, String, i64>) -> Numbers<'t> {
-    table.to_stream().map_values(|_, value| value.unwrap_or(-1))
-}
-
-fn window_updates<'t>(table: &Table<'t, Windowed<String>, i64>) -> Numbers<'t> {
-    table.to_stream().map(|key, sum| (key.key.clone(), sum.unwrap_or(-1) + 100 * key.window.start))
-}
-
-/// Adds a stage whose results do not depend on a task's stream time, given ordered input.
-fn stage<'t>(kind: u64, name: &str, input: &Numbers<'t>, other: &Numbers<'t>) -> Numbers<'t> {
-    let rows = || other.to_table(&format!("{name}-rows"));
-    let sums = || input.group_by_key().reduce(&format!("{name}-sums"), add);
-    match kind {
-        0 => input.filter(|_, number| number % 7 != 0),
-        1 => input.select_key(|_, number| key_of(*number)),
-        2 => input.flat_map_values(|_, number| [*number, number + 1]),
-        3 => input.merge(other),
-        4 => updates(&sums()),
-        5 => input.repartition(name).process(name, Differences),
-        6 => input.left_join_table(name, &rows(), |_, number, row| number + row.unwrap_or(&0)),
-        7 => updates(&sums().left_join(&rows(), |_, sum, row| sum - row.unwrap_or(&0))),
-        8 => {
-            let regrouped = sums().group_by(|_, sum| (key_of(*sum), *sum));
-            updates(&regrouped.reduce(name, add, |sum, number| *sum -= number))
-        }
-        9 => input.join(name, other, JOIN, |_, left, right| left + right),
-        10 => {
-            let windows = Windows::Hopping { size: SIZE, advance: SIZE / 2, grace: SIZE };
-            window_updates(&input.group_by_key().windowed(windows).reduce(name, add))
-        }
-        11 => {
-            let both = input.group_by_key().cogroup(|_, number, sum: &mut i64| *sum += number);
-            let both = both.cogroup(&other.group_by_key(), |_, number, sum| *sum -= number);
-            updates(&both.aggregate(name, || 0))
-        }
-        _ => {
-            updates(&sums().join_by(name, |_, sum| key_of(*sum), &rows(), |_, sum, row| sum + row))
-        }
-    }
-}
-
-/// Adds a stage whose results depend on stream time, and so on the keys that share a task.
-fn timed_stage<'t>(kind: u64, input: &Numbers<'t>, other: &Numbers<'t>) -> Numbers<'t> {
-    let grouped = input.group_by_key();
-    let tumbling = grouped.windowed(Windows::Tumbling { size: SIZE, grace: GRACE });
-    match kind {
-        0 => updates(&grouped.reduce("last", add).suppress("held", SIZE)),
-        1 => window_updates(&tumbling.reduce("last", add).suppress_until_closed("held")),
-        2 => window_updates(&tumbling.on_close().reduce("last", add)),
-        3 => window_updates(
-            &grouped.sessions(Sessions { gap: GRACE, grace: GRACE }).reduce("last", add),
-        ),
-        4 => {
-            let sliding = grouped.windowed(Windows::Sliding { difference: SIZE, grace: GRACE });
-            window_updates(&sliding.reduce("last", add))
-        }
-        _ => input.outer_join("last", other, JOIN, |_, left, right| {
-            left.unwrap_or(&100) + right.unwrap_or(&200)
-        }),
-    }
-}
-
-/// Returns the records of the topics `untimed` and `timed`.
-fn run(seed: u64, partitions: i32, restarts: bool) -> [Output; 2] {
-    let mut random = Random(seed);
-    let topology = Topology::new();
-    let other = topology.stream::<String, i64>("other");
-    let mut numbers = topology.stream::<String, i64>("numbers");
-    for index in 0..=random.below(3) {
-        numbers = stage(random.below(13), &format!("stage-{index}"), &numbers, &other);
-    }
-    numbers.to("untimed");
-    timed_stage(random.below(6), &numbers, &other).to("timed");
-
-    let topics = [("numbers", partitions), ("other", partitions)];
-    let mut driver = TestDriver::with_partitions(topology, &topics).expect("a valid topology");
-    for step in 0..RECORDS {
-        let topic = if random.below(3) == 0 { "other" } else { "numbers" };
-        let key = key_of(random.below(5).cast_signed());
-        driver.topic(topic).send(key, random.below(20).cast_signed(), 100 + 2 * step);
-        if random.below(4) == 0 && restarts {
-            driver.restart();
-        }
-    }
-    assert_eq!(driver.counts().dead, 0, "seed {seed}");
-    ["untimed", "timed"].map(|topic| driver.topic(topic).read())
-}
-
-#[test]
-fn results_do_not_depend_on_partitions_or_restarts() {
+fn seeds() -> Range<u64> {
     let number = |name: &str, default: u64| {
         std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
     };
     let first = number("KELD_TEST_SEED", 0);
-    let count = number("KELD_TEST_TOPOLOGIES", 48);
+    first..first + number("KELD_TEST_TOPOLOGIES", 48)
+}
 
+/// Returns the records of the topics [`OUTPUTS`]. `restarts` chooses when the driver restarts.
+fn run(
+    plan: &Plan,
+    records: &[Input],
+    partitions: i32,
+    mut restarts: Option<Random>,
+) -> [Output; 2] {
+    let topology = Topology::new();
+    plan.add_to(&topology);
+    let inputs = plan.inputs();
+    let topics: Vec<(&str, i32)> = inputs.iter().map(|it| (it.as_str(), partitions)).collect();
+    let mut driver = TestDriver::with_partitions(topology, &topics).expect("a valid topology");
+
+    for (topic, key, value, timestamp) in records {
+        driver.topic(topic).send(key.clone(), *value, *timestamp);
+        if restarts.as_mut().is_some_and(|random| random.below(4) == 0) {
+            driver.restart();
+        }
+    }
+    assert_eq!(driver.counts().dead, 0, "{plan:?}");
+    OUTPUTS.map(|topic| driver.topic(&plan.name(topic)).read())
+}
+
+#[test]
+fn results_do_not_depend_on_partitions_or_restarts() {
     let mut with_output = 0;
-    for seed in first..first + count {
+    for seed in seeds() {
         println!("KELD_TEST_SEED={seed}");
+        let mut random = Random(seed);
+        let plan = Plan { shares_side: true, ..Plan::draw(&mut random, |_| true) };
+        let records = plan.records(&mut random, RECORDS, (100, 0));
+
         let [single, partitioned] = [1, 3].map(|partitions| {
-            let outputs = run(seed, partitions, false);
-            assert_eq!(run(seed, partitions, true), outputs, "seed {seed}, with restarts");
+            let outputs = run(&plan, &records, partitions, None);
+            let restarted = run(&plan, &records, partitions, Some(Random(seed)));
+            assert_eq!(restarted, outputs, "{plan:?}, with restarts");
             outputs
         });
-        assert_eq!(partitioned[0], single[0], "seed {seed}, with 3 partitions");
-        with_output += u64::from(single.iter().all(|output| !output.is_empty()));
+        assert_eq!(partitioned[0], single[0], "{plan:?}, with 3 partitions");
+        with_output += usize::from(single.iter().all(|output| !output.is_empty()));
     }
-    assert!(with_output >= count / 2, "only {with_output} topologies have output");
+    assert!(with_output >= seeds().count() / 2, "only {with_output} topologies have output");
+}
+
+/// A case that avoids the deliberate differences in `topologies.rs`.
+fn comparable_case(seed: u64) -> (Plan, Vec<Input>) {
+    let mut random = Random(seed);
+    // A foreign-key join drops the response to an update that the next update has overtaken, so its
+    // results for a burst depend on the order in which a driver serves the internal topics.
+    let plan = Plan::draw(&mut random, |stage| stage != Stage::ForeignKeyJoin);
+    if !plan.stages.contains(&Stage::OuterJoin) {
+        let records = plan.records(&mut random, RECORDS, (100, 16));
+        return (plan, records);
+    }
+
+    // Kafka Streams emits unmatched records later, so none may be too late, and the last two
+    // records flush the others.
+    let mut records = plan.records(&mut random, RECORDS, (100, 4));
+    let side = plan.side_topic(plan.stages.len() - 1);
+    records.extend([10_000, 20_000].map(|time| (side.clone(), "flush".to_owned(), 0, time)));
+    (plan, records)
+}
+
+#[test]
+fn results_equal_those_of_kafka_streams() {
+    let cases: Vec<(Plan, Vec<Input>)> = seeds().map(comparable_case).collect();
+    let mut input = String::new();
+    for (plan, records) in &cases {
+        let stages: Vec<String> = plan.stages.iter().map(|stage| format!("{stage:?}")).collect();
+        writeln!(input, "{}", stages.join(" ")).expect("memory");
+        for (topic, key, value, timestamp) in records {
+            writeln!(input, "{topic}\t{key}\t{value}\t{timestamp}").expect("memory");
+        }
+        writeln!(input).expect("memory");
+    }
+    let program = setup::tests_directory().join("java/GeneratedTopologies.java");
+    let expected = theirs(java_main(program), input);
+    assert_eq!(expected.len(), cases.len());
+
+    let mut differences = String::new();
+    let mut compared = 0;
+    for ((seed, (plan, records)), mut expected) in seeds().zip(&cases).zip(expected) {
+        let mut found = Vec::new();
+        for (topic, output) in OUTPUTS.into_iter().zip(run(plan, records, 1, Some(Random(seed)))) {
+            let line = |(key, value, time)| format!("{topic}\t{key}\t{value}\t{time}");
+            found.extend(output.into_iter().map(line));
+        }
+        found.push("end".to_owned());
+        if plan.stages.contains(&Stage::OuterJoin) {
+            // The sort is stable, so the records of `untimed` keep their order.
+            let order = |line: &String| line.starts_with("timed").then(|| line.clone());
+            found.sort_by_key(order);
+            expected.sort_by_key(order);
+        }
+
+        compared += found.len() - 1;
+        if found != expected {
+            let at = found.iter().zip(&expected).take_while(|(ours, its)| ours == its).count();
+            let [found, expected] = [&found, &expected].map(|it| &it[at..it.len().min(at + 4)]);
+            let stages = &plan.stages;
+            let what = format!("from record {at} on\n here {found:?}\nthere {expected:?}");
+            writeln!(differences, "KELD_TEST_SEED={seed} {stages:?}: {what}").expect("memory");
+        }
+    }
+    assert!(differences.is_empty(), "{differences}");
+    assert!(compared >= cases.len(), "only {compared} records were compared");
+    println!("{} topologies agree on {compared} records", cases.len());
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::support::seed;
 use crate::topologies::{Nulls, TOPOLOGIES};
 use keld_streams::{TestDriver, Topology};
 use keld_testkit::setup;
+use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -104,18 +105,23 @@ fn ours(build: fn(&Topology), inputs: &[Input]) -> Vec<String> {
 
 /// Returns the command that runs the test topologies in Java's Kafka Streams, for comparison.
 pub(crate) fn java() -> Command {
+    java_main("Topologies")
+}
+
+/// Returns the command that runs a class or a source file with Kafka Streams on its class path.
+pub(crate) fn java_main(program: impl AsRef<OsStr>) -> Command {
     let jars = [setup::kafka_jars(), setup::program_jars()].map(|jars| jars.expect("Kafka's jars"));
     let classes = setup::topologies().expect("the program");
     let [kafka, streams] = jars.each_ref().map(|jars| jars.join("*"));
     let path = format!("{}:{}:{}", classes.display(), kafka.display(), streams.display());
     let mut java = keld_testkit::java(1024, path);
-    java.arg("Topologies");
+    java.arg(program);
     java
 }
 
 /// Runs the test cases in `input` through Java's Kafka Streams and returns the output of each case.
-fn theirs(input: String) -> Vec<Vec<String>> {
-    let mut java = java()
+pub(crate) fn theirs(mut java: Command, input: String) -> Vec<Vec<String>> {
+    let mut java = java
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -153,7 +159,7 @@ fn output_matches_kafka_streams() {
         }
         writeln!(input).expect("memory");
     }
-    let theirs = theirs(input);
+    let theirs = theirs(java(), input);
     assert_eq!(theirs.len(), cases.len());
     let mut told = String::new();
     for ((name, records, build), mut theirs) in cases.iter().zip(theirs) {
