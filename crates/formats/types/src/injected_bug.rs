@@ -71,6 +71,24 @@ pub enum InjectedBug {
     /// Injected bug: a log is truncated without invalidating its entries in the write-ahead
     /// journal, so crash recovery can bring back the removed records.
     StaleJournalReplayed,
+    /// Injected bug: an election by logs picks the shortest one.
+    ShortestLogElected,
+    /// Injected bug: the replicas on a stalled disk do not step aside.
+    StalledDiskStays,
+    /// Injected bug: the scrub does not verify checksums.
+    ScrubSkipsChecksums,
+    /// Injected bug: compaction removes a tombstone that an absent replica has not seen.
+    TombstonesExpireByTime,
+    /// Injected bug: the journal's replay skips the bytes that the page cache has.
+    ReplayTrustsPageCache,
+    /// Injected bug: a broker takes any location for the cluster's object store.
+    AnyStoreAccepted,
+    /// Injected bug: a restore to an offset within a segment takes the whole segment.
+    RestoreEndsWithSegment,
+    /// Injected bug: a leader with an empty log does not look for records in the object store.
+    EmptyLeaderIgnoresStore,
+    /// Injected bug: turning tiering off drops remote records that are within the local retention.
+    TurningOffDropsRecords,
 }
 
 #[cfg(debug_assertions)]

@@ -14,7 +14,7 @@ use crate::partitions::{RulesResolver, can_lead, has_online_directory, versioned
 use crate::received_reports::ReceivedReport;
 use crate::replica_placement::default_directory;
 use keld_metadata::{ClusterImage, PartitionRegistration, VersionedRecord};
-use keld_types::{BrokerId, TopicIdPartition};
+use keld_types::{BrokerId, InjectedBug, TopicIdPartition};
 use std::time::Duration;
 
 /// How long after a broker's first heartbeat an election still waits for a missing candidate.
@@ -97,6 +97,10 @@ fn best_log(
     logs: &[ReportedLog<'_>],
     now: Duration,
 ) -> Option<BrokerId> {
+    if InjectedBug::ShortestLogElected.is_injected() {
+        return logs.iter().min_by_key(|it| it.log.end).map(|it| it.broker);
+    }
+
     let is_candidate = |it: &&ReportedLog<'_>| {
         partition.elr.contains(&it.broker) || partition.last_known_elr.contains(&it.broker)
     };

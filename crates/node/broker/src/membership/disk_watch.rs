@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use keld_controller::controllers_support_reports;
 use keld_env::DiskSpace;
 use keld_replication::{AckPolicy, GroupCommitters};
-use keld_types::{DirectoryId, TopicIdPartition};
+use keld_types::{DirectoryId, InjectedBug, TopicIdPartition};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -82,7 +82,8 @@ impl DiskWatch {
 
             let impairment = condition.impairment();
             // Another controller would let all replicas of a partition step aside at once.
-            let may_step_aside = controllers_support_reports(&self.node_context.image_now());
+            let may_step_aside = controllers_support_reports(&self.node_context.image_now())
+                && !InjectedBug::StalledDiskStays.is_injected();
             if impairment != before {
                 log_change(dir, impairment, may_step_aside);
                 self.assignments.set_impaired(dir.id, impairment.is_some());

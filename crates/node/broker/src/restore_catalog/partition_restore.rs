@@ -17,7 +17,7 @@ use keld_links::Origins;
 use keld_record::stored_batches;
 use keld_replication::{Fetched, MirrorPosition, Partition};
 use keld_tiering::{Lineage, RemotePartition, RemoteSegment};
-use keld_types::{Offset, TopicId};
+use keld_types::{InjectedBug, Offset, TopicId};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -105,7 +105,9 @@ impl Replay<'_> {
         }
         let adopted = self.adopt(&listing, range.start).await?;
         let Some(last) = adopted.last() else { return Ok(()) };
-        let state = self.parts.reader.state_at(self.partition, last, range.start, range.end).await;
+        let is_injected = InjectedBug::RestoreEndsWithSegment.is_injected();
+        let end = if is_injected { last.end_offset.next() } else { range.end };
+        let state = self.parts.reader.state_at(self.partition, last, range.start, end).await;
         let (state, partition) =
             (state.map_err(|error| lost(error.to_string()))?, Arc::clone(self.partition));
         self.parts.on_log(move || partition.restore_from_remote(&state)).await?;

@@ -4,6 +4,7 @@
 mod audit;
 mod dedicated_controller;
 mod disk_loss;
+mod disk_simulation;
 mod dynamic_options;
 mod erasure;
 mod failover;

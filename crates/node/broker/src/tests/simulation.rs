@@ -21,6 +21,7 @@ mod links;
 mod metadata_log;
 mod mirror;
 mod nodes;
+pub(super) mod profiles;
 mod replication_invariants;
 mod run;
 mod seeded_config;

@@ -3,6 +3,7 @@
 //! Topic `t` keeps everything locally, so each test decides when segments are trimmed.
 
 mod followers;
+mod store_simulation;
 
 use super::data_path::{fetch, partition, produce, values};
 use super::support::{self, Client, HOST, World, batch_of};
@@ -48,7 +49,11 @@ fn time(offset: i64) -> i64 {
 }
 
 fn start(disk: SimDisk, bucket: &SimBucket, options: &[(&str, &str)]) -> World {
-    let mut simulation = Simulation::new(11);
+    start_seeded(11, disk, bucket, options)
+}
+
+fn start_seeded(seed: u64, disk: SimDisk, bucket: &SimBucket, options: &[(&str, &str)]) -> World {
+    let mut simulation = Simulation::new(seed);
     let (process, client) = (simulation.process_on(HOST, disk), simulation.process("client"));
     let properties = support::properties(&DIRS, &[&OPTIONS[..], options].concat());
     let store = bucket.client(Arc::clone(&process.env().clock));

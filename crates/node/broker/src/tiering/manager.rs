@@ -18,7 +18,7 @@ use keld_env::Monotonic;
 use keld_metadata::{ClusterImage, ConfigResourceType, LeaderRecoveryState, LoadedDelta};
 use keld_quorum::QuorumHandle;
 use keld_replication::{Partition, Role};
-use keld_types::{Backoff, Offset, TopicIdPartition, TopicName};
+use keld_types::{Backoff, InjectedBug, Offset, TopicIdPartition, TopicName};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -114,6 +114,7 @@ impl TieringManager {
             if !replica.is_tiered()
                 || replica.settings().mirror.is_some()
                 || matches!(replica.role(), Role::Leader(_))
+                || InjectedBug::EmptyLeaderIgnoresStore.is_injected()
             {
                 continue;
             }

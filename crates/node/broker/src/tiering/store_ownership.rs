@@ -15,7 +15,7 @@ use keld_object_store::{ObjectInfo, ObjectStore, StoreError, Upload};
 use keld_tiering::{
     ClaimKind, ClusterMarker, MARKER_KEY, MarkerOwner, ObjectKind, StoreClaim, StoreRole,
 };
-use keld_types::TopicId;
+use keld_types::{InjectedBug, TopicId};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -269,7 +269,8 @@ impl RemoteStore {
     }
 
     async fn has(&self, key: &str) -> Result<bool, StoreError> {
-        Ok(self.client.get(StoreWork::Marker, key, None).await?.is_some())
+        let found = self.client.get(StoreWork::Marker, key, None).await?;
+        Ok(found.is_some() || InjectedBug::AnyStoreAccepted.is_injected())
     }
 
     async fn read_marker(&self) -> Result<Option<ClusterMarker>, StoreError> {

@@ -17,7 +17,7 @@ use crate::file_names::{self, DirectoryKind, SegmentFile};
 use crate::segment_scan::{HeaderScan, LOOKUP_WINDOW};
 use keld_env::{File, FileKind, OpenMode};
 use keld_record::{BatchHeader, crc32c};
-use keld_types::{Offset, TopicPartition};
+use keld_types::{InjectedBug, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -189,7 +189,10 @@ fn replay_segment(
         false => Ok(()),
     };
     sync()?;
-    file.evict(first.position);
+    let trusts_cache = InjectedBug::ReplayTrustsPageCache.is_injected();
+    if !trusts_cache {
+        file.evict(first.position);
+    }
 
     let mut size = file.len().map_err(unreadable)?;
     let mut matching: Vec<Range<u64>> = Vec::new();
@@ -213,7 +216,7 @@ fn replay_segment(
         missing.push((entry, data));
     }
 
-    for range in matching {
+    for range in matching.into_iter().filter(|_| !trusts_cache) {
         match rewrite(file.as_ref(), range).map_err(|error| shared.failure("write", &path, error)) {
             // A full copy-on-write file system must not prevent the start.
             Ok(()) | Err(LogError::NoSpace { .. }) => {}

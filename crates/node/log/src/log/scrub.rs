@@ -14,7 +14,7 @@ use crate::segment_scan::{HeaderScan, SCAN_WINDOW, ScanError};
 use index_check::IndexCheck;
 use keld_env::{File, OpenMode};
 use keld_record::{BatchHeader, HEADER_LENGTH};
-use keld_types::Offset;
+use keld_types::{InjectedBug, Offset};
 use std::io;
 use std::sync::Arc;
 use txn_check::TxnCheck;
@@ -128,6 +128,9 @@ impl SegmentScrub {
         };
         let limit = following.map_or(self.end, |following| following.base_offset);
         let is_in_place = header.base_offset >= self.next && header.next_offset() <= limit;
+        if InjectedBug::ScrubSkipsChecksums.is_injected() {
+            return Ok(Some(header));
+        }
         Ok((is_in_place && scan.crc_matches(self.position, &header)?).then_some(header))
     }
 }

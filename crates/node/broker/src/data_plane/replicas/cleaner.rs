@@ -24,7 +24,7 @@ use keld_log::{
     CompactError, CompactOptions, CompactStats, Compactable, Compaction, LogError, Step,
 };
 use keld_replication::Partition;
-use keld_types::{Offset, TopicIdPartition, TopicPartition};
+use keld_types::{InjectedBug, Offset, TopicIdPartition, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -395,6 +395,7 @@ impl Cleaner {
         // Read first, so that the image is at least this current.
         let as_of_ms = self.node_context.image_as_of_ms();
         match self.node_context.image_now().partition(partition.id()) {
+            _ if InjectedBug::TombstonesExpireByTime.is_injected() => i64::MAX,
             Some(known) if known.replicas.len() == 1 => i64::MAX,
             Some(known) if known.replicas.iter().all(|id| known.isr.contains(id)) => as_of_ms,
             Some(_) | None => i64::MIN,

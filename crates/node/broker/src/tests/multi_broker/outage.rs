@@ -28,7 +28,7 @@ impl Cluster {
     }
 
     /// Kills all nodes at once, starts the controller again, and returns the brokers' disks.
-    fn outage(&mut self) -> [SimDisk; 3] {
+    pub(super) fn outage(&mut self) -> [SimDisk; 3] {
         let disks = [1, 2, 3].map(|id| self.kill(id));
         let gone = (self.simulation.process("gone"), Arc::clone(&self.controller.1));
         let disk = std::mem::replace(&mut self.controller, gone).0.kill();

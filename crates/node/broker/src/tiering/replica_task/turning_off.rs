@@ -9,7 +9,7 @@ use crate::tiering::deletion::ROUND_SEGMENTS_MAX;
 use crate::tiering::planner_input::topic_config;
 use crate::tiering::task_error::TaskError;
 use keld_tiering::{Policy, RemotePartition};
-use keld_types::{BrokerId, LeaderEpoch, Offset};
+use keld_types::{BrokerId, InjectedBug, LeaderEpoch, Offset};
 use keld_wire::messages::ListOffsetsRequest;
 use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
@@ -59,7 +59,9 @@ impl ReplicaTasks {
         wanted_from: Offset,
     ) -> Result<RoundOutcome, TaskError> {
         let state = &round.view.state;
-        let start = wanted_from.min(state.local_start);
+        let is_injected = InjectedBug::TurningOffDropsRecords.is_injected();
+        let start =
+            if is_injected { state.local_start } else { wanted_from.min(state.local_start) };
         if start > state.log_start {
             let raise = self.block(round.replica, move |it| it.advance_log_start(start, epoch));
             // An error means that the leadership or the directory is gone.
