@@ -92,3 +92,18 @@ fn a_topic_round_trips_through_save_and_load() {
     assert!(told.contains("has no topic description"), "{told}");
     dev.stop();
 }
+
+#[test]
+fn a_resumed_load_sets_the_configs_that_come_after_the_records() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(&dir.path().join("data"));
+    let file = dir.path().join("orders.keld");
+    ok(&dev, "topic create orders -c message.timestamp.type=LogAppendTime", "");
+    ok(&dev, "produce orders", "first\n");
+    ok(&dev, &format!("topic save orders {}", file.display()), "");
+
+    // This is what a load leaves if it is killed before its first batch.
+    ok(&dev, "topic create copy", "");
+    ok(&dev, &format!("topic load {} --as copy --resume", file.display()), "");
+    assert!(ok(&dev, "config get topic:copy", "").contains("LogAppendTime"));
+}

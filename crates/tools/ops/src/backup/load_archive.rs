@@ -103,8 +103,9 @@ pub async fn load(
             "run the same command with --resume, before any other producer writes to the topic",
         )
     })?;
+    let sets_configs = (is_new || load.resume) && !load.no_configs;
     for config in DEFERRED_CONFIGS {
-        if let Some(value) = topic.configs.get(config).filter(|_| is_new && !load.no_configs) {
+        if let Some(value) = topic.configs.get(config).filter(|_| sets_configs) {
             set_config(admin, &name, (config, value.as_str())).await?;
         }
     }
