@@ -50,7 +50,14 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     // A whole tier installs while it compiles, because an installer would slow the tests beside it.
     // Other runs install on first use.
     let installer = selection.is_whole_tier().then(|| {
-        spawn(if selection.is_extended { setup::extended_tier } else { setup::default_tier })
+        let install =
+            if selection.is_extended { setup::extended_tier } else { setup::default_tier };
+        spawn(move || {
+            // The compilation may take half an hour more, and the cause can be fixed meanwhile.
+            install().inspect_err(|error| {
+                print_line(&format!("an installation failed, so no test will run: {error:#}"));
+            })
+        })
     });
     let built = report.step("compile", || executables::build(selection.package.as_deref()))?;
     if let Some(installer) = installer {

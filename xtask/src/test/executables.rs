@@ -15,7 +15,7 @@ use crate::cargo;
 const FEATURE_ANCHORS: [&str; 2] = ["keld", "keld-sql"];
 
 /// The crates whose integration tests start `keld-sql`, without being its own.
-const SQL_USERS: [&str; 2] = ["keld", "keld-testkit"];
+const SQL_USERS: [&str; 3] = ["keld", "keld-endurance", "keld-testkit"];
 
 #[derive(Default, Debug)]
 pub(super) struct Built {
