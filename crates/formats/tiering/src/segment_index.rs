@@ -189,6 +189,8 @@ impl SegmentIndex {
     /// Applies a state change. As in Kafka, an invalid transition is ignored.
     pub(crate) fn update(&mut self, update: SegmentUpdate) {
         let Some(position) = self.position(update.id) else { return };
+        let is_replaced = update.state == SegmentState::DeleteStarted
+            && self.has_replacement(&self.entries[position].segment);
         let segment = &mut self.entries[position].segment;
         match (segment.state, update.state) {
             (SegmentState::DeleteStarted, SegmentState::DeleteFinished) => {
@@ -198,6 +200,8 @@ impl SegmentIndex {
                 }
                 return;
             }
+            // An erasure deletes a segment, but its offsets stay.
+            (SegmentState::CopyFinished, SegmentState::DeleteStarted) if is_replaced => {}
             (SegmentState::CopyFinished, SegmentState::DeleteStarted) => {
                 self.deleted_end = self.deleted_end.max(Some(segment.end_offset.next()));
             }
@@ -213,6 +217,13 @@ impl SegmentIndex {
         if update.custom_metadata.is_some() {
             segment.custom_metadata = update.custom_metadata;
         }
+    }
+
+    /// Whether another fully uploaded segment has the same offsets as `old`.
+    fn has_replacement(&self, old: &RemoteSegment) -> bool {
+        let offsets = (old.start_offset, old.end_offset);
+        let mut others = self.containing(old.start_offset).filter(|it| it.id != old.id);
+        others.any(|it| (it.start_offset, it.end_offset) == offsets)
     }
 
     /// The memory that the index holds, counting 16 bytes of overhead for each allocation.

@@ -62,3 +62,33 @@ fn a_reader_that_starts_at_a_rewrite_gets_the_same_state_whatever_is_written_mea
         assert_eq!(fresh.encode(), current.encode(), "from record {begin}, {pace} in between");
     }
 }
+
+#[test]
+fn a_replaced_segment_does_not_count_as_deleted_offsets() {
+    let partition = partition(0);
+    let copies = [1, 2].map(|id| segment(id, &[(0, 10)], 20));
+    let mut state = MetadataState::default();
+    for copy in &copies {
+        state
+            .apply(MetadataRecord::Segment { partition: partition.clone(), segment: copy.clone() });
+        state.apply(MetadataRecord::update(
+            &partition,
+            copy,
+            SegmentState::CopyFinished,
+            BROKER,
+            7,
+        ));
+    }
+
+    for (copy, expected) in copies.iter().zip([None, Some(20)]) {
+        state.apply(MetadataRecord::update(
+            &partition,
+            copy,
+            SegmentState::DeleteStarted,
+            BROKER,
+            8,
+        ));
+        let deleted_end = state.get(partition.id).unwrap().segments.deleted_end();
+        assert_eq!(deleted_end.map(|end| end.get()), expected);
+    }
+}
