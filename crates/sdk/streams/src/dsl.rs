@@ -193,8 +193,9 @@ impl Topology {
     /// `idle_timeout` follows the wall clock minus `idle_timeout`, so windows also close without
     /// input.
     ///
-    /// The topology may have tumbling and hopping windows, but no window behind another one. It
-    /// is rejected if it has sliding or session windows, stream-stream joins or suppression.
+    /// The topology may have tumbling and hopping windows, but one behind another only after
+    /// [`chain_windows`](Self::chain_windows). It is rejected if it has sliding or session windows,
+    /// stream-stream joins or suppression.
     ///
     /// ```
     /// use keld_streams::{TestDriver, Topology, Windowed, Windows};
