@@ -1,9 +1,7 @@
-// Who may do what: what is open to whom, rights, roles, users with passwords, quotas.
-
 import { look, session } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, counted } from './format.js';
-import { badge, button, dialog, field, filter, findings, input, needsKeld, pager, remedy, select, table, tabs, title, to } from './parts.js';
+import { badge, button, dialog, field, filter, findings, input, mainColumn, needsKeld, numeric, pager, remedy, select, table, tabs, title, to } from './parts.js';
 
 const LIMIT = 100;
 
@@ -26,7 +24,6 @@ const openings = () => {
   };
 };
 
-/** A list with a filter, of a call that needs nothing else. */
 const list = (visit, at, columns, { label, empty, key, action }) => {
   let [rows, total] = [[], 0];
   return {
@@ -39,7 +36,7 @@ const list = (visit, at, columns, { label, empty, key, action }) => {
     view: () => [
       h('div.tools', filter(visit.given.match ?? '', (match) => visit.set({ match, skip: '' }), `Search ${label === 'ACLs' ? label : label.toLowerCase()}`), h('span.quiet', counted(total, 'entry', 'entries')), action),
       table(columns, rows, { label, empty, key }),
-      pager({ total, skip: Number(visit.given.skip ?? 0), limit: LIMIT }, (skip) => visit.set({ skip: skip || '' })),
+      pager({ total, skip: visit.skip, limit: LIMIT }, visit.turnPage),
     ],
   };
 };
@@ -59,7 +56,6 @@ const allow = (visit, whom) =>
     act: ({ principal, how, operations, kind, name }) => visit.change(`rights/${how}`, { principal, operations, ...about(kind, name) }, 'Created the ACL'),
   });
 
-/** The role that an entry gives, where it is no right. */
 const roleOf = (row) => (row.type.toLowerCase() === 'user' && row.name.startsWith('Role:') ? row.name.slice('Role:'.length) : null);
 
 /** The resource name, marked if its trailing `*` is an ordinary character instead of a prefix. */
@@ -93,7 +89,7 @@ const rights = (visit) => {
     visit,
     'rights',
     [
-      { name: 'Principal', main: true, of: (row) => row.principal },
+      mainColumn('Principal', (row) => row.principal),
       { name: 'Permission', of: (row) => badge(row.permission === 'ALLOW' ? 'good' : 'critical', row.permission.toLowerCase()) },
       { name: 'Operation', of: (row) => (roleOf(row) ? 'member of' : row.operation.toLowerCase().replaceAll('_', ' ')) },
       { name: 'Resource', of: (row) => (roleOf(row) ? `role ${roleOf(row)}` : `${row.type.toLowerCase()} ${nameOf(row)}`) },
@@ -132,7 +128,7 @@ const roles = (visit) => {
     visit,
     'roles',
     [
-      { name: 'Role', main: true, of: (row) => row.role },
+      mainColumn('Role', (row) => row.role),
       { name: 'Members', of: (row) => (row.members ?? []).join(', ') || '–' },
       { name: 'Permissions', of: (row) => (row.rights ?? []).join(', ') || '–' },
       { name: '', of: actions },
@@ -158,7 +154,7 @@ const users = (visit) => {
     visit,
     'users',
     [
-      { name: 'User', main: true, of: (row) => row.user },
+      mainColumn('User', (row) => row.user),
       { name: 'SASL mechanisms', of: (row) => row.mechanisms.join(', ') },
       { name: '', of: ({ user }) => h('span.buttons', button('Change password…', () => set(user), { 'aria-label': `Change password of ${user}` }), button('Delete', () => remove(user), { class: 'danger', 'aria-label': `Delete ${user}` })) },
     ],
@@ -185,10 +181,10 @@ const quotas = (visit) => {
     visit,
     'quotas',
     [
-      { name: 'User', main: true, of: (row) => row.user ?? row.ip ?? '–' },
+      mainColumn('User', (row) => row.user ?? row.ip ?? '–'),
       { name: 'Client ID', of: (row) => row.client_id ?? '–' },
       { name: 'Quota type', of: (row) => (QUOTAS.find(([name]) => name === row.name)?.[1] ?? row.name) },
-      { name: 'Limit', number: true, of: text },
+      numeric('Limit', text),
       { name: '', of: (row) => !row.ip && button('Edit', () => set(row)) },
     ],
     { label: 'Quotas', empty: 'No quotas are set.', key: (row) => JSON.stringify(row), action: button('Create quota', () => set(), { class: 'primary' }) },

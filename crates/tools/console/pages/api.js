@@ -1,6 +1,5 @@
 // Calls of this node. All addresses are told from where the page is, so that it works below any prefix.
 
-/** Why a call has no answer. */
 export class Trouble extends Error {
   constructor(message, hint, status) {
     super(message);
@@ -68,7 +67,6 @@ const send = async (at, { given = {}, isChange = false, signal } = {}) => {
   throw new Trouble(told.error ?? `The request failed with HTTP status ${response.status}.`, told.hint, response.status);
 };
 
-/** Learns who asks, and the token for all that follows. */
 export const begin = async (signal) => {
   session = { ...session, ...parse(await (await send('session', { signal })).text()) };
   return session;
@@ -100,7 +98,6 @@ export const connect = async (signal) => {
   Object.assign(session, (await look('cluster', {}, signal)).answer);
 };
 
-/** Changes something. */
 export const change = (at, given, signal) => answer(at, { given, signal, isChange: true });
 
 /** Reads records as they are found: `on.begin`, `on.records`, `on.trouble`. */

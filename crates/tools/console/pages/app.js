@@ -1,5 +1,3 @@
-// The frame around all pages: where one is, who one is, keys, and looking again every few seconds.
-
 import { access } from './access.js';
 import { Trouble, begin, change, connect, session } from './api.js';
 import { audit } from './audit.js';
@@ -56,7 +54,6 @@ const connecting = () => ({
   },
 });
 
-/** The function that creates the page at a path. */
 const pageAt = ([section = '', name]) => {
   if (session.cluster && section === 'clusters') return clusters;
   if (session.is_keld === undefined) return connecting;
@@ -73,7 +70,6 @@ const notice = document.getElementById('notice');
 
 let now = null;
 
-/** Where the address leads: its parts, and what stands behind them. */
 const route = () => {
   const [path, query = ''] = location.hash.replace(/^#\/?/, '').split('?');
   const part = (text) => {
@@ -100,7 +96,6 @@ const warn = (trouble) => {
   fill(notice, text ? [h('p', icon('warning'), text)] : []);
 };
 
-/** A page that somebody looks at. */
 class Visit {
   constructor({ parts, given }) {
     Object.assign(this, { parts, given, name: parts.join('/') });
@@ -114,7 +109,6 @@ class Visit {
     return this.left.signal;
   }
 
-  /** Shows the page as it should be now. */
   draw() {
     if (now !== this) return;
     const view = this.trouble ? this.refused() : this.page.view();
@@ -122,13 +116,11 @@ class Visit {
     morph(main, h('main', { id: 'main', tabindex: '-1' }, h('div.page', { 'data-key': `p${this.name}` }, shown, command(this.page.command))));
   }
 
-  /** What stands there while a page has nothing to show. */
   refused() {
     const { message, hint } = this.trouble;
     return h('div.trouble', h('h1', this.page.title), h('p', message), hint && h('p.quiet', remedy(hint)), session.cluster && h('p', h('a', { href: to('clusters') }, 'Show all clusters')));
   }
 
-  /** Looks again, now and then every few seconds while somebody looks. */
   async load() {
     clearTimeout(this.timer);
     const isFirst = !this.page.isLoaded;
@@ -156,14 +148,18 @@ class Visit {
     this.timer = setTimeout(() => this.load(), this.page.every ?? 5000);
   }
 
-  /** Changes what stands in the address, so that it can be passed on. */
+  get skip() {
+    return Number(this.given.skip ?? 0);
+  }
+
+  turnPage = (skip) => this.set({ skip: skip || '' });
+
   set(changes) {
     Object.assign(this.given, changes);
     history.replaceState(null, '', to(...this.parts, this.given));
     return this.load();
   }
 
-  /** Changes something in the cluster, says so (a function makes the text of the answer), and looks again. */
   async change(at, given, text, signal) {
     const done = await change(at, given, signal);
     toast(typeof text === 'function' ? text(done.answer) : text ?? done?.answer?.done ?? 'Done');
@@ -236,7 +232,6 @@ const frame = () => {
   ]);
 };
 
-/** Shows the login page, with the reason if there is one. */
 const logIn = async (problem) => {
   now?.leave();
   now = null;

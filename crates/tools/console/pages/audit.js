@@ -1,9 +1,7 @@
-// Who changed what, who was refused, and who logged in.
-
 import { records } from './api.js';
 import { h } from './dom.js';
 import { count, counted, time, zone } from './format.js';
-import { badge, button, filter, remedy, table, title, to } from './parts.js';
+import { badge, button, filter, mainColumn, remedy, table, title, to } from './parts.js';
 
 const TOPIC = '_keld_audit';
 const LIMIT = 100;
@@ -60,7 +58,7 @@ export const audit = (visit) => {
             table(
               [
                 { name: `Time (${zone})`, wide: true, of: (row) => h('span.when', time(row.at.timestamp)) },
-                { name: 'Principal', main: true, of: (row) => row.principal?.replace(/^User:/, '') ?? '–' },
+                mainColumn('Principal', (row) => row.principal?.replace(/^User:/, '') ?? '–'),
                 { name: 'Event', of: (row) => [badge(KINDS[row.event] ?? 'warning', row.event), (row.allowed === false || row.error) && badge('critical', row.allowed === false ? 'denied' : 'failed')] },
                 { name: 'Details', wide: true, of: (row) => what(row) },
                 { name: 'Host', of: (row) => [row.host, row.repeated && ` (${count(row.repeated)} times)`] },

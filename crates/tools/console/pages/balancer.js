@@ -1,8 +1,6 @@
-// Self-balancing on the reassignments page: its state, the brokers' loads and its moves.
-
 import { h } from './dom.js';
 import { bytes, count, time } from './format.js';
-import { badge, button, dialog, field, findings, select, table } from './parts.js';
+import { badge, button, dialog, field, findings, mainColumn, numeric, select, table, tally } from './parts.js';
 
 /**
  * @typedef {{ topic: string, partition: number, from: number[], to: number[], bytes: number, reason: string }} Move
@@ -44,9 +42,9 @@ export const partitionOf = (move) => `${move.topic}-${move.partition}`;
  * @param {(row: Row) => Move} move
  * @returns {import('./parts.js').Column<Row>[]} */
 export const moveColumns = (move) => [
-  { name: 'Partition', main: true, of: (row) => h('span.together', partitionOf(move(row))) },
+  mainColumn('Partition', (row) => h('span.together', partitionOf(move(row)))),
   { name: 'Replicas', of: (row) => h('span.together', `${move(row).from.join(', ')} → ${move(row).to.join(', ')}`) },
-  { name: 'To copy', number: true, of: (row) => bytes(move(row).bytes) },
+  numeric('To copy', (row) => bytes(move(row).bytes)),
   { name: 'Reason', wide: true, of: (row) => h('span.reason', move(row).reason) },
 ];
 
@@ -68,12 +66,12 @@ const compared = (loads, of, format) => {
 const loadTable = (loads) =>
   table(
     [
-      { name: 'Broker', main: true, of: (load) => `${load.broker}${load.rack ? ` (${load.rack})` : ''}` },
+      mainColumn('Broker', (load) => `${load.broker}${load.rack ? ` (${load.rack})` : ''}`),
       { name: 'State', of: (load) => badge(BROKER_KINDS[load.state] ?? 'quiet', load.state, null) },
       { name: 'Disk use', of: compared(loads, (load) => load.disk_bytes, bytes) },
       { name: 'Leaders', of: compared(loads, (load) => load.leaders, count) },
       { name: 'Traffic', of: compared(loads, (load) => load.bytes_per_second, (value) => `${bytes(value)}/s`) },
-      { name: 'Replicas', number: true, of: (load) => count(load.replicas) },
+      tally('Replicas', 'replicas'),
     ],
     loads,
     { label: 'Load of the brokers', key: (load) => load.broker },

@@ -1,9 +1,7 @@
-// Brokers with their disks, and the quorum behind them.
-
 import { look, session } from './api.js';
 import { h } from './dom.js';
 import { bytes, count } from './format.js';
-import { badge, meter, needsKeld, table, title, to } from './parts.js';
+import { badge, mainColumn, meter, needsKeld, numeric, table, tally, title, to } from './parts.js';
 import { settingsOf } from './topics.js';
 import { slow } from './why.js';
 
@@ -47,12 +45,12 @@ export const brokers = (visit) => {
         title('Brokers'),
         table(
           [
-            { name: 'Broker', main: true, of: (row) => h('a', { href: to('brokers', row.broker) }, `Broker ${row.broker}`) },
+            mainColumn('Broker', (row) => h('a', { href: to('brokers', row.broker) }, `Broker ${row.broker}`)),
             { name: 'Address', wide: true, of: (row) => `${row.host}:${row.port}` },
             { name: 'State', of: (row) => [row.fenced ? badge('critical', 'fenced') : badge('good', 'online'), row.controller && badge('note', 'controller')] },
             { name: 'Rack', of: (row) => row.rack ?? '–' },
-            { name: 'Replicas', number: true, of: (row) => count(sum(of(row), 'replicas')) },
-            { name: 'Size', number: true, of: (row) => bytes(sum(of(row), 'bytes')) },
+            numeric('Replicas', (row) => count(sum(of(row), 'replicas'))),
+            numeric('Size', (row) => bytes(sum(of(row), 'bytes'))),
           ],
           nodes,
           { label: 'Brokers', key: (row) => row.broker },
@@ -60,11 +58,11 @@ export const brokers = (visit) => {
         h('h2', 'Log directories'),
         table(
           [
-            { name: 'Directory', main: true, of: (row) => h('code', row.directory) },
-            { name: 'Broker', number: true, of: (row) => count(row.broker) },
+            mainColumn('Directory', (row) => h('code', row.directory)),
+            tally('Broker', 'broker'),
             { name: 'State', of: (row) => (row.error ? badge('critical', row.error) : badge('good', 'online')) },
-            { name: 'Replicas', number: true, of: (row) => count(row.replicas) },
-            { name: 'Size', number: true, of: (row) => bytes(row.bytes) },
+            tally('Replicas', 'replicas'),
+            numeric('Size', (row) => bytes(row.bytes)),
             { name: 'Disk usage', wide: true, of: (row) => Number(row.total) > 0 && [meter(row.total - row.usable, row.total), h('span.quiet', ` ${bytes(row.usable)} free`)] },
           ],
           disks,
@@ -75,8 +73,8 @@ export const brokers = (visit) => {
           h('h2', 'Open transactions'),
           table(
             [
-              { name: 'Transactional ID', main: true, of: (row) => row.id },
-              { name: 'Producer ID', number: true, of: (row) => String(row.producer_id) },
+              mainColumn('Transactional ID', (row) => row.id),
+              numeric('Producer ID', (row) => String(row.producer_id)),
               { name: 'Coordinator', of: (row) => `Broker ${row.coordinator}` },
             ],
             open,
@@ -86,10 +84,10 @@ export const brokers = (visit) => {
         h('h2', 'Controller quorum'),
         table(
           [
-            { name: 'Node', main: true, of: (row) => `Node ${row.node}` },
+            mainColumn('Node', (row) => `Node ${row.node}`),
             { name: 'Role', of: (row) => (row.leader ? badge('good', 'leader') : row.role) },
-            { name: 'Lag (records)', number: true, of: (row) => count(end - Number(row.end_offset)) },
-            { name: 'Epoch', number: true, of: (row) => count(row.epoch) },
+            numeric('Lag (records)', (row) => count(end - Number(row.end_offset))),
+            tally('Epoch', 'epoch'),
           ],
           quorum,
           { label: 'Controller quorum', key: (row) => `${row.node}${row.role}`, empty: 'The controller quorum is unavailable. For details, run `keld cluster health`' },

@@ -1,5 +1,3 @@
-// Time series charts with axes and values on hover, drawn by uPlot.
-
 import { h } from './dom.js';
 import { bytes, count, time } from './format.js';
 

@@ -1,9 +1,6 @@
-// The clusters of `keld console`: the switcher, and a page with the state of each.
-
 import { look, session } from './api.js';
 import { h } from './dom.js';
-import { count } from './format.js';
-import { badge, remedy, table, title } from './parts.js';
+import { badge, mainColumn, remedy, table, tally, title } from './parts.js';
 
 /**
  * @typedef {object} ClusterRow a row of `api/clusters`
@@ -42,10 +39,10 @@ const product = ({ is_keld: isKeld }) => (typeof isKeld === 'boolean' ? (isKeld 
 
 /** @type {import('./parts.js').Column<ClusterRow>[]} */
 const COLUMNS = [
-  { name: 'Cluster', main: true, of: (row) => [h('a', { href: clusterUrl(row.name, '') }, row.name), row.is_production && [' ', badge('warning', 'production')]] },
+  mainColumn('Cluster', (row) => [h('a', { href: clusterUrl(row.name, '') }, row.name), row.is_production && [' ', badge('warning', 'production')]]),
   { name: 'State', of: (row) => badge(STATE_KINDS[row.state], row.state) },
   { name: 'Software', of: product },
-  { name: 'Brokers', number: true, of: (row) => count(row.brokers) },
+  tally('Brokers', 'brokers'),
   { name: 'Connection', wide: true, of: (row) => row.error?.replace(`cluster ${row.name} is unreachable: `, '') ?? row.bootstrap },
 ];
 

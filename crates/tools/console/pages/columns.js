@@ -1,8 +1,6 @@
-// Columns of the record list: finds the fields of the loaded records, and lets the user choose some.
-
 import { h } from './dom.js';
 import { line, visible } from './format.js';
-import { dialog, field, input } from './parts.js';
+import { checkbox, dialog, field, input } from './parts.js';
 
 /**
  * @typedef {object} ListedRecord
@@ -68,7 +66,7 @@ export const chooseColumns = (records, chosen, apply) => {
   /** @param {string} name */
   const option = (name) => {
     const toggle = () => (selected.has(name) ? selected.delete(name) : selected.add(name));
-    return h('label.check', h('input', { type: 'checkbox', checked: selected.has(name), on: { change: toggle } }), h('code', visible(name)));
+    return checkbox(h('code', visible(name)), { checked: selected.has(name), on: { change: toggle } });
   };
   dialog({
     heading: 'Choose columns',

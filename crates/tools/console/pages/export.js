@@ -3,7 +3,7 @@
 import { records as read } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, counted } from './format.js';
-import { dialog, field, select } from './parts.js';
+import { checkbox, dialog, field, select } from './parts.js';
 
 /** @typedef {import('./columns.js').ListedRecord} ListedRecord */
 /** @typedef {{ text: string, records: number, left: number, all: number }} Chunk */
@@ -96,7 +96,7 @@ export const exportRecords = (visit, search, shown) => {
     changes: false,
     fields: [
       h('div.row', field('Records', select('scope', scopes)), field('Format', select('format', [['jsonl', 'JSON Lines'], ['csv', 'CSV']]))),
-      search.column.length > 0 && h('label.check', h('input', { type: 'checkbox', name: 'columns', checked: true }), 'Export the chosen columns instead of the value and headers'),
+      search.column.length > 0 && checkbox('Export the chosen columns instead of the value and headers', { name: 'columns', checked: true }),
       h('p.quiet', 'Records are exported whole, by partition and offset. In CSV, text that could run as a formula starts with an apostrophe.'),
       status,
     ],

@@ -26,7 +26,6 @@ const scaled = (value, step, units) => {
 export const bytes = (value) =>
   value === null || value === undefined ? NOTHING : scaled(Number(value), 1024, ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']);
 
-/** So many in a second. */
 export const rate = (value) => {
   if (value === null || value === undefined) return NOTHING;
   return value === 0 ? '0/s' : `${scaled(value, 1000, ['', 'k', 'M', 'G'])}/s`;
@@ -46,12 +45,10 @@ export const duration = (seconds) => {
   return shown.join(' ') || '0 s';
 };
 
-/** The zone that times are shown in. */
 export const zone = Intl.DateTimeFormat().resolvedOptions().timeZone || 'local time';
 
 const two = (number) => String(number).padStart(2, '0');
 
-/** A time in that zone, to the millisecond. */
 export const time = (ms) => {
   const at = new Date(Number(ms));
   if (ms === null || ms === undefined || Number(ms) < 0 || Number.isNaN(at.getTime())) return NOTHING;
@@ -68,7 +65,6 @@ export const visible = (text) =>
     .replace(CONTROLS, (sign) => `\\x${sign.charCodeAt(0).toString(16).padStart(2, '0')}`)
     .replace(/[\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]/g, (sign) => `⟨U+${sign.charCodeAt(0).toString(16).toUpperCase()}⟩`);
 
-/** One line of a text, for lists. */
 export const line = (text, most = 300) => visible(text.slice(0, most * 2).replace(/\s+/g, ' ')).slice(0, most);
 
 const TOKEN = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*|true|false|null|[{}[\],:]/g;
@@ -119,7 +115,6 @@ export const binary = (text, base64) => {
   return controls * 4 > Math.min(text.length, 1000) ? new TextEncoder().encode(text) : null;
 };
 
-/** Bytes as numbers and letters, sixteen a line. */
 export const dump = (data, most = 2048) => {
   const lines = [];
   for (let at = 0; at < Math.min(data.length, most); at += 16) {

@@ -1,9 +1,7 @@
-// Groups of every kind: how far they are behind, why they do not get on, and where they go on.
-
 import { look } from './api.js';
 import { h } from './dom.js';
 import { count, counted, duration } from './format.js';
-import { badge, button, dialog, filter, icon, pager, table, title, to } from './parts.js';
+import { anchor, badge, button, dialog, filter, icon, mainColumn, numeric, pager, quiet, table, tally, title, to } from './parts.js';
 import { resetOffsets } from './reset_offsets.js';
 import { causes, day } from './why.js';
 
@@ -36,14 +34,13 @@ class Trends {
     visit.draw();
   }
 
-  /** The trend as text, or null if it is unknown. */
   of(key) {
     return this.measured.get(key)?.replace('stands still', 'no progress') ?? null;
   }
 
   cell(key, lag) {
     if (lag === 0) return 'caught up';
-    return this.of(key) ?? (this.pending.has(key) ? h('span.quiet', 'measuring…') : '–');
+    return this.of(key) ?? (this.pending.has(key) ? quiet('measuring…') : '–');
   }
 }
 
@@ -52,7 +49,7 @@ export const groups = (visit) => {
   let lags = new Map();
   let [lagError, measuring] = [null, null];
   const trends = new Trends();
-  const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'group', skip: Number(visit.given.skip ?? 0) });
+  const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'group', skip: visit.skip });
   // Sorting by lag measures every group, not only those on the page.
   const isByLag = () => ['lag', 'behind_s'].includes(given().sort.replace('-', ''));
   const detail = async (signal) => {
@@ -90,11 +87,11 @@ export const groups = (visit) => {
       const of = (row) => lags.get(row.group);
       return [
         title('Consumer groups'),
-        h('div.tools', filter(match, (text) => change({ match: text }), 'Search groups'), h('span.quiet', counted(total, 'group'))),
+        h('div.tools', filter(match, (text) => change({ match: text }), 'Search groups'), quiet(counted(total, 'group'))),
         lagError && h('p.problem', icon('warning'), ` Cannot measure the consumer lag: ${lagError}`),
         table(
           [
-            { name: 'Group', by: 'group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
+            { name: 'Group', by: 'group', main: true, of: (row) => anchor('groups', row.group) },
             { name: 'State', by: 'state', of: (row) => state(row.state) },
             { name: 'Type', by: 'type', of: (row) => row.type?.toLowerCase() },
             { name: 'Consumer lag', by: 'lag', number: true, of: (row) => (of(row)?.lag === null ? h('span.quiet', { title: 'The group has no offsets, or its topics are deleted, offline or not visible to you' }, 'unknown') : count(of(row)?.lag)) },
@@ -104,7 +101,7 @@ export const groups = (visit) => {
           rows,
           { label: 'Consumer groups', key: (row) => row.group, sort, onSort: (by) => change({ sort: by }), empty: match ? `No groups match “${match}”.` : 'No consumer groups. Start one with `keld consume TOPIC -g billing`' },
         ),
-        pager({ total, skip, limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
+        pager({ total, skip, limit: LIMIT }, visit.turnPage),
       ];
     },
   };
@@ -169,26 +166,26 @@ export const group = (visit) => {
         h('h2', 'Partitions'),
         table(
           [
-            { name: 'Partition', main: true, of: (row) => h('a', { href: to('topics', row.topic, { partition: row.partition, from: 'offset', at: row.committed ?? 0 }) }, `${row.topic}-${row.partition}`) },
-            { name: 'Committed offset', number: true, of: (row) => (row.committed === null ? h('span.quiet', 'none') : count(row.committed)) },
-            { name: 'End offset', number: true, of: (row) => (row.end === null ? badge('warning', 'unavailable', 'The topic is deleted, offline or not visible to you') : count(row.end)) },
-            { name: 'Consumer lag', number: true, of: (row) => count(row.lag) },
-            { name: 'Time lag', number: true, of: (row) => behind(row.behind_s, row.lag) },
+            mainColumn('Partition', (row) => h('a', { href: to('topics', row.topic, { partition: row.partition, from: 'offset', at: row.committed ?? 0 }) }, `${row.topic}-${row.partition}`)),
+            numeric('Committed offset', (row) => (row.committed === null ? quiet('none') : count(row.committed))),
+            numeric('End offset', (row) => (row.end === null ? badge('warning', 'unavailable', 'The topic is deleted, offline or not visible to you') : count(row.end))),
+            tally('Consumer lag', 'lag'),
+            numeric('Time lag', (row) => behind(row.behind_s, row.lag)),
             { name: 'Trend', of: (row) => trends.cell(`${row.topic}-${row.partition}`, row.lag) },
-            { name: 'Consumer', of: (row) => row.member && h('span.quiet', who(row.member)) },
+            { name: 'Consumer', of: (row) => row.member && quiet(who(row.member)) },
             { name: '', of: (row) => row.end !== null && button('Reset…', () => resetOffsets(visit, found, row), { class: 'small', 'aria-label': `Reset partition ${row.topic}-${row.partition}` }) },
           ],
           found.partitions.slice(skip, skip + PARTITIONS_PER_PAGE),
           { label: 'Partitions', key: (row) => `${row.topic}-${row.partition}`, empty: 'This group has no committed offsets.' },
         ),
-        pager({ total, skip, limit: PARTITIONS_PER_PAGE }, (next) => visit.set({ skip: next || '' })),
+        pager({ total, skip, limit: PARTITIONS_PER_PAGE }, visit.turnPage),
         h('h2', 'Members'),
         table(
           [
-            { name: 'Member', main: true, of: (row) => row.instance ?? row.member },
+            mainColumn('Member', (row) => row.instance ?? row.member),
             { name: 'Client ID', of: (row) => row.client },
             { name: 'Host', of: (row) => row.host },
-            { name: 'Partitions', number: true, of: (row) => count(row.partitions) },
+            tally('Partitions', 'partitions'),
           ],
           members,
           { label: 'Members', key: (row) => row.member, empty: 'This group has no active members.' },

@@ -1,9 +1,7 @@
-// Dead letters: records that share groups gave up, and the way back.
-
 import { look } from './api.js';
 import { h } from './dom.js';
 import { count, counted } from './format.js';
-import { badge, button, dialog, table, title, to } from './parts.js';
+import { anchor, badge, button, dialog, mainColumn, numeric, table, tally, title } from './parts.js';
 
 export const letters = (visit) => {
   let rows = [];
@@ -30,10 +28,10 @@ export const letters = (visit) => {
       h('p.lead', 'Records that a share group rejected, or that reached the delivery count limit.'),
       table(
         [
-          { name: 'Share group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
-          { name: 'Dead-letter topic', of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
-          { name: 'Records', number: true, of: (row) => count(row.letters) },
-          { name: 'Not redriven', number: true, of: (row) => (row.waiting > 0 ? badge('warning', count(row.waiting)) : count(row.waiting)) },
+          mainColumn('Share group', (row) => anchor('groups', row.group)),
+          { name: 'Dead-letter topic', of: (row) => anchor('topics', row.topic) },
+          tally('Records', 'letters'),
+          numeric('Not redriven', (row) => (row.waiting > 0 ? badge('warning', count(row.waiting)) : count(row.waiting))),
           { name: '', of: (row) => row.waiting > 0 && button('Redrive…', () => redrive(row), { 'aria-label': `Redrive dead letters of ${row.group}` }) },
         ],
         rows,

@@ -1,9 +1,7 @@
-// The form that creates a cluster link, after a dry run that lists the topics to be mirrored.
-
 import { change as post } from './api.js';
 import { h } from './dom.js';
 import { count, counted } from './format.js';
-import { dialog, field, input, select, table } from './parts.js';
+import { dialog, field, input, mainColumn, select, table, tally } from './parts.js';
 
 /** @typedef {{ topic: string, partitions: number, mirror: string }} PlannedMirror */
 
@@ -58,8 +56,8 @@ const plan = (mirrors, total) => [
   h('p', `The link will mirror ${counted(total, 'topic')}${total > mirrors.length ? `, of which these are the first ${count(mirrors.length)}` : ''}. Mirrors are read-only until they are promoted.`),
   table(
     [
-      { name: 'Source topic', main: true, of: (row) => row.topic },
-      { name: 'Partitions', number: true, of: (row) => count(row.partitions) },
+      mainColumn('Source topic', (row) => row.topic),
+      tally('Partitions', 'partitions'),
       { name: 'Mirror topic', of: (row) => row.mirror },
     ],
     mirrors,

@@ -1,9 +1,7 @@
-// The dialog that makes mirror topics writable, by promotion or by failover. A dry run shows what is missing.
-
 import { change as post, session } from './api.js';
 import { h, morph } from './dom.js';
 import { counted, duration } from './format.js';
-import { dialog, field, icon, input, remedy, table } from './parts.js';
+import { checkbox, dialog, field, icon, input, mainColumn, numeric, remedy, table } from './parts.js';
 
 /** @typedef {{ topic: string, missing_records: number | null, missing_s: number | null }} Mirror */
 /** @typedef {{ answer: Mirror[], said: string }} Report */
@@ -37,7 +35,7 @@ export const promoteDialog = (visit, link, mode, done) => {
   const losesRecords = () => mode === 'failover' && selected().some((mirror) => mirror.missing_records !== 0);
   const preview = h('div.preview', h('p.quiet', 'Checking the link…'));
   const notes = h('div.preview', { 'aria-live': 'polite' });
-  const consent = h('label.check', { hidden: true }, h('input', { type: 'checkbox', name: 'consent' }), 'I accept that records may be lost');
+  const consent = checkbox('I accept that records may be lost', { name: 'consent' }, { hidden: true });
 
   /** @param {Mirror} mirror */
   const choice = ({ topic }) => {
@@ -45,7 +43,7 @@ export const promoteDialog = (visit, link, mode, done) => {
       if (!excluded.delete(topic)) excluded.add(topic);
       consent.hidden = !losesRecords();
     };
-    return h('label.check', h('input', { type: 'checkbox', checked: !excluded.has(topic), on: { change: toggle } }), topic);
+    return checkbox(topic, { checked: !excluded.has(topic), on: { change: toggle } });
   };
   let isShown = false;
   /** @param {Report} report */
@@ -57,9 +55,9 @@ export const promoteDialog = (visit, link, mode, done) => {
     notes.replaceChildren(...warnings(said.replaceAll('would wait for', 'Waiting for')));
     const rows = table(
       [
-        { name: 'Topic', main: true, of: choice },
-        { name: 'Lag', number: true, of: (row) => (row.missing_records === null ? 'unknown' : counted(row.missing_records, 'record')) },
-        { name: 'Time lag', number: true, of: (row) => duration(row.missing_s) },
+        mainColumn('Topic', choice),
+        numeric('Lag', (row) => (row.missing_records === null ? 'unknown' : counted(row.missing_records, 'record'))),
+        numeric('Time lag', (row) => duration(row.missing_s)),
       ],
       mirrors,
       { label: 'Topics that become writable', key: (row) => row.topic },

@@ -1,11 +1,9 @@
-// Links to other clusters: what would be lost if the other one were lost now, and who takes over.
-
 import { look } from './api.js';
 import { h } from './dom.js';
-import { count, counted, duration } from './format.js';
+import { counted, duration } from './format.js';
 import { linkForm } from './link_form.js';
 import { promoteDialog, warnings } from './link_promote.js';
-import { badge, button, dialog, table, title, to } from './parts.js';
+import { anchor, badge, button, dialog, mainColumn, numeric, table, tally, title, to } from './parts.js';
 
 const state = (row) => badge({ active: 'good', paused: 'quiet' }[row.state] ?? 'critical', row.state);
 
@@ -36,12 +34,12 @@ export const links = (visit) => {
       h('p.lead', 'A cluster link mirrors topics from another cluster and preserves their offsets.'),
       table(
         [
-          { name: 'Link', main: true, of: (row) => h('a', { href: to('links', row.link) }, row.link) },
+          mainColumn('Link', (row) => anchor('links', row.link)),
           { name: 'State', of: state },
           { name: 'Source', wide: true, of: (row) => row.source },
-          { name: 'Topics', number: true, of: (row) => count(row.topics) },
-          { name: 'Lag', number: true, of: (row) => missing(row.behind_records) },
-          { name: 'Time lag', number: true, of: (row) => duration(row.behind_s) },
+          tally('Topics', 'topics'),
+          numeric('Lag', (row) => missing(row.behind_records)),
+          numeric('Time lag', (row) => duration(row.behind_s)),
           { name: '', wide: true, of: (row) => row.what },
         ],
         rows,
@@ -97,11 +95,11 @@ export const link = (visit) => {
       warnings([notes, ...found.unsynced_groups.map((row) => `The offsets of group ${row.group} are not synced: ${row.what}`).filter((text) => !notes.includes(text.slice(1)))].join('\n')),
       table(
         [
-          { name: 'Topic', main: true, of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
+          mainColumn('Topic', (row) => anchor('topics', row.topic)),
           { name: 'State', of: (row) => row.state },
-          { name: 'Partitions', number: true, of: (row) => count(row.partitions) },
-          { name: 'Lag', number: true, of: (row) => count(row.behind_records) },
-          { name: 'Time lag', number: true, of: (row) => duration(row.behind_s) },
+          tally('Partitions', 'partitions'),
+          tally('Lag', 'behind_records'),
+          numeric('Time lag', (row) => duration(row.behind_s)),
           { name: '', wide: true, of: (row) => row.what },
         ],
         found.topics,

@@ -1,5 +1,3 @@
-// The login page: password, single sign-on or client certificate, and logging out.
-
 import { begin, change, session } from './api.js';
 import { h } from './dom.js';
 import { button, field, input, values } from './parts.js';

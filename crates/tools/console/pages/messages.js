@@ -1,11 +1,9 @@
-// Records of a topic: the newest, from any place on, those that somebody seeks, and as they come.
-
 import { records as read } from './api.js';
 import { cells, chooseColumns, formatColumns, parseColumns } from './columns.js';
 import { h } from './dom.js';
 import { exportRecords } from './export.js';
 import { asNumber, binary, bytes, count, counted, dump, json, line, time, visible, zone } from './format.js';
-import { badge, button, copier, icon, input, select, to, values } from './parts.js';
+import { badge, button, checkbox, copier, icon, input, select, to, values } from './parts.js';
 import { write } from './write.js';
 
 // Records that stay on the page while others come.
@@ -16,6 +14,8 @@ const SHOWN_MAX = 1_000_000;
 const WHOLE_MAX = 64 * 1024 * 1024;
 
 const WAYS = [['newest', 'Newest first'], ['live', 'Live tail'], ['beginning', 'Oldest first'], ['offset', 'From offset'], ['time', 'From timestamp']];
+
+const UNSET = { from: '', at: '', partition: '', find: '', where: '', raw: '', exact: '', committed: '', keys: '', valueFormat: '' };
 
 const DECODERS = [['', 'automatic'], ['int', 'int'], ['long', 'long'], ['double', 'double'], ['uuid', 'UUID'], ['msgpack', 'MessagePack']];
 
@@ -38,7 +38,6 @@ const preview = (record, name) => {
   return asNumber(data) ? [asNumber(data), h('i.quiet', ` (${size})`)] : h('i.quiet', `${size} of binary data`);
 };
 
-/** Data whole: in lines where they are JSON, as numbers where they are no text. */
 const data = (record, name) => {
   if (record[name] === null) return h('p.quiet', 'null');
   const all = binary(record[name], record[`${name}_base64`]);
@@ -48,7 +47,6 @@ const data = (record, name) => {
   return h('pre', { tabindex: '0' }, json(text) ?? visible(text));
 };
 
-/** All of a record of which a list may have the first part. */
 const fetched = async (topic, record, decoding, signal) => {
   let [found, trouble] = [null, null];
   const on = {
@@ -78,10 +76,7 @@ export const messages = (visit, topic) => {
   let searched = null;
   const open = new Set();
   const whole = new Map();
-  const given = () => {
-    const { from = 'newest', at = '', partition = '', find = '', where = '', raw = '', exact = '', committed = '', keys = '', values: valueFormat = '' } = visit.given;
-    return { from, at, partition, find, where, raw, exact, committed, keys, valueFormat };
-  };
+  const given = () => ({ ...UNSET, from: 'newest', ...visit.given });
 
   const asked = () => {
     const { from, at, partition, find, where, raw, exact, committed, keys, valueFormat } = given();
@@ -139,7 +134,7 @@ export const messages = (visit, topic) => {
 
   const search = (event) => {
     event.preventDefault();
-    Object.assign(visit.given, { from: '', at: '', partition: '', find: '', where: '', raw: '', exact: '', committed: '' }, values(event.target));
+    Object.assign(visit.given, UNSET, values(event.target));
     if (visit.given.from === 'newest') visit.given.from = '';
     history.replaceState(null, '', to(...visit.parts, visit.given));
     start();
@@ -261,11 +256,11 @@ export const messages = (visit, topic) => {
       h('button.primary', { type: 'submit' }, 'Search'),
       h(
         'div.second',
-        h('label.check', h('input', { type: 'checkbox', name: 'exact', value: 'true', checked: exact === 'true' }), 'Match case'),
-        h('label.check', { title: 'Do not deserialize with schemas' }, h('input', { type: 'checkbox', name: 'raw', value: 'true', checked: raw === 'true' }), 'Raw data'),
-        h('label.check', { title: 'Hide the records of aborted and open transactions' }, h('input', { type: 'checkbox', name: 'committed', value: 'true', checked: committed === 'true' }), 'Committed only'),
+        checkbox('Match case', { name: 'exact', value: 'true', checked: exact === 'true' }),
+        checkbox('Raw data', { name: 'raw', value: 'true', checked: raw === 'true' }, { title: 'Do not deserialize with schemas' }),
+        checkbox('Committed only', { name: 'committed', value: 'true', checked: committed === 'true' }, { title: 'Hide the records of aborted and open transactions' }),
         decoder('keys', 'Key', keys),
-        decoder('values', 'Value', valueFormat),
+        decoder('valueFormat', 'Value', valueFormat),
         progress(),
         h('span.buttons', { 'data-key': 'list-actions' }, button('Columns…', () => chooseColumns(found, columns, setColumns)), button('Export…', () => exportRecords(visit, searched, found))),
       ),

@@ -1,16 +1,13 @@
-// Partition reassignments in progress, self-balancing and the rebalance plan.
-
 import { look, session } from './api.js';
 import { balancerState, moveColumns, partitionOf, recentMoves } from './balancer.js';
 import { h } from './dom.js';
 import { bytes, count, counted, duration, time } from './format.js';
-import { badge, button, dialog, field, input, needsKeld, remedy, table, tile, title } from './parts.js';
+import { badge, button, dialog, field, input, mainColumn, needsKeld, numeric, remedy, table, tile, title } from './parts.js';
 
 // A manual plan looks at every partition, so it is renewed only now and then.
 const PLAN_EVERY = 60_000;
 const SHOWN = 200;
 
-/** The plan of self-balancing, in the form of a manual one. */
 const advisedPlan = (status) => ({ advised: true, leaders: [], leaders_total: 0, moves: status.plan, moves_total: status.planned_moves, bytes: status.planned_bytes, notes: [] });
 
 export const moves = (visit) => {
@@ -86,10 +83,10 @@ export const moves = (visit) => {
         h('h2', 'In progress'),
         table(
           [
-            { name: 'Partition', main: true, of: (row) => row.partition },
+            mainColumn('Partition', (row) => row.partition),
             { name: 'Adding replicas', of: (row) => ids(row.adding) },
             { name: 'Removing replicas', of: (row) => ids(row.removing) },
-            { name: 'Size', number: true, of: (row) => bytes(row.bytes) },
+            numeric('Size', (row) => bytes(row.bytes)),
             { name: 'Progress', of: (row) => row.copied_percent !== null && [h('progress', { max: 100, value: row.copied_percent, 'aria-label': 'Progress' }), ` ${row.copied_percent}%`] },
             ...(reasons.size > 0 ? [{ name: 'Reason', wide: true, of: (row) => h('span.reason', reasons.get(row.partition) ?? 'manual') }] : []),
           ],

@@ -1,15 +1,12 @@
-// The health of the whole platform, with consumer lag, disk use and traffic.
-
 import { look, session } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, counted, duration, rate, visible } from './format.js';
-import { findings, icon, meter, needsKeld, table, tile, to } from './parts.js';
+import { anchor, findings, icon, mainColumn, meter, needsKeld, numeric, table, tally, tile, to } from './parts.js';
 import { day } from './why.js';
 
 /** The maximum number of log directories shown. The Brokers page lists all. */
 const DISKS_MAX = 6;
 
-/** For each area of a finding, the page with its details and the text of the link. */
 const AREAS = {
   disks: ['brokers', 'Show log directories'],
   pipes: ['pipes', 'Show pipes'],
@@ -61,11 +58,11 @@ const lagTile = ({ lag }) => {
 const lagTable = ({ lag }) => {
   const groups = lag?.furthest_behind ?? [];
   const columns = [
-    { name: 'Group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, visible(row.group)) },
-    { name: 'Topic', of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
-    { name: 'Members', number: true, of: (row) => count(row.members) },
-    { name: 'Lag', number: true, of: (row) => count(row.lag) },
-    { name: 'Oldest unread', number: true, of: (row) => duration(row.behind_s) },
+    mainColumn('Group', (row) => h('a', { href: to('groups', row.group) }, visible(row.group))),
+    { name: 'Topic', of: (row) => anchor('topics', row.topic) },
+    tally('Members', 'members'),
+    tally('Lag', 'lag'),
+    numeric('Oldest unread', (row) => duration(row.behind_s)),
     session.is_keld && { name: 'Trend', of: (row) => TRENDS[row.trend] ?? 'measuring' },
   ];
   return groups.length > 0 && [h('h2', 'Consumer lag'), table(columns.filter(Boolean), groups, { label: 'Consumer lag', key: (row) => row.group })];
@@ -73,11 +70,11 @@ const lagTable = ({ lag }) => {
 
 const diskTable = ({ disks }) => {
   const columns = [
-    { name: 'Log directory', main: true, of: (row) => row.directory },
-    { name: 'Broker', number: true, of: (row) => count(row.broker) },
+    mainColumn('Log directory', (row) => row.directory),
+    tally('Broker', 'broker'),
     { name: 'Volume used', wide: true, of: (row) => [Boolean(row.total_bytes) && meter(row.total_bytes - row.free_bytes, row.total_bytes), usedPercent(row)] },
-    { name: 'Free', number: true, of: (row) => bytes(row.free_bytes) },
-    { name: 'Logs', number: true, of: (row) => bytes(row.log_bytes) },
+    numeric('Free', (row) => bytes(row.free_bytes)),
+    numeric('Logs', (row) => bytes(row.log_bytes)),
   ];
   return (
     disks.length > 0 && [
@@ -134,11 +131,11 @@ export const overview = (visit) => {
           h('h2', 'Busiest topics'),
           table(
             [
-              { name: 'Topic', main: true, of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
-              { name: 'Produce rate', number: true, of: (row) => rate(row.records_per_s) },
-              { name: 'Growth', number: true, of: (row) => (row.bytes_per_s === null ? '–' : `${bytes(row.bytes_per_s)}/s`) },
-              { name: 'Records', number: true, of: (row) => count(row.records) },
-              { name: 'Size', number: true, of: (row) => bytes(row.bytes) },
+              mainColumn('Topic', (row) => anchor('topics', row.topic)),
+              numeric('Produce rate', (row) => rate(row.records_per_s)),
+              numeric('Growth', (row) => (row.bytes_per_s === null ? '–' : `${bytes(row.bytes_per_s)}/s`)),
+              tally('Records', 'records'),
+              numeric('Size', (row) => bytes(row.bytes)),
             ],
             busy,
             { label: 'Busiest topics', key: (row) => row.topic, empty: 'No topics. Create one with `keld topic create greetings`' },

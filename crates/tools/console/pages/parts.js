@@ -1,5 +1,3 @@
-// What pages are made of.
-
 import { session } from './api.js';
 import { h } from './dom.js';
 import { bytes, count } from './format.js';
@@ -49,7 +47,6 @@ const copied = async (text, from) => {
 export const copier = (text, label = 'Copy') =>
   h('button.copy', { type: 'button', 'aria-label': label, title: label, on: { click: (event) => copied(text, event.currentTarget) } }, icon('copy'));
 
-/** The command that says the same as a page. */
 export const command = (text) =>
   text && h('div.command', h('span.prompt', { 'aria-hidden': 'true' }, '$'), h('code', { tabindex: '0' }, text), copier(text, 'Copy command'));
 
@@ -69,6 +66,15 @@ export const needsKeld = (feature, advice) => {
  * @template Row
  * @typedef {{ name: any, of: (row: Row, index: number) => any, by?: string, main?: boolean, number?: boolean, wide?: boolean }} Column
  */
+
+/** @type {(name: string, of: (row: any) => unknown) => Column<any>} */
+export const numeric = (name, of) => ({ name, of, number: true });
+
+/** @type {typeof numeric} */
+export const mainColumn = (name, of) => ({ name, of, main: true });
+
+/** A column with the whole number in a row's `field`. */
+export const tally = (name, field) => numeric(name, (row) => count(row[field]));
 
 /** A table. On narrow screens each row becomes a card, in which a `wide` column takes a whole line.
  * @template [Row=any]
@@ -96,7 +102,6 @@ export const table = (columns, rows, { label, empty = 'No results.', key, sort, 
   return h('div.scroll', h('table', { 'aria-label': label }, h('thead', h('tr', head)), h('tbody', body)));
 };
 
-/** Where in a long list this is. */
 export const pager = ({ total, skip, limit }, go) => {
   if (total === null || total === undefined || total <= limit) return null;
   const last = Math.min(skip + limit, total);
@@ -109,7 +114,6 @@ export const pager = ({ total, skip, limit }, go) => {
   );
 };
 
-/** A field that filters what is shown, a moment after the last letter. */
 export const filter = (value, change, label) => {
   let timer;
   const input = (event) => {
@@ -128,13 +132,18 @@ export const field = (label, input, hint) => {
 
 export const input = (name, props = {}) => h('input', { name, autocomplete: 'off', spellcheck: 'false', ...props });
 
+export const quiet = (...content) => h('span.quiet', ...content);
+
+export const anchor = (section, name) => h('a', { href: to(section, name) }, name);
+
+export const checkbox = (text, props, label = {}) => h('label.check', label, h('input', { type: 'checkbox', ...props }), text);
+
 export const select = (name, options, value, props = {}) =>
   h('select', { name, ...props }, options.map(([key, text]) => h('option', { value: key, selected: String(key) === String(value ?? '') }, text)));
 
 export const tile = (label, value, href, more) =>
   h(href ? 'a.tile' : 'div.tile', { href }, h('span.value', value), h('span.label', label), more && h('span.more', more));
 
-/** How full something is. */
 export const meter = (used, total) => {
   const part = total > 0 ? Math.min(1, Math.max(0, used / total)) : 0;
   const kind = part > 0.9 ? 'critical' : part > 0.8 ? 'warning' : 'good';
@@ -142,7 +151,6 @@ export const meter = (used, total) => {
   return h('div.meter', { role: 'img', 'aria-label': text, title: text }, h(`span.${kind}`, { css: { width: `${(part * 100).toFixed(1)}%` } }));
 };
 
-/** The last values as a line, with their range on hover. */
 export const spark = (values, format = count) => {
   if (values.length < 2) return null;
   const most = Math.max(...values, 1);
@@ -151,7 +159,6 @@ export const spark = (values, format = count) => {
   return h('span', { title: range }, h('svg.spark', { viewBox: '0 0 60 16', 'aria-hidden': 'true' }, h('polyline', { points: points.join(' ') })));
 };
 
-/** What of a partition is where: who leads, who is in sync, who is not. */
 export const replica = (partition, broker) => {
   if (partition.leader === broker) return h('span.replica.leader', { title: `Broker ${broker} is the leader` }, 'L');
   if (partition.isr.includes(broker)) return h('span.replica.sync', { title: `Broker ${broker} is in sync` }, '✓');
@@ -176,7 +183,6 @@ export const tabs = (current, all) =>
 
 export const title = (text, ...more) => h('header.title', h('h1', text), more);
 
-/** The values of a form. */
 export const values = (form) => Object.fromEntries(new FormData(form));
 
 /** Opens a modal form that names the cluster. It closes unless `act` returns false or fails.

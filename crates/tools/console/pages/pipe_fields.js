@@ -17,7 +17,6 @@ import { button, icon, input, select } from './parts.js';
 
 let fieldCount = 0;
 
-/** A labelled control with its description and its errors. */
 export class Field {
   isTouched = false;
   hasErrors = false;

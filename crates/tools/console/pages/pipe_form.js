@@ -1,5 +1,3 @@
-// The form that creates or edits a pipe, generated from the settings of its connector.
-
 import { change as post, look } from './api.js';
 import { h } from './dom.js';
 import { counted } from './format.js';

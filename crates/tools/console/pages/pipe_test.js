@@ -1,9 +1,7 @@
-// The part of the pipe form that shows what the transforms do to sample records.
-
 import { session } from './api.js';
 import { h } from './dom.js';
 import { count, visible } from './format.js';
-import { badge, button, field } from './parts.js';
+import { badge, button, field, quiet } from './parts.js';
 
 /** @typedef {{ step: string, text: string | null, truncated: boolean }} Step `text` is null if the step changed nothing */
 /** @typedef {{ steps: Step[], outcome: keyof typeof OUTCOMES, destination: Record<string, string> }} TestedRecord */
@@ -35,9 +33,9 @@ const tested = ({ steps, outcome, destination }, index) => {
   const hasOutput = (/** @type {number} */ place) => outcome !== 'dropped' || place < steps.length - 1;
   return h(
     'li',
-    h('p', h('b', `Record ${index + 1} `), badge(OUTCOMES[outcome][0], OUTCOMES[outcome][1]), target && h('span.quiet', ` to ${target}`)),
+    h('p', h('b', `Record ${index + 1} `), badge(OUTCOMES[outcome][0], OUTCOMES[outcome][1]), target && quiet(` to ${target}`)),
     steps.map(({ step, text, truncated }, place) => [
-      step && h('p.step', h('code', visible(step)), text === null && h('span.quiet', ' no change')),
+      step && h('p.step', h('code', visible(step)), text === null && quiet(' no change')),
       text !== null && hasOutput(place) && h('pre', visible(text), truncated && h('i.quiet', ' … truncated')),
     ]),
   );

@@ -1,9 +1,7 @@
-// Pipes: what brings events in, and records out.
-
 import { look } from './api.js';
 import { h } from './dom.js';
-import { count, time } from './format.js';
-import { badge, button, dialog, table, title, to } from './parts.js';
+import { time } from './format.js';
+import { anchor, badge, button, dialog, mainColumn, table, tally, title, to } from './parts.js';
 import { pipeForm } from './pipe_form.js';
 
 const state = (word) => badge({ running: 'good', paused: 'quiet', failed: 'critical' }[word] ?? 'warning', word);
@@ -22,13 +20,13 @@ export const pipes = (visit) => {
       h('p.lead', 'A pipe is a built-in connector that moves data between topics and other systems.'),
       table(
         [
-          { name: 'Pipe', main: true, of: (row) => h('a', { href: to('pipes', row.pipe) }, row.pipe) },
+          mainColumn('Pipe', (row) => anchor('pipes', row.pipe)),
           { name: 'State', of: (row) => state(row.state) },
           { name: 'Source', of: (row) => row.from },
           { name: 'Destination', of: (row) => row.to },
-          { name: 'Written', number: true, of: (row) => count(row.written) },
-          { name: 'Dropped', number: true, of: (row) => count(row.shed) },
-          { name: 'Errors', number: true, of: (row) => count(row.errors) },
+          tally('Written', 'written'),
+          tally('Dropped', 'shed'),
+          tally('Errors', 'errors'),
           { name: '', of: (row) => row.what_is_wrong },
         ],
         rows,
@@ -75,10 +73,10 @@ export const pipe = (visit) => {
       h('h2', 'Nodes'),
       table(
         [
-          { name: 'Node', main: true, of: (row) => row.node },
+          mainColumn('Node', (row) => row.node),
           { name: 'State', of: (row) => state(row.state) },
           { name: 'Since', of: (row) => h('span.when', time(row.since)) },
-          { name: 'Restarts', number: true, of: (row) => count(row.restarts) },
+          tally('Restarts', 'restarts'),
           { name: 'Listen address', of: (row) => row.at.join(', ') },
         ],
         found.nodes,
@@ -87,18 +85,18 @@ export const pipe = (visit) => {
       h('h2', 'Events'),
       table(
         [
-          { name: 'Class', main: true, of: (row) => row.class },
+          mainColumn('Class', (row) => row.class),
           { name: 'Node', of: (row) => row.node },
-          { name: 'Written', number: true, of: (row) => count(row.written) },
-          { name: 'Dropped', number: true, of: (row) => count(row.shed) },
-          { name: 'Errors', number: true, of: (row) => count(row.errors) },
+          tally('Written', 'written'),
+          tally('Dropped', 'shed'),
+          tally('Errors', 'errors'),
         ],
         found.counts,
         { label: 'Events', key: (row) => `${row.class}${row.node}`, empty: 'No events yet.' },
       ),
       h('h2', 'Configuration'),
       h('div.detail', h('pre', Object.entries(found.settings).map((pair) => pair.join('=')).join('\n'))),
-      h('p.quiet', 'Failed records go to the dead-letter topic ', h('a', { href: to('topics', found.errors_topic) }, found.errors_topic), '.'),
+      h('p.quiet', 'Failed records go to the dead-letter topic ', anchor('topics', found.errors_topic), '.'),
     ],
   };
 };

@@ -1,10 +1,8 @@
-// The dialog that resets a group's offsets: in all its topics, in one topic, or in single partitions.
-
 import { change as post } from './api.js';
 import { h } from './dom.js';
-import { count, counted } from './format.js';
+import { counted } from './format.js';
 import { warnings } from './link_promote.js';
-import { dialog, field, icon, input, select, table } from './parts.js';
+import { dialog, field, icon, input, mainColumn, select, table, tally } from './parts.js';
 
 /** @typedef {{ topic: string, partition: number, from: number | null, to: number }} OffsetChange */
 
@@ -40,9 +38,9 @@ export const previewWarnings = (said = '') => warnings(said.split('\n').filter((
 const changeTable = (changes) => [
   table(
     [
-      { name: 'Partition', main: true, of: (row) => `${row.topic}-${row.partition}` },
-      { name: 'Current offset', number: true, of: (row) => count(row.from) },
-      { name: 'New offset', number: true, of: (row) => count(row.to) },
+      mainColumn('Partition', (row) => `${row.topic}-${row.partition}`),
+      tally('Current offset', 'from'),
+      tally('New offset', 'to'),
     ],
     changes.slice(0, PREVIEW_ROWS_MAX),
     { label: 'Offset changes' },

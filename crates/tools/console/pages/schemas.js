@@ -1,9 +1,7 @@
-// Schemas: subjects, their versions side by side, and new ones.
-
 import { change as post, look } from './api.js';
 import { h } from './dom.js';
 import { count, counted, visible } from './format.js';
-import { badge, button, copier, dialog, field, filter, input, pager, select, table, title, to } from './parts.js';
+import { anchor, badge, button, copier, dialog, field, filter, input, pager, quiet, select, table, title, to } from './parts.js';
 
 const LIMIT = 50;
 
@@ -23,7 +21,6 @@ const lines = (schema) => {
   }
 };
 
-/** Pairs of lines: the same, or only on one side. */
 const compared = (one, two) => {
   if (one.length * two.length > LINES_MAX * LINES_MAX) return [...one.map((line) => [line, null]), ...two.map((line) => [null, line])];
   // The longest common part, by the lengths of those of the rests.
@@ -72,7 +69,7 @@ const register = (visit, subject, latest) => {
 
 export const schemas = (visit) => {
   let [rows, total] = [[], 0];
-  const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'subject', skip: Number(visit.given.skip ?? 0) });
+  const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'subject', skip: visit.skip });
   return {
     title: 'Schemas',
     every: 15_000,
@@ -86,10 +83,10 @@ export const schemas = (visit) => {
       const change = (changes) => visit.set({ skip: '', ...changes });
       return [
         title('Schemas', button('Register schema', () => register(visit, null, null), { class: 'primary' })),
-        h('div.tools', filter(match, (text) => change({ match: text }), 'Search subjects and schemas'), h('span.quiet', counted(total, 'subject'))),
+        h('div.tools', filter(match, (text) => change({ match: text }), 'Search subjects and schemas'), quiet(counted(total, 'subject'))),
         table(
           [
-            { name: 'Subject', by: 'subject', main: true, of: (row) => h('a', { href: to('schemas', row.subject) }, row.subject) },
+            { name: 'Subject', by: 'subject', main: true, of: (row) => anchor('schemas', row.subject) },
             { name: 'Latest version', by: 'version', number: true, of: (row) => count(row.version) },
             { name: 'Schema ID', by: 'id', number: true, of: (row) => count(row.id) },
             { name: 'Format', by: 'schemaType', of: (row) => row.schemaType ?? 'AVRO' },
@@ -97,7 +94,7 @@ export const schemas = (visit) => {
           rows,
           { label: 'Subjects', key: (row) => row.subject, sort, onSort: (by) => change({ sort: by }), empty: match ? `No subjects match “${match}”.` : 'No schemas. Register one with `keld schema register orders-value order.avsc`' },
         ),
-        pager({ total, skip, limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
+        pager({ total, skip, limit: LIMIT }, visit.turnPage),
       ];
     },
   };
@@ -142,7 +139,7 @@ export const subject = (visit) => {
         title(
           name,
           badge('note', later.schemaType ?? 'AVRO'),
-          h('span.quiet', `ID ${later.id}`),
+          quiet(`ID ${later.id}`),
           button('New version', () => register(visit, name, later), { class: 'primary' }),
           button('Delete', () =>
             dialog({

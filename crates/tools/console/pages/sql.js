@@ -1,10 +1,8 @@
-// The SQL page: an editor with completion and history, the result with a chart, export and cancel.
-
 import { records as read } from './api.js';
 import { h } from './dom.js';
 import { FILE_BYTES_MAX, save } from './export.js';
 import { bytes, count, counted } from './format.js';
-import { button, remedy, title, to } from './parts.js';
+import { button, checkbox, remedy, title, to } from './parts.js';
 import { catalog, identifier } from './sql_catalog.js';
 import { resultChart, resultTable } from './sql_results.js';
 
@@ -181,7 +179,7 @@ export const sql = (visit) => {
         button('Export CSV', () => exportAs('csv'), { disabled }),
         button('Export JSON Lines', () => exportAs('jsonl'), { disabled }),
         historyMenu(),
-        h('label.check', h('input', { type: 'checkbox', on: { change } }), 'Skip bad records'),
+        checkbox('Skip bad records', { on: { change } }),
       ),
       suggested(),
     );

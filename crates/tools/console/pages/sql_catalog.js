@@ -1,8 +1,6 @@
-// The tables and columns of the SQL page: their list, and the completion of their names.
-
 import { records as read } from './api.js';
 import { h } from './dom.js';
-import { button } from './parts.js';
+import { button, quiet } from './parts.js';
 
 /** @typedef {string[][]} Rows Names, each with its kind or type. */
 
@@ -79,8 +77,8 @@ export const catalog = (draw) => {
       'li',
       { 'data-key': table },
       button(table, () => toggle(table), { 'aria-expanded': String(opened === table) }),
-      h('span.quiet', ` ${kind}`),
-      opened === table && h('ul', (columns.get(table) ?? []).map(([name, type]) => h('li', name, h('span.quiet', ` ${type}`)))),
+      quiet(` ${kind}`),
+      opened === table && h('ul', (columns.get(table) ?? []).map(([name, type]) => h('li', name, quiet(` ${type}`)))),
     );
 
   return {

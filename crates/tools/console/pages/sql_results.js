@@ -1,5 +1,3 @@
-// Shows the rows of a SQL query as a table and, where their shape allows, as a chart.
-
 import { chart } from './chart.js';
 import { h } from './dom.js';
 import { visible } from './format.js';

@@ -1,5 +1,3 @@
-// The line below a topic's title: its cleanup policy, its retention and, if it is tiered, where its data is.
-
 import { look } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, duration } from './format.js';

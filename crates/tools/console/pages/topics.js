@@ -1,18 +1,14 @@
-// Topics: a list of any length, and one of them with its records, partitions, readers and settings.
-
 import { change as post, look } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, counted, rate } from './format.js';
 import { messages } from './messages.js';
-import { badge, button, dialog, field, filter, input, pager, remedy, replica, spark, table, tabs, title, to } from './parts.js';
+import { anchor, badge, button, checkbox, dialog, field, filter, input, mainColumn, numeric, pager, quiet, remedy, replica, spark, table, tabs, tally, title, to } from './parts.js';
 import { previewWarnings } from './reset_offsets.js';
 import { loadConfigs, loadTiering, topicFacts } from './topic_facts.js';
 import { whyOf } from './why.js';
 
 const LIMIT = 50;
-// Rates that are drawn behind the last one.
 const KEPT = 20;
-// More partitions than these are shown page by page.
 const PARTITIONS = 200;
 
 // A rate needs two samples. The first view takes its second one after this many milliseconds.
@@ -20,7 +16,6 @@ const FIRST_SAMPLE_MS = 1000;
 
 const pause = () => new Promise((resolve) => setTimeout(resolve, FIRST_SAMPLE_MS));
 
-/** Produce rates, computed from consecutive samples of end offsets. */
 class Rates {
   before = new Map();
   kept = new Map();
@@ -43,16 +38,14 @@ class Rates {
     return this.before.has(key) && !this.kept.has(key);
   }
 
-  /** The latest rate, after a line of the earlier ones. */
   cell(key) {
     const kept = this.kept.get(key) ?? [];
-    return this.isMeasuring(key) ? h('span.quiet', 'measuring…') : [spark(kept, rate), rate(kept.at(-1))];
+    return this.isMeasuring(key) ? quiet('measuring…') : [spark(kept, rate), rate(kept.at(-1))];
   }
 }
 
 const sum = (rows, of) => rows.reduce((all, row) => all + Number(of(row) ?? 0), 0);
 
-/** What the partitions of a topic come to. */
 const summed = (rows) => ({
   partitions: rows.length,
   replicas: Math.max(0, ...rows.map((row) => row.replicas.length)),
@@ -68,12 +61,14 @@ const state = ({ leaderless, behind }) => {
   return badge('good', 'in sync');
 };
 
+const nameInput = (name) => input(name, { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,249}', title: 'Use letters, digits, dots, hyphens and underscores' });
+
 const create = (visit) =>
   dialog({
     heading: 'Create topic',
     action: 'Create',
     fields: [
-      field('Name', input('topic', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,249}', title: 'Use letters, digits, dots, hyphens and underscores' })),
+      field('Name', nameInput('topic')),
       h('div.row', field('Partitions', input('partitions', { type: 'number', min: 1, placeholder: 'Broker default' })), field('Replication factor', input('replicas', { type: 'number', min: 1, placeholder: 'Broker default' }))),
       field('Configuration', h('textarea', { name: 'config', rows: 3, spellcheck: 'false', placeholder: 'retention.ms=86400000' }), 'One name=value per line.'),
     ],
@@ -99,9 +94,6 @@ const undelete = (visit) =>
     },
   });
 
-const newName = () => field('New name', input('to', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,249}', title: 'Use letters, digits, dots, hyphens and underscores' }));
-
-/** Renames or copies a topic, and opens the result. */
 const relocate = async (visit, operation, given) => {
   const { answer, said } = await post(`topics/${operation}`, given);
   visit.go('topics', given.to);
@@ -115,8 +107,8 @@ const rename = (visit, name) =>
     danger: true,
     fields: [
       h('p', 'Stop its consumers first. Producers fail until they use the new name. ACLs, pipes and views keep the old name.'),
-      newName(),
-      h('label.check', h('input', { type: 'checkbox', name: 'block' }), 'Stop clients from creating the old name again'),
+      field('New name', nameInput('to')),
+      checkbox('Stop clients from creating the old name again', { name: 'block' }),
     ],
     act: ({ to: target, block }) => relocate(visit, 'rename', { topic: name, to: target, block_old_name: Boolean(block) }),
   });
@@ -125,14 +117,14 @@ const copy = (visit, name) =>
   dialog({
     heading: `Copy topic ${name}`,
     action: 'Copy',
-    fields: [h('p', remedy('This copies its records, configuration and schemas. For a large topic, `keld topic copy` shows the progress.')), newName()],
+    fields: [h('p', remedy('This copies its records, configuration and schemas. For a large topic, `keld topic copy` shows the progress.')), field('New name', nameInput('to'))],
     act: ({ to: target }) => relocate(visit, 'copy', { topic: name, to: target }),
   });
 
 export const topics = (visit) => {
   let [rows, total, more, sizes] = [[], 0, new Map(), new Map()];
   const rates = new Rates();
-  const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'topic', skip: Number(visit.given.skip ?? 0), all: visit.given.all === 'true' });
+  const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'topic', skip: visit.skip, all: visit.given.all === 'true' });
   const isBySize = () => !['topic', '-topic', 'partitions', '-partitions'].includes(given().sort);
   const detail = async (signal, isRepeat = false) => {
     const names = rows.map((row) => row.topic);
@@ -164,29 +156,28 @@ export const topics = (visit) => {
       const change = (changes) => visit.set({ skip: '', ...changes });
       const of = (row) => more.get(row.topic);
       const columns = [
-        { name: 'Topic', by: 'topic', main: true, of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
+        { name: 'Topic', by: 'topic', main: true, of: (row) => anchor('topics', row.topic) },
         { name: 'Partitions', by: 'partitions', number: true, of: (row) => count(row.partitions) },
-        { name: 'Replicas', of: (row) => of(row) && [state(of(row)), h('span.quiet', ` ×${of(row).replicas}`)] },
+        { name: 'Replicas', of: (row) => of(row) && [state(of(row)), quiet(` ×${of(row).replicas}`)] },
         { name: 'Records', by: 'records', number: true, of: (row) => count(of(row) ? of(row).records : row.records) },
         { name: 'Size', by: 'bytes', number: true, of: (row) => bytes(sizes.get(row.topic) ?? row.bytes) },
-        { name: 'Produce rate', number: true, of: (row) => rates.cell(row.topic) },
+        numeric('Produce rate', (row) => rates.cell(row.topic)),
       ];
       return [
         title('Topics', button('Undelete…', () => undelete(visit)), button('Create topic', () => create(visit), { class: 'primary' })),
         h(
           'div.tools',
           filter(match, (text) => change({ match: text }), 'Search topics'),
-          h('label.check', h('input', { type: 'checkbox', checked: all, on: { change: (event) => change({ all: event.target.checked ? 'true' : '' }) } }), 'Show internal topics'),
-          h('span.quiet', counted(total, 'topic')),
+          checkbox('Show internal topics', { checked: all, on: { change: (event) => change({ all: event.target.checked ? 'true' : '' }) } }),
+          quiet(counted(total, 'topic')),
         ),
         table(columns, rows, { label: 'Topics', key: (row) => row.topic, sort, onSort: (by) => change({ sort: by }), empty: match ? `No topics match “${match}”.` : 'No topics. Create one with `keld topic create greetings`' }),
-        pager({ total, skip, limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
+        pager({ total, skip, limit: LIMIT }, visit.turnPage),
       ];
     },
   };
 };
 
-/** Shows first how many records would go. */
 const trim = (visit, name) => {
   const gone = (rows) => counted(sum(rows, (row) => row.deleted), 'record');
   let seen = null;
@@ -215,7 +206,7 @@ const partitionsOf = (visit, name) => {
   let [rows, total] = [[], 0];
   const rates = new Rates();
   const sample = async (signal) => {
-    const found = await look('partitions', { topic: name, skip: Number(visit.given.skip ?? 0), limit: PARTITIONS }, signal);
+    const found = await look('partitions', { topic: name, skip: visit.skip, limit: PARTITIONS }, signal);
     [rows, total] = [found.answer, found.total];
     rows.forEach((row) => rates.take(row.partition, row.end === null ? null : Number(row.end)));
     return found.command;
@@ -242,16 +233,16 @@ const partitionsOf = (visit, name) => {
         h('p.legend', h('span.replica.leader', 'L'), ' leader ', h('span.replica.sync', '✓'), ' in sync ', h('span.replica.out', '✕'), ' out of sync'),
         table(
           [
-            { name: 'Partition', main: true, of: (row) => h('a', { href: to('topics', name, { partition: row.partition }) }, count(row.partition)) },
+            mainColumn('Partition', (row) => h('a', { href: to('topics', name, { partition: row.partition }) }, count(row.partition))),
             ...map,
-            { name: 'Start offset', number: true, of: (row) => count(row.start) },
-            { name: 'End offset', number: true, of: (row) => count(row.end) },
-            { name: 'Produce rate', number: true, of: (row) => rates.cell(row.partition) },
+            tally('Start offset', 'start'),
+            tally('End offset', 'end'),
+            numeric('Produce rate', (row) => rates.cell(row.partition)),
           ],
           rows,
           { label: 'Partitions', key: (row) => row.partition },
         ),
-        pager({ total, skip: Number(visit.given.skip ?? 0), limit: PARTITIONS }, (skip) => visit.set({ skip: skip || '' })),
+        pager({ total, skip: visit.skip, limit: PARTITIONS }, visit.turnPage),
         h('p.buttons', button('Add partitions…', grow), button('Delete records…', () => trim(visit, name), { class: 'danger' })),
       ];
     },
@@ -260,7 +251,7 @@ const partitionsOf = (visit, name) => {
 
 const readersOf = (visit, name) => {
   let [rows, total] = [[], 0];
-  const skip = () => Number(visit.given.skip ?? 0);
+  const skip = () => visit.skip;
   return {
     every: 10_000,
     async load(signal) {
@@ -271,21 +262,20 @@ const readersOf = (visit, name) => {
     view: () => [
       table(
         [
-          { name: 'Group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
+          mainColumn('Group', (row) => anchor('groups', row.group)),
           { name: 'Type', of: (row) => row.type },
           { name: 'State', of: (row) => row.state },
-          { name: 'Members', number: true, of: (row) => count(row.members) },
-          { name: 'Consumer lag', number: true, of: (row) => count(row.lag) },
+          tally('Members', 'members'),
+          tally('Consumer lag', 'lag'),
         ],
         rows,
         { label: 'Consumer groups', key: (row) => row.group, empty: `No consumer groups read this topic. Start one with \`keld consume ${name} -g billing\`` },
       ),
-      pager({ total, skip: skip(), limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
+      pager({ total, skip: skip(), limit: LIMIT }, visit.turnPage),
     ],
   };
 };
 
-/** Settings of anything, each with what it means and a way to change it. */
 export const settingsOf = (visit, resource) => {
   let [rows, isAll] = [[], false];
   const edit = async (row) => {
@@ -298,7 +288,7 @@ export const settingsOf = (visit, resource) => {
         meaning && h('p', remedy(meaning.what)),
         meaning && h('p.quiet', `Default: ${meaning.default ?? 'none'}${meaning.valid ? `. Valid values: ${meaning.valid}` : ''}`),
         field('Value', input('value', { value: row.value ?? '', autofocus: true })),
-        row.source.startsWith('DYNAMIC') && h('label.check', h('input', { type: 'checkbox', name: 'unset' }), 'Reset to default'),
+        row.source.startsWith('DYNAMIC') && checkbox('Reset to default', { name: 'unset' }),
       ],
       act: ({ value, unset }) =>
         unset
@@ -317,13 +307,13 @@ export const settingsOf = (visit, resource) => {
       h(
         'div.tools',
         filter(visit.given.match ?? '', (match) => visit.set({ match }), 'Search configuration'),
-        h('label.check', h('input', { type: 'checkbox', checked: isAll, on: { change: (event) => { isAll = event.target.checked; visit.load(); } } }), 'Show defaults'),
+        checkbox('Show defaults', { checked: isAll, on: { change: (event) => { isAll = event.target.checked; visit.load(); } } }),
       ),
       table(
         [
-          { name: 'Name', main: true, of: (row) => row.name },
+          mainColumn('Name', (row) => row.name),
           { name: 'Value', of: (row) => (row.sensitive ? h('i', 'hidden') : h('code.value', row.value ?? 'null')) },
-          { name: 'Source', of: (row) => h('span.quiet', row.source.toLowerCase().replaceAll('_', ' ')) },
+          { name: 'Source', of: (row) => quiet(row.source.toLowerCase().replaceAll('_', ' ')) },
           { name: '', of: (row) => !row.read_only && button('Edit', () => edit(row), { 'aria-label': `Edit ${row.name}` }) },
         ],
         rows,
@@ -367,7 +357,7 @@ export const topic = (visit) => {
         h('p.crumbs', h('a', { href: to('topics') }, 'Topics')),
         title(
           name,
-          usage && h('span.quiet', `${counted(usage.partitions, 'partition')} · ${counted(usage.records, 'record')} · ${bytes(usage.bytes)}`),
+          usage && quiet(`${counted(usage.partitions, 'partition')} · ${counted(usage.records, 'record')} · ${bytes(usage.bytes)}`),
           inner.actions?.(),
           button('Copy topic…', () => copy(visit, name), { 'data-key': 'copy' }),
           button('Rename…', () => rename(visit, name), { 'data-key': 'rename' }),

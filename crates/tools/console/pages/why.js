@@ -1,10 +1,8 @@
-// What holds something up, and its last 24 hours.
-
 import { look, session } from './api.js';
 import { chart } from './chart.js';
 import { h } from './dom.js';
 import { bytes, count, time } from './format.js';
-import { findings, icon, needsKeld, table, to } from './parts.js';
+import { anchor, findings, icon, mainColumn, needsKeld, numeric, table, tally } from './parts.js';
 
 const UNITS = {
   written: 'records produced per minute',
@@ -16,7 +14,6 @@ const UNITS = {
   out_of_sync: 'under-replicated partitions',
 };
 
-/** A metric's history as a chart, with its latest and highest value. */
 const curve = ({ figure, unit, from_ms: from, step_ms: step, values }) => {
   const name = UNITS[figure] ?? unit;
   const format = name.startsWith('bytes') ? bytes : count;
@@ -27,18 +24,15 @@ const curve = ({ figure, unit, from_ms: from, step_ms: step, values }) => {
   return chart({ title, note, times, format, series: [{ label: title, values }] });
 };
 
-/** The last 24 hours, as far as nodes have seen them. */
 export const day = (days, only) => {
   const drawn = (days ?? []).filter((one) => (only ? only.includes(one.figure) : true) && one.values.some((value) => value > 0));
   return drawn.length > 0 && [h('h2', 'Last 24 hours'), h('div.charts', drawn.map(curve))];
 };
 
-/** What is waited for, each with what to do. */
 export const causes = (all) => findings(all.map((cause) => ({ ...cause, what: cause.since_ms ? `${cause.what}; since ${time(cause.since_ms).slice(0, 19)}` : cause.what })), () => 'warning');
 
 const PARTS = { queue: 'request queue', handled: 'CPU', disk: 'disk', replicas: 'replication', others: 'other nodes', data: 'waiting for records', quota: 'throttling', sent: 'sending the response' };
 
-/** What a request waited for, the longest first. */
 const spent = (parts) =>
   Object.entries(parts)
     .filter(([, ms]) => ms >= 0.5)
@@ -46,26 +40,24 @@ const spent = (parts) =>
     .map(([name, ms]) => `${PARTS[name] ?? name} ${count(Math.round(ms))} ms`)
     .join(', ');
 
-/** The slowest requests of the last hour. */
 export const slow = (requests) =>
   requests?.length > 0 && [
     h('h2', 'Slowest requests in the last hour'),
     table(
       [
-        { name: 'Request', main: true, of: (row) => row.api },
-        { name: 'Latency', number: true, of: (row) => `${count(Math.round(row.delay_ms))} ms` },
+        mainColumn('Request', (row) => row.api),
+        numeric('Latency', (row) => `${count(Math.round(row.delay_ms))} ms`),
         { name: 'Breakdown', of: (row) => spent(row.spent_ms) },
         { name: 'Client', of: (row) => row.client || row.user },
-        { name: 'Topics', of: (row) => row.topics.map((topic, place) => [place > 0 && ', ', h('a', { href: to('topics', topic) }, topic)]) },
+        { name: 'Topics', of: (row) => row.topics.map((topic, place) => [place > 0 && ', ', anchor('topics', topic)]) },
         { name: 'Time', of: (row) => time(row.at_ms).slice(0, 19) },
-        { name: 'Broker', number: true, of: (row) => count(row.broker) },
+        tally('Broker', 'broker'),
       ],
       requests,
       { label: 'Slowest requests', key: (row) => `${row.broker} ${row.at_ms} ${row.api} ${row.took_ms}` },
     ),
   ];
 
-/** A part of a topic's page. */
 export const whyOf = (visit, name) => {
   if (!session.is_keld) return { view: () => needsKeld('Diagnosing latency and throughput', 'The Partitions and Consumer groups tabs show replication and lag.') };
   let found = null;

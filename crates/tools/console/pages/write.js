@@ -38,7 +38,6 @@ const headerOf = (text) => {
   return { key: text.slice(0, at).trim(), value: text.slice(at + 1).trim() };
 };
 
-/** The field of a key or value, and what is to be sent for it. */
 const part = (label, rows, { stored, decoded }) => {
   const name = label.toLowerCase();
   const hasSchema = `${name}_schema` in decoded;
