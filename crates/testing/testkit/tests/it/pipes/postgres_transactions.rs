@@ -10,7 +10,7 @@ const SCHEMA: &str = "
     CREATE TABLE accounts (id int PRIMARY KEY, balance int,
         of_owner int REFERENCES owners ON DELETE CASCADE ON UPDATE CASCADE);
     CREATE TABLE fees (amount int); ALTER TABLE fees REPLICA IDENTITY FULL;
-    CREATE TABLE bulk (id int PRIMARY KEY)";
+    CREATE TABLE bulk (id int PRIMARY KEY, body text)";
 
 /// Notes the state of the copy at each commit of the sink.
 const WATCH: &str = "
@@ -58,10 +58,12 @@ fn transactions_are_applied_whole_and_in_commit_order() {
         )
     };
     test.database.script("postgres", &(0..40).map(transfer).collect::<String>());
+    // The 5 MB of `bulk` exceed both a Kafka transaction of the source and the buffer of the sink.
     test.database.script(
         "postgres",
         "BEGIN; UPDATE accounts SET balance = balance - 1 WHERE id = 1;
-         INSERT INTO bulk SELECT generate_series(1, 21000); INSERT INTO fees VALUES (1); COMMIT;
+         INSERT INTO bulk SELECT generate_series(1, 50), repeat('x', 100000);
+         INSERT INTO fees VALUES (1); COMMIT;
          UPDATE owners SET id = id + 100 WHERE id <> 9;
          BEGIN; UPDATE owners SET code = 0 WHERE code = 1; UPDATE owners SET code = 1 WHERE code = 2;
          UPDATE owners SET code = 2 WHERE code = 0; COMMIT;
@@ -79,12 +81,12 @@ fn transactions_are_applied_whole_and_in_commit_order() {
          UPDATE accounts SET balance = balance - 500 WHERE id = 1; INSERT INTO fees VALUES (500)",
     );
     test.await_status("copy", "failed", "so its transaction is not applied");
-    assert_eq!(test.database.ask_in("copy", "SELECT count(*) FROM bulk"), Ok("21001\n".to_owned()));
+    assert_eq!(test.database.ask_in("copy", "SELECT count(*) FROM bulk"), Ok("51\n".to_owned()));
     test.database.script("copy", "ALTER TABLE fees DROP CONSTRAINT small");
     test.restart("copy");
     test.await_copies(&tables);
 
     let seen = test.database.ask_in("copy", "SELECT DISTINCT * FROM seen ORDER BY 3");
-    assert_eq!(seen, Ok("900|0|1\n900|0|21001\n".to_owned()));
+    assert_eq!(seen, Ok("900|0|1\n900|0|51\n".to_owned()));
     test.assert_no_dead_letters();
 }
