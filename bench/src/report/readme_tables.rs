@@ -79,15 +79,18 @@ fn row(all: &[ScenarioResult], headline: &Headline) -> Option<String> {
     let result = all.iter().find(|result| result.scenario.id == scenario)?;
     let case = result.cases.iter().find(|case| case.case.name == name)?;
     let (pair, metric) = (case.first()?, metric(key)?);
-    let median = |subject| Some(with_unit(metric, case.spread(subject, key)?.median));
-    let ratio = case.ratio(pair, key)?.median;
+    let theirs = case.spread(pair.theirs, key)?.median;
+    let ours = case.spread(pair.ours, key)?.median;
+
+    // Not the median of the rounds' ratios, which a reader cannot derive from the row.
+    let ratio = ours / theirs;
     let is_worse = (ratio < 1.0) == (metric.better == MetricDirection::Higher);
     let is_noisy = case.noisy.contains(&pair.ours) || case.noisy.contains(&pair.theirs);
     Some(format!(
         "| {label}{} | {} | {} | {}×{} |\n",
         if is_noisy { " †" } else { "" },
-        median(pair.theirs)?,
-        median(pair.ours)?,
+        with_unit(metric, theirs),
+        with_unit(metric, ours),
         factor(ratio),
         if is_worse { ", **slower**" } else { "" },
     ))
