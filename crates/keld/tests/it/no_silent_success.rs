@@ -48,6 +48,9 @@ fn positions_are_explained_and_never_clamped_silently() {
     assert_has(&warnings(&dev, "topic trim orders --to 2999-01-01", ""), "is in the future");
     assert_has(&warnings(&dev, "topic trim orders --to s@-1 --execute", ""), "is 1970-01-01");
     ok(&dev, "topic trim orders --to yesterday --execute", "");
+    ok(&dev, "topic create compacted -c cleanup.policy=compact", "");
+    assert_has(&warnings(&dev, "topic trim compacted --to latest", ""), "cannot be trimmed");
+    assert_has(&refused(&dev, "topic trim compacted --to latest --execute"), "cleanup.policy");
     assert_eq!(ok(&dev, "consume orders -o 1h -e", ""), "a\nb\nc\n");
 
     ok(&dev, "topic trim orders --to 1 --execute", "");

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use keld_client::Admin;
-use keld_types::{Offset, TopicName, TopicPartition};
+use keld_client::{Admin, ConfigResource, ConfigResourceType};
+use keld_types::{ErrorCode, Offset, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
@@ -11,6 +11,8 @@ use crate::kafka_error_messages::kafka_message;
 use crate::position_resolution::{ResolvedPosition, resolve};
 use crate::start_positions;
 use crate::text_formatting::plural;
+
+const POLICY_NEEDED: &str = "a trim needs a cleanup.policy that includes delete";
 
 /// A request to delete a topic's oldest records.
 #[derive(Clone, Debug)]
@@ -69,6 +71,13 @@ impl TrimPlan {
 
         let ResolvedPosition { offsets, starts, notes } = resolve(admin, &partitions, to).await?;
         let mut plan = Self { offsets: BTreeMap::new(), partitions: Vec::new(), notes };
+        let resource = ConfigResource::new(ConfigResourceType::Topic, topic.as_str());
+        let policy = admin.describe_config(&[resource], "cleanup.policy").await?;
+        let policy = policy.into_values().find_map(|entry| entry.value);
+        if policy.is_some_and(|policy| !policy.contains("delete")) {
+            plan.notes.push(format!("warning: {topic} cannot be trimmed: {POLICY_NEEDED}"));
+        }
+
         for (partition, to) in offsets {
             let first = starts.get(&partition).copied().unwrap_or(to);
             plan.partitions.push(PartitionTrim {
@@ -92,7 +101,13 @@ impl TrimPlan {
     pub async fn execute(&self, admin: &Admin) -> Outcome {
         for (partition, result) in admin.delete_records(&self.offsets).await? {
             result.map_err(|error| {
-                Failure::failed(format!("{partition}: {}", kafka_message(&error)))
+                let failure = Failure::failed(format!("{partition}: {}", kafka_message(&error)));
+                match error.code {
+                    ErrorCode::POLICY_VIOLATION => {
+                        failure.with_hint(format!("{POLICY_NEEDED}, and a topic that is no mirror"))
+                    }
+                    _ => failure,
+                }
             })?;
         }
         Ok(())
