@@ -8,7 +8,7 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::{KELD, keld, text};
+use crate::{KELD, WITH_RIGHTS, keld, text};
 
 /// A fixture as a test runner holds it. It ends when this value closes its standard input.
 pub(crate) struct Fixture {
@@ -278,4 +278,29 @@ fn commands_move_a_leader_and_wait_for_a_group() {
     let evict = json!({ "command": "evict", "group": "billing" });
     assert_eq!(fixture.run(&evict)["evicted"], 1);
     assert_eq!(fixture.send(&evict)["ok"], false);
+}
+
+#[test]
+fn a_user_who_may_not_describe_a_topic_is_told_that_lag_is_partly_checked() {
+    let [authorizer, super_users] = WITH_RIGHTS;
+    let fixture = Fixture::start(&["--sasl", "--override", authorizer, "--override", super_users]);
+    let admin = format!("-b {}", fixture.field("admin_bootstrap_servers"));
+    let user = format!(
+        "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-256 \
+         -X sasl.username=test -X sasl.password={}",
+        fixture.field("sasl_password")
+    );
+    fixture.output_of(&format!(
+        "$0 acl add test describe -g '*' {admin}; $0 acl add test describe --cluster {admin}
+         seq 3 | $0 produce secret {admin}; $0 consume secret -g billing -o beginning -c 1 {admin}"
+    ));
+
+    for command in ["group describe", "group explain", "why"] {
+        let printed = fixture.output_of(&format!("$0 {command} billing --watch 0 {user} 2>&1"));
+        assert!(printed.contains("only partly checked"), "{command}: {printed}");
+    }
+    for (caller, is_partial) in [(&user, true), (&admin, false)] {
+        let printed = fixture.output_of(&format!("$0 group lag billing {caller} 2>&1"));
+        assert_eq!(printed.contains("only partly checked"), is_partial, "{printed}");
+    }
 }

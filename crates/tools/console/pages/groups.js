@@ -110,7 +110,7 @@ export const groups = (visit) => {
 /** The group's lag in one sentence. A partition whose end is unknown never counts as caught up. */
 const lagSummary = ({ partitions, lag, behind_s: seconds }, trend) => {
   const unknown = partitions.filter((row) => row.lag === null).length;
-  if (partitions.length === 0) return 'The group has not committed any offsets, so it has no lag to measure.';
+  if (partitions.length === 0) return 'The group has not committed any offsets in the topics that you may describe.';
   if (unknown === partitions.length) return 'The consumer lag is unknown, because the topics are deleted, offline or not visible to you.';
   const known = lag === 0 ? 'No consumer lag.' : `Consumer lag: ${counted(lag, 'record')}${seconds > 0 ? ` (${duration(seconds)})` : ''}.${trend ? ` Trend: ${trend}.` : ''}`;
   return unknown === 0 ? known : `${known} This excludes ${counted(unknown, 'deleted or unavailable partition')}.`;

@@ -27,7 +27,7 @@ pub use self::cause::Cause;
 use self::live_sampling::{Samples, topic_partition};
 use self::metric_history::Histories;
 pub use self::metric_history::MetricHistory;
-use crate::cluster::is_any_denied;
+use crate::cluster::{is_any_denied, may_miss_topics};
 use crate::command_error::Failure;
 use crate::groups::{self, LagOptions};
 use crate::slow_requests::{self, SlowRequestReport};
@@ -243,6 +243,10 @@ async fn of_group(
         since_ms,
     });
     let summary = match lag {
+        0 if may_miss_topics(admin).await? => {
+            "only partly checked: it has no lag in the topics that this user may describe"
+                .to_owned()
+        }
         0 => "it has no lag".to_owned(),
         _ => format!("it has a lag of {}", plural(lag, "record")),
     };

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
+use keld_ops::cluster::may_miss_topics;
 use keld_ops::command_error::Outcome;
 use keld_ops::groups::{
     self, Diagnosis, GroupLag, LagOptions, OffsetLags, RESET_PREVIEW_NOTE, RedriveReport,
@@ -187,6 +188,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
             let report = groups::describe(&admin, &group, &lag_args.options()).await?;
             print_group(terminal, shown.form(), &report);
+            warn_if_partial(terminal, may_miss_topics(&admin).await?);
         }
         Group::Explain { group, lag_args, connect, shown } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
@@ -195,13 +197,22 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             let warnings = diagnosis.read_stuck_records(&admin, options.isolation).await;
             print_diagnosis(terminal, shown.form(), &diagnosis);
             warnings.iter().for_each(|warning| terminal.error(warning));
+            warn_if_partial(terminal, may_miss_topics(&admin).await?);
         }
         Group::Lag { group, connect, shown, watch } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
             let mut watching = watch.start(terminal, env)?;
+            // Asked only once, because the broker logs each denial.
+            let mut is_partial = None;
             loop {
                 let lags = groups::lag(&admin, &group).await;
-                let outcome = lags.map(|lags| print_lags(terminal, shown.form(), &lags));
+                if lags.is_ok() && is_partial.is_none() {
+                    is_partial = Some(may_miss_topics(&admin).await?);
+                }
+                let outcome = lags.map(|lags| {
+                    print_lags(terminal, shown.form(), &lags);
+                    warn_if_partial(terminal, is_partial == Some(true));
+                });
                 if let Some(outcome) = watching.end(terminal, outcome).await {
                     return outcome;
                 }
@@ -269,6 +280,16 @@ async fn reset(terminal: &mut Terminal, env: &Env, args: Reset) -> Outcome {
         terminal.error(RESET_PREVIEW_NOTE);
     }
     Ok(())
+}
+
+/// Brokers silently omit a group's offsets in the topics that the user may not describe.
+fn warn_if_partial(terminal: &mut Terminal, is_partial: bool) {
+    if is_partial {
+        terminal.error(
+            "warning: only partly checked: this user may not describe all topics, and the group's \
+             offsets and lag in the others are not shown",
+        );
+    }
 }
 
 fn print_group(terminal: &mut Terminal, form: OutputFormat, report: &GroupLag) {
