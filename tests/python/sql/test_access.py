@@ -101,6 +101,14 @@ class Access(unittest.TestCase):
             allow(operations, name, kind)
         anna.execute("drop stream salaries")
 
+        def changes():
+            lines = audit_log.read_text().splitlines(keepends=True)
+            own = [it for it in lines if it.endswith("\n") and "SQL_DEFINITION" in it and '"salaries"' in it]
+            return [("User:anna" in it, json.loads(it)["changes"][0]["after"]) for it in own]
+
+        eventually("the audit events of the definition", lambda: len(changes()) >= 3)
+        self.assertEqual(changes(), [(False, "written"), (True, "stopped"), (True, "deleted")])
+
     def check_owners(self, service):
         def view(name):
             cursor = service.cursor(row_factory=psycopg.rows.dict_row)

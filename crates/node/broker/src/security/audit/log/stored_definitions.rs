@@ -1,5 +1,5 @@
-//! Audit events for pipes and schemas, which clients change by producing to `__keld_pipes` and
-//! `_schemas`. The events name what changed but omit its settings, which may hold secrets.
+//! Audit events for pipes, schemas and SQL definitions, which clients change by producing to a
+//! topic. The events name what changed but omit its settings, which may hold secrets.
 
 use super::AuditLog;
 use crate::security::audit::event::{Caller, Event};
@@ -22,6 +22,7 @@ impl AuditLog {
         let describe = match topic.as_str() {
             "__keld_pipes" if self.config.changes => pipe_event,
             "_schemas" if self.config.changes => schema_event,
+            "_keld_sql" if self.config.changes => sql_event,
             _ => return,
         };
 
@@ -75,6 +76,17 @@ fn schema_event(record: &Record) -> Option<Event> {
         other => (other.to_lowercase(), outcome),
     };
     Some(event("SUBJECT", key["subject"].as_str().unwrap_or("*"), &part, outcome))
+}
+
+/// Describes a record of `_keld_sql`. `DROP` stops a view before it deletes the definition.
+fn sql_event(record: &Record) -> Option<Event> {
+    let name = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
+    let outcome = match record.value.as_deref().map(json_of) {
+        None => "deleted",
+        Some(value) if value["view"]["is_dropped"] == true => "stopped",
+        Some(_) => "written",
+    };
+    Some(event("SQL_DEFINITION", &name, "definition", outcome))
 }
 
 fn json_of(bytes: &[u8]) -> Value {
