@@ -108,8 +108,11 @@ fn results_equal_those_of_kafka_streams() {
     let mut differences = String::new();
     let mut compared = 0;
     for ((seed, (plan, records)), mut expected) in seeds().zip(&cases).zip(expected) {
+        // Kafka Streams does not restart here. In both libraries `suppress` can forget its stream
+        // time in a restart, and then holds a late update back instead of emitting it at once.
+        let restarts = (!plan.stages.contains(&Stage::Suppress)).then_some(Random(seed));
         let mut found = Vec::new();
-        for (topic, output) in OUTPUTS.into_iter().zip(run(plan, records, 1, Some(Random(seed)))) {
+        for (topic, output) in OUTPUTS.into_iter().zip(run(plan, records, 1, restarts)) {
             let line = |(key, value, time)| format!("{topic}\t{key}\t{value}\t{time}");
             found.extend(output.into_iter().map(line));
         }
