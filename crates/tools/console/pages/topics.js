@@ -117,7 +117,7 @@ const copy = (visit, name) =>
   dialog({
     heading: `Copy topic ${name}`,
     action: 'Copy',
-    fields: [h('p', remedy('This copies its records, configuration and schemas. For a large topic, `keld topic copy` shows the progress.')), field('New name', nameInput('to'))],
+    fields: [h('p', 'This copies its records, configuration and schemas.'), field('New name', nameInput('to'))],
     act: ({ to: target }) => relocate(visit, 'copy', { topic: name, to: target }),
   });
 
