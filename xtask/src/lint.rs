@@ -92,7 +92,8 @@ fn lint(root: &Path, language: Language, files: &[&str]) -> Result<Vec<String>> 
         Language::Java => {
             let mut javac = Command::new("javac");
             javac.args(["-Xlint:all,-path", "-Werror", "-proc:none", "-d", "target/lint", "-cp"]);
-            javac.arg(setup::fixture_class_path()?);
+            let streams = setup::program_jars()?.join("*");
+            javac.arg(format!("{}:{}", setup::fixture_class_path()?, streams.display()));
             javac
         }
         Language::JavaScript => {
