@@ -1,7 +1,7 @@
 //! The lists of records that `keld topic erase` removes (`docs/design/erasure.md`).
 //!
 //! A list is the value of the topic option `keld.erasure.<id>`. It has one word per partition and
-//! leader epoch, such as `0@3:5-7,19` for the offsets 5, 6, 7 and 19 that partition 0 got in epoch
+//! leader epoch, such as `0@3:5-7,19` for the offsets 5, 6, 7 and 19 of partition 0, written in epoch
 //! 3, or is the word `none`. The epoch protects offsets that a truncation or a restore reuses.
 
 use crate::epoch::LeaderEpoch;

@@ -70,7 +70,7 @@ fn viewers_get_decoded_records_with_masked_fields() {
         };
 
         if options.len() > 1 {
-            // The first ACL on the cluster takes ALTER from everybody else.
+            // Once the cluster has an ACL, users without a matching one are denied ALTER.
             assert!(read("&find=12345").1.contains("4111"));
             ok(&dev, "acl add ANONYMOUS describe,cluster-action --cluster", "");
             wait_for(&403, || read("&find=12345").0);

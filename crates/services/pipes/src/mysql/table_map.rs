@@ -38,7 +38,7 @@ pub(super) struct LoggedColumn {
     pub(super) is_internal: bool,
 }
 
-/// What decoding needs to know besides the column's type.
+/// How the binlog encodes a column's values, in addition to the column's type.
 #[derive(Debug)]
 pub(super) enum Storage {
     Fixed,

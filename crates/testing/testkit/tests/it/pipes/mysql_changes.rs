@@ -1,5 +1,5 @@
-//! Whatever a session of MySQL or MariaDB does, each topic ends equal to its table, or the pipe's
-//! status names the table and the reason.
+//! Tests MySQL and MariaDB CDC. After each change, a topic must equal its table, or the pipe's
+//! status must name the table and the reason.
 
 use super::mysql_fixture::{Fixture, Flavor, GRANTS};
 use super::mysql_types::check_types;
