@@ -701,6 +701,11 @@ fn installed(
         return Ok(target);
     }
     eprintln!("test setup: {name}");
+
+    // After an interruption, the old stamp must not vouch for a half-replaced directory.
+    if stamp.exists() {
+        fs::remove_file(&stamp)?;
+    }
     if target.exists() {
         fs::remove_dir_all(&target)?;
     }
