@@ -90,6 +90,8 @@ pub(crate) const METRICS: &[Metric] = &[
     lower("idle_p99_ms", "producer p99 alone, ms", 3),
     lower("tiering_p99_ms", "producer p99 beside them, ms", 3),
     lower("tiering_p99_ratio", "p99 beside them ÷ alone", 2),
+    lower("copy_p99_ratio", "p99 beside a plain file copy ÷ alone", 2),
+    lower("restarted_rss_mb", "RSS after a restart, MB", 0),
     lower("first_record_ms", "first record, ms", 0),
     lower("put_gib", "PUT requests/GiB", 0),
     lower("get_gib", "GET requests/GiB", 0),

@@ -1,5 +1,5 @@
-//! Tiered storage and undelete: cold reads, their effect on producers, store requests, new replicas
-//! and memory.
+//! Tiered storage and undelete: cold reads, their effect on producers, store requests, new replicas,
+//! restores and memory.
 
 #[expect(unreachable_pub, reason = "the tests share it")]
 #[path = "../../../crates/testing/testkit/src/aiven_plugin.rs"]
@@ -7,11 +7,13 @@ mod aiven_plugin;
 #[expect(dead_code, unreachable_pub, clippy::disallowed_methods, reason = "the tests share it")]
 #[path = "../../../crates/testing/testkit/src/mock_s3.rs"]
 mod mock_s3;
+mod producer_latency;
+mod restore;
 mod tiered_node;
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use keld_tiering::{METADATA_TOPIC, MetadataRecord, RemotePartition, RemoteSegment, SegmentState};
 use keld_types::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName, Uuid,
@@ -26,7 +28,7 @@ use crate::raw_driver::Client;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server_process::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
-use crate::testbed::{Testbed, derive, describe, run_client};
+use crate::testbed::{Testbed, derive, describe};
 
 /// The tiered storage scenario.
 pub(crate) const SCENARIO: Scenario =
@@ -48,6 +50,9 @@ const LATENCY: Duration = Duration::from_millis(50);
 /// measured. That traffic is segment uploads at first, and later a read from the object store.
 const BACKGROUND_RATE: u64 = 100;
 
+/// The default of `keld.scrub.bytes.per.second`.
+const SCRUB_RATE: u64 = 4 * MIB;
+
 type Run = fn(&Testbed, Subject) -> anyhow::Result<Metrics>;
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -57,14 +62,25 @@ fn cases(plan: Plan) -> Vec<Case> {
         case.takes(plan.seconds(seconds)).rounds_at_most(1).memory(plan.amount(4 * GIB))
     };
     let producer = &["tiering_p99_ratio", "idle_p99_ms", "tiering_p99_ms"];
+    let uploads = &["tiering_p99_ratio", "copy_p99_ratio", "idle_p99_ms", "tiering_p99_ms"];
+    let restored = &["seconds", "peak_rss_mb", "rss_mb", "restarted_rss_mb"];
     let distant = &["mb_s", "first_record_ms", "put_gib", "get_gib"];
     vec![
         own("cold read from a directory", &["mb_s", "cpu_s_gb"], 35, cold_read)
             .goal("mb_s", 2.0)
             .goal("cpu_s_gb", 0.33),
-        own("producer beside uploads and a cold read", producer, 25, producer_latency)
+        own("producer beside uploads and a cold read", producer, 25, busy_producer)
             .only(KELD)
             .limit("tiering_p99_ratio", 1.2),
+        own("producer during uploads", uploads, 55, |it, _| producer_latency::during_uploads(it))
+            .only(KELD)
+            .limit("tiering_p99_ratio", 1.3),
+        own("producer during a scrub", producer, 25, |it, _| {
+            producer_latency::during_scrub(it, SCRUB_RATE)
+        })
+        .only(KELD)
+        .memory(GIB)
+        .limit("tiering_p99_ratio", 1.2),
         own("one cold partition, 50 ms to the first byte", distant, 20, distant_store)
             .only(KELD)
             .limit("mb_s", 100.0)
@@ -79,6 +95,12 @@ fn cases(plan: Plan) -> Vec<Case> {
         own("100,000 remote segments", &["more_rss_mb", "loaded_segments_s"], 10, many_segments)
             .only(KELD)
             .limit("more_rss_mb", 30.0),
+        own("restore of 10,000 segments", restored, 10, |it, _| restore::measure(it, 10_000))
+            .only(KELD)
+            .memory(GIB),
+        own("restore of 100,000 segments", restored, 60, |it, _| restore::measure(it, 100_000))
+            .only(KELD)
+            .memory(2 * GIB),
     ]
 }
 
@@ -99,7 +121,7 @@ fn cold_read(testbed: &Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     Ok(metrics)
 }
 
-fn producer_latency(testbed: &Testbed, subject: Subject) -> anyhow::Result<Metrics> {
+fn busy_producer(testbed: &Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     let quota = (BACKGROUND_RATE * MIB).to_string();
     let options = [
         ("remote.log.manager.copy.max.bytes.per.second", &*quota),
@@ -114,21 +136,7 @@ fn producer_latency(testbed: &Testbed, subject: Subject) -> anyhow::Result<Metri
     node.fill("backlog", bytes)?;
     node.fill_and_tier(TOPIC, bytes)?;
     rustix::fs::sync();
-    let p99 = || {
-        let mut producer = node.raw("produce", "live")?;
-        producer.args([
-            "--records",
-            "8",
-            "--depth",
-            "64",
-            "--rate",
-            "2000",
-            "--warm-seconds",
-            "0.5",
-        ]);
-        producer.args(["--seconds", &seconds.to_string()]);
-        run_client(producer)?.get("p99_ms").copied().context("no p99")
-    };
+    let p99 = || producer_latency::p99(&node, seconds);
     let idle = p99()?;
     node.client()?.alter_topic("backlog", &TIERED)?;
     let mut reader = node.raw("fetch", TOPIC)?;
