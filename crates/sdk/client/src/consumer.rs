@@ -31,6 +31,7 @@ pub use rewinds::{Rewind, RewindCause};
 use crate::admin::{Admin, ApiResult, GroupOffset, OffsetSpec, fetch_offsets};
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::metadata::ClusterMetadata;
 use classic_protocol::ClassicMember;
 use commit::Committer;
 use consumer_protocol::Member;
@@ -43,7 +44,7 @@ use revocation::RevocationHook;
 use rewinds::TopicIdentity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 type TopicFilter = Arc<dyn Fn(&TopicName) -> bool + Send + Sync>;
@@ -136,6 +137,10 @@ pub struct Consumer {
     fails_on_data_loss: bool,
     /// The cluster that the topic IDs in `assigned` belong to.
     cluster_id: Option<String>,
+    /// The metadata that those topic IDs agree with. Empty when they must be compared again.
+    checked_metadata: Weak<ClusterMetadata>,
+    /// Whether a partition in `assigned` may have a `failure`.
+    may_have_failure: bool,
     /// The assignment from the last classic join, until it is applied.
     next_assignment: Option<BTreeSet<TopicPartition>>,
     revocation_hook: Option<RevocationHook>,
@@ -191,6 +196,8 @@ impl Consumer {
             resolve_not_before: Monotonic::ZERO,
             fails_on_data_loss: false,
             cluster_id: None,
+            checked_metadata: Weak::new(),
+            may_have_failure: false,
             next_assignment: None,
             revocation_hook: None,
             receiving: None,
@@ -474,9 +481,7 @@ impl Consumer {
             self.reconcile().await?;
             self.commit_if_due(now).await;
             self.find_positions().await?;
-            if let Some(error) = self.assigned.values().find_map(|it| it.failure.clone()) {
-                return Err(error);
-            }
+            self.check_failures()?;
             let records = self.drain_records(records_max)?;
             self.start_fetches();
             if !records.is_empty() || now >= deadline {

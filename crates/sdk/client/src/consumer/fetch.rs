@@ -23,7 +23,7 @@ use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError, Weak};
 
 /// The last version of Fetch that names topics; later ones use ids.
 const FETCH_BY_NAME_VERSION: i16 = 12;
@@ -294,6 +294,8 @@ impl Consumer {
     ) -> Result<(), ClientError> {
         let Some(assigned) = self.assigned.get_mut(&partition) else { return Ok(()) };
         let Some(position) = assigned.position else { return Ok(()) };
+        // The response can confirm or reject a topic ID that the metadata no longer has.
+        self.checked_metadata = Weak::new();
         assigned.topic.is_rejected = assigned.topic.id.is_some()
             && matches!(
                 data.error_code,

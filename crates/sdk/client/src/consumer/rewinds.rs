@@ -7,6 +7,7 @@
 use super::{Consumer, OffsetReset, PartitionState};
 use crate::error::{ApiError, ClientError};
 use keld_types::{ErrorCode, Offset, TopicId, TopicPartition};
+use std::sync::{Arc, Weak};
 
 /// A position that the consumer moved back by itself. See [`Consumer::take_rewinds`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,6 +58,12 @@ impl Consumer {
     /// Rewinds the partitions whose topic has a new ID in the metadata cache.
     pub(super) fn check_topic_ids(&mut self) {
         let metadata = self.client.metadata();
+        // While a `Weak` points to the cache, every update moves it to another address.
+        if std::ptr::eq(self.checked_metadata.as_ptr(), Arc::as_ptr(&metadata)) {
+            return;
+        }
+        self.checked_metadata = Arc::downgrade(&metadata);
+
         if self.cluster_id != metadata.cluster_id {
             // After a failover to a mirror, the same offsets continue under other topic IDs.
             self.cluster_id.clone_from(&metadata.cluster_id);
@@ -87,12 +94,24 @@ impl Consumer {
                 // The leader decides. Until then, no record may pass for one of the new topic.
                 assigned.buffer = None;
                 self.client.make_stale();
+                self.checked_metadata = Weak::new();
             }
         }
 
         for partition in recreated {
             self.rewind(Rewind { partition, offset: Offset::ZERO, cause: RewindCause::Recreated });
         }
+    }
+
+    /// Returns the error of a partition that [`rewind`](Self::rewind) has stopped.
+    pub(super) fn check_failures(&mut self) -> Result<(), ClientError> {
+        if !self.may_have_failure {
+            return Ok(());
+        }
+
+        let failure = self.assigned.values().find_map(|assigned| assigned.failure.clone());
+        self.may_have_failure = failure.is_some();
+        failure.map_or(Ok(()), Err)
     }
 
     /// Applies `rewind`, unless the application wants an error. That error persists until a seek.
@@ -104,6 +123,7 @@ impl Consumer {
             RewindCause::Truncated => format!("the log was truncated to offset {offset}"),
         };
 
+        self.may_have_failure = true;
         if self.fails_on_data_loss {
             let error = ApiError { code: ErrorCode::OFFSET_OUT_OF_RANGE, message: Some(reason) };
             let what = format!("fetching {partition}");
