@@ -114,6 +114,18 @@ impl Transaction {
     }
 }
 
+/// Fails if an input has grown and that can corrupt a result. A producer that knows of added
+/// partitions wrote its records after they were added, so a check between reading a record and
+/// committing it finds them in time.
+async fn check_partition_counts(client: &Client, layout: &Layout) -> Result<(), WorkerError> {
+    if !layout.is_sensitive_to_growth {
+        return Ok(());
+    }
+
+    let known = client.refresh_topics(layout.outside(), false).await?;
+    layout.check_growth(&known).map_err(WorkerError::Fatal)
+}
+
 impl Worker {
     /// Commits the output records, changelog records and input offsets in one transaction.
     pub(super) async fn commit(&mut self) -> Result<(), WorkerError> {
@@ -142,14 +154,7 @@ impl Worker {
         if offsets.is_empty() && !self.transaction.is_open && !is_changed {
             return Ok(());
         }
-        let layout = &self.process.layout;
-        // A producer that knows of added partitions wrote its records after they were added, so
-        // this check finds them before such a record is committed.
-        if layout.is_sensitive_to_growth {
-            let known = self.client.refresh_topics(layout.outside(), false).await?;
-            layout.check_growth(&known).map_err(WorkerError::Fatal)?;
-        }
-        let plan = &layout.plan;
+        let plan = &self.process.layout.plan;
         if plan.idle_timeout_ms.is_some() || !plan.punctuations.is_empty() {
             // These tasks write without new input. Only an offset commit fences an evicted member,
             // and makes a task's next owner wait for the transaction.
@@ -168,8 +173,14 @@ impl Worker {
             let offset = OffsetAndMetadata { offset: *offset, metadata: endpoint.clone() };
             (partition.clone(), offset)
         });
+        let committed: BTreeMap<TopicPartition, OffsetAndMetadata> = committed.collect();
         let place = self.place()?;
-        self.transaction.producer.send_offsets(&committed.collect(), &place).await?;
+        let (checked, sent) = tokio::join!(
+            check_partition_counts(&self.client, &self.process.layout),
+            self.transaction.producer.send_offsets(&committed, &place),
+        );
+        checked?;
+        sent?;
         self.end(true).await?;
         self.aborts = 0;
         for (at, delivery) in logged {
