@@ -24,7 +24,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// Each crate with its layer number. A crate may depend only on crates with a lower number.
-const LAYERS: [(&str, u8); 47] = [
+const LAYERS: [(&str, u8); 48] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
     ("keld-events", 0),
@@ -41,6 +41,7 @@ const LAYERS: [(&str, u8); 47] = [
     ("keld-coordinator", 3),
     ("keld-shares", 3),
     ("keld-links", 1),
+    ("keld-definitions", 0),
     ("keld-diagnostics", 2),
     ("keld-filter", 2),
     ("keld-tiering", 2),
@@ -78,7 +79,7 @@ const LAYERS: [(&str, u8); 47] = [
 const OUTSIDE: [&str; 3] = ["xtask", "keld-bench", "keld-guard"];
 
 /// The directory names of the sans-IO crates, which must not perform any I/O themselves.
-pub(crate) const SANS_IO: [&str; 18] = [
+pub(crate) const SANS_IO: [&str; 19] = [
     "types",
     "record",
     "wire",
@@ -91,6 +92,7 @@ pub(crate) const SANS_IO: [&str; 18] = [
     "coordinator",
     "shares",
     "links",
+    "definitions",
     "diagnostics",
     "filter",
     "tiering",

@@ -84,6 +84,17 @@ class Access(unittest.TestCase):
 
         self.check_owners(service)
 
+        # Tables and plain views belong to the users who may write a topic with their name.
+        service.execute("create view report as select n from open")
+        service.execute("create table typed (n bigint) with (topic = 'open')")
+        allow("read", "report")
+        assert_denied("create or replace view report as select 0 as n")
+        assert_denied("drop view report")
+        assert_denied("drop table typed")
+        self.assertEqual(anna.execute("select n from report").fetchall(), [(1,)])
+        anna.execute("create view mine3 as select n from open")
+        anna.execute("drop view mine3")
+
         # Each refused DROP leaves the definition as it was, until she has every permission.
         def definitions():
             return service.execute("select count(*) from _keld_sql").fetchall()

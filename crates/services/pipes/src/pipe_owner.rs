@@ -6,19 +6,17 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use keld_definitions::writer;
 use keld_types::Principal;
 use serde::{Deserialize, Serialize};
 
 /// The pipe setting with which an administrator names the owner, as in `keld.owner=User:alice`.
 pub const OWNER_SETTING: &str = "keld.owner";
 
-/// The record header that names the principal who wrote a pipe's record. The broker's
-/// `pipe_owner_headers.rs` sets it and the other `keld.writer.*` headers, after it has removed any that
-/// the client sent.
-const PRINCIPAL_HEADER: &[u8] = b"keld.writer.principal";
-const HOST_HEADER: &[u8] = b"keld.writer.host";
-const GROUP_HEADER: &[u8] = b"keld.writer.group";
-const ADMIN_HEADER: &[u8] = b"keld.writer.admin";
+const PRINCIPAL_HEADER: &[u8] = writer::PRINCIPAL.as_bytes();
+const HOST_HEADER: &[u8] = writer::HOST.as_bytes();
+const GROUP_HEADER: &[u8] = writer::GROUP.as_bytes();
+const ADMIN_HEADER: &[u8] = writer::ADMIN.as_bytes();
 
 /// A user as the authorizer saw it when it declared or changed a pipe.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -20,7 +20,7 @@ use crate::pipe::{ConnectorTypes, Pipe};
 use crate::pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.
-pub const TOPIC: &str = "__keld_pipes";
+pub const TOPIC: &str = keld_definitions::PIPES_TOPIC;
 
 /// The key and value of a record in [`TOPIC`]. A value of `None` is a tombstone.
 pub type Record = (Vec<u8>, Option<Vec<u8>>);

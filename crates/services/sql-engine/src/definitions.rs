@@ -11,6 +11,7 @@ use keld_client::wire::messages::{MetadataRequest, MetadataResponse};
 use keld_client::{
     Client, ClientError, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicName,
 };
+use keld_definitions::writer;
 use keld_record::{Header, Record};
 use keld_transport::timer;
 use keld_types::Principal;
@@ -23,7 +24,7 @@ use crate::types::Column;
 use crate::{ErrorKind, Result, SqlError, StatementContext};
 
 /// The topic of the definitions.
-pub const TOPIC: &str = "_keld_sql";
+pub const TOPIC: &str = keld_definitions::sql::TOPIC;
 
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 const PROPAGATION_POLL: Duration = Duration::from_millis(10);
@@ -31,7 +32,7 @@ const PROPAGATION_POLL: Duration = Duration::from_millis(10);
 /// The definitions by name.
 pub type Definitions = BTreeMap<String, Definition>;
 
-/// A declared table or a view.
+/// A declared table or a view. Brokers read a part of it as [`keld_definitions::sql::Resources`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Definition {
     /// The topic that holds the rows. It is empty for a plain view.
@@ -104,19 +105,18 @@ pub struct Entries<T> {
 impl Owner {
     fn of(headers: &[Header]) -> Option<Self> {
         let values = |name: &str| -> Vec<String> {
-            let name = format!("keld.writer.{name}");
             let found = headers.iter().filter(|header| header.key[..] == *name.as_bytes());
             let found = found.filter_map(|header| header.value.as_deref());
             found.map(|value| String::from_utf8_lossy(value).into_owned()).collect()
         };
 
-        let principal = values("principal").pop()?;
+        let principal = values(writer::PRINCIPAL).pop()?;
         let (kind, name) = principal.split_once(':').unwrap_or(("User", principal.as_str()));
-        let host = values("host").pop().and_then(|host| host.parse::<IpAddr>().ok());
+        let host = values(writer::HOST).pop().and_then(|host| host.parse::<IpAddr>().ok());
         Some(Self {
-            principal: Principal::new(kind, name).in_groups(values("group")),
+            principal: Principal::new(kind, name).in_groups(values(writer::GROUP)),
             host: host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
-            is_admin: values("admin") == ["true"],
+            is_admin: values(writer::ADMIN) == ["true"],
         })
     }
 }
@@ -148,7 +148,7 @@ pub async fn write(
     written.map_err(|error| match error.kind {
         ErrorKind::Denied => error.with_hint(format!(
             "a definition needs Write on topic {TOPIC}. A stream or a materialized view also needs \
-             Write on topic {name}, and another definition Read on that topic if it exists"
+             Write on topic {name}, and so may another definition if the brokers protect SQL names"
         )),
         _ => error,
     })

@@ -21,7 +21,7 @@ pub use progress::{show_views, wait_for};
 pub use warnings::warn_about_views;
 
 /// The start of every view's application ID, and so of its internal topics and its group.
-pub(crate) const APPLICATION_PREFIX: &str = "_keld-sql-";
+pub(crate) const APPLICATION_PREFIX: &str = keld_definitions::sql::APPLICATION_PREFIX;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 

@@ -83,8 +83,9 @@ impl Authorizer {
         audit: Option<Arc<AuditLog>>,
     ) -> Option<Arc<Self>> {
         let config = node_context.config();
-        let AuthorizationConfig { super_users, allow_everyone_if_no_acl_found, has_protection } =
-            config.authorization.as_ref()?;
+        let AuthorizationConfig {
+            super_users, allow_everyone_if_no_acl_found, has_protection, ..
+        } = config.authorization.as_ref()?;
         let config = AuthorizerConfig {
             super_users: super_users.iter().cloned().collect(),
             allows_without_acl: *allow_everyone_if_no_acl_found,
@@ -187,6 +188,12 @@ impl Access {
     pub(crate) fn has_protection(&self) -> bool {
         let config = self.current.node_context.config();
         config.authorization.as_ref().is_some_and(|it| it.has_protection)
+    }
+
+    /// The value of `keld.acl.sql.protection.enable`.
+    pub(crate) fn has_sql_protection(&self) -> bool {
+        let config = self.current.node_context.config();
+        config.authorization.as_ref().is_some_and(|it| it.has_sql_protection)
     }
 
     /// The value of `auto.create.topics.enable`.

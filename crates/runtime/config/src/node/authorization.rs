@@ -23,6 +23,8 @@ pub struct AuthorizationConfig {
     /// `keld.acl.protection.enable`: broad ACLs do not cover the audit log, pipe definitions and
     /// topic quotas.
     pub has_protection: bool,
+    /// `keld.acl.sql.protection.enable`: topic ACLs decide who may use the name of a SQL table.
+    pub has_sql_protection: bool,
 }
 
 impl AuthorizationConfig {
@@ -47,6 +49,7 @@ impl AuthorizationConfig {
                 .collect::<Result<_, _>>()?,
             allow_everyone_if_no_acl_found: parsed.boolean(ALLOW_EVERYONE),
             has_protection: parsed.boolean("keld.acl.protection.enable"),
+            has_sql_protection: parsed.boolean("keld.acl.sql.protection.enable"),
         }))
     }
 }

@@ -13,7 +13,6 @@ use keld_sql_engine::types::ColumnType;
 use keld_sql_engine::windows::interval_ms;
 use keld_sql_engine::{ErrorKind, Result, Session, StatementContext};
 
-use super::APPLICATION_PREFIX;
 use super::topic_configs::{self, is_topic_config};
 use crate::compile::{Compiled, compile, repartition_topic};
 
@@ -61,9 +60,9 @@ pub async fn create(
         query: create.query.text.clone(),
         tables: planned.tables.clone(),
         topic_ids: BTreeMap::new(),
-        application: format!(
-            "{APPLICATION_PREFIX}{name}-{:08x}",
-            context.client().env().random.next_u64() as u32
+        application: keld_definitions::sql::application_id(
+            name,
+            context.client().env().random.next_u64() as u32,
         ),
         repartition_topics: Vec::new(),
         layout: String::new(),

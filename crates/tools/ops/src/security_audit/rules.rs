@@ -155,6 +155,15 @@ fn broad_permissions(config: &NodeConfig) -> Vec<Finding> {
             remedy: "keld.acl.protection.enable=true".to_owned(),
         });
     }
+    if !authorization.has_sql_protection {
+        findings.push(Finding {
+            level: Level::Note,
+            open: "the SQL tables and plain views of all users".to_owned(),
+            to: "users with WRITE on _keld_sql".to_owned(),
+            may: "replace and drop them".to_owned(),
+            remedy: "keld.acl.sql.protection.enable=true".to_owned(),
+        });
+    }
 
     let listeners = config.protection.listeners.values().filter_map(|it| it.sasl.as_ref());
     let mut with_tokens = listeners.filter(|it| it.mechanisms.iter().any(|it| it == "OAUTHBEARER"));
@@ -268,6 +277,8 @@ mod tests {
     use super::*;
     use keld_config::Properties;
 
+    const PROTECTION: &str = "keld.acl.protection.enable=true\nkeld.acl.sql.protection.enable=true";
+
     fn audited(listeners: &str, more: &str) -> Vec<(Level, String)> {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:1\n\
@@ -285,7 +296,7 @@ mod tests {
     #[test]
     fn an_unauthenticated_listener_is_critical_only_with_broad_anonymous_access() {
         use Level::{Critical, Note, Warning};
-        let rules = format!("{AUTHORIZER}\nkeld.acl.protection.enable=true\n");
+        let rules = format!("{AUTHORIZER}\n{PROTECTION}\n");
         let lenient = format!("{rules}allow.everyone.if.no.acl.found=true");
         let lax = format!("{rules}super.users=User:ANONYMOUS");
         let own = (Note, "CONTROLLER://localhost:9093".to_owned());
@@ -332,11 +343,8 @@ mod tests {
             let findings = audited("SASL_SSL://10.0.0.1:9092", &format!("{options}{more}"));
             findings.into_iter().map(|(level, _)| level).collect()
         };
-        assert_eq!(levels(""), [Level::Note; 2]);
-        assert_eq!(
-            levels("keld.acl.protection.enable=true\nkeld.oauthbearer.claims.strict=true"),
-            []
-        );
+        assert_eq!(levels(""), [Level::Note; 3]);
+        assert_eq!(levels(&format!("{PROTECTION}\nkeld.oauthbearer.claims.strict=true")), []);
     }
 
     #[test]

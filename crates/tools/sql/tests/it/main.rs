@@ -114,6 +114,7 @@ fn postgresql_clients_act_as_cluster_users() {
         ("listener.name.users.plain.sasl.jaas.config", users),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS;User:service"),
+        ("keld.acl.sql.protection.enable", "true"),
         ("keld.audit.file", &audit_log),
     ] {
         node.set_property(name, value).expect("written");

@@ -4,8 +4,8 @@
 mod append_batches;
 pub(crate) mod coalesce;
 mod deferred_requests;
+mod definition_topics;
 pub(crate) mod ordering_queue;
-mod pipe_owner_headers;
 mod schema_validation;
 mod sql_definitions;
 

@@ -3,6 +3,7 @@
 
 use super::AuditLog;
 use crate::security::audit::event::{Caller, Event};
+use keld_definitions::{PIPES_TOPIC, sql};
 use keld_record::{Record, RecordBatch};
 use keld_types::TopicName;
 use serde_json::{Value, json};
@@ -20,9 +21,9 @@ impl AuditLog {
         batch: &RecordBatch,
     ) {
         let describe = match topic.as_str() {
-            "__keld_pipes" if self.config.changes => pipe_event,
+            PIPES_TOPIC if self.config.changes => pipe_event,
             "_schemas" if self.config.changes => schema_event,
-            "_keld_sql" if self.config.changes => sql_event,
+            sql::TOPIC if self.config.changes => sql_event,
             _ => return,
         };
 

@@ -3,7 +3,7 @@
 
 use super::node::HttpNode;
 use crate::security::fixture::{PASSWORD, keld};
-use keld_testkit::{eventually, free_port};
+use keld_testkit::{CLUSTER_ID, eventually, free_port};
 use serde_json::{Value, json};
 use std::process::Command;
 
@@ -24,6 +24,7 @@ fn permissions_and_audit_events_follow_the_user() {
     hidden_topics_are_not_taken_for_absent(&node);
     wildcards_do_not_cover_protected_topics(&node);
     pipes_and_schemas_are_audited(&node);
+    assert_eq!(["payroll", "report"].map(|name| may_drop_table(&node, name)), [false, true]);
 }
 
 #[test]
@@ -44,6 +45,26 @@ fn by_default_an_acl_for_the_address_of_the_node_admits_the_clients_of_its_proxy
     assert!(reads(ALLOWED) && reads(DENIED));
     node.run(&["acl", "add", "anna", "read", "-t", "orders", "--deny", "--host", DENIED]);
     assert!(reads(ALLOWED) && !reads(DENIED));
+}
+
+#[test]
+fn by_default_dropping_a_sql_table_needs_no_acl_on_its_topic() {
+    let node = HttpNode::start(&[]);
+    node.run(&["topic", "create", "payroll", "-p", "1"]);
+    assert!(may_drop_table(&node, "payroll"));
+}
+
+/// Whether anna, with Write on `_keld_sql`, may delete the SQL definition `name`.
+fn may_drop_table(node: &HttpNode, name: &str) -> bool {
+    node.run(&["topic", "create", "_keld_sql", "-p", "1", "--if-not-exists"]);
+    node.run(&["acl", "add", "anna", "write", "-t", "_keld_sql"]);
+    let tombstone = json!({ "key": { "type": "STRING", "data": name } });
+    let login = node.login("anna").expect("a login");
+    let path = format!("/v3/clusters/{CLUSTER_ID}/topics/_keld_sql/records");
+    let response = rest(node, ALLOWED, &login, &path, Some(tombstone));
+    let is_stored = response.contains("\"offset\"");
+    assert!(is_stored || response.contains("TOPIC_AUTHORIZATION_FAILED"), "{response}");
+    is_stored
 }
 
 /// Runs a `keld` command as a SASL/PLAIN user.

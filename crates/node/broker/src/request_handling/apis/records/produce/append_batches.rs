@@ -1,6 +1,6 @@
 //! Validates and appends the batches of a produce request and builds its response.
 
-use super::pipe_owner_headers::identify_writer;
+use super::definition_topics;
 use crate::common::error_codes::{error_code, validate_code};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
@@ -248,7 +248,7 @@ impl<'a> Producer<'a> {
         if batch.header().is_transactional() && !self.has_transactional_id {
             return Err(ProduceError::code(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
         }
-        let batch = identify_writer(self.context, &self.api.node_context, &partition.topic, batch)
+        let batch = definition_topics::admit(self.context, &partition.topic, batch)
             .map_err(ProduceError::code)?;
         match held {
             Some(held) => Ok(Prepared { held, batch, acks }),

@@ -1,0 +1,10 @@
+//! The parts of stored pipe and SQL definitions that brokers and services share.
+//!
+//! Clients write definitions to compacted topics. A broker with an authorizer checks each one and
+//! adds the headers of [`writer`], and the service that runs the definition reads them.
+
+pub mod sql;
+pub mod writer;
+
+/// The compacted topic of pipe definitions and statuses.
+pub const PIPES_TOPIC: &str = "__keld_pipes";

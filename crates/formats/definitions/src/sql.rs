@@ -1,0 +1,77 @@
+//! The topic of SQL definitions, the resources that a definition names, and views' application IDs.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+/// The compacted topic with one JSON definition per table or view name.
+pub const TOPIC: &str = "_keld_sql";
+
+/// The start of every view's application ID, and so of its internal topics and its group.
+pub const APPLICATION_PREFIX: &str = "_keld-sql-";
+
+/// The fields of a stored definition that name resources. Brokers read no others, so the SQL
+/// engine can add fields without them.
+#[derive(Debug, Deserialize)]
+pub struct Resources {
+    /// The topic that holds the rows. It is empty for a plain view.
+    pub topic: String,
+    /// Present for a stream or a materialized view.
+    pub view: Option<ViewResources>,
+}
+
+/// The resources that a SQL server uses to run a stream or a materialized view.
+#[derive(Debug, Deserialize)]
+pub struct ViewResources {
+    /// The inputs, by their names in the query.
+    pub tables: BTreeMap<String, Input>,
+    /// The result of [`application_id`].
+    pub application: String,
+    /// Whether `DROP` has started.
+    pub is_dropped: bool,
+}
+
+/// A table that a view reads.
+#[derive(Debug, Deserialize)]
+pub struct Input {
+    /// The table's topic.
+    pub topic: String,
+}
+
+/// The application ID of one incarnation of `view`: `_keld-sql-<view>-<8 hex digits>`.
+pub fn application_id(view: &str, incarnation: u32) -> String {
+    format!("{APPLICATION_PREFIX}{view}-{incarnation:08x}")
+}
+
+/// Whether `text` is an application ID of `view`.
+pub fn is_application_of(text: &str, view: &str) -> bool {
+    after_application(text, view) == Some("")
+}
+
+/// Whether `topic` is a changelog or repartition topic of `view`.
+pub fn is_internal_topic_of(topic: &str, view: &str) -> bool {
+    after_application(topic, view).is_some_and(|suffix| suffix.starts_with('-'))
+}
+
+fn after_application<'t>(text: &'t str, view: &str) -> Option<&'t str> {
+    let rest = text.strip_prefix(APPLICATION_PREFIX)?.strip_prefix(view)?.strip_prefix('-')?;
+    let (id, rest) = rest.split_at_checked(8)?;
+    id.bytes().all(|byte| byte.is_ascii_hexdigit()).then_some(rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_application_belongs_only_to_the_view_with_the_whole_name() {
+        let id = application_id("shop-daily", 0xbeef);
+        let changelog = format!("{id}-counts-changelog");
+
+        assert_eq!(id, "_keld-sql-shop-daily-0000beef");
+        assert!(is_application_of(&id, "shop-daily"));
+        assert!(!is_application_of(&id, "shop") && !is_application_of(&changelog, "shop-daily"));
+        assert!(is_internal_topic_of(&changelog, "shop-daily"));
+        assert!(!is_internal_topic_of(&changelog, "shop"));
+    }
+}

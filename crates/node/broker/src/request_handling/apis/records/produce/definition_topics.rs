@@ -1,0 +1,118 @@
+//! Authorizes the pipe and SQL definitions that clients produce, and adds the authenticated writer
+//! to their headers. A pipe is a built-in connector.
+//!
+//! A definition runs with its owner's permissions, and clients write definitions directly, so an
+//! owner in a record's value proves nothing.
+
+use super::sql_definitions;
+use crate::network::request_context::RequestContext;
+use crate::security::authorizer::Access;
+use keld_definitions::{PIPES_TOPIC, sql, writer};
+use keld_record::{BatchBuilder, BatchProducer, Compression, Header, Record, RecordBatch};
+use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
+use keld_types::{ErrorCode, TopicName};
+
+/// The maximum decompressed size of a batch of definitions.
+const BYTES_MAX: u64 = 16 << 20;
+
+/// Fails unless a writer who is no administrator may store the record.
+type Check = fn(&RequestContext, &Access, &Record) -> Result<(), ErrorCode>;
+
+/// A topic whose records define work that a service does for their writer.
+struct DefinitionTopic {
+    name: &'static str,
+    /// The key prefix of the records that are definitions.
+    key_prefix: &'static [u8],
+    /// `None` if only the service checks the writer's permissions.
+    check: Option<Check>,
+}
+
+static TOPICS: [DefinitionTopic; 2] = [
+    DefinitionTopic { name: PIPES_TOPIC, key_prefix: b"pipe/", check: None },
+    DefinitionTopic { name: sql::TOPIC, key_prefix: b"", check: Some(sql_definitions::authorize) },
+];
+
+/// Returns `batch` with the writer's identity in the headers of each definition. Other topics are
+/// unaffected, and so is a broker without an authorizer.
+#[inline]
+pub(super) fn admit(
+    context: &RequestContext,
+    topic: &TopicName,
+    batch: RecordBatch,
+) -> Result<RecordBatch, ErrorCode> {
+    let Some(access) = &context.access else { return Ok(batch) };
+    match TOPICS.iter().find(|it| it.name == topic.as_str()) {
+        Some(topic) => rewrite(context, access, topic, batch),
+        None => Ok(batch),
+    }
+}
+
+#[cold]
+fn rewrite(
+    context: &RequestContext,
+    access: &Access,
+    topic: &DefinitionTopic,
+    batch: RecordBatch,
+) -> Result<RecordBatch, ErrorCode> {
+    batch.verify_crc().map_err(invalid)?;
+
+    let is_admin = is_admin(context);
+    let check = topic.check.filter(|_| !is_admin);
+    let identity = writer_headers(context, is_admin);
+    let mut builder = builder_like(&batch);
+    let mut has_definition = false;
+    for record in batch.records_bounded(BYTES_MAX).map_err(invalid)? {
+        let mut record = record.map_err(invalid)?;
+        if record.key.as_deref().unwrap_or_default().starts_with(topic.key_prefix) {
+            if let Some(check) = check {
+                check(context, access, &record)?;
+            }
+            has_definition = true;
+            record.headers.retain(|it| !it.key.starts_with(writer::PREFIX.as_bytes()));
+            record.headers.extend_from_slice(&identity);
+        }
+        builder.append_record(&record).map_err(invalid)?;
+        if builder.size() as u64 > BYTES_MAX {
+            return Err(ErrorCode::INVALID_RECORD);
+        }
+    }
+
+    if has_definition { builder.finish_batch().map_err(invalid) } else { Ok(batch) }
+}
+
+/// A batch that cannot be rewritten must not be appended with the client's own headers.
+fn invalid<E>(_cause: E) -> ErrorCode {
+    ErrorCode::INVALID_RECORD
+}
+
+/// With either permission, a user can already act as any other.
+fn is_admin(context: &RequestContext) -> bool {
+    [AclOperation::Alter, AclOperation::ClusterAction]
+        .into_iter()
+        .any(|operation| context.permits(operation, ResourceType::Cluster, CLUSTER_NAME))
+}
+
+fn writer_headers(context: &RequestContext, is_admin: bool) -> Vec<Header> {
+    let identity = [
+        (writer::PRINCIPAL, context.principal.to_string()),
+        (writer::HOST, context.host().to_string()),
+        (writer::ADMIN, is_admin.to_string()),
+    ];
+    let groups = context.principal.groups().iter().map(|group| (writer::GROUP, group.clone()));
+    let all = identity.into_iter().chain(groups);
+    all.map(|(name, value)| Header::new(name.to_owned(), value)).collect()
+}
+
+/// An empty batch with the producer and the flags of `batch`.
+fn builder_like(batch: &RecordBatch) -> BatchBuilder {
+    let header = *batch.header();
+    let producer = BatchProducer {
+        id: header.producer_id,
+        epoch: header.producer_epoch,
+        base_sequence: header.base_sequence,
+    };
+    BatchBuilder::new(Compression::None)
+        .producer(producer)
+        .transactional(header.is_transactional())
+        .control(header.is_control())
+}
