@@ -42,11 +42,11 @@ fn state_behind_a_repartition_topic_continues_after_a_restart() {
         node.produce(one_per_key(name));
         await_read(&application, 2 * KEYS as u64);
 
-        node.grow(name, 5);
+        node.grow(name, 4);
         node.produce(one_per_key(name));
         let error = node.failure(application);
         assert!(
-            matches!(error, ApplicationError::PartitionsAdded { before: 2, now: 5, .. }),
+            matches!(error, ApplicationError::PartitionsAdded { before: 2, now: 4, .. }),
             "{error}"
         );
 

@@ -4,6 +4,7 @@
 
 use crate::generated_topologies::cluster as generated;
 use crate::kafka_streams_parity::Random;
+use crate::real_node_results::{SUPPRESSING_APPLICATION, suppressing_topology};
 use crate::support::{
     FAST_FAILURE_DETECTION, RECORD_TIMEOUT, connect, read_updates, reader, seed, start_node,
     topics, write_lines,
@@ -74,7 +75,11 @@ fn an_application_reports_an_unreachable_cluster() {
     if name == "streams" {
         settings.protocol = GroupProtocol::Streams;
     }
-    let topology = if name == generated::APPLICATION { generated::topology() } else { words(name) };
+    let topology = match name {
+        generated::APPLICATION => generated::topology(),
+        SUPPRESSING_APPLICATION => suppressing_topology(),
+        _ => words(name),
+    };
     let application = Application::start(topology, settings);
     let ended = application.and_then(|application| application.wait());
     panic!("it ended by itself: {ended:?}");

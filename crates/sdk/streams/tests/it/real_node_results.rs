@@ -1,46 +1,59 @@
 //! Results that depend on restarts, fetch order, partitions or record sizes, on a real node.
 
+use crate::crash_recovery::Instance;
 use crate::fixture::{StringNode, await_read, keyed, topic};
 use crate::support::RECORD_TIMEOUT;
-use keld_client::{ProducerConfig, ProducerRecord, TransactionConfig, TransactionalProducer};
+use keld_client::{
+    Admin, ProducerConfig, ProducerRecord, TransactionConfig, TransactionalProducer,
+};
 use keld_streams::{Application, Topology, Windows};
 use keld_testkit::{eventually_within, now_ms, setup};
-use keld_types::TransactionalId;
+use keld_types::{GroupId, TransactionalId};
 use std::process::Command;
 use std::time::Duration;
 
+pub(crate) const SUPPRESSING_APPLICATION: &str = "suppressing";
+
+/// Joins the letters of each window of 10 hours, which has a grace period of 5 hours.
+pub(crate) fn suppressing_topology() -> Topology {
+    let topology = Topology::new();
+    let windows =
+        Windows::Tumbling { size: Duration::from_hours(10), grace: Duration::from_hours(5) };
+    let letters = topology.stream::<String, String>("letters").group_by_key().windowed(windows);
+    let words = letters.reduce("words", |word, letter| word.push_str(letter));
+    words.suppress_until_closed("held").to_stream().map(|_, word| ((), word.clone())).to("words");
+    topology
+}
+
 #[test]
-fn a_suppressed_window_is_emitted_once_across_a_restart() {
+fn a_suppressed_window_is_emitted_once_across_a_kill() {
+    const HOUR_MS: i64 = 3_600_000;
     let node = StringNode::start(vec![topic("letters", 1)]);
-    // Windows of a day, so that the end of the last one is further ahead than brokers accept.
-    let unit_ms = 8_640_000;
-    let start_ms = (now_ms() / (10 * unit_ms) - 5) * 10 * unit_ms;
-    let letter = |(letter, timestamp): (&str, i64)| ProducerRecord {
-        timestamp: Some(timestamp),
+    // Hour 100 begins the current window, whose end is usually further ahead than brokers accept.
+    let start_ms = (now_ms() / (10 * HOUR_MS) - 10) * 10 * HOUR_MS;
+    let letter = |(letter, hour): (&str, i64)| ProducerRecord {
+        timestamp: Some(start_ms + hour * HOUR_MS),
         ..keyed("letters", "key", letter)
     };
-    let start = || {
-        let topology = Topology::new();
-        let windows =
-            Windows::Tumbling { size: Duration::from_hours(24), grace: Duration::from_hours(12) };
-        let letters = topology.stream::<String, String>("letters").group_by_key().windowed(windows);
-        let words = letters.reduce("words", |word, letter| word.push_str(letter));
-        words
-            .suppress_until_closed("held")
-            .to_stream()
-            .map(|_, word| ((), word.clone()))
-            .to("words");
-        node.application("words", topology).expect("it starts")
-    };
 
-    let application = start();
-    node.produce([("a", start_ms + unit_ms), ("b", start_ms + 12 * unit_ms)].map(letter));
-    await_read(&application, 2);
-    application.stop().expect("it stops");
+    let directory = tempfile::tempdir().expect("a directory");
+    let instance = Instance::start(&node.bootstrap(), SUPPRESSING_APPLICATION, directory.path());
+    node.produce([("a", 1), ("b", 12)].map(letter));
+    eventually_within("both records are committed", RECORD_TIMEOUT, || {
+        let offsets = node.run(|client| async move {
+            let group = GroupId::new(SUPPRESSING_APPLICATION);
+            Admin::new(client).list_group_offsets(&group, None).await
+        });
+        let offsets = offsets.map_err(|error| error.to_string())?;
+        let is_committed = offsets.values().flatten().any(|it| it.offset.get() == 2);
+        is_committed.then_some(()).ok_or_else(|| format!("{offsets:?}"))
+    });
+    // This sends `SIGKILL`.
+    drop(instance);
 
-    let application = start();
-    let rest = [("c", start_ms + 13 * unit_ms), ("d", start_ms + 8 * unit_ms), ("e", now_ms())];
-    node.produce(rest.map(letter));
+    let application = node.application(SUPPRESSING_APPLICATION, suppressing_topology());
+    let application = application.expect("it starts");
+    node.produce([("c", 13), ("d", 8), ("e", 100)].map(letter));
     await_read(&application, 3);
     assert_eq!(node.read("words", 2), ["ad", "bc"]);
     application.stop().expect("it stops");
