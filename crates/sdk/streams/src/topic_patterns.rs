@@ -13,7 +13,10 @@ impl Plan {
             let matching: Vec<&str> =
                 names.iter().copied().filter(|name| self.selects(&pattern, name)).collect();
             if matching.is_empty() {
-                return Err(format!("no topic matches `{pattern}`: create one before the start"));
+                return Err(format!(
+                    "no topic matches `{pattern}`: create one before the start. The pattern is not \
+                     a regular expression: `*` stands for any characters, and `.` for a dot"
+                ));
             }
 
             let placeholder = Topic::External(pattern.clone());
