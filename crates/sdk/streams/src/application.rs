@@ -15,6 +15,7 @@ mod manifest;
 pub(crate) mod partition_counts;
 mod pattern_inputs;
 mod queries;
+mod reset;
 mod restore;
 mod settings;
 mod start_position;
@@ -43,11 +44,6 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use tokio::sync::{oneshot, watch};
 use topic_layout::Layout;
 use worker::Worker;
-
-/// The safe way to start over, for error messages. Deleting only the state restarts every aggregate
-/// from zero, and deleting only the group counts every record twice.
-const RESET_ADVICE: &str = "stop all instances and run `keld kafka-streams-application-reset \
-    --application-id ID --input-topics TOPICS`, which deletes the state and rewinds the inputs";
 
 /// Why an application failed to start or stopped.
 #[derive(Debug, thiserror::Error)]

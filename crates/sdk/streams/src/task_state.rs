@@ -57,7 +57,7 @@ impl From<StateError> for Failure {
 pub(crate) enum StateError {
     /// A value in a state store cannot be deserialized as the type that the topology declares.
     #[error(
-        "the state of `{store}` cannot be read: {reason}; if its type has changed, change it back, or reset the application with `keld kafka-streams-application-reset`"
+        "the state of `{store}` cannot be read: {reason}; if its type has changed, change it back, or start over with `keld kafka-streams-application-reset`, naming every input in `--input-topics`"
     )]
     Type { store: String, reason: BadData },
     /// The state store's files on the local disk are corrupt. The store can be restored from the

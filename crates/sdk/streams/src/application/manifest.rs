@@ -4,7 +4,7 @@
 //! The manifest is a compacted topic with one JSON [`StoreRecord`] per store name. Its name ends in
 //! `-changelog`, so that resetting the application deletes it. A store without a record is accepted.
 
-use super::{ApplicationError, RESET_ADVICE, Settings, changelog_reader, partition_counts};
+use super::{ApplicationError, Settings, changelog_reader, partition_counts};
 use keld_client::{Admin, Client, ClientError, NewTopic, Producer, ProducerConfig, ProducerRecord};
 use keld_types::{ErrorCode, IsolationLevel, PartitionIndex, TopicName, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -30,13 +30,14 @@ pub(super) async fn check_and_update(
     client: &Client,
     settings: &Settings,
     stores: Vec<(String, StoreRecord, bool)>,
+    reset_advice: &str,
 ) -> Result<(), ApplicationError> {
     if stores.is_empty() {
         return Ok(());
     }
 
     let topic = TopicName::new(format!("{}-__manifest-changelog", settings.application));
-    match compare_and_write(client, settings, &topic, stores).await {
+    match compare_and_write(client, settings, &topic, stores, reset_advice).await {
         // An application's ACLs may list its topics one by one.
         Err(ApplicationError::Client(error)) if error.is_topic_denied() => {
             tracing::warn!(%error, %topic, "cannot check that the stores have kept their types");
@@ -51,6 +52,7 @@ async fn compare_and_write(
     settings: &Settings,
     topic: &TopicName,
     stores: Vec<(String, StoreRecord, bool)>,
+    reset_advice: &str,
 ) -> Result<(), ApplicationError> {
     let exists = client.refresh_topics([topic.clone()], false).await?.topics.contains_key(topic);
     let stored = if exists { read(client, topic).await? } else { BTreeMap::new() };
@@ -59,7 +61,7 @@ async fn compare_and_write(
     for (name, record, has_state) in stores {
         let known = stored.get(&name);
         if let Some(known) = known.filter(|it| has_state && it.source_id == record.source_id) {
-            check(&name, known, &record)?;
+            check(&name, known, &record, reset_advice)?;
         }
         if known != Some(&record) {
             changed.push((name, record));
@@ -83,7 +85,12 @@ async fn compare_and_write(
     Ok(producer.close(client.config().request_timeout).await?)
 }
 
-fn check(name: &str, stored: &StoreRecord, now: &StoreRecord) -> Result<(), ApplicationError> {
+fn check(
+    name: &str,
+    stored: &StoreRecord,
+    now: &StoreRecord,
+    reset_advice: &str,
+) -> Result<(), ApplicationError> {
     let problem = if stored.partitions != now.partitions {
         format!(
             "the keys of `{name}` are divided between {} partitions, but its input now has {}",
@@ -97,7 +104,7 @@ fn check(name: &str, stored: &StoreRecord, now: &StoreRecord) -> Result<(), Appl
     } else {
         return Ok(());
     };
-    Err(ApplicationError::Topics(format!("{problem}. To start over, {RESET_ADVICE}")))
+    Err(ApplicationError::Topics(format!("{problem}. To start over, {reset_advice}")))
 }
 
 async fn read(

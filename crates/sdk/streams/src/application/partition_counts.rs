@@ -3,7 +3,7 @@
 //! State is divided by key, so the partition count of the topics that feed a store must never
 //! change. A repartition topic therefore keeps its count when the application's inputs grow.
 
-use super::{ApplicationError, RESET_ADVICE, changelog_reader};
+use super::{ApplicationError, changelog_reader};
 use crate::topology_graph::{Log, Plan, Subtopology, Topic};
 use keld_client::{Client, ClientError, ClusterMetadata, partition_for_key};
 use keld_transport::timer;
@@ -134,6 +134,7 @@ pub(super) async fn check_state(
     plan: &Plan,
     (parts, counts): (&[Subtopology], &[PartitionCounts]),
     existing: &ExistingTopics<'_>,
+    reset_advice: &str,
 ) -> Result<(), ApplicationError> {
     for (part, &PartitionCounts { tasks, keys }) in parts.iter().zip(counts) {
         let repartitions = existing.inputs(part, false);
@@ -144,7 +145,7 @@ pub(super) async fn check_state(
         {
             return Err(ApplicationError::Topics(format!(
                 "topic {} has {found} partitions, but `repartition_into` asks for {keys}. To keep \
-                 the state, ask for {found}. To start over, {RESET_ADVICE}",
+                 the state, ask for {found}. To start over, {reset_advice}",
                 existing.name(topic)
             )));
         }
@@ -156,7 +157,7 @@ pub(super) async fn check_state(
             return Err(ApplicationError::Topics(format!(
                 "topic {name} has {found} partitions, but the application's input has {keys}, so \
                  keys would be separated from their state. To keep the state, add \
-                 `.repartition(..)` after each input stream. To start over, {RESET_ADVICE}"
+                 `.repartition(..)` after each input stream. To start over, {reset_advice}"
             )));
         }
 
@@ -165,7 +166,8 @@ pub(super) async fn check_state(
             for writer in writers(plan, parts, part) {
                 for (topic, now) in existing.inputs(&parts[writer], true) {
                     if now > keys {
-                        check_partitioner(client, existing.name(topic), keys, now).await?;
+                        check_partitioner(client, existing.name(topic), keys, now, reset_advice)
+                            .await?;
                     }
                 }
             }
@@ -181,6 +183,7 @@ async fn check_partitioner(
     topic: TopicName,
     before: i32,
     now: i32,
+    reset_advice: &str,
 ) -> Result<(), ApplicationError> {
     let mut consumer = changelog_reader::reader(client)?;
     let partition = |index| TopicPartition::new(topic.clone(), PartitionIndex::new(index));
@@ -193,7 +196,7 @@ async fn check_partitioner(
             return Err(ApplicationError::Topics(format!(
                 "topic {topic} has grown to {now} partitions, and was not partitioned by Kafka's \
                  default hash of the key, so a repartition topic would separate keys from their \
-                 state. To start over, {RESET_ADVICE}"
+                 state. To start over, {reset_advice}"
             )));
         }
     }

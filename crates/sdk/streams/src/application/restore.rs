@@ -111,8 +111,11 @@ impl Restorer {
         let ends =
             changelog_reader::ends(&self.client, all, IsolationLevel::ReadUncommitted).await?;
         if let Some(partition) = partitions.find(|partition| !ends.contains_key(partition)) {
-            let what =
-                format!("{partition} was deleted: recreate its topic, or stop the application");
+            let advice = &self.process.layout.reset_advice;
+            let what = format!(
+                "the changelog {partition} was deleted: restore it with `keld topic undelete`. To \
+                 start over, {advice}"
+            );
             return Err(ApplicationError::Topics(what));
         }
         Ok(ends)

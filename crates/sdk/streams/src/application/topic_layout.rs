@@ -2,7 +2,7 @@
 
 use super::manifest::{self, StoreRecord};
 use super::partition_counts::{self, ExistingTopics, await_partitions, partitions};
-use super::{ApplicationError, Settings, topic_configs, trimmed_changelogs};
+use super::{ApplicationError, Settings, reset, topic_configs, trimmed_changelogs};
 use crate::store::Kind;
 use crate::task_state::StoreId;
 use crate::topology_graph::{Log, Plan, Subtopology, Topic};
@@ -72,6 +72,8 @@ pub(super) struct Layout {
     /// Whether added partitions can corrupt a result before the periodic check finds them: keys
     /// reach the wrong task, or windows close without the new partitions' records.
     pub(super) is_sensitive_to_growth: bool,
+    /// How to start this application over, for error messages.
+    pub(super) reset_advice: String,
     /// The partition count of each global table's topic.
     globals: BTreeMap<TopicName, i32>,
     /// The repartition and changelog topics of each subtopology.
@@ -129,7 +131,9 @@ impl Layout {
         let existing = ExistingTopics { application, logs: &logs, counts: &existing };
         let counts = partition_counts::choose(&plan, &parts, &existing);
         let counts = counts.map_err(ApplicationError::Topics)?;
-        partition_counts::check_state(&client, &plan, (&parts, &counts), &existing).await?;
+        let reset_advice = reset::advice(&plan, settings);
+        partition_counts::check_state(&client, &plan, (&parts, &counts), &existing, &reset_advice)
+            .await?;
         let place = |(part, counts): (Subtopology, partition_counts::PartitionCounts)| {
             let topics = part.topics.iter().map(|topic| {
                 let count = match topic {
@@ -164,6 +168,7 @@ impl Layout {
             trimmed: BTreeSet::new(),
             dead_letters,
             is_sensitive_to_growth,
+            reset_advice,
             globals,
             own: Vec::new(),
         };
@@ -176,7 +181,8 @@ impl Layout {
         layout.trimmed = trimmed_changelogs::choose(&client, settings, expiring).await?;
 
         // This comes before any topic is created, so that a refused start changes nothing.
-        manifest::check_and_update(&client, settings, layout.store_records(&known)).await?;
+        let stores = layout.store_records(&known);
+        manifest::check_and_update(&client, settings, stores, &layout.reset_advice).await?;
         layout.create_topics(client.clone(), settings).await?;
         let required = layout.required_configs(settings);
         topic_configs::apply(&client, required, &layout.wall_clock_retentions()).await;

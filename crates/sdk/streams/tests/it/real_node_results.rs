@@ -145,7 +145,9 @@ fn large_records_pass_through_internal_topics_and_dead_letters() {
 
 #[test]
 fn a_store_with_another_type_is_refused_until_the_advised_reset() {
-    let node = StringNode::start(vec![topic("visits", 1)]);
+    // The last two topics belong to the application `typed-eu`.
+    let topics = ["visits", "typed-eu-__manifest-changelog", "typed-eu-total-changelog"];
+    let node = StringNode::start(topics.map(|name| topic(name, 1)).to_vec());
     let counts = Topology::new();
     counts.stream::<String, String>("visits").group_by_key().count("total");
     let application = node.application("typed", counts).expect("it starts");
@@ -161,13 +163,21 @@ fn a_store_with_another_type_is_refused_until_the_advised_reset() {
     };
     let refused = floats().expect_err("a refusal").to_string();
     assert!(refused.contains("(string, u64)") && refused.contains("(string, f64)"), "{refused}");
-    assert!(refused.contains("keld kafka-streams-application-reset"), "{refused}");
 
-    let mut reset = Command::new(setup::keld_binary().expect("keld"));
-    reset.args(["kafka-streams-application-reset", "--application-id", "typed"]);
-    reset.args(["--input-topics", "visits", "--bootstrap-server", &node.bootstrap()]);
-    let output = reset.output().expect("keld runs");
-    assert!(output.status.success(), "{output:?}");
+    let command = refused.split('`').find_map(|quoted| quoted.strip_prefix("keld "));
+    let command = command.expect("the error has a command");
+    let run = |command: &str| {
+        let mut keld = Command::new(setup::keld_binary().expect("keld"));
+        let output = keld.args(command.split(' ')).output().expect("keld runs");
+        assert!(output.status.success(), "{output:?}");
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"))
+    };
+    let [_, warnings] = run(&command.replace("--input-topics visits", "--dry-run"));
+    assert!(warnings.contains("has also read [visits]"), "{warnings}");
+    let [done, warnings] = run(command);
+    assert!(done.contains("[typed-__manifest-changelog, typed-total-changelog]"), "{done}");
+    assert!(warnings.contains("typed-eu-total-changelog], which belong"), "{warnings}");
+    assert!(!warnings.contains("has also read"), "{warnings}");
 
     let application = eventually_within("the deletion reaches the broker", RECORD_TIMEOUT, floats);
     await_read(&application, 2);

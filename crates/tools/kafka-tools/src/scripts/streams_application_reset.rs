@@ -64,6 +64,9 @@ const INTERNAL: &str = "(-changelog|-repartition|-subscription-registration-topi
                         -subscription-response-topic|\
                         .-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-[0-9]+-topic)$";
 
+/// The end of the name of the topic in which a `keld-streams` application describes its stores.
+const MANIFEST_SUFFIX: &str = "-__manifest-changelog";
+
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let id = options
         .get("application-id")
@@ -286,7 +289,7 @@ async fn delete_internal(
     let inferred: Vec<TopicName> = topics.iter().filter(is_internal).cloned().collect();
     let specified = list(options, "internal-topics");
     let (what, names) = match specified.is_empty() {
-        true => ("inferred", inferred),
+        true => ("inferred", without_other_applications(terminal, id, &inferred)),
         false if specified.iter().all(|name| inferred.contains(name)) => ("specified", specified),
         false => {
             return Err(Failure::failed(
@@ -307,5 +310,62 @@ async fn delete_internal(
         }
     }
     terminal.line("Done.");
+
+    if !names.is_empty() {
+        warn_of_omitted_inputs(terminal, admin, (id, options), &inferred).await;
+    }
     Ok(())
+}
+
+/// Leaves out the topics of `keld-streams` applications whose IDs begin with `id` and a hyphen.
+fn without_other_applications(
+    terminal: &mut Terminal,
+    id: &str,
+    inferred: &[TopicName],
+) -> Vec<TopicName> {
+    let owners = inferred.iter().filter_map(|name| name.as_str().strip_suffix(MANIFEST_SUFFIX));
+    let prefixes: Vec<String> =
+        owners.filter(|owner| *owner != id).map(|owner| format!("{owner}-")).collect();
+    let is_foreign =
+        |name: &TopicName| prefixes.iter().any(|prefix| name.as_str().starts_with(prefix.as_str()));
+    let (foreign, own): (Vec<TopicName>, Vec<TopicName>) =
+        inferred.iter().cloned().partition(is_foreign);
+
+    if !foreign.is_empty() {
+        terminal.error(format!(
+            "WARN: Keeping {}, which belong to other applications. To delete one, name it in \
+             --internal-topics.",
+            format_names(&foreign)
+        ));
+    }
+    own
+}
+
+/// Warns of the topics that the application has read and that this reset does not rewind.
+async fn warn_of_omitted_inputs(
+    terminal: &mut Terminal,
+    admin: &Admin,
+    (id, options): (&str, &Options),
+    internal: &[TopicName],
+) {
+    // The reset is complete, and Kafka's tool does not need this request, so it must not fail it.
+    let Ok(offsets) = admin.list_group_offsets(&GroupId::new(id), None).await else { return };
+    let named = [list(options, "input-topics"), list(options, "intermediate-topics")].concat();
+
+    let mut omitted = Vec::new();
+    for (TopicPartition { topic, .. }, committed) in offsets {
+        let is_read = committed.is_ok_and(|committed| committed.offset > Offset::ZERO);
+        if is_read && !named.contains(&topic) && !internal.contains(&topic) {
+            omitted.push(topic);
+        }
+    }
+    omitted.dedup();
+
+    if !omitted.is_empty() {
+        terminal.error(format!(
+            "WARN: The application has also read {}, so its new state will lack those records. To \
+             rebuild it, run this command with every input in --input-topics before the next start.",
+            format_names(&omitted)
+        ));
+    }
 }

@@ -1,10 +1,10 @@
 //! A worker's group membership and task assignment, with the classic or the streams protocol.
 
 use super::{Worker, WorkerError};
+use crate::application::ApplicationError;
 use crate::application::instance_state::Process;
 use crate::application::settings::GroupProtocol;
 use crate::application::topic_layout::TaskId;
-use crate::application::{ApplicationError, RESET_ADVICE};
 use keld_client::{
     Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata,
     OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig, StreamsTasks, TaskIds,
@@ -90,12 +90,12 @@ fn tasks(ids: &TaskIds) -> BTreeSet<TaskId> {
 
 /// Converts an error from the streams group coordinator into the `WorkerError` that says how the
 /// worker recovers.
-fn refused(error: ClientError) -> WorkerError {
+fn refused(error: ClientError, reset_advice: &str) -> WorkerError {
     match error.code() {
         Some(ErrorCode::INVALID_REQUEST | ErrorCode::STREAMS_INVALID_TOPOLOGY) => {
             WorkerError::Fatal(ApplicationError::Topics(format!(
                 "a different topology uses this application ID ({error}): choose another ID. To \
-                 start over with this one, {RESET_ADVICE}, and only then delete the group"
+                 start over with this one, {reset_advice}, and only then delete the group"
             )))
         }
         Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH) => {
@@ -133,7 +133,7 @@ impl Worker {
         };
         match target {
             None => Ok(()),
-            Some(Err(error)) => Err(refused(error)),
+            Some(Err(error)) => Err(refused(error, &self.process.layout.reset_advice)),
             Some(Ok(target)) => {
                 self.take_tasks(&target).await?;
                 self.note_tasks();
