@@ -5,10 +5,12 @@
 //! need no shared ownership, and two types are identical if their indexes are.
 
 mod compatibility;
+mod decode;
 mod json_conversion;
 mod normalize;
 mod parse;
 mod print_schema;
+mod resolution;
 mod validate;
 
 pub use compatibility::incompatibilities;
@@ -218,6 +220,14 @@ impl AvroSchema {
     pub fn get(&self, id: TypeId) -> &Type {
         // IDs come from this schema's parser, so they are in range.
         &self.types[id.0]
+    }
+
+    /// The branches of a union, or else the type itself.
+    pub fn branches<'a>(&'a self, id: &'a TypeId) -> &'a [TypeId] {
+        match &self.get(*id).kind {
+            Kind::Union(branches) => branches,
+            _ => std::slice::from_ref(id),
+        }
     }
 
     /// The full name of the outermost type, if it has one.

@@ -7,11 +7,13 @@
 //! 1  16-byte GUID  [Protobuf: message indexes]
 //! ```
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde::de::IgnoredAny;
 
-use crate::{SchemaError, message_indexes};
+use crate::protobuf::AbsentFields;
+use crate::{Schema, SchemaError, message_indexes};
 
 /// The record header in which a serializer may name the key's schema.
 pub const KEY_SCHEMA_HEADER: &str = "__key_schema_id";
@@ -37,6 +39,17 @@ pub struct Framed<'a> {
     pub header_indexes: Option<&'a [u8]>,
     /// The data without the prefix. Without a header, it starts with Protobuf's message indexes.
     pub payload: &'a [u8],
+}
+
+/// How Avro and Protobuf are written as JSON. Each form is a released output format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum JsonForm {
+    /// Avro's unions have no branch names, and Protobuf has the field names of its file.
+    Plain(AbsentFields),
+    /// Avro's JSON encoding, which names the branch of a union. Protobuf is plain.
+    NamedBranches,
+    /// Avro's JSON encoding, and Protobuf's standard JSON mapping.
+    Standard,
 }
 
 /// Why a key or value names no schema.
@@ -74,6 +87,41 @@ impl<'a> Framed<'a> {
         let framed = Self::split(data, header)?;
         let is_named = header.is_some() || matches!(framed.id, SchemaId::Id(1..));
         is_named.then_some(framed).ok_or(FramingError::NoSchemaId)
+    }
+
+    /// Whether `data` has a prefix besides its `header`. If the header's schema is unknown or does
+    /// not describe the data, the header is left over from an earlier record and the prefix applies.
+    pub fn has_fallback_prefix(data: &[u8], header: Option<&[u8]>) -> bool {
+        header.is_some() && Framed::detect(data, None).is_ok()
+    }
+
+    /// Decodes the payload to JSON text. That of a JSON Schema is returned unchecked, because
+    /// parsing and printing would round its numbers.
+    pub fn to_json(self, schema: &Schema, form: JsonForm) -> Result<Cow<'a, [u8]>, SchemaError> {
+        let json = match (schema, form) {
+            // No JSON starts like a prefix.
+            (Schema::Json(_), _)
+                if Self::has_fallback_prefix(self.payload, self.header_indexes) =>
+            {
+                return Err(SchemaError::new("", "the data is not JSON"));
+            }
+            (Schema::Json(_), _) => return Ok(Cow::Borrowed(self.payload)),
+            (Schema::Avro(schema), JsonForm::Plain(_)) => schema.read(self.payload)?,
+            (Schema::Avro(schema), _) => schema.read_named(self.payload)?,
+            (Schema::Protobuf(schema), _) => {
+                let (indexes, message) = self.protobuf_message()?;
+                match form {
+                    JsonForm::Plain(absent) => schema.read_with(&indexes, message, absent)?,
+                    JsonForm::NamedBranches => schema.read(&indexes, message)?,
+                    // The mapping fails for files that `protoc` rejects, and for values such as an
+                    // `Any` of an unknown type. One such record must not block its partition.
+                    JsonForm::Standard => schema
+                        .read_standard(&indexes, message)
+                        .or_else(|error| schema.read(&indexes, message).map_err(|_| error))?,
+                }
+            }
+        };
+        Ok(Cow::Owned(json.to_text().into_bytes()))
     }
 
     /// The message indexes and the message, for data whose schema is Protobuf.

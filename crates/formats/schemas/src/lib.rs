@@ -1,27 +1,33 @@
 //! Record schemas: Avro, JSON Schema and Protobuf.
 //!
 //! Parses a schema with its references, produces its canonical text and checks compatibility,
-//! reporting the location, reason and remedy of each violation. The crate does no I/O, and all
-//! recursion and sizes are bounded.
+//! reporting the location, reason and remedy of each violation. It also decodes records for every
+//! reader (`docs/design/decoding.md`). The crate does no I/O, and all recursion and sizes are bounded.
 
 pub mod avro;
+pub mod change_event;
 mod compatibility;
 mod confluent_payload;
 mod framing;
 pub mod json;
 pub mod json_schema;
+mod logical_type;
 pub mod protobuf;
 mod schema_guid;
 mod tags;
+mod typed_value;
 pub mod unchanged_toast;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
 pub use confluent_payload::message_indexes;
 pub use framing::{
-    Framed, FramingError, KEY_SCHEMA_HEADER, SchemaId, VALUE_SCHEMA_HEADER, is_json_object,
+    Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, SchemaId, VALUE_SCHEMA_HEADER,
+    is_json_object,
 };
+pub use logical_type::{LogicalType, TimeUnit};
 pub use schema_guid::schema_guid;
 pub use tags::{TagChange, Tagged};
+pub use typed_value::{Branch, Entries, TypedValue};
 
 use avro::AvroSchema;
 use json_schema::JsonSchema;

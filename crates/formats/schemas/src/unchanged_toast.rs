@@ -3,6 +3,8 @@
 
 use serde_json::Value;
 
+use crate::TypedValue;
+
 /// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
 pub const UNCHANGED: &str = "__debezium_unavailable_value";
 
@@ -27,6 +29,25 @@ pub fn is_unchanged(value: &Value) -> bool {
             _ => items.iter().map(Value::as_u64).eq(UNCHANGED.bytes().map(|it| Some(it.into()))),
         },
         Value::Object(entries) => entries.len() == 1 && entries.contains_key(UNCHANGED),
+        _ => false,
+    }
+}
+
+/// Like [`is_unchanged`], for a typed value.
+pub fn is_unchanged_typed(value: &TypedValue<'_>) -> bool {
+    let [bytes, uuid, hstore] = UNCHANGED_FORMS;
+    let is_byte = |(item, byte): (&TypedValue<'_>, u8)| matches!(item.without_union(), TypedValue::Integer(number) if *number == i64::from(byte));
+    match value.without_union() {
+        TypedValue::Text(text) => [UNCHANGED, bytes, hstore].contains(&&**text),
+        TypedValue::Bytes(data) => **data == *UNCHANGED.as_bytes(),
+        TypedValue::Array(items) => match &items[..] {
+            [only] => {
+                is_unchanged_typed(only)
+                    || matches!(only.without_union(), TypedValue::Text(text) if **text == *uuid)
+            }
+            _ => items.len() == UNCHANGED.len() && items.iter().zip(UNCHANGED.bytes()).all(is_byte),
+        },
+        TypedValue::Map(entries) => matches!(&entries[..], [(key, _)] if **key == *UNCHANGED),
         _ => false,
     }
 }

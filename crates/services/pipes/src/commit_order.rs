@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::change_event::ChangeEvent;
+use crate::change_event::{ChangeEvent, source_lsn};
 use crate::pipe_record::Item;
 use crate::postgres::OLD_KEY;
 
@@ -77,7 +77,7 @@ impl RecordOrder {
             let value = item.bytes().and_then(|bytes| serde_json::from_slice(&bytes).ok());
             Self::Estimated {
                 time_ms: item.timestamp_ms,
-                lsn: value.and_then(|value| ChangeEvent::new(value).lsn),
+                lsn: value.and_then(|value| source_lsn(&ChangeEvent::new(value).source)),
                 has_old_key: item.header(OLD_KEY.as_bytes()).is_some(),
             }
         })

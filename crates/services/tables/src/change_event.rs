@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use keld_pipes::change_event::{ChangeEvent, ChangeKind, is_unchanged, unwrap_payload};
+use keld_pipes::change_event::{ChangeEvent, ChangeKind, is_unchanged, source_lsn, unwrap_payload};
 use keld_pipes::lossless_text;
 use serde_json::{Map, Value};
 
@@ -65,7 +65,8 @@ impl RowChange {
         let Ok(value) = value.map_or(Ok(Value::Null), serde_json::from_slice) else {
             return Err(not_an_object);
         };
-        let ChangeEvent { kind, row, lsn, row_schema, .. } = ChangeEvent::new(value);
+        let ChangeEvent { kind, row, source, row_schema, .. } = ChangeEvent::new(value);
+        let lsn = source_lsn(&source);
         let is_envelope = kind != ChangeKind::Plain;
         let operation = match kind {
             ChangeKind::Plain if row.is_null() => Operation::Delete,

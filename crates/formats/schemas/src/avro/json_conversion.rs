@@ -3,38 +3,21 @@
 //! Union values are not wrapped in the JSON. When encoding, the first branch that accepts a value
 //! is used, unless the value names its branch as in Avro's JSON encoding: `{"long": 7}`. Bytes are
 //! strings of characters up to U+00FF.
-//!
-//! A value of the schema `bytes` has no length prefix, as in Confluent's serializers.
 
-use super::{AvroSchema, Field, Kind, TypeId};
-use crate::SchemaError;
-use crate::json::{DEPTH_MAX, Json, Object, to_float};
-
-/// A decoded Avro value may have one array or map item per input byte, plus this number of items.
-/// Items such as `null` take zero bytes, so the input size alone does not bound them.
-const EMPTY_ITEMS_MAX: usize = 10_000;
+use super::decode::Reader;
+use super::{AvroSchema, Kind, TypeId};
+use crate::json::{Json, Object, to_float};
+use crate::{SchemaError, TypedValue};
 
 impl AvroSchema {
     /// Decodes Avro binary data to JSON.
     pub fn read(&self, bytes: &[u8]) -> Result<Json, SchemaError> {
-        if self.is_raw_bytes() {
-            return Ok(characters(bytes));
-        }
-        let mut reader = Reader::new(self, bytes);
-        let value = reader.value(self.root(), "", 0)?;
-        reader.end()?;
-        Ok(value)
+        Ok(self.decode(bytes)?.to_json(|_| None))
     }
 
     /// Decodes to Avro's JSON encoding, which names union branches: `{"long": 7}`.
     pub fn read_named(&self, bytes: &[u8]) -> Result<Json, SchemaError> {
-        if self.is_raw_bytes() {
-            return Ok(characters(bytes));
-        }
-        let mut reader = Reader { names_branches: true, ..Reader::new(self, bytes) };
-        let value = reader.value(self.root(), "", 0)?;
-        reader.end()?;
-        Ok(value)
+        Ok(self.decode(bytes)?.to_json(name_branch))
     }
 
     /// Encodes a JSON value as Avro binary data.
@@ -43,181 +26,21 @@ impl AvroSchema {
         write(self, self.root(), value, "", &mut bytes)?;
         if self.is_raw_bytes() {
             let mut reader = Reader::new(self, &bytes);
-            reader.length("")?;
+            reader.length()?;
             return Ok(reader.rest.to_vec());
         }
         Ok(bytes)
     }
 }
 
-/// A cursor over Avro binary data.
-pub(super) struct Reader<'a> {
-    pub(super) schema: &'a AvroSchema,
-    rest: &'a [u8],
-    items_left: usize,
-    names_branches: bool,
-}
-
-impl<'a> Reader<'a> {
-    pub(super) fn new(schema: &'a AvroSchema, bytes: &'a [u8]) -> Self {
-        Self {
-            schema,
-            rest: bytes,
-            items_left: bytes.len() + EMPTY_ITEMS_MAX,
-            names_branches: false,
-        }
-    }
-
-    /// Fails if input bytes remain after the decoded Avro value.
-    pub(super) fn end(&self) -> Result<(), SchemaError> {
-        match self.rest.len() {
-            0 => Ok(()),
-            left => Err(SchemaError::new(
-                "",
-                format!("unexpected data after the value (length {left})"),
-            )),
-        }
-    }
-
-    pub(super) fn take(&mut self, length: usize, path: &str) -> Result<&'a [u8], SchemaError> {
-        let (taken, rest) = self
-            .rest
-            .split_at_checked(length)
-            .ok_or_else(|| SchemaError::new(path, "the data is truncated"))?;
-        self.rest = rest;
-        Ok(taken)
-    }
-
-    pub(super) fn long(&mut self, path: &str) -> Result<i64, SchemaError> {
-        let number = |value: u64| (value >> 1).cast_signed() ^ -(value & 1).cast_signed();
-        // Fast path for one-byte varints, the common case. It saves nine instructions each.
-        if let [byte @ 0..=127, rest @ ..] = self.rest {
-            self.rest = rest;
-            return Ok(number(u64::from(*byte)));
-        }
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1, path)?.first().copied().unwrap_or_default();
-            value |= u64::from(byte & 127) << shift;
-            if byte & 128 == 0 {
-                return Ok(number(value));
-            }
-        }
-        Err(SchemaError::new(path, "a number is longer than 64 bits"))
-    }
-
-    pub(super) fn length(&mut self, path: &str) -> Result<usize, SchemaError> {
-        let length = self.long(path)?;
-        usize::try_from(length).map_err(|_| SchemaError::new(path, "negative length"))
-    }
-
-    fn value(&mut self, of: TypeId, path: &str, depth: usize) -> Result<Json, SchemaError> {
-        if depth > DEPTH_MAX {
-            let reason = format!("values are nested more than {DEPTH_MAX} levels deep");
-            return Err(SchemaError::new(path, reason));
-        }
-        let schema = self.schema;
-        Ok(match &schema.get(of).kind {
-            Kind::Null => Json::Null,
-            Kind::Boolean => Json::Bool(self.take(1, path)? != [0]),
-            Kind::Int | Kind::Long => Json::from(self.long(path)?),
-            Kind::Float => {
-                let bytes = self.take(4, path)?.try_into().unwrap_or_default();
-                // Round-trip through text to get the shortest decimal form of the `f32`.
-                number(f32::from_le_bytes(bytes).to_string().parse().unwrap_or(f64::NAN))
-            }
-            Kind::Double => {
-                number(f64::from_le_bytes(self.take(8, path)?.try_into().unwrap_or_default()))
-            }
-            Kind::Bytes => {
-                let length = self.length(path)?;
-                characters(self.take(length, path)?)
-            }
-            Kind::Fixed(_, size) => characters(self.take(*size, path)?),
-            Kind::String => {
-                let length = self.length(path)?;
-                let text = std::str::from_utf8(self.take(length, path)?);
-                Json::from(text.map_err(|_| SchemaError::new(path, "invalid UTF-8"))?)
-            }
-            Kind::Enum(_, found) => {
-                let place = self.length(path)?;
-                let symbol = found.symbols.get(place);
-                let reason =
-                    || SchemaError::new(path, format!("the enum has no symbol with index {place}"));
-                Json::String(symbol.ok_or_else(reason)?.clone())
-            }
-            Kind::Union(branches) => {
-                let place = self.length(path)?;
-                let reason = || {
-                    SchemaError::new(path, format!("the union has no branch with index {place}"))
-                };
-                let branch = *branches.get(place).ok_or_else(reason)?;
-                let value = self.value(branch, path, depth + 1)?;
-                let kind = &schema.get(branch).kind;
-                if !self.names_branches || matches!(kind, Kind::Null) {
-                    return Ok(value);
-                }
-                let word = || kind.word().to_owned();
-                let name = kind.named().map_or_else(word, |named| named.name.full());
-                Json::Object(Object::from_iter([(name, value)]))
-            }
-            Kind::Record(_, record) => {
-                let mut members = Object::new();
-                for Field { name, of, .. } in &record.fields {
-                    let value = self.value(*of, &format!("{path}.{name}"), depth + 1)?;
-                    members.insert(name.clone(), value);
-                }
-                Json::Object(members)
-            }
-            Kind::Array(of) => {
-                let mut values = Vec::new();
-                while let Some(count) = self.block(path)? {
-                    for _ in 0..count {
-                        values.push(self.value(*of, path, depth + 1)?);
-                    }
-                }
-                Json::Array(values)
-            }
-            Kind::Map(of) => {
-                let mut members = Object::new();
-                while let Some(count) = self.block(path)? {
-                    for _ in 0..count {
-                        let length = self.length(path)?;
-                        let name = String::from_utf8_lossy(self.take(length, path)?).into_owned();
-                        members.insert(name, self.value(*of, path, depth + 1)?);
-                    }
-                }
-                Json::Object(members)
-            }
-        })
-    }
-
-    /// Reads the item count of the next block of an Avro array or map. Returns `None` after the
-    /// last block.
-    pub(super) fn block(&mut self, path: &str) -> Result<Option<usize>, SchemaError> {
-        let mut count = self.long(path)?;
-        if count < 0 {
-            // A negative count is followed by the block's size in bytes, which is not needed.
-            self.long(path)?;
-            count = count.checked_neg().unwrap_or(i64::MAX);
-        }
-        if count == 0 {
-            return Ok(None);
-        }
-        let left = usize::try_from(count).ok().and_then(|count| self.items_left.checked_sub(count));
-        self.items_left = left.ok_or_else(|| {
-            SchemaError::new(path, format!("{count} items do not fit in the data"))
-        })?;
-        Ok(usize::try_from(count).ok())
-    }
-}
-
-fn number(value: f64) -> Json {
-    if value.is_finite() { Json::Double(value) } else { Json::String(value.to_string()) }
-}
-
-fn characters(bytes: &[u8]) -> Json {
-    Json::String(bytes.iter().map(|byte| char::from(*byte)).collect())
+/// Wraps the value of a union in an object with the name of its branch.
+fn name_branch(value: &TypedValue<'_>) -> Option<Json> {
+    let TypedValue::Union(branch, value) = value else { return None };
+    let name = match branch.namespace {
+        Some(namespace) => format!("{namespace}.{}", branch.name),
+        None => branch.name.to_owned(),
+    };
+    Some(Json::Object(Object::from_iter([(name, value.to_json(name_branch))])))
 }
 
 fn write_long(value: i64, out: &mut Vec<u8>) {

@@ -1,6 +1,6 @@
 //! Validates Avro binary data without building a value, since brokers do this for every record.
 
-use super::json_conversion::Reader;
+use super::decode::{Reader, within};
 use super::{AvroSchema, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;
@@ -38,42 +38,41 @@ impl Checker<'_> {
         match &schema.get(of).kind {
             Kind::Null => {}
             Kind::Boolean => {
-                let byte = reader.take(1, "")?;
+                let byte = reader.take(1)?;
                 if !matches!(byte, [0 | 1]) {
                     return wrong(format!("{byte:?} is not a valid boolean"));
                 }
             }
             Kind::Int => {
-                let value = reader.long("")?;
+                let value = reader.long()?;
                 if i32::try_from(value).is_err() {
                     return wrong(format!("{value} is out of range for int"));
                 }
             }
             Kind::Long => {
-                reader.long("")?;
+                reader.long()?;
             }
             Kind::Float => {
-                reader.take(4, "")?;
+                reader.take(4)?;
             }
             Kind::Double => {
-                reader.take(8, "")?;
+                reader.take(8)?;
             }
             Kind::Fixed(_, size) => {
-                reader.take(*size, "")?;
+                reader.take(*size)?;
             }
             Kind::Bytes => {
-                let length = reader.length("")?;
-                reader.take(length, "")?;
+                reader.bytes()?;
             }
             Kind::String => self.string()?,
             Kind::Enum(_, found) => {
-                let place = reader.length("")?;
+                let place = reader.length()?;
                 if place >= found.symbols.len() {
                     return wrong(format!("the enum has no symbol with index {place}"));
                 }
             }
             Kind::Union(branches) => {
-                let place = reader.length("")?;
+                let place = reader.length()?;
                 match branches.get(place) {
                     Some(branch) => self.value(*branch, depth + 1)?,
                     None => return wrong(format!("the union has no branch with index {place}")),
@@ -81,22 +80,18 @@ impl Checker<'_> {
             }
             Kind::Record(_, record) => {
                 for field in &record.fields {
-                    let within = |error: SchemaError| SchemaError {
-                        path: format!(".{}{}", field.name, error.path),
-                        ..error
-                    };
-                    self.value(field.of, depth + 1).map_err(within)?;
+                    self.value(field.of, depth + 1).map_err(|error| within(field, error))?;
                 }
             }
             Kind::Array(of) => {
-                while let Some(count) = self.reader.block("")? {
+                while let Some(count) = self.reader.block()? {
                     for _ in 0..count {
                         self.value(*of, depth + 1)?;
                     }
                 }
             }
             Kind::Map(of) => {
-                while let Some(count) = self.reader.block("")? {
+                while let Some(count) = self.reader.block()? {
                     for _ in 0..count {
                         self.string()?;
                         self.value(*of, depth + 1)?;
@@ -108,8 +103,7 @@ impl Checker<'_> {
     }
 
     fn string(&mut self) -> Result<(), SchemaError> {
-        let length = self.reader.length("")?;
-        let text = std::str::from_utf8(self.reader.take(length, "")?);
+        let text = std::str::from_utf8(self.reader.bytes()?);
         text.map(drop).map_err(|_| SchemaError::new("", "invalid UTF-8"))
     }
 }

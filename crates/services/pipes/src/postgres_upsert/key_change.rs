@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::envelope::{self, Fields};
 use super::{TargetColumn, TargetTable, Writable, assignments};
+use crate::change_event::source_lsn;
 use crate::pipe_record::Item;
 use crate::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY, identifier, literal, quoted};
 
@@ -74,7 +75,7 @@ impl TargetTable {
             )));
         }
         // A row can make the same move twice, but not at the same LSN.
-        let lsn = envelope::event(item).ok().and_then(|event| event.lsn);
+        let lsn = envelope::event(item).ok().and_then(|event| source_lsn(&event.source));
         let parts = vec![(&*self.owner).into(), lsn.into(), old.into(), new.into()];
         let id =
             format!("sha256(convert_to({}, 'UTF8'))", literal(&Value::Array(parts).to_string()));

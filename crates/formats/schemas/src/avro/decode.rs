@@ -1,0 +1,235 @@
+//! Decodes Avro's binary encoding to typed values.
+//!
+//! A value of the schema `bytes` has no length prefix, as in Confluent's serializers.
+
+use std::borrow::Cow;
+
+use super::{AvroSchema, Field, Kind, Type, TypeId};
+use crate::json::{DEPTH_MAX, Json};
+use crate::typed_value::widen;
+use crate::{Branch, LogicalType, SchemaError, TimeUnit, TypedValue};
+
+/// A decoded Avro value may have one array or map item per input byte, plus this number of items.
+/// Items such as `null` take zero bytes, so the input size alone does not bound them.
+const EMPTY_ITEMS_MAX: usize = 10_000;
+
+impl AvroSchema {
+    /// Decodes Avro binary data as it was written.
+    pub fn decode<'a>(&'a self, bytes: &'a [u8]) -> Result<TypedValue<'a>, SchemaError> {
+        if self.is_raw_bytes() {
+            return Ok(typed_bytes(self.get(self.root()), Cow::Borrowed(bytes)));
+        }
+
+        let mut reader = Reader::new(self, bytes);
+        let value = reader.value(self.root(), 0)?;
+        reader.end()?;
+        Ok(value)
+    }
+}
+
+impl Type {
+    /// The meaning that Avro's specification gives this type. As it requires, a `logicalType` that is
+    /// unknown or does not fit the underlying type is ignored.
+    pub fn logical_type(&self) -> Option<LogicalType> {
+        let name = self.properties.get("logicalType").and_then(Json::as_str);
+        Some(match (&self.kind, name.unwrap_or_default()) {
+            (Kind::Int, "date") => LogicalType::Date,
+            (Kind::Int, "time-millis") => LogicalType::Time(TimeUnit::Millis),
+            (Kind::Long, "time-micros") => LogicalType::Time(TimeUnit::Micros),
+            (Kind::Long, "timestamp-millis") => LogicalType::Timestamp(TimeUnit::Millis),
+            (Kind::Long, "timestamp-micros") => LogicalType::Timestamp(TimeUnit::Micros),
+            (Kind::Long, "timestamp-nanos") => LogicalType::Timestamp(TimeUnit::Nanos),
+            (Kind::Long, "local-timestamp-millis") => LogicalType::LocalTimestamp(TimeUnit::Millis),
+            (Kind::Long, "local-timestamp-micros") => LogicalType::LocalTimestamp(TimeUnit::Micros),
+            (Kind::Long, "local-timestamp-nanos") => LogicalType::LocalTimestamp(TimeUnit::Nanos),
+            (Kind::Bytes | Kind::Fixed(..), "decimal") => LogicalType::Decimal(
+                self.properties.get("scale").and_then(Json::as_i64).unwrap_or(0),
+            ),
+            (Kind::Bytes | Kind::Fixed(..), _) => LogicalType::Bytes,
+            _ => return None,
+        })
+    }
+}
+
+/// A cursor over Avro binary data.
+pub(super) struct Reader<'a> {
+    pub(super) schema: &'a AvroSchema,
+    pub(super) rest: &'a [u8],
+    items_left: usize,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(schema: &'a AvroSchema, bytes: &'a [u8]) -> Self {
+        Self { schema, rest: bytes, items_left: bytes.len() + EMPTY_ITEMS_MAX }
+    }
+
+    /// Fails if input bytes remain after the decoded Avro value.
+    pub(super) fn end(&self) -> Result<(), SchemaError> {
+        match self.rest.len() {
+            0 => Ok(()),
+            left => Err(SchemaError::new(
+                "",
+                format!("unexpected data after the value (length {left})"),
+            )),
+        }
+    }
+
+    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], SchemaError> {
+        let (taken, rest) =
+            self.rest.split_at_checked(length).ok_or_else(|| invalid("the data is truncated"))?;
+        self.rest = rest;
+        Ok(taken)
+    }
+
+    pub(super) fn long(&mut self) -> Result<i64, SchemaError> {
+        let number = |value: u64| (value >> 1).cast_signed() ^ -(value & 1).cast_signed();
+        // Fast path for one-byte varints, the common case. It saves nine instructions each.
+        if let [byte @ 0..=127, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(number(u64::from(*byte)));
+        }
+        let mut value = 0_u64;
+        for shift in (0..64).step_by(7) {
+            let byte = self.take(1)?.first().copied().unwrap_or_default();
+            value |= u64::from(byte & 127) << shift;
+            if byte & 128 == 0 {
+                return Ok(number(value));
+            }
+        }
+        Err(invalid("a number is longer than 64 bits"))
+    }
+
+    pub(super) fn length(&mut self) -> Result<usize, SchemaError> {
+        let length = self.long()?;
+        usize::try_from(length).map_err(|_| invalid("negative length"))
+    }
+
+    fn value(&mut self, of: TypeId, depth: usize) -> Result<TypedValue<'a>, SchemaError> {
+        if depth > DEPTH_MAX {
+            return Err(invalid(format!("values are nested more than {DEPTH_MAX} levels deep")));
+        }
+
+        let schema = self.schema;
+        let avro = schema.get(of);
+        Ok(match &avro.kind {
+            Kind::Null => TypedValue::Null,
+            Kind::Boolean => TypedValue::Boolean(self.take(1)? != [0]),
+            Kind::Int | Kind::Long => typed_integer(avro, self.long()?),
+            Kind::Float => {
+                let bytes = self.take(4)?.try_into().unwrap_or_default();
+                TypedValue::Double(widen(f32::from_le_bytes(bytes)))
+            }
+            Kind::Double => {
+                TypedValue::Double(f64::from_le_bytes(self.take(8)?.try_into().unwrap_or_default()))
+            }
+            Kind::Bytes => typed_bytes(avro, Cow::Borrowed(self.bytes()?)),
+            Kind::Fixed(_, size) => typed_bytes(avro, Cow::Borrowed(self.take(*size)?)),
+            Kind::String => {
+                let text =
+                    std::str::from_utf8(self.bytes()?).map_err(|_| invalid("invalid UTF-8"))?;
+                TypedValue::Text(Cow::Borrowed(text))
+            }
+            Kind::Enum(_, found) => {
+                let index = self.length()?;
+                let unknown = || invalid(format!("the enum has no symbol with index {index}"));
+                TypedValue::Text(Cow::Borrowed(
+                    found.symbols.get(index).ok_or_else(unknown)?.as_str(),
+                ))
+            }
+            Kind::Union(branches) => {
+                let index = self.length()?;
+                let unknown = || invalid(format!("the union has no branch with index {index}"));
+                let of = *branches.get(index).ok_or_else(unknown)?;
+                match self.value(of, depth + 1)? {
+                    TypedValue::Null => TypedValue::Null,
+                    value => {
+                        TypedValue::Union(branch(index, &schema.get(of).kind), Box::new(value))
+                    }
+                }
+            }
+            Kind::Record(_, record) => {
+                let mut fields = Vec::with_capacity(record.fields.len());
+                for field in &record.fields {
+                    let value = self.value(field.of, depth + 1).map_err(|it| within(field, it))?;
+                    fields.push((Cow::Borrowed(field.name.as_str()), value));
+                }
+                TypedValue::Record(fields)
+            }
+            Kind::Array(of) => {
+                let mut items = Vec::new();
+                while let Some(count) = self.block()? {
+                    for _ in 0..count {
+                        items.push(self.value(*of, depth + 1)?);
+                    }
+                }
+                TypedValue::Array(items)
+            }
+            Kind::Map(of) => {
+                let mut entries = Vec::new();
+                while let Some(count) = self.block()? {
+                    for _ in 0..count {
+                        let key = String::from_utf8_lossy(self.bytes()?);
+                        entries.push((key, self.value(*of, depth + 1)?));
+                    }
+                }
+                TypedValue::Map(entries)
+            }
+        })
+    }
+
+    /// Reads a length and that many bytes.
+    pub(super) fn bytes(&mut self) -> Result<&'a [u8], SchemaError> {
+        let length = self.length()?;
+        self.take(length)
+    }
+
+    /// Reads the item count of the next block of an Avro array or map. Returns `None` after the
+    /// last block.
+    pub(super) fn block(&mut self) -> Result<Option<usize>, SchemaError> {
+        let mut count = self.long()?;
+        if count < 0 {
+            // A negative count is followed by the block's size in bytes, which is not needed.
+            self.long()?;
+            count = count.checked_neg().unwrap_or(i64::MAX);
+        }
+        if count == 0 {
+            return Ok(None);
+        }
+        let left = usize::try_from(count).ok().and_then(|count| self.items_left.checked_sub(count));
+        self.items_left =
+            left.ok_or_else(|| invalid(format!("{count} items do not fit in the data")))?;
+        Ok(usize::try_from(count).ok())
+    }
+}
+
+fn branch(index: usize, kind: &Kind) -> Branch<'_> {
+    let name = kind.named().map(|named| &named.name);
+    Branch {
+        index,
+        name: name.map_or(kind.word(), |name| name.name.as_str()),
+        namespace: name.and_then(|name| name.namespace.as_deref()),
+    }
+}
+
+pub(super) fn typed_integer(avro: &Type, number: i64) -> TypedValue<'static> {
+    match avro.logical_type() {
+        Some(logical) => TypedValue::Temporal(logical, number),
+        None => TypedValue::Integer(number),
+    }
+}
+
+pub(super) fn typed_bytes<'a>(avro: &Type, bytes: Cow<'a, [u8]>) -> TypedValue<'a> {
+    match avro.logical_type() {
+        Some(LogicalType::Decimal(scale)) => TypedValue::Decimal(bytes, scale),
+        _ => TypedValue::Bytes(bytes),
+    }
+}
+
+/// Adds `field` to the path of an error inside it. Valid data thus needs no paths.
+pub(super) fn within(field: &Field, error: SchemaError) -> SchemaError {
+    SchemaError { path: format!(".{}{}", field.name, error.path), ..error }
+}
+
+fn invalid(reason: impl Into<String>) -> SchemaError {
+    SchemaError::new("", reason)
+}

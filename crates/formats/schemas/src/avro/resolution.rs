@@ -1,0 +1,135 @@
+//! Applies the defaults and aliases of a reader's schema to a value that another version wrote.
+
+use std::borrow::Cow;
+
+use super::decode::{typed_bytes, typed_integer};
+use super::{AvroSchema, Field, Kind, Named, TypeId};
+use crate::json::Json;
+use crate::{Entries, TypedValue};
+
+/// The most values in one default. The defaults of nested records can refer to each other.
+const DEFAULT_VALUES_MAX: usize = 1000;
+
+impl AvroSchema {
+    /// Adds to `value`, which `writer` decoded, the fields that this schema has and `writer` lacks:
+    /// from an alias, or else from their default. The writer's own fields stay.
+    pub fn resolve<'a>(&'a self, writer: &'a Self, value: &mut TypedValue<'a>) {
+        Resolution { writer, reader: self }.complete(writer.root(), self.root(), value);
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Resolution<'a> {
+    writer: &'a AvroSchema,
+    reader: &'a AvroSchema,
+}
+
+impl<'a> Resolution<'a> {
+    fn complete(self, written: TypeId, read: TypeId, value: &mut TypedValue<'a>) {
+        let (index, value) = match value {
+            TypedValue::Union(branch, value) => (branch.index, &mut **value),
+            value => (0, value),
+        };
+        let Some(written) = self.writer.branches(&written).get(index).copied() else { return };
+        let written = &self.writer.get(written).kind;
+
+        for branch in self.reader.branches(&read) {
+            match (written, &self.reader.get(*branch).kind, &mut *value) {
+                (Kind::Array(written), Kind::Array(read), TypedValue::Array(items)) => {
+                    items.iter_mut().for_each(|item| self.complete(*written, *read, item));
+                }
+                (Kind::Map(written), Kind::Map(read), TypedValue::Map(entries)) => {
+                    entries.iter_mut().for_each(|(_, item)| self.complete(*written, *read, item));
+                }
+                (
+                    Kind::Record(one, written),
+                    Kind::Record(other, read),
+                    TypedValue::Record(fields),
+                ) if is_same_record(one, other) => {
+                    read.fields.iter().for_each(|it| self.supply(it, &written.fields, fields));
+                }
+                _ => continue,
+            }
+            return;
+        }
+    }
+
+    /// Gives the reader's `field` its value in `fields`, which start with those of `written`.
+    fn supply(self, field: &'a Field, written: &[Field], fields: &mut Entries<'a>) {
+        let pairs = || written.iter().enumerate();
+        if let Some((index, source)) = pairs().find(|(_, it)| it.name == field.name) {
+            if let Some((_, value)) = fields.get_mut(index) {
+                self.complete(source.of, field.of, value);
+            }
+            return;
+        }
+
+        let alias = pairs()
+            .find(|(_, it)| field.aliases.contains(&it.name) || it.aliases.contains(&field.name));
+        let found = match alias {
+            Some((index, source)) => fields.get(index).map(|(_, value)| {
+                let mut value = value.clone();
+                self.complete(source.of, field.of, &mut value);
+                value
+            }),
+            None => field
+                .default
+                .as_ref()
+                .map(|default| self.default_value(field.of, default, &mut { DEFAULT_VALUES_MAX })),
+        };
+        fields.extend(found.map(|value| (Cow::Borrowed(field.name.as_str()), value)));
+    }
+
+    /// Converts a default, in which a union's value is that of its first branch, without a name.
+    fn default_value(self, id: TypeId, default: &'a Json, budget: &mut usize) -> TypedValue<'a> {
+        if *budget == 0 {
+            return TypedValue::Null;
+        }
+        *budget -= 1;
+
+        let avro = self.reader.get(id);
+        match (&avro.kind, default) {
+            (_, Json::Null) => TypedValue::Null,
+            (Kind::Union(branches), _) => {
+                let branch =
+                    branches.iter().find(|it| !matches!(self.reader.get(**it).kind, Kind::Null));
+                branch.map_or(TypedValue::Null, |it| self.default_value(*it, default, budget))
+            }
+            (Kind::Array(item), Json::Array(items)) => TypedValue::Array(
+                items.iter().map(|it| self.default_value(*item, it, budget)).collect(),
+            ),
+            (Kind::Map(item), Json::Object(entries)) => {
+                let entries = entries.iter().map(|(key, it)| {
+                    (Cow::Borrowed(key.as_str()), self.default_value(*item, it, budget))
+                });
+                TypedValue::Map(entries.collect())
+            }
+            (Kind::Record(_, record), Json::Object(given)) => {
+                let fields = record.fields.iter().filter_map(|field| {
+                    let value = given.get(&field.name).or(field.default.as_ref())?;
+                    let value = self.default_value(field.of, value, budget);
+                    Some((Cow::Borrowed(field.name.as_str()), value))
+                });
+                TypedValue::Record(fields.collect())
+            }
+            (Kind::Bytes | Kind::Fixed(..), Json::String(characters)) => {
+                typed_bytes(avro, Cow::Owned(characters.chars().map(|it| it as u8).collect()))
+            }
+            (_, Json::String(text)) => TypedValue::Text(Cow::Borrowed(text.as_str())),
+            (_, Json::Bool(value)) => TypedValue::Boolean(*value),
+            (_, Json::Double(number)) => TypedValue::Double(*number),
+            _ => match default.as_i64() {
+                Some(number) => typed_integer(avro, number),
+                None => TypedValue::Json(default.clone()),
+            },
+        }
+    }
+}
+
+/// A view's reader is older than later records, so the aliases of both sides count.
+fn is_same_record(written: &Named, read: &Named) -> bool {
+    let has_name = |of: &Named, other: &Named| {
+        of.aliases.iter().chain([&of.name]).any(|name| name.name == other.name.name)
+    };
+    has_name(written, read) || has_name(read, written)
+}

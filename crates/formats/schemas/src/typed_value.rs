@@ -1,0 +1,106 @@
+//! A decoded key or value with its types. Avro's text and bytes are borrowed from the record.
+
+use std::borrow::Cow;
+
+use crate::LogicalType;
+use crate::json::Json;
+
+/// The fields of a record or the entries of a map, in their order.
+pub type Entries<'a> = Vec<(Cow<'a, str>, TypedValue<'a>)>;
+
+/// A value of an Avro or Protobuf schema.
+#[derive(Clone, Debug)]
+pub enum TypedValue<'a> {
+    /// An explicit null. An absent field has no entry in its record.
+    Null,
+    /// `true` or `false`.
+    Boolean(bool),
+    /// An integer without a logical type.
+    Integer(i64),
+    /// A signed or unsigned 64-bit integer of Protobuf, whose JSON mapping quotes it.
+    WideInteger(i128),
+    /// A 64-bit float, or the shortest decimal form of a 32-bit float.
+    Double(f64),
+    /// A string, a UUID or the symbol of an enum.
+    Text(Cow<'a, str>),
+    /// Binary data.
+    Bytes(Cow<'a, [u8]>),
+    /// The unscaled value of a decimal in big-endian two's complement, and its scale.
+    Decimal(Cow<'a, [u8]>, i64),
+    /// A date, a time or a timestamp, as a count of its type's unit.
+    Temporal(LogicalType, i64),
+    /// Protobuf's `Timestamp`: seconds since the epoch in the years 1 to 9999, and nanoseconds.
+    EpochTime(i64, i32),
+    /// An array or a repeated field.
+    Array(Vec<TypedValue<'a>>),
+    /// A map. The last of repeated keys wins.
+    Map(Entries<'a>),
+    /// A record or a message.
+    Record(Entries<'a>),
+    /// The branch of an Avro union other than `null`, and its value.
+    Union(Branch<'a>, Box<TypedValue<'a>>),
+    /// A value that its format defines as JSON, such as Protobuf's `Struct` and `Any`.
+    Json(Json),
+}
+
+/// A branch of an Avro union.
+#[derive(Clone, Copy, Debug)]
+pub struct Branch<'a> {
+    /// The position in the writer's union.
+    pub index: usize,
+    /// The name of a named type, or else a keyword such as `long`.
+    pub name: &'a str,
+    /// The namespace of a named type.
+    pub namespace: Option<&'a str>,
+}
+
+impl TypedValue<'_> {
+    /// The value of a union's branch, or else this value.
+    pub fn without_union(&self) -> &Self {
+        match self {
+            Self::Union(_, value) => value.without_union(),
+            value => value,
+        }
+    }
+
+    /// The fields of a record, or the entries of a map.
+    pub fn entries(&self) -> Option<&[(Cow<'_, str>, TypedValue<'_>)]> {
+        match self.without_union() {
+            Self::Record(entries) | Self::Map(entries) => Some(entries.as_slice()),
+            _ => None,
+        }
+    }
+
+    /// Converts the value to JSON. `convert` is asked first for each value, and returns `None` for
+    /// the plain form: unions without their branch, counts for times, and a character for each byte.
+    pub fn to_json(&self, convert: fn(&TypedValue<'_>) -> Option<Json>) -> Json {
+        convert(self).unwrap_or_else(|| match self {
+            Self::Null => Json::Null,
+            Self::Boolean(value) => Json::Bool(*value),
+            Self::Integer(number) | Self::Temporal(_, number) => Json::from(*number),
+            Self::WideInteger(number) => Json::String(number.to_string()),
+            Self::Double(number) if number.is_finite() => Json::Double(*number),
+            Self::Double(number) => Json::String(number.to_string()),
+            Self::Text(text) => Json::String(text.to_string()),
+            Self::Bytes(bytes) | Self::Decimal(bytes, _) => {
+                Json::String(bytes.iter().map(|byte| char::from(*byte)).collect())
+            }
+            Self::EpochTime(seconds, nanos) => {
+                let time =
+                    prost_reflect::prost_types::Timestamp { seconds: *seconds, nanos: *nanos };
+                Json::String(time.to_string())
+            }
+            Self::Array(items) => Json::Array(items.iter().map(|it| it.to_json(convert)).collect()),
+            Self::Map(entries) | Self::Record(entries) => Json::Object(
+                entries.iter().map(|(name, it)| (name.to_string(), it.to_json(convert))).collect(),
+            ),
+            Self::Union(_, value) => value.to_json(convert),
+            Self::Json(json) => json.clone(),
+        })
+    }
+}
+
+/// The double that has the shortest decimal form of `float`, such as 0.1 instead of 0.100000001.
+pub(crate) fn widen(float: f32) -> f64 {
+    float.to_string().parse().unwrap_or(f64::NAN)
+}
