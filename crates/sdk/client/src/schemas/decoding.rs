@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use keld_schemas::{
-    Format, Framed, FramingError, KEY_SCHEMA_HEADER, Schema, SchemaId, VALUE_SCHEMA_HEADER,
-    schema_guid,
+    Format, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, Schema, SchemaId,
+    VALUE_SCHEMA_HEADER, schema_guid,
 };
 use serde_json::{Value, json};
 
@@ -25,27 +25,42 @@ impl Schemas {
     }
 
     /// Like [`Self::decode`], for a key or a value whose record may have the `header`
-    /// [`Self::KEY_HEADER`] or [`Self::VALUE_HEADER`]. `absent` applies to Protobuf.
+    /// [`Self::KEY_HEADER`] or [`Self::VALUE_HEADER`]. If that header does not describe the data, a
+    /// prefix applies. `absent` applies to Protobuf.
     pub async fn decode_with(
         &mut self,
         data: &[u8],
         header: Option<&[u8]>,
         absent: AbsentFields,
     ) -> Result<(String, Arc<Schema>), SchemaFault> {
+        let named = self.decode_framed(data, header, absent).await;
+        if !matches!(named, Err(SchemaFault::Value(_)))
+            || !Framed::has_fallback_prefix(data, header)
+        {
+            return named;
+        }
+
+        match self.decode_framed(data, None, absent).await {
+            // The data only looks like a prefix, so the header's error is the one to report.
+            Err(SchemaFault::Value(_)) => named,
+            prefixed => prefixed,
+        }
+    }
+
+    async fn decode_framed(
+        &mut self,
+        data: &[u8],
+        header: Option<&[u8]>,
+        absent: AbsentFields,
+    ) -> Result<(String, Arc<Schema>), SchemaFault> {
         let framed = Framed::split(data, header).map_err(invalid)?;
-        let payload = framed.payload;
         let id = self.numeric_id(framed.id).await?;
         let schema = self.schema(id.into()).await?;
 
-        let refused = |error| SchemaFault::Value(format!("schema {id}: {error}"));
-        let text = match &*schema {
-            Schema::Avro(schema) => schema.read(payload).map_err(refused)?.to_text(),
-            Schema::Json(_) => String::from_utf8_lossy(payload).into_owned(),
-            Schema::Protobuf(schema) => {
-                let (indexes, message) = framed.protobuf_message().map_err(refused)?;
-                schema.read_with(&indexes, message, absent).map_err(refused)?.to_text()
-            }
-        };
+        let json = framed.to_json(&schema, JsonForm::Plain(absent));
+        let json = json.map_err(|error| SchemaFault::Value(format!("schema {id}: {error}")))?;
+        let text = String::from_utf8(json.into_owned())
+            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
         Ok((text, schema))
     }
 

@@ -150,7 +150,10 @@ impl RecordRenderer {
             None => Schemas::id_of(data)?,
             Some(header) => match schemas.lock().await.schemas.id_of_header(header).await {
                 Ok(id) => id,
-                Err(failure) => return Some((0, Err(failure.message().to_owned()))),
+                Err(failure) => match Schemas::id_of(data) {
+                    Some(prefixed) => prefixed,
+                    None => return Some((0, Err(failure.message().to_owned()))),
+                },
             },
         };
 
