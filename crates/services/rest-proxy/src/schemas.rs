@@ -10,7 +10,7 @@ use keld_client::{Client, SchemaFault, Schemas};
 use keld_http::access::{AclOperation, Identity, on_topic};
 use keld_registry::{ApiRequest, Registry, ResponseBody, ServerInfo};
 use keld_schemas::json::Json;
-use keld_schemas::{Format, Framed, FramingError, Schema};
+use keld_schemas::{Format, Framed, FramingError, JsonForm, Schema};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -225,10 +225,8 @@ impl SchemaCache {
         protobuf: ProtobufJson,
     ) -> Result<Vec<u8>> {
         let named = self.deserialize_framed(data, header, protobuf).await;
-        let is_stale = header.is_some()
-            && Schemas::id_of(data).is_some()
-            // The data of a JSON Schema is returned unchecked, and no JSON starts like a prefix.
-            && named.as_ref().map_or_else(RestError::is_unprocessable, |json| json == data);
+        let is_stale = named.as_ref().is_err_and(RestError::is_unprocessable)
+            && Framed::has_fallback_prefix(data, header);
         if is_stale { self.deserialize_framed(data, None, protobuf).await } else { named }
     }
 
@@ -245,28 +243,14 @@ impl SchemaCache {
             };
             RestError::unprocessable(42203, format!("{reason}: consume it in the binary format"))
         })?;
-        let payload = framed.payload;
         let id = self.schemas.lock().await.numeric_id(framed.id).await.map_err(lookup_error)?;
 
-        let decoded = match &*self.by_id(id).await?.schema {
-            // Parsing and printing would round numbers.
-            Schema::Json(_) => return Ok(payload.to_vec()),
-            Schema::Avro(schema) => schema.read_named(payload),
-            Schema::Protobuf(schema) => {
-                let (indexes, message) =
-                    framed.protobuf_message().map_err(|error| mismatch(id, &error))?;
-                if protobuf == ProtobufJson::Legacy {
-                    let json =
-                        schema.read(&indexes, message).map_err(|error| mismatch(id, &error))?;
-                    return Ok(json.to_text().into_bytes());
-                }
-                // The standard mapping fails for files that `protoc` rejects, and for values such as
-                // an `Any` of an unknown type. One such record must not block its partition.
-                let standard = schema.read_standard(&indexes, message);
-                standard.or_else(|error| schema.read(&indexes, message).map_err(|_| error))
-            }
+        let form = match protobuf == ProtobufJson::Legacy {
+            true => JsonForm::NamedBranches,
+            false => JsonForm::Standard,
         };
-        decoded.map(|json| json.to_text().into_bytes()).map_err(|error| mismatch(id, &error))
+        let json = framed.to_json(&self.by_id(id).await?.schema, form);
+        Ok(json.map_err(|error| mismatch(id, &error))?.into_owned())
     }
 }
 
