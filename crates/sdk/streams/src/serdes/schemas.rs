@@ -12,7 +12,8 @@ use keld_config::{Secret, SslOptions};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 use keld_schemas::json::Json;
-use keld_schemas::{Format, Framed, Reference, Schema, SchemaId, VALIDATE_FORMATS};
+use keld_schemas::protobuf::AbsentFields;
+use keld_schemas::{Format, Framed, JsonForm, Reference, Schema, SchemaId, VALIDATE_FORMATS};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -140,23 +141,22 @@ impl Registered {
     /// prefix also applies if the header does not describe the value.
     pub(crate) fn read(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
         let named = self.read_framed(bytes, header);
-        let is_stale = header.is_some()
-            && named.as_ref().is_err_and(|error| !error.is_transient())
-            && Framed::detect(bytes, None).is_ok();
+        let is_stale = named.as_ref().is_err_and(|error| !error.is_transient())
+            && Framed::has_fallback_prefix(bytes, header);
         if is_stale { self.read_framed(bytes, None) } else { named }
     }
 
     fn read_framed(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
         let framed = Framed::split(bytes, header).map_err(BadData::new)?;
         let id = framed.id;
-        let value = match &*self.known(id)? {
-            Schema::Protobuf(schema) => framed
-                .protobuf_message()
-                .and_then(|(indexes, message)| schema.read(&indexes, message)),
-            schema => schema.read_data(framed.payload),
+        let text = match &*self.known(id)? {
+            // Parsing finds invalid JSON, which means that a header is stale.
+            schema @ Schema::Json(_) => schema.read_data(framed.payload).map(|it| it.to_text()),
+            schema => framed
+                .to_json(schema, JsonForm::Plain(AbsentFields::Omitted))
+                .map(|json| String::from_utf8_lossy(&json).into_owned()),
         };
-        let value = value.map_err(|error| BadData::new(format_args!("schema {id}: {error}")))?;
-        Ok(value.to_text())
+        text.map_err(|error| BadData::new(format_args!("schema {id}: {error}")))
     }
 
     fn known(&self, id: SchemaId) -> Result<Arc<Schema>, BadData> {
