@@ -1,9 +1,10 @@
-//! The meaning of values that JSON carries as plain numbers and strings: times with their unit,
-//! binary decimals and bytes. It comes from an Avro or a Kafka Connect schema.
+//! Finds the [`LogicalType`] of each field of a record that was decoded to JSON, in its Avro or Kafka
+//! Connect schema. Decoded Avro has one character for each byte.
 
 use bigdecimal::BigDecimal;
 use keld_schemas::avro::{AvroSchema, Kind, TypeId};
 use keld_schemas::json::Json;
+pub use keld_schemas::{LogicalType, TimeUnit};
 use keld_types::base64;
 use serde_json::Value;
 
@@ -14,36 +15,6 @@ const DECIMAL_BYTES_MAX: usize = 512;
 /// The maximum scale of a decimal that is written out in digits. It is PostgreSQL's.
 const SCALE_MAX: u64 = 16_383;
 
-/// The unit of a time or a timestamp.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TimeUnit {
-    /// Milliseconds.
-    Millis,
-    /// Microseconds.
-    Micros,
-    /// Nanoseconds.
-    Nanos,
-}
-
-/// The logical type of an Avro value. Decoded Avro has one character for each byte.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LogicalType {
-    /// Days since the epoch.
-    Date,
-    /// The time since midnight.
-    Time(TimeUnit),
-    /// The time since the epoch, in UTC.
-    Timestamp(TimeUnit),
-    /// The time since the epoch, without a time zone.
-    LocalTimestamp(TimeUnit),
-    /// The bytes of an unscaled integer, with its scale.
-    Decimal(i64),
-    /// Debezium's record with the fields `scale` and `value`.
-    VariableScaleDecimal,
-    /// Binary data.
-    Bytes,
-}
-
 /// A field of a record's row or key, as it was before any transform.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LogicalField {
@@ -53,17 +24,6 @@ pub struct LogicalField {
     pub of: Option<LogicalType>,
     /// The decoded value, or null for an ordinary field.
     pub value: Value,
-}
-
-impl TimeUnit {
-    /// Converts a count of this unit to microseconds, rounding down.
-    pub(crate) fn microseconds(self, count: i64) -> Option<i64> {
-        match self {
-            Self::Millis => count.checked_mul(1000),
-            Self::Micros => Some(count),
-            Self::Nanos => Some(count.div_euclid(1000)),
-        }
-    }
 }
 
 impl LogicalField {
@@ -90,17 +50,9 @@ impl LogicalField {
     }
 }
 
-/// The branches of a union, or else the type itself.
-fn branches<'a>(schema: &'a AvroSchema, id: &'a TypeId) -> &'a [TypeId] {
-    match &schema.get(*id).kind {
-        Kind::Union(branches) => branches,
-        _ => std::slice::from_ref(id),
-    }
-}
-
 /// The recursion follows `value`, whose depth the decoder has bounded.
 fn collect(schema: &AvroSchema, id: TypeId, value: &Value, found: &mut Vec<LogicalField>) {
-    for branch in branches(schema, &id) {
+    for branch in schema.branches(&id) {
         let Kind::Record(_, record) = &schema.get(*branch).kind else { continue };
         let count = value.as_object().map(|fields| fields.len());
         if count != Some(record.fields.len())
@@ -132,40 +84,16 @@ fn logical_type(schema: &AvroSchema, id: TypeId, value: &Value) -> Option<Logica
         Kind::Array(_) => value.is_array(),
         _ => false,
     };
-    let mut candidates = branches(schema, &id).iter().map(|branch| schema.get(*branch));
+    let mut candidates = schema.branches(&id).iter().map(|branch| schema.get(*branch));
     let found = candidates.find(|branch| has_json_type(&branch.kind))?;
-    let text = |name: &str| found.properties.get(name).and_then(Json::as_str);
-    let name = text("logicalType").or(text("connect.name")).unwrap_or_default();
+    if let Kind::Array(items) = &found.kind {
+        let item = value.as_array()?.iter().find(|item| !item.is_null());
+        return logical_type(schema, *items, item.unwrap_or(&Value::Null));
+    }
 
-    let name = name.strip_prefix("io.debezium.").unwrap_or(name);
-    Some(match (&found.kind, name) {
-        (Kind::Array(items), _) => {
-            let item = value.as_array()?.iter().find(|item| !item.is_null());
-            return logical_type(schema, *items, item.unwrap_or(&Value::Null));
-        }
-        (Kind::Int, "date" | "time.Date") => LogicalType::Date,
-        (Kind::Int, "time-millis" | "time.Time") => LogicalType::Time(TimeUnit::Millis),
-        (Kind::Long, "time-micros" | "time.MicroTime") => LogicalType::Time(TimeUnit::Micros),
-        (Kind::Long, "time.NanoTime") => LogicalType::Time(TimeUnit::Nanos),
-        (Kind::Long, "timestamp-millis") => LogicalType::Timestamp(TimeUnit::Millis),
-        (Kind::Long, "timestamp-micros") => LogicalType::Timestamp(TimeUnit::Micros),
-        (Kind::Long, "timestamp-nanos") => LogicalType::Timestamp(TimeUnit::Nanos),
-        (Kind::Long, "local-timestamp-millis" | "time.Timestamp") => {
-            LogicalType::LocalTimestamp(TimeUnit::Millis)
-        }
-        (Kind::Long, "local-timestamp-micros" | "time.MicroTimestamp") => {
-            LogicalType::LocalTimestamp(TimeUnit::Micros)
-        }
-        (Kind::Long, "local-timestamp-nanos" | "time.NanoTimestamp") => {
-            LogicalType::LocalTimestamp(TimeUnit::Nanos)
-        }
-        (Kind::Bytes | Kind::Fixed(..), "decimal") => {
-            LogicalType::Decimal(found.properties.get("scale").and_then(Json::as_i64).unwrap_or(0))
-        }
-        (Kind::Bytes | Kind::Fixed(..), _) => LogicalType::Bytes,
-        (Kind::Record(..), "data.VariableScaleDecimal") => LogicalType::VariableScaleDecimal,
-        _ => return None,
-    })
+    let name = found.properties.get("connect.name").and_then(Json::as_str);
+    let debezium_name = name.filter(|name| name.starts_with("io.debezium."));
+    found.logical_type().or_else(|| LogicalType::of_connect_name(debezium_name?))
 }
 
 /// The bytes of a decoded Avro `bytes` or `fixed` value.
@@ -185,11 +113,9 @@ pub(crate) fn decimal_text(unscaled: &[u8], scale: i64) -> Option<String> {
 
 /// The digits of `value`, if its Kafka Connect `schema` says that it is a binary decimal.
 pub(crate) fn connect_decimal(schema: &Value, value: &Value) -> Option<String> {
-    let (unscaled, scale) = match schema["name"].as_str()? {
-        "org.apache.kafka.connect.data.Decimal" => {
-            (value, schema["parameters"]["scale"].as_str()?.parse().ok()?)
-        }
-        "io.debezium.data.VariableScaleDecimal" => (&value["value"], value["scale"].as_i64()?),
+    let (unscaled, scale) = match LogicalType::of_connect(schema)? {
+        LogicalType::Decimal(scale) => (value, scale),
+        LogicalType::VariableScaleDecimal => (&value["value"], value["scale"].as_i64()?),
         _ => return None,
     };
     decimal_text(&base64::decode(unscaled.as_str()?)?, scale)

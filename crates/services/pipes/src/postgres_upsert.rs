@@ -134,7 +134,8 @@ impl TargetTable {
             if mark.is_empty || mark.is_replaced_by(self.snapshot, item.timestamp_ms) {
                 continue;
             }
-            let operation = envelope::operation(item).map_err(invalid)?;
+            let operation =
+                envelope::operation(item).map_err(|error| invalid(error.to_string()))?;
             let must_exist = matches!(operation, Operation::Delete(_));
             if let Some(statement) = self.delete_old_row(item, must_exist) {
                 self.flush(std::mem::take(&mut changes), &mut statements);

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use keld_pipes::postgres::{ArrayElement, Column};
-use keld_schemas::Schema;
 use keld_schemas::avro::{AvroSchema, Kind as Avro, TypeId};
 use keld_schemas::json::Json;
+use keld_schemas::{LogicalType, Schema, TimeUnit};
 use keld_types::base64;
 use serde_json::Value;
 
@@ -134,13 +134,11 @@ impl TypeHint {
     /// The types that the `schema` of Kafka Connect's `JsonConverter` declares. The JSON parser's
     /// depth limit bounds the recursion.
     pub(crate) fn of_connect(schema: &Value) -> Self {
-        let number = |name: &str| schema["parameters"][name].as_str()?.parse().ok();
-        let name = schema["name"].as_str().unwrap_or_default();
-        if name == "org.apache.kafka.connect.data.Decimal"
-            && let Some(scale) = number("scale")
-        {
-            return binary_decimal(number("connect.decimal.precision"), scale, false);
+        if let Some(LogicalType::Decimal(scale)) = LogicalType::of_connect(schema) {
+            let precision = schema["parameters"]["connect.decimal.precision"].as_str();
+            return binary_decimal(precision.and_then(|it| it.parse().ok()), scale, false);
         }
+        let name = schema["name"].as_str().unwrap_or_default();
         if let Some(hint) = of_connect_name(name, false) {
             return hint;
         }
@@ -260,18 +258,35 @@ fn binary_decimal(precision: Option<i64>, scale: i64, is_latin1: bool) -> TypeHi
 /// Maps the name of a Kafka Connect or Debezium logical type, such as `io.debezium.time.MicroTime`,
 /// to its Iceberg type and JSON encoding.
 fn of_connect_name(name: &str, is_latin1: bool) -> Option<TypeHint> {
-    let prefixes = ["org.apache.kafka.connect.data.", "io.debezium.time.", "io.debezium.data."];
-    let (kind, encoding) = match prefixes.iter().find_map(|prefix| name.strip_prefix(prefix))? {
-        "Date" => (ColumnType::Date, Encoding::Plain),
-        "Time" => (ColumnType::Time, Encoding::Millis),
-        "MicroTime" => (ColumnType::Time, Encoding::Micros),
-        "Timestamp" => (ColumnType::Timestamp, Encoding::Millis),
-        "MicroTimestamp" => (ColumnType::Timestamp, Encoding::Micros),
-        "ZonedTimestamp" => (ColumnType::Timestamptz, Encoding::Plain),
-        "VariableScaleDecimal" => {
+    if name == "io.debezium.time.ZonedTimestamp" {
+        return Some(TypeHint::plain(ColumnType::Timestamptz));
+    }
+    match LogicalType::of_connect_name(name)? {
+        // Its column is a plain `long`.
+        LogicalType::LocalTimestamp(TimeUnit::Nanos) => None,
+        logical => of_logical(logical, None, is_latin1),
+    }
+}
+
+/// The Iceberg type and JSON encoding of a logical type. `precision` is that of a decimal.
+fn of_logical(logical: LogicalType, precision: Option<i64>, is_latin1: bool) -> Option<TypeHint> {
+    let counted = |unit: TimeUnit| match unit {
+        TimeUnit::Millis => Encoding::Millis,
+        TimeUnit::Micros => Encoding::Micros,
+        TimeUnit::Nanos => Encoding::Nanos,
+    };
+    let (kind, encoding) = match logical {
+        LogicalType::Date => (ColumnType::Date, Encoding::Plain),
+        LogicalType::Time(TimeUnit::Nanos) => return None,
+        LogicalType::Time(unit) => (ColumnType::Time, counted(unit)),
+        LogicalType::Timestamp(unit) => (ColumnType::Timestamptz, counted(unit)),
+        LogicalType::LocalTimestamp(TimeUnit::Nanos) => (ColumnType::Long, Encoding::Nanos),
+        LogicalType::LocalTimestamp(unit) => (ColumnType::Timestamp, counted(unit)),
+        LogicalType::Decimal(scale) => return Some(binary_decimal(precision, scale, is_latin1)),
+        LogicalType::VariableScaleDecimal => {
             (ColumnType::String, Encoding::Decimal { scale: None, is_latin1 })
         }
-        _ => return None,
+        LogicalType::Bytes => (ColumnType::Binary, Encoding::Latin1),
     };
     Some(TypeHint(Shape::Primitive(kind, encoding)))
 }
@@ -282,56 +297,45 @@ fn of_avro(schema: &AvroSchema, id: TypeId, depth: usize, budget: &mut usize) ->
     }
     *budget -= 1;
     let found = schema.get(id);
-    let text = |name: &str| found.properties.get(name).and_then(Json::as_str).unwrap_or_default();
-    let number = |name: &str| found.properties.get(name).and_then(Json::as_i64);
-    if let Some(hint) = of_connect_name(text("connect.name"), true) {
+    let name = found.properties.get("connect.name").and_then(Json::as_str).unwrap_or_default();
+    let precision = found.properties.get("precision").and_then(Json::as_i64);
+    let logical = || of_logical(found.logical_type()?, precision, true);
+    if let Some(hint) = of_connect_name(name, true).or_else(logical) {
         return hint;
     }
-    let (kind, encoding) = match (&found.kind, text("logicalType")) {
-        (Avro::Null, _) => (ColumnType::Unknown, Encoding::Plain),
-        (Avro::Boolean, _) => (ColumnType::Boolean, Encoding::Plain),
-        (Avro::Int, "date") => (ColumnType::Date, Encoding::Plain),
-        (Avro::Int, "time-millis") => (ColumnType::Time, Encoding::Millis),
-        (Avro::Int, _) => (ColumnType::Int, Encoding::Plain),
-        (Avro::Long, "time-micros") => (ColumnType::Time, Encoding::Micros),
-        (Avro::Long, "timestamp-millis") => (ColumnType::Timestamptz, Encoding::Millis),
-        (Avro::Long, "timestamp-micros") => (ColumnType::Timestamptz, Encoding::Micros),
-        (Avro::Long, "timestamp-nanos") => (ColumnType::Timestamptz, Encoding::Nanos),
-        (Avro::Long, "local-timestamp-millis") => (ColumnType::Timestamp, Encoding::Millis),
-        (Avro::Long, "local-timestamp-micros") => (ColumnType::Timestamp, Encoding::Micros),
-        (Avro::Long, "local-timestamp-nanos") => (ColumnType::Long, Encoding::Nanos),
-        (Avro::Long, _) => (ColumnType::Long, Encoding::Plain),
-        (Avro::Float, _) => (ColumnType::Float, Encoding::Plain),
-        (Avro::Double, _) => (ColumnType::Double, Encoding::Plain),
-        (Avro::Bytes | Avro::Fixed(..), "decimal") => {
-            return binary_decimal(number("precision"), number("scale").unwrap_or(0), true);
-        }
-        (Avro::Bytes | Avro::Fixed(..), _) => (ColumnType::Binary, Encoding::Latin1),
-        (Avro::String | Avro::Enum(..), _) => (ColumnType::String, Encoding::Plain),
-        (Avro::Array(items), _) => {
+
+    TypeHint::plain(match &found.kind {
+        Avro::Null => ColumnType::Unknown,
+        Avro::Boolean => ColumnType::Boolean,
+        Avro::Int => ColumnType::Int,
+        Avro::Long => ColumnType::Long,
+        Avro::Float => ColumnType::Float,
+        Avro::Double => ColumnType::Double,
+        Avro::Bytes | Avro::Fixed(..) => ColumnType::Binary,
+        Avro::String | Avro::Enum(..) => ColumnType::String,
+        Avro::Array(items) => {
             return TypeHint(Shape::List(Box::new(of_avro(schema, *items, depth + 1, budget))));
         }
-        (Avro::Map(values), _) => {
+        Avro::Map(values) => {
             return TypeHint(Shape::Map(Box::new(of_avro(schema, *values, depth + 1, budget))));
         }
-        (Avro::Record(_, record), _) => {
+        Avro::Record(_, record) => {
             let fields = record.fields.iter().map(|field| {
                 (field.name.clone(), Arc::new(of_avro(schema, field.of, depth + 1, budget)))
             });
             return TypeHint(Shape::Struct(fields.collect()));
         }
-        (Avro::Union(branches), _) => {
+        Avro::Union(branches) => {
             let is_null = |id: &&TypeId| matches!(schema.get(**id).kind, Avro::Null);
             let mut others = branches.iter().filter(|id| !is_null(id));
             match (others.next(), others.next()) {
                 (Some(only), None) => return of_avro(schema, *only, depth, budget),
                 // A top-level union of records has different fields in each record.
-                _ if depth == 0 => (ColumnType::Unknown, Encoding::Plain),
-                _ => (ColumnType::String, Encoding::Plain),
+                _ if depth == 0 => ColumnType::Unknown,
+                _ => ColumnType::String,
             }
         }
-    };
-    TypeHint(Shape::Primitive(kind, encoding))
+    })
 }
 
 fn of_json_schema(schema: &Value, depth: usize) -> TypeHint {

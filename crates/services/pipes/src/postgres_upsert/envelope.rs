@@ -19,12 +19,20 @@ pub(super) enum Operation {
     Truncate,
 }
 
-pub(super) fn event(item: &Item) -> Result<ChangeEvent, String> {
+/// Why a record is no change of a row.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EnvelopeError {
+    #[error("the value is not valid JSON: {0}")]
+    InvalidJson(#[from] serde_json::Error),
+    #[error("the value is not a JSON object")]
+    NotAnObject,
+}
+
+pub(super) fn event(item: &Item) -> Result<ChangeEvent, EnvelopeError> {
     let mut event = ChangeEvent::new(match &item.value {
         Payload::Nothing => Value::Null,
         Payload::Json(value) => value.clone(),
-        Payload::Bytes(bytes) => serde_json::from_slice(bytes)
-            .map_err(|error| format!("the value is not valid JSON: {error}"))?,
+        Payload::Bytes(bytes) => serde_json::from_slice(bytes)?,
     });
     if let Some(schema) = &event.row_schema {
         decode_connect(schema, &mut event.row, logical_text);
@@ -45,14 +53,14 @@ pub(super) fn old_row(item: &Item) -> Option<Fields> {
     }
 }
 
-pub(super) fn operation(item: &Item) -> Result<Operation, String> {
+pub(super) fn operation(item: &Item) -> Result<Operation, EnvelopeError> {
     let ChangeEvent { kind, row, before, .. } = event(item)?;
     match (kind, row, before) {
         (ChangeKind::Truncate, ..) => Ok(Operation::Truncate),
         (_, Value::Object(row), _) => Ok(Operation::Upsert(row)),
         (_, Value::Null, Value::Object(before)) => Ok(Operation::Delete(before)),
         (_, Value::Null, _) => Ok(Operation::Delete(Fields::new())),
-        _ => Err("the value is not a JSON object".to_owned()),
+        _ => Err(EnvelopeError::NotAnObject),
     }
 }
 

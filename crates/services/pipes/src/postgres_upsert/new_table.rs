@@ -74,7 +74,7 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
 /// Returns the index and the error of each record in `items` that cannot be parsed as a row or a
 /// Debezium change event.
 pub fn unreadable(items: &[Item]) -> Vec<(usize, String)> {
-    let errors = items.iter().map(|item| envelope::operation(item).err());
+    let errors = items.iter().map(|item| envelope::operation(item).err().map(|it| it.to_string()));
     errors.enumerate().filter_map(|(index, error)| Some((index, error?))).collect()
 }
 
