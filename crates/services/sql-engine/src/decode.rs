@@ -9,25 +9,29 @@ use datafusion::arrow::array::{
 use datafusion::arrow::datatypes::SchemaRef;
 use keld_client::Schemas;
 use keld_record::{Header, Record};
-use keld_schemas::Schema;
 use keld_schemas::json::write_string;
+use keld_schemas::unchanged_toast::is_unchanged_typed;
+use keld_schemas::{Schema, TypedValue};
 
 use crate::Result;
 use crate::table::{Metadata, RowSource, TableSpec};
 use crate::types::{Column, UTC};
 
-mod avro_values;
 pub(crate) mod envelope;
 mod json_columns;
 pub(crate) mod logical_types;
 mod object_shape;
 mod registry;
+mod value_text;
 
+use envelope::JsonText;
 pub use envelope::fill_unchanged;
 pub use json_columns::JsonColumns;
 use logical_types::FieldConverter;
 pub(crate) use registry::RecordPart;
 pub use registry::SchemaCache;
+use registry::WireValue;
+use value_text::json_text;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -88,32 +92,20 @@ impl RecordDecoder {
     /// deletes its key from a table of latest values. After an error the columns are unchanged.
     pub fn push(&mut self, partition: i32, record: &Record) -> Result<bool, String> {
         let is_keyed = self.table.rows != RowSource::Records;
-        let needs_json = self.fields.is_some()
+        let needs_value = self.fields.is_some()
             || self.table.is_debezium
             || (is_keyed && self.table.has_connect_envelope);
-        let value = RecordPart::value(record).filter(|_| needs_json);
-        let json = value.map(|it| self.json(it, self.table.reader_schema)).transpose()?;
-        let mut row = json.as_deref();
-        if self.table.has_connect_envelope {
-            row = row.map(|json| envelope::connect_payload(json).unwrap_or(json));
-        }
-        row = row.filter(|json| *json != b"null");
-        if let Some(event) = row.filter(|_| self.table.is_debezium) {
-            row = envelope::debezium_row(event)?;
-        }
-        if is_keyed && (record.value.is_none() || (needs_json && row.is_none())) {
-            return Ok(false);
-        }
-        match (&mut self.fields, row) {
-            (Some(fields), Some(row)) => {
-                let value = json.as_deref().unwrap_or(row);
-                let converted = self.converter.convert(&self.table, value, row);
-                fields.push(converted.as_deref().unwrap_or(row))?;
-                self.has_unchanged |= self.table.is_debezium && envelope::has_unchanged(row);
+        let has_row = match RecordPart::value(record) {
+            Some(value) if needs_value => self.push_value(value)?,
+            value => value.is_some(),
+        };
+        if !has_row {
+            if is_keyed {
+                return Ok(false);
             }
-            (Some(fields), None) => fields.push_nulls(),
-            (None, _) => {}
+            self.fields.iter_mut().for_each(JsonColumns::push_nulls);
         }
+
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.iter_mut().flatten() {
             match output {
@@ -130,8 +122,7 @@ impl RecordDecoder {
                 MetadataBuilder::Texts(Metadata::Value, texts) => {
                     // Shows the raw bytes of a value that cannot be decoded, to help find the cause.
                     let value = RecordPart::value(record);
-                    let value =
-                        value.map(|it| self.json(it, None).unwrap_or(Cow::Borrowed(it.data)));
+                    let value = value.map(|it| self.json(it).unwrap_or(Cow::Borrowed(it.data)));
                     texts.append_option(value.as_deref().map(text));
                 }
                 MetadataBuilder::Texts(_, texts) => texts.append_value(headers(&record.headers)),
@@ -193,21 +184,69 @@ impl RecordDecoder {
         self.fields.as_ref().map(JsonColumns::unknown_fields).unwrap_or_default()
     }
 
-    /// Converts a value to JSON, as a reader with the schema ID `reader` sees it.
-    fn json<'v>(
-        &self,
-        value: RecordPart<'v>,
-        reader: Option<i32>,
-    ) -> Result<Cow<'v, [u8]>, String> {
-        if self.table.has_registry_values && self.schemas.applies_to(value) {
-            let wire = self.schemas.split(value)?;
-            let reader =
-                reader.filter(|id| *id != wire.id && matches!(*wire.schema, Schema::Avro(_)));
-            let reader =
-                reader.map(|id| self.schemas.get(id).ok_or_else(|| Schemas::not_known(id.into())));
-            return wire.to_json_for(reader.transpose()?.as_deref()).map(Cow::Owned);
+    /// Appends the fields of a value. Returns `false`, and appends nothing, if it has no row.
+    fn push_value(&mut self, value: RecordPart<'_>) -> Result<bool, String> {
+        let Some(wire) = self.wire_value(value)? else {
+            return self.push_json(without_byte_order_mark(value.data));
+        };
+
+        let is_avro = matches!(*wire.schema, Schema::Avro(_));
+        let reader = self.table.reader_schema.filter(|id| is_avro && *id != wire.id);
+        let reader =
+            reader.map(|id| self.schemas.get(id).ok_or_else(|| Schemas::not_known(id.into())));
+        let reader = reader.transpose()?;
+        let Some(typed) = wire.decode(reader.as_deref())? else {
+            return self.push_json(wire.payload);
+        };
+
+        // Such a table was made for JSON records, and its conversions apply to JSON.
+        if self.table.has_connect_envelope || !self.table.encodings.is_empty() {
+            return self.push_json(&json_text(&typed));
         }
-        Ok(Cow::Borrowed(without_byte_order_mark(value.data)))
+        self.push_typed(&typed)
+    }
+
+    fn push_typed(&mut self, value: &TypedValue<'_>) -> Result<bool, String> {
+        let mut row = Some(value).filter(|it| !matches!(it, TypedValue::Null));
+        if let Some(event) = row.filter(|_| self.table.is_debezium) {
+            row = envelope::debezium_row(event)?;
+        }
+
+        if let (Some(fields), Some(row)) = (&mut self.fields, row) {
+            fields.push_typed(row)?;
+            self.has_unchanged |= self.table.is_debezium
+                && row.entries().into_iter().flatten().any(|(_, it)| is_unchanged_typed(it));
+        }
+        Ok(row.is_some())
+    }
+
+    fn push_json(&mut self, value: &[u8]) -> Result<bool, String> {
+        let payload = self.table.has_connect_envelope.then(|| envelope::connect_payload(value));
+        let mut row = Some(payload.flatten().unwrap_or(value)).filter(|json| *json != b"null");
+        if let Some(event) = row.filter(|_| self.table.is_debezium) {
+            row = envelope::debezium_row(JsonText(event))?.map(|row| row.0);
+        }
+
+        if let (Some(fields), Some(row)) = (&mut self.fields, row) {
+            let converted = self.converter.convert(&self.table, value, row);
+            fields.push(converted.as_deref().unwrap_or(row))?;
+            self.has_unchanged |= self.table.is_debezium && envelope::has_unchanged(row);
+        }
+        Ok(row.is_some())
+    }
+
+    /// A value with its schema, or `None` if it is to be read as JSON.
+    fn wire_value<'v>(&self, value: RecordPart<'v>) -> Result<Option<WireValue<'v>>, String> {
+        let has_schema = self.table.has_registry_values && self.schemas.applies_to(value);
+        has_schema.then(|| self.schemas.split(value)).transpose()
+    }
+
+    /// Converts a value to JSON, as it was written.
+    fn json<'v>(&self, value: RecordPart<'v>) -> Result<Cow<'v, [u8]>, String> {
+        match self.wire_value(value)? {
+            Some(wire) => wire.to_json().map(Cow::Owned),
+            None => Ok(Cow::Borrowed(without_byte_order_mark(value.data))),
+        }
     }
 }
 

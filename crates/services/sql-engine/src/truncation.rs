@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray as _;
 use keld_record::Record;
+use keld_schemas::change_event::{ChangeEvent, ChangeKind, source_lsn};
 
+use crate::decode::envelope::JsonText;
 use crate::decode::{RecordDecoder, SchemaCache, envelope};
 use crate::table::{Metadata, RowSource, TableSpec};
 
@@ -30,8 +32,7 @@ pub fn is_truncation(table: &TableSpec, schemas: &Arc<SchemaCache>, record: &Rec
         decoder.push(0, record).ok()?;
         let batch = decoder.finish().ok()?;
         let json = batch.column(0).as_string::<i32>().iter().next()??.as_bytes();
-        let [operation] = envelope::fields(payload(table, json), ["op"])?;
-        Some(operation? == br#""t""#)
+        Some(event(table, json)?.kind == ChangeKind::Truncate)
     };
     read().unwrap_or(false)
 }
@@ -39,11 +40,10 @@ pub fn is_truncation(table: &TableSpec, schemas: &Arc<SchemaCache>, record: &Rec
 /// The position of a JSON change event in PostgreSQL's write-ahead log.
 pub fn lsn(table: &TableSpec, record: &Record) -> Option<u64> {
     let json = record.value.as_deref().filter(|_| table.is_debezium)?;
-    let [source] = envelope::fields(payload(table, json), ["source"])?;
-    let [lsn] = envelope::fields(source?, ["lsn"])?;
-    serde_json::from_slice(lsn?).ok()
+    source_lsn(event(table, json)?.source?)?.try_into().ok()
 }
 
-fn payload<'j>(table: &TableSpec, json: &'j [u8]) -> &'j [u8] {
-    table.has_connect_envelope.then(|| envelope::connect_payload(json)).flatten().unwrap_or(json)
+fn event<'j>(table: &TableSpec, json: &'j [u8]) -> Option<ChangeEvent<Option<JsonText<'j>>>> {
+    let payload = table.has_connect_envelope.then(|| envelope::connect_payload(json)).flatten();
+    ChangeEvent::of_envelope(JsonText(payload.unwrap_or(json)))
 }

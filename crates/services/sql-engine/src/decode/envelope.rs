@@ -1,11 +1,35 @@
-//! Removes the envelopes of Kafka Connect's JSON converter and of Debezium.
+//! Reads the envelopes of Kafka Connect and Debezium in JSON text, without parsing it into values.
 
 use std::collections::BTreeMap;
 
 use jiter::{Jiter, JiterResult};
+use keld_schemas::change_event::{ChangeEvent, ChangeKind, Document, wrapper_parts};
 use keld_schemas::unchanged_toast::{is_unchanged_json, may_have_unchanged};
 
 use crate::types::{Column, ColumnType};
+
+/// The text of a JSON value.
+#[derive(Clone, Copy)]
+pub(crate) struct JsonText<'j>(pub(crate) &'j [u8]);
+
+impl Document for JsonText<'_> {
+    fn fields<const N: usize>(self, names: [&str; N]) -> Option<[Option<Self>; N]> {
+        Some(fields(self.0, names)?.map(|field| field.map(JsonText)))
+    }
+
+    /// Escapes stay, because the strings of an envelope have none.
+    fn text(&self) -> Option<&str> {
+        std::str::from_utf8(self.0).ok()?.strip_prefix('"')?.strip_suffix('"')
+    }
+
+    fn integer(self) -> Option<i64> {
+        std::str::from_utf8(self.0).ok()?.parse().ok()
+    }
+
+    fn is_null_value(self) -> bool {
+        self.0 == b"null"
+    }
+}
 
 /// The JSON text of the fields `names` of an object, if `json` is an object.
 pub(crate) fn fields<'j, const N: usize>(
@@ -32,9 +56,7 @@ pub(crate) fn fields<'j, const N: usize>(
 
 /// The payload of `{"schema": {"type": …}, "payload": …}`, which Connect's JSON converter writes.
 pub(crate) fn connect_payload(json: &[u8]) -> Option<&[u8]> {
-    let [Some(schema), payload] = fields(json, ["schema", "payload"])? else { return None };
-    let is_connect = schema == b"null" || matches!(fields(schema, ["type"]), Some([Some(_)]));
-    payload.filter(|_| is_connect)
+    wrapper_parts(JsonText(json)).map(|(_, payload)| payload.0)
 }
 
 /// The columns of the source table, if `columns` are those of a Debezium change event.
@@ -48,10 +70,10 @@ pub(crate) fn debezium_columns(columns: &[Column]) -> Option<Vec<Column>> {
 }
 
 /// The row after a Debezium change event, or `None` if the event deletes it.
-pub(crate) fn debezium_row(json: &[u8]) -> Result<Option<&[u8]>, String> {
-    match fields(json, ["op", "after"]) {
-        Some([Some(br#""d""#), _]) => Ok(None),
-        Some([Some(_), Some(after)]) if after != b"null" => Ok(Some(after)),
+pub(crate) fn debezium_row<D: Document>(event: D) -> Result<Option<D>, String> {
+    match ChangeEvent::of_envelope(event) {
+        Some(ChangeEvent { kind: ChangeKind::Delete, .. }) => Ok(None),
+        Some(ChangeEvent { row: Some(row), .. }) if !row.is_null_value() => Ok(Some(row)),
         _ => Err("the value is not a Debezium event that inserts, updates or deletes a row".into()),
     }
 }
@@ -111,7 +133,8 @@ pub(crate) fn fill_unchanged_event(event: &[u8], previous: &[u8]) -> Option<Vec<
         return None;
     }
 
-    let previous = debezium_row(connect_payload(previous).unwrap_or(previous)).ok()??;
+    let previous = JsonText(connect_payload(previous).unwrap_or(previous));
+    let previous = debezium_row(previous).ok()??.0;
     let fill = |event: &[u8]| {
         replace_fields(event, |name, row| {
             (name == "after").then(|| fill_unchanged(row, previous))?

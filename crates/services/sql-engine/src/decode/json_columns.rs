@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::mem::take;
+use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
@@ -19,10 +20,16 @@ use super::object_shape::{ObjectShape, simple_length};
 use crate::types::scalars;
 use crate::types::{Column, ColumnType, UTC};
 
+mod typed;
+
 /// Up to this number of columns, comparing names is faster than hashing them.
 const LINEAR_SEARCH_MAX: usize = 24;
 const UNKNOWN_FIELDS_MAX: usize = 10;
 const QUOTED_CHARS_MAX: usize = 60;
+
+/// The years 0 to 9999, in days and in milliseconds since the epoch.
+const DAYS: Range<i64> = -719_528..2_932_897;
+const MILLIS: Range<i64> = -62_167_219_200_000..253_402_300_800_000;
 
 /// Builds one array per column from JSON objects.
 #[derive(Debug)]
@@ -106,12 +113,7 @@ impl JsonColumns {
             .map(|end| learned.into_iter().for_each(|json| self.shape.complete(&json[end..])));
         decoded.map_err(|error| {
             self.truncate(rows);
-            match error {
-                DecodeError::Json(error) => format!("the value is not valid JSON: {error}"),
-                DecodeError::Mismatch { path, value, expected } => {
-                    format!("field {path} is {value}, which does not fit the type {expected}")
-                }
-            }
+            error.message()
         })
     }
 
@@ -170,16 +172,7 @@ impl JsonColumns {
     ) -> Result<usize, DecodeError> {
         let (mut key, mut end) = (parser.known_object()?, 0);
         while let Some(name) = key {
-            let position = if self.columns.len() <= LINEAR_SEARCH_MAX {
-                self.columns.iter().position(|column| column.name == name)
-            } else {
-                self.positions.get(name).copied()
-            };
-            if let (None, Some(unknown)) = (position, &mut self.unknown)
-                && unknown.len() < UNKNOWN_FIELDS_MAX
-            {
-                unknown.insert(name.chars().take(QUOTED_CHARS_MAX).collect());
-            }
+            let position = self.position(name);
             let peek = parser.peek()?;
             if let Some(json) = learned {
                 self.shape.add_value(&json[end..parser.current_index()], position);
@@ -193,6 +186,22 @@ impl JsonColumns {
         }
         self.end_row();
         Ok(end)
+    }
+
+    /// The column of the field `name`. A field without one is remembered, if that is wanted.
+    #[inline]
+    fn position(&mut self, name: &str) -> Option<usize> {
+        let position = if self.columns.len() <= LINEAR_SEARCH_MAX {
+            self.columns.iter().position(|column| column.name == name)
+        } else {
+            self.positions.get(name).copied()
+        };
+        if let (None, Some(unknown)) = (position, &mut self.unknown)
+            && unknown.len() < UNKNOWN_FIELDS_MAX
+        {
+            unknown.insert(name.chars().take(QUOTED_CHARS_MAX).collect());
+        }
+        position
     }
 
     fn end_row(&mut self) {
@@ -209,6 +218,15 @@ impl JsonColumns {
 }
 
 impl DecodeError {
+    fn message(self) -> String {
+        match self {
+            Self::Json(error) => format!("the value is not valid JSON: {error}"),
+            Self::Mismatch { path, value, expected } => {
+                format!("field {path} is {value}, which does not fit the type {expected}")
+            }
+        }
+    }
+
     fn within(mut self, field: &str) -> Self {
         if let Self::Mismatch { path, .. } = &mut self {
             *path = if path.is_empty() { field.to_owned() } else { format!("{field}.{path}") };
@@ -405,10 +423,10 @@ fn integer(parser: &mut Jiter<'_>, peek: Peek, of: &ColumnType) -> Result<Option
             };
             // Dates and timestamps outside the years 0 to 9999 mean that the unit is another one.
             match of {
-                ColumnType::Date => number.filter(|days| (-719_528..2_932_897).contains(days)),
-                ColumnType::Timestamp => number
-                    .filter(|millis| (-62_167_219_200_000..253_402_300_800_000).contains(millis))
-                    .map(|millis| millis * 1000),
+                ColumnType::Date => number.filter(|days| DAYS.contains(days)),
+                ColumnType::Timestamp => {
+                    number.filter(|millis| MILLIS.contains(millis)).map(|millis| millis * 1000)
+                }
                 _ => number,
             }
         }

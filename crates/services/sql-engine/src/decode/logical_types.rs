@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use keld_schemas::change_event::row_schema;
+use keld_schemas::{LogicalType, TimeUnit};
 use serde_json::Value;
 
-use super::avro_values::{decimal, time};
 use super::envelope;
+use super::value_text::{decimal, timestamp};
 use crate::table::{FieldEncoding, TableSpec};
 use crate::types::{ColumnType, PRECISION_MAX};
 
@@ -72,8 +74,8 @@ fn convert(encoding: FieldEncoding, json: &[u8]) -> Option<Vec<u8>> {
     let unscaled = |base64: &Value| keld_types::base64::decode(base64.as_str()?);
     let converted = match encoding {
         FieldEncoding::Millis | FieldEncoding::DecimalText => return None,
-        FieldEncoding::Micros => time("timestamp-micros", value.as_i64()?),
-        FieldEncoding::Nanos => time("timestamp-nanos", value.as_i64()?),
+        FieldEncoding::Micros => timestamp(value.as_i64()?),
+        FieldEncoding::Nanos => timestamp(TimeUnit::Nanos.microseconds(value.as_i64()?)?),
         FieldEncoding::Decimal(scale) => decimal(&unscaled(&value)?, scale),
         FieldEncoding::VariableDecimal => {
             decimal(&unscaled(&value["value"])?, value["scale"].as_i64()?.try_into().ok()?)
@@ -91,7 +93,7 @@ pub(crate) fn connect_types(schema: &[u8], is_debezium: bool) -> BTreeMap<String
 
     let schema: Value = serde_json::from_slice(schema).unwrap_or_default();
     let row = match is_debezium {
-        true => fields(&schema).find(|field| field["field"] == "after"),
+        true => row_schema(&schema),
         false => Some(&schema),
     };
     let typed = |field: &Value| Some((field["field"].as_str()?.to_owned(), connect_type(field)?));
@@ -99,21 +101,19 @@ pub(crate) fn connect_types(schema: &[u8], is_debezium: bool) -> BTreeMap<String
 }
 
 fn connect_type(field: &Value) -> Option<SourceType> {
-    let name = field["name"].as_str()?;
-    let name = ["org.apache.kafka.connect.data.", "io.debezium.time.", "io.debezium.data."]
-        .into_iter()
-        .find_map(|package| name.strip_prefix(package))?;
-    Some(match name {
-        "Decimal" => {
-            let scale: i8 = field["parameters"]["scale"].as_str()?.parse().ok()?;
-            let column_type = ColumnType::decimal(PRECISION_MAX.into(), scale.into())?;
-            (column_type, Some(FieldEncoding::Decimal(scale)))
+    let timestamp = |encoding: FieldEncoding| (ColumnType::Timestamp, Some(encoding));
+    Some(match LogicalType::of_connect(field)? {
+        LogicalType::Decimal(scale) => {
+            let column_type = ColumnType::decimal(PRECISION_MAX.into(), scale)?;
+            (column_type, Some(FieldEncoding::Decimal(scale.try_into().ok()?)))
         }
-        "VariableScaleDecimal" => (UNSCALED_DECIMAL, Some(FieldEncoding::VariableDecimal)),
-        "Date" => (ColumnType::Date, None),
-        "Timestamp" => (ColumnType::Timestamp, Some(FieldEncoding::Millis)),
-        "MicroTimestamp" => (ColumnType::Timestamp, Some(FieldEncoding::Micros)),
-        "NanoTimestamp" => (ColumnType::Timestamp, Some(FieldEncoding::Nanos)),
+        LogicalType::VariableScaleDecimal => {
+            (UNSCALED_DECIMAL, Some(FieldEncoding::VariableDecimal))
+        }
+        LogicalType::Date => (ColumnType::Date, None),
+        LogicalType::LocalTimestamp(TimeUnit::Millis) => timestamp(FieldEncoding::Millis),
+        LogicalType::LocalTimestamp(TimeUnit::Micros) => timestamp(FieldEncoding::Micros),
+        LogicalType::LocalTimestamp(TimeUnit::Nanos) => timestamp(FieldEncoding::Nanos),
         _ => return None,
     })
 }

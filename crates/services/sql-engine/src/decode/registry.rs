@@ -1,18 +1,15 @@
-//! Converts values in the Schema Registry's wire format to the JSON that the columns decode.
-//!
-//! Timestamps and dates become ISO 8601, decimals numbers and bytes Base64. Protobuf fields have
-//! the names of the `.proto` file.
+//! Loads the schemas that keys and values name, and decodes them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use keld_client::{Client, SchemaFault, Schemas};
 use keld_record::{Header, Record};
-use keld_schemas::json::Json;
-use keld_schemas::{Framed, FramingError, Schema, SchemaId, is_json_object};
-use prost_reflect::MessageDescriptor;
+use keld_schemas::{
+    Framed, FramingError, Schema, SchemaError, SchemaId, TypedValue, is_json_object,
+};
 
-use super::avro_values::{self, avro};
+use super::value_text::json_text;
 use crate::table::TableSpec;
 use crate::{ErrorKind, Result, SqlError};
 
@@ -40,8 +37,7 @@ impl<'r> RecordPart<'r> {
 
     /// This part without its header, if it has a header and also starts like a prefix.
     fn by_prefix(self) -> Option<Self> {
-        let prefixed = Self { header: None, ..self };
-        (self.header.is_some() && prefixed.framed().is_ok()).then_some(prefixed)
+        Framed::has_fallback_prefix(self.data, self.header).then_some(Self { header: None, ..self })
     }
 
     /// Whether this is a JSON object whose schema a header names. It needs no registry to be read.
@@ -168,8 +164,7 @@ impl SchemaCache {
         }
 
         // No JSON starts like a prefix.
-        let Ok(wire) = self.split_framed(part) else { return true };
-        matches!(*wire.schema, Schema::Json(_)) || wire.to_json().is_err()
+        !self.split_framed(part).is_ok_and(|wire| matches!(wire.decode(None), Ok(Some(_))))
     }
 
     /// Splits `part` into its loaded schema, the Protobuf message indexes and the payload.
@@ -197,28 +192,32 @@ pub(crate) struct WireValue<'d> {
 }
 
 impl WireValue<'_> {
-    /// The value as it was written.
-    pub(crate) fn to_json(&self) -> Result<Vec<u8>, String> {
-        self.to_json_for(None)
+    /// The typed value, with the fields that the Avro schema `reader` has under another name or by
+    /// default. `None` for a JSON Schema, whose payload is parsed in place.
+    pub(crate) fn decode<'v>(
+        &'v self,
+        reader: Option<&'v Schema>,
+    ) -> Result<Option<TypedValue<'v>>, String> {
+        let mismatch =
+            |error: SchemaError| format!("the value does not match schema {}: {error}", self.id);
+        Ok(Some(match &*self.schema {
+            Schema::Json(_) => return Ok(None),
+            Schema::Avro(writer) => {
+                let mut value = writer.decode(self.payload).map_err(mismatch)?;
+                if let Some(Schema::Avro(reader)) = reader {
+                    reader.resolve(writer, &mut value);
+                }
+                value
+            }
+            Schema::Protobuf(schema) => {
+                schema.decode(&self.indexes, self.payload).map_err(mismatch)?
+            }
+        }))
     }
 
-    /// The value, with the fields that the Avro schema `reader` has under another name or by default.
-    pub(crate) fn to_json_for(&self, reader: Option<&Schema>) -> Result<Vec<u8>, String> {
-        let json = match &*self.schema {
-            Schema::Json(_) => return Ok(self.payload.to_vec()),
-            Schema::Avro(writer) => writer.read_named(self.payload).map(|json| {
-                let mut json = avro(writer, writer.root(), json);
-                if let Some(Schema::Avro(reader)) = reader {
-                    avro_values::complete(writer, reader, &mut json);
-                }
-                json
-            }),
-            Schema::Protobuf(schema) => schema.descriptor_of(&self.indexes).and_then(|message| {
-                Ok(protobuf(&message, schema.read_standard(&self.indexes, self.payload)?))
-            }),
-        };
-        let mismatch = |error| format!("the value does not match schema {}: {error}", self.id);
-        Ok(json.map_err(mismatch)?.to_text().into_bytes())
+    /// The value as it was written.
+    pub(crate) fn to_json(&self) -> Result<Vec<u8>, String> {
+        Ok(self.decode(None)?.map_or_else(|| self.payload.to_vec(), |value| json_text(&value)))
     }
 }
 
@@ -230,32 +229,5 @@ fn lookup_error(fault: SchemaFault) -> SqlError {
     match fault {
         SchemaFault::Client(error) => error.into(),
         SchemaFault::Value(reason) => ErrorKind::Cluster.error(reason),
-    }
-}
-
-/// Renames the fields of a message in Protobuf's JSON mapping.
-fn protobuf(message: &MessageDescriptor, value: Json) -> Json {
-    match value {
-        _ if message.full_name().starts_with("google.protobuf.") => value,
-        Json::Array(items) => {
-            Json::Array(items.into_iter().map(|it| protobuf(message, it)).collect())
-        }
-        Json::Object(entries) if message.is_map_entry() => {
-            let kind = message.map_entry_value_field().kind();
-            let Some(values) = kind.as_message() else { return Json::Object(entries) };
-            Json::Object(entries.into_iter().map(|(key, it)| (key, protobuf(values, it))).collect())
-        }
-        Json::Object(mut fields) => {
-            let renamed = message.fields().filter_map(|field| {
-                let value = fields.swap_remove(field.json_name())?;
-                let value = match field.kind().as_message() {
-                    Some(nested) => protobuf(nested, value),
-                    None => value,
-                };
-                Some((field.name().to_owned(), value))
-            });
-            Json::Object(renamed.collect())
-        }
-        _ => value,
     }
 }

@@ -1,8 +1,8 @@
 //! Derives column types from Avro, Protobuf and JSON schemas.
 
-use keld_schemas::Schema;
-use keld_schemas::avro::{AvroSchema, Kind, Type, TypeId};
+use keld_schemas::avro::{AvroSchema, Kind, TypeId};
 use keld_schemas::json::Json;
+use keld_schemas::{LogicalType, Schema};
 use prost_reflect::{FieldDescriptor, MessageDescriptor};
 use serde_json::Value;
 
@@ -22,16 +22,6 @@ pub(crate) fn columns(schema: &Schema, indexes: &[usize]) -> Vec<Column> {
         }
     };
     if let ColumnType::Struct(columns) = root { columns } else { Vec::new() }
-}
-
-/// The `logicalType` of an Avro type.
-pub(crate) fn logical_type(avro: &Type) -> &str {
-    avro.properties.get("logicalType").and_then(Json::as_str).unwrap_or_default()
-}
-
-/// An integer property of an Avro type, or 0.
-pub(crate) fn integer_property(avro: &Type, name: &str) -> i64 {
-    avro.properties.get(name).and_then(Json::as_i64).unwrap_or_default()
 }
 
 /// Bounds the expansion of a schema, whose named types may repeat or contain themselves.
@@ -58,19 +48,21 @@ impl Walk {
 
     fn avro(&mut self, schema: &AvroSchema, id: TypeId) -> ColumnType {
         let avro = schema.get(id);
-        match (&avro.kind, logical_type(avro)) {
+        match (&avro.kind, avro.logical_type()) {
+            (_, Some(LogicalType::Date)) => ColumnType::Date,
+            (_, Some(LogicalType::Timestamp(_) | LogicalType::LocalTimestamp(_))) => {
+                ColumnType::Timestamp
+            }
+            (_, Some(LogicalType::Decimal(scale))) => {
+                // Kafka Connect writes a precision of 64 if it does not know the real one.
+                let precision = avro.properties.get("precision").and_then(Json::as_i64);
+                let precision = precision.unwrap_or_default().clamp(1, 38).unsigned_abs();
+                ColumnType::decimal(precision, scale).unwrap_or(ColumnType::Text)
+            }
             (Kind::Null, _) => ColumnType::Unknown,
             (Kind::Boolean, _) => ColumnType::Boolean,
-            (Kind::Int, "date") => ColumnType::Date,
-            (Kind::Long, logical) if logical.contains("timestamp-") => ColumnType::Timestamp,
             (Kind::Int | Kind::Long, _) => ColumnType::BigInt,
             (Kind::Float | Kind::Double, _) => ColumnType::Double,
-            (Kind::Bytes | Kind::Fixed(..), "decimal") => {
-                // Kafka Connect writes a precision of 64 if it does not know the real one.
-                let precision = integer_property(avro, "precision").clamp(1, 38).unsigned_abs();
-                ColumnType::decimal(precision, integer_property(avro, "scale"))
-                    .unwrap_or(ColumnType::Text)
-            }
             (Kind::Bytes | Kind::Fixed(..), _) => ColumnType::Bytes,
             (Kind::String | Kind::Enum(..) | Kind::Map(_), _) => ColumnType::Text,
             (Kind::Array(item), _) => {
