@@ -254,10 +254,13 @@ async fn plain(
     let value = value.map_or(Payload::Nothing, Payload::Bytes);
     let headers = headers.into_iter().map(|header| (header.key, header.value)).collect();
     let mut item = Item { topic: topic.to_string(), key, value, headers, ..Item::default() };
-    match decode(schemas, &mut item, Decoding::WITH_DEFAULTS).await? {
+    match decode(schemas, &mut item, Decoding::WITH_DEFAULTS)
+        .await
+        .map_err(|error| error.to_string())?
+    {
         Ok(_) => Ok(Some(item)),
         Err(reason) => {
-            tracing::warn!(%topic, reason, "`enrich` skipped a lookup record that it cannot decode");
+            tracing::warn!(%topic, %reason, "`enrich` skipped a lookup record that it cannot decode");
             Ok(None)
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use keld_client::{AbsentFields, SchemaFault, Schemas};
+use keld_client::{AbsentFields, ClientError, SchemaFault, Schemas};
 use keld_pipes::logical_types::LogicalField;
 use keld_pipes::{Item, Payload};
 use keld_schemas::Schema;
@@ -24,6 +24,16 @@ impl Decoding {
         Self { absent: AbsentFields::Defaults, has_logical_fields: false };
 }
 
+/// Why a record cannot be decoded. Another attempt would fail too.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UndecodableRecord {
+    #[error("the schema is a JSON Schema, but the value is not UTF-8")]
+    NotUtf8,
+    /// The schema is unknown, or does not describe the data.
+    #[error(transparent)]
+    Schema(SchemaFault),
+}
+
 /// A key or a value as JSON text, and its schema.
 type Decoded = (String, Arc<Schema>);
 
@@ -34,7 +44,7 @@ pub(crate) async fn decode(
     schemas: &mut Schemas,
     item: &mut Item,
     decoding: Decoding,
-) -> Result<Result<Option<Arc<Schema>>, String>, String> {
+) -> Result<Result<Option<Arc<Schema>>, UndecodableRecord>, ClientError> {
     // A binary key, such as a long or a UUID, may start like one with a schema. It stays as it is.
     if let Some(key) = &item.key
         && let Ok(Some(decoded)) =
@@ -86,7 +96,7 @@ async fn decode_part(
     bytes: &[u8],
     header: Option<&[u8]>,
     decoding: Decoding,
-) -> Result<Result<Option<Decoded>, String>, String> {
+) -> Result<Result<Option<Decoded>, UndecodableRecord>, ClientError> {
     if header.is_none() && Schemas::id_of(bytes).is_none() {
         return Ok(Ok(None));
     }
@@ -95,14 +105,14 @@ async fn decode_part(
         Ok((text, schema))
             if matches!(*schema, Schema::Json(_)) && !bytes.ends_with(text.as_bytes()) =>
         {
-            Ok(Err("the schema is a JSON Schema, but the value is not UTF-8".to_owned()))
+            Ok(Err(UndecodableRecord::NotUtf8))
         }
         Ok(decoded) => Ok(Ok(Some(decoded))),
         // JSON is readable without its schema, which another registry may have.
         Err(SchemaFault::Value(_)) if serde_json::from_slice::<IgnoredAny>(bytes).is_ok() => {
             Ok(Ok(None))
         }
-        Err(SchemaFault::Value(reason)) => Ok(Err(reason)),
-        Err(SchemaFault::Client(error)) => Err(error.to_string()),
+        Err(fault @ SchemaFault::Value(_)) => Ok(Err(UndecodableRecord::Schema(fault))),
+        Err(SchemaFault::Client(error)) => Err(error),
     }
 }

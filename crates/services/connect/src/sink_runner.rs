@@ -355,9 +355,12 @@ impl SinkRunner<'_> {
         let keeps_value = decoding != wanted && !steps.iter().any(Transform::changes_value);
         let original = keeps_value.then(|| item.clone());
 
-        let schema = match decode(&mut self.schemas, item, decoding).await? {
+        let schema = match decode(&mut self.schemas, item, decoding)
+            .await
+            .map_err(|error| error.to_string())?
+        {
             Ok(schema) => schema,
-            Err(reason) => return Ok(Err(("schema".to_owned(), reason))),
+            Err(error) => return Ok(Err(("schema".to_owned(), error.to_string()))),
         };
         let is_kept = match self.lookups.carry(item) {
             Ok(is_kept) => is_kept,
@@ -367,7 +370,10 @@ impl SinkRunner<'_> {
         // A filter sees Protobuf's zero values, but does not add them to the sink's output.
         if let Some(mut original) = original
             && matches!(schema.as_deref(), Some(Schema::Protobuf(_)))
-            && decode(&mut self.schemas, &mut original, wanted).await?.is_ok()
+            && decode(&mut self.schemas, &mut original, wanted)
+                .await
+                .map_err(|error| error.to_string())?
+                .is_ok()
         {
             item.value = original.value;
         }

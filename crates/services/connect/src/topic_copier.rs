@@ -170,7 +170,10 @@ impl TopicCopier<'_> {
         if !steps.is_empty() {
             // Binary data may only look as if it had a schema. A step that needs JSON reports it.
             let headers = item.headers.clone();
-            decode(&mut self.schemas, &mut item, Decoding::WITH_DEFAULTS).await?.ok();
+            decode(&mut self.schemas, &mut item, Decoding::WITH_DEFAULTS)
+                .await
+                .map_err(|error| error.to_string())?
+                .ok();
             item.headers = headers;
             let carried = self.lookups.carry(&mut item);
             // A key or value that no transform changes keeps its bytes, and so its schema.

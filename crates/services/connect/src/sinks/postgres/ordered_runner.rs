@@ -225,8 +225,11 @@ impl<'a> Runner<'a> {
     async fn add(&mut self, mut item: Item) -> Result<(), RunError> {
         let topic = TopicName::new(item.topic.as_str());
         let decoding = self.sink.decoding();
-        let decoded = decode(&mut self.schemas, &mut item, decoding).await?;
+        let decoded = decode(&mut self.schemas, &mut item, decoding)
+            .await
+            .map_err(|error| error.to_string())?;
         let is_kept = decoded
+            .map_err(|error| error.to_string())
             .and_then(|_| self.lookups.carry(&mut item).map_err(|(_, reason)| reason))
             .map_err(|reason| TransactionError::rejected(&topic, &item, reason))?;
 
