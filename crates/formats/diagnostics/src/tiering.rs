@@ -22,6 +22,7 @@ impl TieringStatus {
                 FaultKind::ObjectMissing
                     | FaultKind::ObjectDamaged
                     | FaultKind::ObjectEncrypted
+                    | FaultKind::ObjectArchived
                     | FaultKind::WrongStore
             )
         })
@@ -158,6 +159,8 @@ pub enum FaultKind {
     ObjectDamaged,
     /// Aiven's tiered storage plugin encrypted a segment, so Keld cannot read it.
     ObjectEncrypted,
+    /// An object is in an archive tier, from which it cannot be read.
+    ObjectArchived,
     /// `__remote_log_metadata` cannot be read or written.
     MetadataUnavailable,
     /// The broker's location is not the store that the cluster has used.
@@ -186,6 +189,7 @@ impl FaultKind {
             Self::ObjectMissing => "object_missing",
             Self::ObjectDamaged => "object_damaged",
             Self::ObjectEncrypted => "object_encrypted",
+            Self::ObjectArchived => "object_archived",
             Self::MetadataUnavailable => "metadata_unavailable",
             Self::WrongStore => "wrong_store",
             Self::CatalogOutdated => "catalog_outdated",
@@ -221,9 +225,13 @@ impl FaultKind {
             }
             Self::ObjectMissing | Self::ObjectDamaged => {
                 "Restore the object from a backup or an older version, or give up its records with \
-                 kafka-delete-records."
+                 keld topic trim."
             }
             Self::ObjectEncrypted => "Read these records through a Kafka broker with the plugin.",
+            Self::ObjectArchived => {
+                "Move the object back to a readable storage class, and remove the lifecycle rule \
+                 that archived it."
+            }
             Self::MetadataUnavailable => {
                 "Check that __remote_log_metadata has leaders and enough in-sync replicas, and \
                  that brokers may read and write it."

@@ -17,6 +17,7 @@ mod object_store_access;
 mod obsolete_segments;
 pub(crate) mod planner_input;
 pub(crate) mod reader;
+mod record_audit;
 mod replica_task;
 mod segment_adoption;
 pub(crate) mod shared_handles;

@@ -91,6 +91,12 @@ impl StoreError {
         matches!(self, Self::Failed { reason, .. } if signs.iter().any(|sign| reason.contains(sign)))
     }
 
+    /// Whether the object exists, but is in an archive tier from which it cannot be read.
+    pub fn is_archived(&self) -> bool {
+        let is_sign = |reason: &str| ARCHIVED_REASONS.iter().any(|sign| reason.contains(sign));
+        matches!(self, Self::Failed { reason, .. } if is_sign(reason))
+    }
+
     pub(crate) fn new(location: String, error: &object_store::Error) -> Self {
         let reason = reason(error);
         // Failed listings have no variant of their own, so the status decides.

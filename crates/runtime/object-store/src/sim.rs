@@ -83,6 +83,7 @@ struct State {
     random: SplitMix,
     faults: SimFaults,
     objects: BTreeMap<String, Bytes>,
+    archived: BTreeSet<String>,
     /// The key and the parts of each open multipart upload, by upload ID.
     uploads: BTreeMap<u64, (String, Vec<u8>)>,
     next_upload: u64,
@@ -118,6 +119,7 @@ impl SimBucket {
             random: SplitMix::new(seed),
             faults: SimFaults::default(),
             objects: BTreeMap::new(),
+            archived: BTreeSet::new(),
             uploads: BTreeMap::new(),
             next_upload: 0,
             late: Vec::new(),
@@ -166,6 +168,15 @@ impl SimBucket {
     /// `SimEvent` is recorded.
     pub fn replace(&self, key: &str, bytes: Bytes) {
         self.state().objects.insert(key.to_owned(), bytes);
+    }
+
+    /// Moves an object to an archive tier, where it is listed but cannot be read, or back.
+    pub fn set_archived(&self, key: &str, is_archived: bool) {
+        let mut state = self.state();
+        match is_archived {
+            true => state.archived.insert(key.to_owned()),
+            false => state.archived.remove(key),
+        };
     }
 
     /// Removes and returns the object writes and deletions recorded since the last call, oldest
@@ -346,6 +357,9 @@ impl ObjectStore for SimStore {
     async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, StoreError> {
         let read = |state: &mut State| {
             let Some(mut bytes) = state.objects.get(key).cloned() else { return Ok(None) };
+            if state.archived.contains(key) {
+                return Err(self.failed(key, "HTTP 403 Forbidden: InvalidObjectState"));
+            }
             if let Some(range) = range {
                 let end = range.end.min(bytes.len() as u64);
                 if range.start >= end {

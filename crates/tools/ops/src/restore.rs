@@ -15,11 +15,13 @@ pub use request::RestoreRequest;
 
 use keld_catalog::{Plan, Settings, Target};
 use keld_client::Admin;
+use keld_diagnostics::FaultKind;
 
 use self::request::SCHEMAS_TOPIC;
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::Monitor;
 use crate::text_formatting::plural;
+use crate::tiering_status;
 
 /// Plans a restore and, unless it is a dry run, carries it out.
 pub async fn restore(
@@ -29,6 +31,7 @@ pub async fn restore(
 ) -> Result<RestoreReport, Failure> {
     let mut plan = catalog_queries::plan(admin, &request.selection, monitor).await?;
     if request.selection.is_check {
+        check_known_faults(admin).await?;
         return Ok(RestoreReport::new(&plan, request, false));
     }
 
@@ -59,6 +62,25 @@ pub async fn restore(
         restore.run(monitor).await?;
     }
     Ok(RestoreReport::new(&plan, request, reuses_schemas))
+}
+
+/// Fails if a broker knows of an object that has the right size, so that a plan accepts it, but
+/// cannot be read.
+async fn check_known_faults(admin: &Admin) -> Outcome {
+    let brokers = catalog_queries::brokers(admin).await?;
+    for status in tiering_status::query(admin, &brokers).await.into_values() {
+        for replica in status?.into_iter().flat_map(|status| status.partitions) {
+            let Some(fault) = replica.fault else { continue };
+            if matches!(fault.kind, FaultKind::ObjectDamaged | FaultKind::ObjectArchived) {
+                let name = format!("{}-{}", replica.topic, replica.partition);
+                let message = format!("a restore would lack records of {name}: {}", fault.message);
+                return Err(Failure::failed(message).with_hint(
+                    "put the object back; the fault ends with the next read or audit of it",
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A warning about the topics that get fewer replicas than they had.

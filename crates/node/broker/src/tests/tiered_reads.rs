@@ -2,6 +2,7 @@
 //!
 //! Topic `t` keeps everything locally, so each test decides when segments are trimmed.
 
+mod audit;
 mod followers;
 mod store_simulation;
 
@@ -322,29 +323,6 @@ fn a_missing_or_damaged_object_is_reported_and_its_records_are_not_skipped() {
         tiered.consume(40..80);
         assert_eq!(tiered.fault(), None);
     }
-}
-
-#[test]
-fn a_missing_or_truncated_object_is_found_without_a_consumer() {
-    let tiered = Tiered::filled(&[("remote.log.manager.task.interval.ms", "10000")]);
-    let mut objects = tiered.bucket.objects().into_iter();
-    let (key, bytes) = objects.find(|(key, _)| key.ends_with(".indexes")).unwrap();
-    tiered.bucket.remove(&key);
-    tiered.world.run_for(Duration::from_secs(601));
-    let (kind, message) = tiered.fault().unwrap();
-    assert!(kind == FaultKind::ObjectMissing && message.contains(&key), "{message}");
-
-    tiered.bucket.replace(&key, bytes);
-    let key = key.replace(".indexes", ".log");
-    let bytes = tiered.bucket.objects()[&key].clone();
-    tiered.bucket.replace(&key, bytes.slice(..100));
-    tiered.world.run_for(Duration::from_secs(601));
-    let (kind, message) = tiered.fault().unwrap();
-    assert!(kind == FaultKind::ObjectDamaged && message.contains(&key), "{message}");
-
-    tiered.bucket.replace(&key, bytes);
-    tiered.world.run_for(Duration::from_secs(601));
-    assert_eq!(tiered.fault(), None);
 }
 
 #[test]

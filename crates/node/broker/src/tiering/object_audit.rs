@@ -1,15 +1,17 @@
 //! Finds remote segments whose objects are missing or cut short, before a consumer or a restore needs them.
 //!
-//! A partition's leader lists its directories in the store, and downloads no records.
+//! A partition's leader lists its directories in the store. `record_audit` then reads some records.
 
 use super::fault_status::{FaultSlot, PartitionWork};
+use super::record_audit::{RecordAudit, StoredPartition};
 use super::shared_handles::RemoteStorage;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_diagnostics::FaultKind;
 use keld_object_store::{ObjectStore, StoreError};
 use keld_replication::{Partition, Role};
-use keld_tiering::{Manifest, ObjectKind, RemotePartition, RemoteSegment, SegmentState};
+use keld_tiering::{Manifest, ObjectKind, RemotePartition, SegmentState};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time between two audits while nothing is missing. Each costs one listing per partition.
@@ -22,16 +24,28 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(600);
 const MANIFEST_READS_MAX: u32 = 16;
 
 /// Audits the tiered partitions that this broker leads. Never returns.
-pub(super) async fn run(remote: &RemoteStorage, partitions: &PartitionTable) {
+pub(super) async fn run(remote: &Arc<RemoteStorage>, partitions: &PartitionTable) {
     let clock = &remote.node_context.env.clock;
+    let mut records = RecordAudit::new(remote);
     let mut interval = SHORT_INTERVAL;
     loop {
         clock.sleep_until(clock.monotonic() + interval).await;
         interval = INTERVAL;
+        let mut listed = Vec::new();
         for replica in partitions.partitions().iter().filter(|replica| replica.is_tiered()) {
             let slot = FaultSlot::Partition(replica.id(), PartitionWork::Audit);
-            match first_fault(remote, replica).await {
-                Ok(None) => remote.faults.clear(slot),
+            let stored = stored_partition(remote, replica);
+            records.recheck(&stored).await;
+            if !matches!(replica.role(), Role::Leader(_)) {
+                remote.faults.clear(slot);
+                continue;
+            }
+
+            match first_fault(remote, &stored).await {
+                Ok(None) => {
+                    remote.faults.clear(slot);
+                    listed.push(stored);
+                }
                 Ok(Some((kind, key))) => {
                     let location = remote.store.location(&key);
                     let is_missing = kind == FaultKind::ObjectMissing;
@@ -44,30 +58,41 @@ pub(super) async fn run(remote: &RemoteStorage, partitions: &PartitionTable) {
                 Err(_) => interval = SHORT_INTERVAL,
             }
         }
+
+        records.advance(listed).await;
+        if remote.has_read_faults() {
+            interval = SHORT_INTERVAL;
+        }
     }
+}
+
+/// The live segments of `replica`. There are none to audit while the store is the wrong one.
+fn stored_partition(remote: &RemoteStorage, replica: &Partition) -> StoredPartition {
+    let partition =
+        RemotePartition { topic: replica.topic_partition().topic.clone(), id: replica.id() };
+    let mut segments = Vec::new();
+    if let Some(offsets) = replica.offsets().filter(|_| !remote.store.is_wrong_store()) {
+        let live = remote.metadata.with_index(partition.id, |index| {
+            let live = index.finished().filter(|it| it.end_offset >= offsets.log_start);
+            live.cloned().collect::<Vec<_>>()
+        });
+        segments = live.unwrap_or_default();
+    }
+    StoredPartition { partition, segments }
 }
 
 /// The first object of a leader's live segments that is missing or has the wrong size.
 async fn first_fault(
     remote: &RemoteStorage,
-    replica: &Partition,
+    stored: &StoredPartition,
 ) -> Result<Option<(FaultKind, String)>, StoreError> {
-    let is_leader = matches!(replica.role(), Role::Leader(_));
-    let offsets = replica.offsets().filter(|_| is_leader && !remote.store.is_wrong_store());
-    let Some(offsets) = offsets else { return Ok(None) };
-    let partition =
-        RemotePartition { topic: replica.topic_partition().topic.clone(), id: replica.id() };
-    let segments = remote.metadata.with_index(partition.id, |index| {
-        index.finished().filter(|it| it.end_offset >= offsets.log_start).cloned().collect()
-    });
-    let segments: Vec<RemoteSegment> = segments.unwrap_or_default();
-
+    let StoredPartition { partition, segments } = stored;
     let mut listed = BTreeSet::new();
     let mut sizes = BTreeMap::new();
     let mut manifest_reads = 0;
-    for segment in &segments {
+    for segment in segments {
         for kind in [ObjectKind::Log, ObjectKind::Indexes, ObjectKind::Manifest] {
-            let key = segment.key(&partition, kind);
+            let key = segment.key(partition, kind);
             let directory = key.rsplit_once('/').map_or("", |(directory, _)| directory);
             if listed.insert(directory.to_owned()) {
                 let objects = remote.store.list(directory, "").await?;
@@ -84,7 +109,7 @@ async fn first_fault(
                         && manifest_reads < MANIFEST_READS_MAX =>
                 {
                     manifest_reads += 1;
-                    let manifest_key = segment.key(&partition, ObjectKind::Manifest);
+                    let manifest_key = segment.key(partition, ObjectKind::Manifest);
                     let expected = stored_size(remote, &manifest_key).await?;
                     if expected.is_none_or(|expected| expected == bytes) {
                         continue;

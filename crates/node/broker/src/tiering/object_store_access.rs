@@ -103,7 +103,10 @@ impl StoreClient {
                 Err(StoreError::Timeout { location: self.location(key) })
             }
         };
-        if let Err(error) = &result {
+        // An archived object is a fault of its partition, which the reader reports.
+        if let Err(error) = &result
+            && !error.is_archived()
+        {
             if let (StoreError::Denied { .. }, Some(client)) = (error, &mut self.state().client) {
                 client.is_denied = true;
             }

@@ -19,8 +19,10 @@ mod log_start_state;
 mod lru_map;
 mod read_ahead;
 mod recent_reads;
+mod verification;
 
 pub(crate) use batch_reads::read_of;
 pub(crate) use error::{Blocked, Deferred, Wakeup};
 pub(crate) use handle::RemoteReader;
 pub(crate) use list_offsets::{OffsetLookup, TieredQuery};
+pub(crate) use verification::{SegmentVerifier, Verification};

@@ -171,6 +171,11 @@ impl RemoteStorage {
         self.unreadable().get(&id).cloned()
     }
 
+    /// Whether any partition has an object that is reported as unreadable.
+    pub(super) fn has_read_faults(&self) -> bool {
+        !self.unreadable().is_empty()
+    }
+
     /// Clears the tiered storage faults of the partitions that no longer have a replica on this
     /// broker, which are those for which `is_local` returns `false`.
     pub(super) fn retain_faults(&self, is_local: impl Fn(TopicIdPartition) -> bool) {

@@ -72,6 +72,8 @@ pub struct TieringOptions {
     /// copies only the records that have not been uploaded yet. It is `true` if the option is not
     /// set.
     pub follower_starts_at_pending_upload: bool,
+    /// `keld.remote.audit.bytes`: the bytes of remote segments that each audit verifies.
+    pub audit_bytes: u64,
     /// `keld.remote.delete.delay.ms`: how long the objects of expired segments stay in the store.
     pub delete_delay_ms: i64,
     /// The number of obsolete records from which a metadata partition is rewritten. 0 is never.
@@ -191,6 +193,7 @@ impl TieringOptions {
             read_ahead_bytes: own.long("keld.remote.read.ahead.bytes").unsigned_abs(),
             follower_starts_at_pending_upload: !given.contains(FOLLOWER_START)
                 || parsed.boolean(FOLLOWER_START),
+            audit_bytes: parsed.long("keld.remote.audit.bytes").unsigned_abs(),
             delete_delay_ms: parsed.long("keld.remote.delete.delay.ms"),
             metadata_obsolete_records_max: parsed.long("keld.remote.metadata.obsolete.records.max"),
         }))

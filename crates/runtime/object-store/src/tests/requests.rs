@@ -57,7 +57,9 @@ fn a_refused_conditional_write_is_told_from_other_failures() {
 #[test]
 fn an_archived_object_is_not_blamed_on_the_credentials() {
     scripted(s3(ENDPOINT), vec![failure(403, "InvalidObjectState")], |store| async move {
-        let error = store.get("a", None).await.expect_err("archived").to_string();
+        let error = store.get("a", None).await.expect_err("archived");
+        assert!(error.is_archived());
+        let error = error.to_string();
         assert!(error.contains("is archived") && !error.contains("credentials"), "{error}");
     });
 }

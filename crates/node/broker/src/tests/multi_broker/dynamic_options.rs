@@ -194,6 +194,7 @@ const TIERED_TOPIC: &[Check] = &[
 #[rustfmt::skip]
 const TIERED_BROKER: &[Check] = &[
     ("follower.fetch.last.tiered.offset.enable=false", "follower_starts_at_pending_upload: false"),
+    ("keld.remote.audit.bytes=90", "audit_bytes: 90,"),
     ("keld.remote.delete.delay.ms=99", "delete_delay_ms: 99"),
     ("keld.remote.roll.ms=95", "roll_ms: 95 "),
     ("log.local.retention.bytes=92", "local_retention_bytes: 92,"),

@@ -87,10 +87,18 @@ impl Downloader {
     }
 
     async fn get(&self, key: String, range: Option<Range<u64>>) -> Result<Bytes, ReadFault> {
-        let found = self.storage.store.get(&key, range).await;
-        found
-            .map_err(|error| ReadFault::Store(error.to_string()))?
-            .ok_or(ReadFault::Missing { key })
+        match self.storage.store.get(&key, range).await {
+            Ok(found) => found.ok_or(ReadFault::Missing { key }),
+            Err(error) if error.is_archived() => Err(ReadFault::Archived { key }),
+            Err(error) => Err(ReadFault::Store(error.to_string())),
+        }
+    }
+
+    /// Reads the first byte of a segment, and reports an object that is missing or archived.
+    pub(super) async fn probe(&self, span: &Span) {
+        if let Err(fault) = self.get(span.log_key(), Some(0..1)).await {
+            self.report(span, &fault).await;
+        }
     }
 
     async fn block<T: Send + 'static>(
@@ -293,6 +301,7 @@ impl Downloader {
             ReadFault::Missing { key } => (FaultKind::ObjectMissing, key),
             ReadFault::Damaged { key, .. } => (FaultKind::ObjectDamaged, key),
             ReadFault::Encrypted { key } => (FaultKind::ObjectEncrypted, key),
+            ReadFault::Archived { key } => (FaultKind::ObjectArchived, key),
             // The store tracks its own faults.
             _ => return false,
         };

@@ -31,6 +31,8 @@ pub(crate) enum ReadFault {
     Damaged { key: String, reason: String },
     #[error("the object {key} in remote storage is encrypted, which Keld does not support")]
     Encrypted { key: String },
+    #[error("the object {key} in remote storage is archived")]
+    Archived { key: String },
 }
 
 impl ReadFault {
@@ -50,7 +52,8 @@ impl ReadFault {
             Self::Store(_)
             | Self::Missing { .. }
             | Self::Damaged { .. }
-            | Self::Encrypted { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
+            | Self::Encrypted { .. }
+            | Self::Archived { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
         }
     }
 }

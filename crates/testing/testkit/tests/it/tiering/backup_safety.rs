@@ -285,6 +285,20 @@ fn health_knows_up_to_when_a_restore_would_work() {
     keld(&broker, "restore --flush");
     let checked = report(&broker, "restore --check");
     assert_eq!(checked["topics"][0]["partitions"][0]["end"], 10, "{checked}");
+
+    // The check fails once a broker has found damage, although the object has the right size.
+    keld(&broker, "config set topic:orders local.retention.ms=1");
+    await_remote_only(&broker, "orders", 0, 10);
+    for path in files(store.path(), ".log") {
+        let mut bytes = fs::read(&path).expect("read");
+        *bytes.last_mut().expect("a record") ^= 1;
+        fs::write(path, bytes).expect("written");
+    }
+    let mut command = Command::new(setup::keld_binary().expect("the binary"));
+    command.args(["consume", "orders", "-o", "beginning", "-b", &broker]);
+    let _reader = Running(command.stdout(Stdio::null()).spawn().expect("it starts"));
+    await_finding(&broker, &["a remote segment is damaged"]);
+    assert_fails(&broker, "restore --check", &["would lack records of orders-0", "checksum"]);
 }
 
 #[test]

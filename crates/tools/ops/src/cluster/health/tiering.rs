@@ -107,6 +107,7 @@ fn headline(kind: FaultKind) -> (Level, &'static str) {
         FaultKind::ObjectMissing => (Level::Critical, "a remote segment is missing"),
         FaultKind::ObjectDamaged => (Level::Critical, "a remote segment is damaged"),
         FaultKind::ObjectEncrypted => (Level::Critical, "a remote segment is encrypted"),
+        FaultKind::ObjectArchived => (Level::Critical, "a remote segment is archived"),
         FaultKind::MetadataUnavailable => {
             (Level::Warning, "the remote segment metadata is unavailable")
         }
