@@ -5,6 +5,7 @@
 
 use crate::checkpoint_builder::{CommitsReport, JournalPosition, OffsetsReport};
 use crate::restore_plan::{Plan, PlanRequest, Source};
+use crate::stored_id::Id;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -29,6 +30,8 @@ pub enum CatalogQuery {
     Sources,
     /// Plans a restore.
     Plan(PlanRequest),
+    /// Asks for the object versions that the bucket keeps of the topics with these names and IDs.
+    Versions(Vec<(String, Id)>),
     /// Asks the broker to write its pending restore catalog updates to the object store now.
     Flush,
     /// Asks the broker to roll and upload the tiered partitions that it leads, and to wait for that.
@@ -62,6 +65,8 @@ pub enum CatalogResponse {
     Adoptions(Vec<AdoptionStatus>),
     /// The response to an `Upload` query.
     Uploaded(UploadReport),
+    /// The directories that have versions, in response to a `Versions` query.
+    Versions(Vec<DirectoryVersions>),
     /// A restore catalog query that returns no data has succeeded.
     Done,
     /// The broker has not finished the restore catalog query yet. The client should repeat the
@@ -86,6 +91,17 @@ pub struct UploadReport {
     pub elsewhere: Vec<String>,
     /// The topics that have records on this broker, but neither upload nor copy them.
     pub local_topics: Vec<String>,
+}
+
+/// The object versions in one directory of a bucket with versioning.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DirectoryVersions {
+    /// The directory's absolute location, such as `s3://bucket/prefix/orders-ID`.
+    pub location: String,
+    /// The number of versions.
+    pub versions: u64,
+    /// Their size in bytes.
+    pub bytes: u64,
 }
 
 /// An error for the user of `keld restore`.

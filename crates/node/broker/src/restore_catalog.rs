@@ -20,6 +20,7 @@ mod restorable_offsets;
 mod restore_tasks;
 mod segment_listing;
 mod upload_query;
+mod version_query;
 mod writer;
 
 pub(crate) use broker_handles::CatalogParts;
@@ -93,6 +94,7 @@ impl Catalog {
             }
             CatalogQuery::Sources
             | CatalogQuery::Plan(_)
+            | CatalogQuery::Versions(_)
             | CatalogQuery::Flush
             | CatalogQuery::Upload
             | CatalogQuery::CheckOwner
@@ -121,6 +123,9 @@ impl Catalog {
             }
             CatalogQuery::Sources => {
                 return catalog_selection::list(parts).await.map(CatalogResponse::Sources);
+            }
+            CatalogQuery::Versions(topics) => {
+                return version_query::count(parts, &topics).await.map(CatalogResponse::Versions);
             }
             CatalogQuery::TakeOver => {
                 parts.remote.store.take_over().await.map_err(object_io::store_problem)?;

@@ -97,6 +97,10 @@ impl StoreError {
         matches!(self, Self::Failed { reason, .. } if is_sign(reason))
     }
 
+    pub(crate) fn no_version_listing(location: String) -> Self {
+        Self::Failed { location, reason: "Keld lists object versions only on S3".to_owned() }
+    }
+
     pub(crate) fn new(location: String, error: &object_store::Error) -> Self {
         let reason = reason(error);
         // Failed listings have no variant of their own, so the status decides.

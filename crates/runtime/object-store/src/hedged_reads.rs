@@ -15,7 +15,7 @@ use keld_env::Clock;
 use keld_transport::timer;
 
 use crate::error::StoreError;
-use crate::store::{ObjectInfo, ObjectStore, Upload};
+use crate::store::{ObjectInfo, ObjectStore, Upload, VersionCount};
 
 /// The minimum delay before a slow read is hedged, that is, sent a second time. It limits cost,
 /// because the store bills every request.
@@ -108,5 +108,9 @@ impl ObjectStore for HedgedStore {
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
         self.inner.delete(key).await
+    }
+
+    async fn count_versions(&self, directory: &str) -> Result<VersionCount, StoreError> {
+        self.inner.count_versions(directory).await
     }
 }

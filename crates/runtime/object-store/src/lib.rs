@@ -9,6 +9,7 @@ mod hedged_reads;
 mod http_client;
 mod metered_store;
 mod object_store_crate_adapter;
+mod object_versions;
 mod open_uploads;
 mod remote_storage_setup;
 mod retried_reads;
@@ -24,7 +25,7 @@ pub use metered_store::{MeteredStore, RequestCounts};
 pub use remote_storage_setup::open_remote;
 pub use retried_reads::RetryingStore;
 pub use sigv4_signer::AwsSigner;
-pub use store::{ObjectInfo, ObjectStore, Upload};
+pub use store::{ObjectInfo, ObjectStore, Upload, VersionCount};
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::error::StoreError;
-use crate::store::{ObjectInfo, ObjectStore, Upload};
+use crate::store::{ObjectInfo, ObjectStore, Upload, VersionCount};
 
 /// The operations that a [`MeteredStore`] has started, grouped as S3 bills them. Retries after an
 /// overload response and further pages of a listing are not counted.
@@ -117,6 +117,10 @@ impl ObjectStore for MeteredStore {
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
         self.meter.count(|counts| &mut counts.delete, self.inner.delete(key)).await
+    }
+
+    async fn count_versions(&self, directory: &str) -> Result<VersionCount, StoreError> {
+        self.meter.count(|counts| &mut counts.list, self.inner.count_versions(directory)).await
     }
 }
 

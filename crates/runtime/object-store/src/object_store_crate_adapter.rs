@@ -18,8 +18,9 @@ use object_store::{
 };
 
 use crate::error::{StoreError, is_missing_object};
+use crate::object_versions::VersionListing;
 use crate::open_uploads::OpenUploads;
-use crate::store::{ObjectInfo, ObjectStore, Upload};
+use crate::store::{ObjectInfo, ObjectStore, Upload, VersionCount};
 
 /// Applies a time limit to each object store operation.
 #[derive(Clone, Debug)]
@@ -249,6 +250,22 @@ impl ObjectStore for Adapter {
             }
         };
         self.deadline.run(self.location(key), delete).await
+    }
+
+    async fn count_versions(&self, directory: &str) -> Result<VersionCount, StoreError> {
+        let OpenUploads::S3 { store, http, bucket_url, region } = &self.open_uploads else {
+            return Err(StoreError::no_version_listing(self.location(directory)));
+        };
+        let listing = VersionListing { store, http, bucket_url, region };
+        let prefix = format!("{}{}", self.prefix, with_slash(directory));
+
+        let mut count = VersionCount::default();
+        let mut next = Some(String::new());
+        while let Some(markers) = next {
+            let page = listing.add_page(&prefix, &markers, &mut count);
+            next = self.deadline.run(self.location(directory), page).await?;
+        }
+        Ok(count)
     }
 }
 

@@ -66,7 +66,9 @@ impl OpenUploads {
     }
 }
 
-fn failure(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> object_store::Error {
+pub(crate) fn failure(
+    source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+) -> object_store::Error {
     object_store::Error::Generic { store: "open uploads", source: source.into() }
 }
 
@@ -89,12 +91,17 @@ async fn remove_staged(env: &Env, file: PathBuf) -> object_store::Result<()> {
     removed.unwrap_or_else(|| Err(failure("internal error while removing a staged upload")))
 }
 
-fn list_request(bucket_url: &str, path: &Path) -> object_store::Result<HttpRequest> {
+/// Encodes `text` as the value of a query parameter.
+pub(crate) fn percent_encode(text: &str) -> String {
     let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
     };
-    let prefix: String = path.as_ref().bytes().map(encode).collect();
+    text.bytes().map(encode).collect()
+}
+
+fn list_request(bucket_url: &str, path: &Path) -> object_store::Result<HttpRequest> {
+    let prefix = percent_encode(path.as_ref());
     let request = http::Request::get(format!("{bucket_url}?prefix={prefix}&uploads="));
     request.body(HttpRequestBody::empty()).map_err(failure)
 }
@@ -130,7 +137,7 @@ async fn abort_listed(
     Ok(())
 }
 
-fn unescape(text: &str) -> String {
+pub(crate) fn unescape(text: &str) -> String {
     let entities =
         [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
     entities.iter().fold(text.to_owned(), |text, (entity, letter)| text.replace(entity, letter))

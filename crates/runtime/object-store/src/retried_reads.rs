@@ -11,7 +11,7 @@ use keld_transport::timer;
 use keld_types::Backoff;
 
 use crate::error::StoreError;
-use crate::store::{ObjectInfo, ObjectStore, Upload};
+use crate::store::{ObjectInfo, ObjectStore, Upload, VersionCount};
 
 /// No attempt starts later than this after a request's first failure, so that a user learns of a
 /// lasting outage.
@@ -91,5 +91,9 @@ impl ObjectStore for RetryingStore {
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
         self.inner.delete(key).await
+    }
+
+    async fn count_versions(&self, directory: &str) -> Result<VersionCount, StoreError> {
+        self.inner.count_versions(directory).await
     }
 }

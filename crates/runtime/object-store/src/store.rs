@@ -44,6 +44,12 @@ pub trait ObjectStore: Send + Sync + Debug {
 
     /// Deletes an object if it exists.
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
+
+    /// Counts the object versions at any depth below `directory` that stay when the objects are
+    /// deleted. A bucket without versioning has none. Fails on stores other than S3.
+    async fn count_versions(&self, directory: &str) -> Result<VersionCount, StoreError> {
+        Err(StoreError::no_version_listing(self.location(directory)))
+    }
 }
 
 /// A multipart upload to an object store. If it is neither completed nor aborted, cloud stores keep
@@ -66,5 +72,14 @@ pub struct ObjectInfo {
     /// The object's name, relative to the listed directory.
     pub name: String,
     /// The object's size in bytes.
+    pub bytes: u64,
+}
+
+/// The number and total size of object versions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct VersionCount {
+    /// The number of versions, without delete markers.
+    pub versions: u64,
+    /// Their size in bytes.
     pub bytes: u64,
 }

@@ -67,6 +67,7 @@ struct State {
     /// The key of each open multipart upload, by upload ID.
     uploads: BTreeMap<u64, String>,
     next_file: u64,
+    is_versioned: bool,
     is_stopped: bool,
 }
 
@@ -128,6 +129,12 @@ impl MockS3 {
     /// Sets or clears the fault for all requests from now on.
     pub fn set_fault(&self, fault: Option<StoreFault>) {
         self.server.state().fault = fault;
+    }
+
+    /// Sets whether a listing of versions gives the objects version IDs. A deletion still leaves
+    /// no version behind.
+    pub fn set_versioned(&self, is_versioned: bool) {
+        self.server.state().is_versioned = is_versioned;
     }
 
     /// Sets the time until the first byte of each response.
@@ -239,6 +246,7 @@ impl Server {
         };
         Ok(match (request.method.as_str(), upload) {
             ("GET", _) if query.contains_key("uploads") => self.list_uploads(prefix),
+            ("GET", _) if query.contains_key("versions") => self.list_versions(prefix),
             ("GET", _) if key.is_empty() => self.list(prefix),
             ("GET", _) => read(&path, request.headers.get("range"))?,
             ("PUT", None) if request.headers.contains_key("if-none-match") && path.exists() => {
@@ -281,6 +289,19 @@ impl Server {
             write!(xml, "<Upload><Key>{key}</Key><UploadId>{id}</UploadId></Upload>").ok();
         }
         text(200, format!("<ListMultipartUploadsResult>{xml}</ListMultipartUploadsResult>"))
+    }
+
+    /// Lists the objects in the subdirectories of `directory` as one version each.
+    fn list_versions(&self, directory: &str) -> Response {
+        let id = if self.state().is_versioned { "1" } else { "null" };
+        let entries = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
+        let mut xml = "<IsTruncated>false</IsTruncated>".to_owned();
+        let partitions = entries(self.root.join(BUCKET).join(directory));
+        for file in partitions.flat_map(|partition| entries(partition.path())) {
+            let size = file.metadata().map_or(0, |file| file.len());
+            write!(xml, "<Version><VersionId>{id}</VersionId><Size>{size}</Size></Version>").ok();
+        }
+        text(200, format!("<ListVersionsResult>{xml}</ListVersionsResult>"))
     }
 
     /// Answers an S3 request to list the objects under `prefix`. It always uses the delimiter `/`

@@ -1,6 +1,7 @@
 //! Topic operations.
 
 mod basic_operations;
+pub mod bucket_versions;
 pub mod consumer_groups;
 pub mod copy;
 pub mod delete_records;

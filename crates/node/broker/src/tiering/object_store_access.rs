@@ -11,7 +11,7 @@ use keld_config::{RemoteBackend, RemoteStoreOptions};
 use keld_env::Monotonic;
 use keld_object_store::{
     HedgedStore, MeteredStore, ObjectInfo, ObjectStore, RequestCounts, StoreError, Upload,
-    open_remote,
+    VersionCount, open_remote,
 };
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -304,6 +304,11 @@ impl StoreClient {
     ) -> Result<Vec<String>, StoreError> {
         let request = async { self.client().await?.list_directories(directory).await };
         self.run(StoreWork::Read, directory, request).await
+    }
+
+    /// A failure is no fault of the store, because brokers do not need this permission.
+    pub(super) async fn count_versions(&self, directory: &str) -> Result<VersionCount, StoreError> {
+        self.client().await?.count_versions(directory).await
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), StoreError> {

@@ -11,7 +11,8 @@ use crate::controller_client::TopicCreator;
 use keld_config::TieringOptions;
 use keld_diagnostics::{FaultKind, RestorePoint};
 use keld_object_store::ObjectStore;
-use keld_types::{TopicIdPartition, Uuid};
+use keld_tiering::ObjectKind;
+use keld_types::{TopicId, TopicIdPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -101,6 +102,20 @@ impl RemoteStorage {
         self.metadata.with_state(|state| {
             state.partitions().flat_map(|it| it.segments.finished()).map(|it| it.id).collect()
         })
+    }
+
+    /// The top-level directories of the store that hold the segments of the topic `id`.
+    pub(crate) fn topic_directories(&self, id: TopicId) -> BTreeSet<String> {
+        let mut directories = BTreeSet::<String>::new();
+        self.metadata.with_state(|state| {
+            for entry in state.partitions().filter(|it| it.partition.id.topic_id == id) {
+                for segment in entry.segments.iter() {
+                    let key = segment.key(&entry.partition, ObjectKind::Log);
+                    directories.extend(key.rsplitn(3, '/').nth(2).map(str::to_owned));
+                }
+            }
+        });
+        directories
     }
 
     /// Reports why `part` is not up to date in the store, or with `None` that it is.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use keld_catalog::object_keys::CATALOGS;
 use keld_diagnostics::FaultKind;
 use keld_env::Monotonic;
-use keld_object_store::{ObjectInfo, ObjectStore, StoreError, Upload};
+use keld_object_store::{ObjectInfo, ObjectStore, StoreError, Upload, VersionCount};
 use keld_tiering::{
     ClaimKind, ClusterMarker, MARKER_KEY, MarkerOwner, ObjectKind, StoreClaim, StoreRole,
 };
@@ -371,5 +371,9 @@ impl ObjectStore for RemoteStore {
     async fn abort_uploads(&self, key: &str) -> Result<(), StoreError> {
         self.may_write().await?;
         self.client.abort_uploads(key).await
+    }
+
+    async fn count_versions(&self, directory: &str) -> Result<VersionCount, StoreError> {
+        self.client.count_versions(directory).await
     }
 }

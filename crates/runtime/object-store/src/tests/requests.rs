@@ -3,6 +3,7 @@
 use keld_config::S3RequestOptions;
 
 use super::{ENDPOINT, failure, s3, scripted, scripted_with};
+use crate::VersionCount;
 
 #[test]
 fn uploads_carry_the_configured_headers_to_the_buckets_host() {
@@ -62,4 +63,34 @@ fn an_archived_object_is_not_blamed_on_the_credentials() {
         let error = error.to_string();
         assert!(error.contains("is archived") && !error.contains("credentials"), "{error}");
     });
+}
+
+#[test]
+fn versions_are_counted_over_all_pages_and_an_unknown_count_is_an_error() {
+    let version =
+        |id: &str| format!("<Version><VersionId>{id}</VersionId><Size>7</Size></Version>");
+    let page = |is_truncated: bool, entries: &[String]| {
+        let head = format!("<ListVersionsResult><IsTruncated>{is_truncated}</IsTruncated>");
+        (200, format!("{head}{}</ListVersionsResult>", entries.concat()))
+    };
+    let markers = "<NextKeyMarker>t/a&amp;</NextKeyMarker>\
+                   <NextVersionIdMarker>v1</NextVersionIdMarker>";
+    let deleted = "<DeleteMarker><VersionId>v3</VersionId></DeleteMarker>";
+    let ordinary = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>";
+    let responses = vec![
+        page(true, &[markers.to_owned(), version("v1"), version("null")]),
+        page(false, &[version("v2"), deleted.to_owned()]),
+        (200, ordinary.to_owned()),
+        failure(403, "AccessDenied"),
+    ];
+    let heads = scripted(s3(ENDPOINT), responses, |store| async move {
+        assert_eq!(store.count_versions("t").await, Ok(VersionCount { versions: 2, bytes: 14 }));
+        for reason in ["does not list versions", "AccessDenied"] {
+            let error = store.count_versions("t").await.expect_err(reason).to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+    });
+
+    let query = "%2Ft%2F&key-marker=t%2Fa%26&version-id-marker=v1&versions=";
+    assert!(heads[1].contains(query), "{}", heads[1]);
 }

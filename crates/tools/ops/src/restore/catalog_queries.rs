@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use keld_catalog::{
-    AdoptionStatus, CatalogQuery, CatalogResponse, Plan, PlanRequest, Problem, Source, UploadReport,
+    AdoptionStatus, CatalogQuery, CatalogResponse, DirectoryVersions, Id, Plan, PlanRequest,
+    Problem, Source, UploadReport,
 };
 use keld_client::Admin;
 use keld_types::BrokerId;
@@ -23,6 +24,22 @@ pub async fn sources(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<Sou
     match ask_any(admin, &CatalogQuery::Sources, monitor).await? {
         CatalogResponse::Sources(sources) => Ok(sources),
         _other => Err(unsupported()),
+    }
+}
+
+/// Counts the object versions that the brokers' bucket keeps of `topics`.
+pub(crate) async fn versions(
+    admin: &Admin,
+    topics: Vec<(String, Id)>,
+    monitor: &mut dyn Monitor,
+) -> Result<Vec<DirectoryVersions>, Failure> {
+    let query = CatalogQuery::Versions(topics);
+    let Some(broker) = brokers(admin).await?.first().copied() else {
+        return Err(Failure::failed("the cluster has no live broker"));
+    };
+    match ask_if_known(admin, broker, &query, monitor).await? {
+        Some(CatalogResponse::Versions(directories)) => Ok(directories),
+        _other => Err(Failure::failed(format!("broker {broker} runs an earlier version"))),
     }
 }
 

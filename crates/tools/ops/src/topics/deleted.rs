@@ -201,20 +201,6 @@ pub async fn purge(
     Ok(deleted)
 }
 
-/// Says what a purge cannot erase or confirm in the brokers' bucket. `None` if they use no bucket.
-pub async fn bucket_caveat(admin: &Admin) -> Option<String> {
-    let metadata = admin.client().refresh_topics(std::iter::empty(), false).await.ok()?;
-    let brokers: Vec<BrokerId> = metadata.brokers.keys().copied().collect();
-    let statuses = crate::tiering_status::query(admin, &brokers).await;
-    let mut stores = statuses.into_values().filter_map(|status| status.ok()??.store);
-    let location = stores.find(|store| store.location.contains("://"))?.location;
-    Some(format!(
-        "note: the brokers delete the topic's objects in {location}, if it has any, in the \
-         background. Keld cannot see whether the bucket has versioning, soft delete or Object \
-         Lock; if it does, the records stay there as old versions until you remove them"
-    ))
-}
-
 /// Purges the deleted topics named `name`, and leaves a live topic of that name alone. Returns
 /// whether there were any.
 pub(super) async fn purge_kept(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {

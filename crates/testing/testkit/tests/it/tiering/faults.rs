@@ -49,7 +49,10 @@ fn store_faults_are_reported_and_lose_nothing() {
     for (offset, found) in (0..).zip(records) {
         assert_eq!((&found["offset"], &found["value"]), (&json!(offset), &record(offset)["value"]));
     }
-    keld(&fixture.address, &format!("topic delete {TOPIC} stuck"));
+    fixture.store.set_versioned(true);
+    let note = fixture.purge("stuck");
+    assert!(note.contains("object versions (") && note.contains("s3://events/stuck-"), "{note}");
+    keld(&fixture.address, &format!("topic delete {TOPIC}"));
     eventually("the deleted topics are swept", || {
         let mut left = files(&fixture.store.objects(), "");
         left.retain(|path| !path.starts_with(fixture.store.objects().join("keld")));
@@ -57,12 +60,9 @@ fn store_faults_are_reported_and_lose_nothing() {
         Ok(())
     });
 
-    let mut purge = Command::new(setup::keld_binary().expect("the binary"));
-    purge.args(["topic", "delete", "hot", "--purge", "-b", &fixture.address]);
-    let output = purge.output().expect("it runs");
-    let note = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{note}");
-    assert!(note.contains("s3://events") && note.contains("old versions"), "{note}");
+    fixture.store.set_versioned(false);
+    let note = fixture.purge("hot");
+    assert!(note.contains("s3://events") && note.contains("keeps no old versions"), "{note}");
 }
 
 fn record(offset: i64) -> Value {
@@ -154,6 +154,16 @@ impl Fixture {
         assert_eq!(kept, [pending; 2], "{fault:?}");
         self.store.set_fault(None);
         self.await_recovery(cold);
+    }
+
+    /// Purges `topic`, and returns the command's standard error.
+    fn purge(&self, topic: &str) -> String {
+        let mut purge = Command::new(setup::keld_binary().expect("the binary"));
+        purge.args(["topic", "delete", topic, "--purge", "-b", &self.address]);
+        let output = purge.output().expect("it runs");
+        let note = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{note}");
+        note
     }
 
     fn a_missing_or_damaged_object_is_named(&mut self) {

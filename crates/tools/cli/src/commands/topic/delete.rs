@@ -6,8 +6,9 @@ use keld_ops::command_error::Outcome;
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::text_formatting::{grouped_plural, plural};
 use keld_ops::topics::undelete::{self, UndeleteRequest};
-use keld_ops::topics::{self, deleted};
+use keld_ops::topics::{self, bucket_versions, deleted};
 use keld_terminal::output::{OutputFormat, print_list};
+use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
 
 use crate::commands::{Connect, OutputArgs};
@@ -66,6 +67,12 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
         false => connect.confirm_on_any_cluster(terminal, &what)?,
     }
     let admin = connect.admin(env)?;
+    let mut versions = None;
+    if purge {
+        let mut monitor = TerminalMonitor::new(terminal, env);
+        versions = bucket_versions::describe(&admin, &names, &mut monitor).await;
+    }
+
     let deleted = match purge {
         true => deleted::purge(&admin, &names, if_exists).await?,
         false => topics::delete(&admin, &names, if_exists).await?,
@@ -79,11 +86,8 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
             }
         }
     }
-    if purge
-        && !deleted.report.is_empty()
-        && let Some(caveat) = deleted::bucket_caveat(&admin).await
-    {
-        terminal.error(caveat);
+    if let Some(versions) = versions.filter(|_| !deleted.report.is_empty()) {
+        terminal.error(versions);
     }
     deleted.outcome
 }

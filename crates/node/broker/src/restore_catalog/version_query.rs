@@ -1,0 +1,32 @@
+//! Answers the query with which `keld topic delete --purge` finds the versions that a bucket keeps.
+
+use super::broker_handles::CatalogParts;
+use super::object_io::store_problem;
+use keld_catalog::{DirectoryVersions, Id, Problem, object_keys};
+use keld_object_store::VersionCount;
+use std::collections::BTreeSet;
+
+/// Counts the versions in each directory of `topics`. Leaves out the directories without any.
+pub(super) async fn count(
+    parts: &CatalogParts,
+    topics: &[(String, Id)],
+) -> Result<Vec<DirectoryVersions>, Problem> {
+    let mut directories = BTreeSet::<String>::new();
+    for (name, id) in topics {
+        directories.insert(format!("{name}-{id}"));
+        directories.insert(format!("{}/{id}", object_keys::COPIES));
+        // A renamed, undeleted or restored topic also has objects in its origins' directories.
+        directories.extend(parts.remote.topic_directories(id.topic_id()));
+    }
+
+    let mut found = Vec::new();
+    for directory in directories {
+        let VersionCount { versions, bytes } =
+            parts.store().count_versions(&directory).await.map_err(store_problem)?;
+        if versions > 0 {
+            let location = parts.store().location(&directory);
+            found.push(DirectoryVersions { location, versions, bytes });
+        }
+    }
+    Ok(found)
+}
