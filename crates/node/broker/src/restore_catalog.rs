@@ -154,6 +154,9 @@ impl Catalog {
                 if parts.catalog_id().is_some() {
                     parts.remote.store.current_role().await.map_err(object_io::store_problem)?;
                     parts.remote.store.may_write().await.map_err(object_io::store_problem)?;
+                } else {
+                    let checked = parts.remote.store.reject_foreign_prefix().await;
+                    checked.map_err(object_io::store_problem)?;
                 }
                 self.copier.copy_all().await?;
                 self.writer.flush().await?;

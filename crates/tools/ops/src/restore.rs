@@ -14,7 +14,7 @@ pub use catalog_queries::{flush, flush_catalog, sources, take_over};
 pub use report::{PartitionReport, RestoreReport, TopicReport, TopicState};
 pub use request::RestoreRequest;
 
-use keld_catalog::{Plan, Settings, Target};
+use keld_catalog::{Plan, Settings, Storage, Target};
 use keld_client::Admin;
 use keld_diagnostics::FaultKind;
 
@@ -23,6 +23,8 @@ use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::Monitor;
 use crate::text_formatting::plural;
 use crate::tiering_status;
+
+const TIERING_OPTION: &str = "remote.storage.enable";
 
 /// Plans a restore and, unless it is a dry run, carries it out.
 pub async fn restore(
@@ -50,6 +52,7 @@ pub async fn restore(
     }
     let reuses_schemas = apply::may_reuse_schemas_topic(admin, &plan).await?;
     check_existing(&plan, request, reuses_schemas)?;
+    check_storage(&plan, request)?;
     for topic in &mut plan.topics {
         topic.configs.extend(request.configs.clone());
     }
@@ -115,4 +118,21 @@ fn check_existing(plan: &Plan, request: &RestoreRequest, reuses_schemas: bool) -
         "delete {them} first, restore under another name with --topic NAME --as NEW, or leave {them} \
          out with --skip-existing"
     )))
+}
+
+/// Refuses to switch tiering for a topic with records, whose leaders would then look for them in
+/// the wrong form.
+fn check_storage(plan: &Plan, request: &RestoreRequest) -> Outcome {
+    let Some(value) = request.configs.get(TIERING_OPTION) else { return Ok(()) };
+    let is_tiered = value.trim().eq_ignore_ascii_case("true");
+    for topic in plan.topics.iter().filter(|topic| topic.target == Target::Absent) {
+        let has_records = topic.partitions.iter().any(|it| it.start < it.end);
+        if has_records && is_tiered != (topic.storage == Storage::Tiered) {
+            let name = &topic.name;
+            let message = format!("cannot restore topic {name} with {TIERING_OPTION}={value}");
+            return Err(Failure::failed(format!("{message}; nothing was restored"))
+                .with_hint("restore it without that setting, and change the setting afterwards"));
+        }
+    }
+    Ok(())
 }

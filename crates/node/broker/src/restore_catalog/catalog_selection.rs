@@ -69,7 +69,9 @@ pub(super) async fn select(
     let all = catalogs(parts, source).await?;
     if request.is_check && (own.is_none() || all.is_empty()) {
         let message = format!("{} has no catalog of this cluster", parts.location());
-        return Err(Problem::new(message, "run `keld restore --flush`"));
+        let hint = "run `keld restore --flush`, once the cluster has a topic; `keld restore \
+                    --dry-run` checks the catalog of an earlier cluster";
+        return Err(Problem::new(message, hint));
     }
 
     let may_be_own = !request.topics.is_empty() || source.is_some() || request.at_ms.is_some();
@@ -180,7 +182,10 @@ fn not_found(parts: &CatalogParts, request: &PlanRequest, all: &[CatalogVersions
         (_, at_ms) => {
             let then = if at_ms.is_some() { " at that time" } else { "" };
             let hint = match all.iter().all(is_own) {
-                true => prefix,
+                true => {
+                    "check the name; for a topic of a lost cluster, also check that \
+                     keld.remote.location has its bucket and prefix"
+                }
                 false => "`keld restore --dry-run --skip-existing` shows the topics",
             };
             let topics = request.topics.join(" and ");

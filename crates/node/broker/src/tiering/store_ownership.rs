@@ -112,6 +112,18 @@ impl RemoteStore {
         Ok(true)
     }
 
+    /// Fails if the marker names another cluster ID. Unlike [`Self::may_write`], it does not create
+    /// `__remote_log_metadata`.
+    pub(crate) async fn reject_foreign_prefix(&self) -> Result<(), StoreError> {
+        let marker = self.read_marker().await?;
+        match marker.filter(|it| it.cluster_id != self.node_context.cluster_id.as_str()) {
+            Some(marker) => {
+                Err(self.foreign_error(&self.conclude(StoreRole::Reader, marker, self.now())))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Makes the configured store this cluster's, and this cluster the owner of its prefix.
     pub(crate) async fn take_over(&self) -> Result<(), StoreError> {
         self.replace_owner().await.map_err(|error| self.store_error(error))

@@ -165,6 +165,8 @@ fn a_restore_asks_which_history_is_meant_and_undoes_a_trim() {
     let broker = node.bootstrap();
     keld(&broker, &format!("topic create orders {COLD}"));
     flush(&broker);
+    let untiered = "restore orders --as first -c remote.storage.enable=false";
+    assert_fails(&broker, untiered, &["remote.storage.enable=false; nothing was restored"]);
     keld(&broker, "restore orders --as first");
     assert_has(&broker, "first", 20..31);
     write(&broker, "orders", 0..3);

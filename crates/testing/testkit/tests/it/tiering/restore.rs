@@ -379,6 +379,7 @@ fn one_topic_is_restored_into_another_cluster_and_faults_are_reported() {
     let broker = replace_cluster(&mut node, "c2Vjb25kLWNsdXN0ZXItMg", &root.path().join("stor"));
     assert_fails(&broker, "restore", &["stor has no catalog", "keld.remote.location"]);
     let broker = replace_cluster(&mut node, "c2Vjb25kLWNsdXN0ZXItMg", &store);
+    assert_fails(&broker, "restore --flush", &["belongs to cluster"]);
     assert_fails(&broker, "restore nothing", &["has topic nothing"]);
     assert_fails(&broker, "restore events --at 2001-01-01", &["goes back to that time", "--list"]);
 
