@@ -300,6 +300,10 @@ fn health_knows_up_to_when_a_restore_would_work() {
     command.args(["consume", "orders", "-o", "beginning", "-b", &broker]);
     let _reader = Running(command.stdout(Stdio::null()).spawn().expect("it starts"));
     await_finding(&broker, &["a remote segment is damaged"]);
+    // The exit status also reflects the free space of the machine's disk.
+    let health = try_keld(&broker, "cluster health").unwrap_or_else(|error| error.to_string());
+    let verdict = health.lines().find(|line| line.starts_with("cluster "));
+    assert!(verdict.is_some_and(|line| line.contains(" critical")), "{health}");
     assert_fails(&broker, "restore --check", &["would lack records of orders-0", "checksum"]);
 }
 

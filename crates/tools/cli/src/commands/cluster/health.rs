@@ -39,8 +39,13 @@ fn print(terminal: &mut Terminal, report: &HealthReport) {
         _ if report.healthy && report.partial => {
             format!("only partly checked: {}", plural(critical + warnings, "warning"))
         }
+        (1.., 0) if report.healthy => format!("healthy, but needs attention: {critical} critical"),
+        (1.., _) if report.healthy => {
+            let warnings = plural(warnings, "warning");
+            format!("healthy, but needs attention: {critical} critical, {warnings}")
+        }
         _ if report.healthy => {
-            format!("healthy, but needs attention: {}", plural(critical + warnings, "warning"))
+            format!("healthy, but needs attention: {}", plural(warnings, "warning"))
         }
         (0, warnings) => format!("not healthy: {}", plural(warnings, "warning")),
         (critical, 0) => format!("not healthy: {critical} critical"),
