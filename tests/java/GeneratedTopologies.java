@@ -5,6 +5,7 @@ import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
@@ -19,6 +20,8 @@ import org.apache.kafka.streams.KeyValue;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
 import org.apache.kafka.streams.TopologyTestDriver;
+import org.apache.kafka.streams.kstream.Branched;
+import org.apache.kafka.streams.kstream.CogroupedKStream;
 import org.apache.kafka.streams.kstream.EmitStrategy;
 import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.JoinWindows;
@@ -47,12 +50,16 @@ import org.apache.kafka.streams.test.TestRecord;
  *
  * <p>A case is a line with the names of its stages, a line per record, and an empty line. A record has a topic, a
  * key, a value and a timestamp, separated by tabs. The output of a case is its records and an empty line.
+ * The only argument is the state directory.
  */
 public final class GeneratedTopologies {
     private static final Duration SIZE = Duration.ofMillis(10);
     private static final Duration GRACE = Duration.ofMillis(4);
     private static final JoinWindows JOIN = JoinWindows.ofTimeDifferenceAndGrace(GRACE, GRACE);
     private static final TimeWindows TUMBLING = TimeWindows.ofSizeAndGrace(SIZE, GRACE);
+    private static final SessionWindows SESSIONS = SessionWindows.ofInactivityGapAndGrace(GRACE, GRACE);
+    private static final SlidingWindows SLIDING = SlidingWindows.ofTimeDifferenceAndGrace(SIZE, GRACE);
+    private static final Duration DAY = Duration.ofDays(1);
 
     private GeneratedTopologies() {}
 
@@ -91,17 +98,40 @@ public final class GeneratedTopologies {
         return input.repartition().process(processor, name);
     }
 
+    private static CogroupedKStream<String, Long> cogrouped(KStream<String, Long> input, KStream<String, Long> other) {
+        return grouped(input)
+                .<Long>cogroup((key, number, sum) -> sum + number)
+                .cogroup(grouped(other), (key, number, sum) -> sum - number);
+    }
+
+    private static KStream<String, Long> branchedAndMerged(KStream<String, Long> input) {
+        List<KStream<String, Long>> branches = new ArrayList<>();
+        input.split()
+                .branch((key, number) -> number % 2 == 0, Branched.withConsumer(branches::add))
+                .defaultBranch(Branched.withConsumer(branches::add));
+        return branches.get(0).merge(branches.get(1).mapValues(number -> number + 2));
+    }
+
+    private static KTable<String, Long> versioned(String name, KStream<String, Long> rows) {
+        return rows.toTable(Materialized.<String, Long>as(Stores.persistentVersionedKeyValueStore(name, DAY)));
+    }
+
     /** With the default retention, some windows expire before their final result is emitted. */
     private static Materialized<String, Long, WindowStore<Bytes, byte[]>> retained(String name) {
-        return Materialized.<String, Long, WindowStore<Bytes, byte[]>>as(name).withRetention(Duration.ofDays(1));
+        return Materialized.<String, Long, WindowStore<Bytes, byte[]>>as(name).withRetention(DAY);
     }
 
     private static KStream<String, Long> stage(
             StreamsBuilder builder, String kind, String name, KStream<String, Long> input) {
+        if (kind.equals("GlobalLookup")) {
+            return input.leftJoin(builder.<String, Long>globalTable(name),
+                    (key, number) -> keyOf(number), (Long number, Long row) -> number + or(row, 0));
+        }
+
         KStream<String, Long> other = builder.stream(name);
         return switch (kind) {
             case "Filter" -> input.filter((key, number) -> number % 7 != 0);
-            case "Rekey" -> input.selectKey((key, number) -> keyOf(number));
+            case "Rekey", "Batches" -> input.selectKey((key, number) -> keyOf(number));
             case "FlatMap" -> input.flatMapValues(number -> List.of(number, number + 1));
             case "Merge" -> input.merge(other);
             case "Reduce" -> updates(grouped(input).reduce(Long::sum));
@@ -116,10 +146,7 @@ public final class GeneratedTopologies {
             case "Hopping" -> windowUpdates(grouped(input)
                     .windowedBy(TimeWindows.ofSizeAndGrace(SIZE, SIZE).advanceBy(SIZE.dividedBy(2)))
                     .reduce(Long::sum));
-            case "Cogroup" -> updates(grouped(input)
-                    .<Long>cogroup((key, number, sum) -> sum + number)
-                    .cogroup(grouped(other), (key, number, sum) -> sum - number)
-                    .aggregate(() -> 0L));
+            case "Cogroup" -> updates(cogrouped(input, other).aggregate(() -> 0L));
             case "ForeignKeyJoin" -> updates(grouped(input).reduce(Long::sum)
                     .join(other.toTable(), (Long sum) -> keyOf(sum), Long::sum));
             case "Suppress" -> updates(grouped(input).reduce(Long::sum)
@@ -129,21 +156,42 @@ public final class GeneratedTopologies {
             case "OnClose" -> windowUpdates(grouped(input).windowedBy(TUMBLING)
                     .emitStrategy(EmitStrategy.onWindowClose())
                     .reduce(Long::sum, retained(name)));
-            case "Sessions" -> windowUpdates(grouped(input)
-                    .windowedBy(SessionWindows.ofInactivityGapAndGrace(GRACE, GRACE))
-                    .reduce(Long::sum));
-            case "Sliding" -> windowUpdates(grouped(input)
-                    .windowedBy(SlidingWindows.ofTimeDifferenceAndGrace(SIZE, GRACE))
-                    .reduce(Long::sum));
+            case "Sessions" -> windowUpdates(grouped(input).windowedBy(SESSIONS).reduce(Long::sum));
+            case "Sliding" -> windowUpdates(grouped(input).windowedBy(SLIDING).reduce(Long::sum));
             case "OuterJoin" -> input.outerJoin(other, (Long left, Long right) -> or(left, 100) + or(right, 200), JOIN);
+            case "Branch" -> branchedAndMerged(input);
+            case "Count" -> updates(input.groupBy((key, number) -> keyOf(number)).count());
+            case "TableFilter" -> updates(grouped(input).reduce(Long::sum).filter((key, sum) -> sum % 3 != 0));
+            case "InnerLookup" -> input.join(other.toTable(), (Long number, Long row) -> number + row);
+            case "VersionedLookup" -> input.leftJoin(versioned(name, other), (number, row) -> number + or(row, 0));
+            case "InnerTableJoin" -> updates(
+                    grouped(input).reduce(Long::sum).join(other.toTable(), (sum, row) -> sum - row));
+            case "OuterTableJoin" -> updates(grouped(input).reduce(Long::sum)
+                    .outerJoin(other.toTable(), (sum, row) -> or(sum, 100) - or(row, 0)));
+            case "LeftForeignKeyJoin" -> updates(grouped(input).reduce(Long::sum)
+                    .leftJoin(other.toTable(), (Long sum) -> keyOf(sum), (Long sum, Long row) -> sum + or(row, 0)));
+            case "SuppressBounded" -> updates(grouped(input).reduce(Long::sum)
+                    .suppress(Suppressed.untilTimeLimit(SIZE, BufferConfig.maxRecords(2).emitEarlyWhenFull())));
+            case "CogroupWindows" -> windowUpdates(cogrouped(input, other).windowedBy(TUMBLING).aggregate(() -> 0L));
+            case "SessionsOnClose" -> windowUpdates(grouped(input).windowedBy(SESSIONS)
+                    .emitStrategy(EmitStrategy.onWindowClose())
+                    // The in-memory store emits sessions with the same end in another order.
+                    .reduce(Long::sum, Materialized.as(Materialized.StoreType.ROCKS_DB)));
+            case "CogroupSessions" -> windowUpdates(cogrouped(input, other).windowedBy(SESSIONS)
+                    .aggregate(() -> 0L, (key, left, right) -> left + right));
+            case "SlidingOnClose" -> windowUpdates(grouped(input).windowedBy(SLIDING)
+                    .emitStrategy(EmitStrategy.onWindowClose())
+                    .reduce(Long::sum, retained(name)));
+            case "LeftJoin" -> input.leftJoin(other, (Long left, Long right) -> left + or(right, 200), JOIN);
             default -> throw new IllegalArgumentException("unknown stage " + kind);
         };
     }
 
-    private static Properties settings() {
+    private static Properties settings(String stateDirectory) {
         Properties settings = new Properties();
         settings.put(StreamsConfig.APPLICATION_ID_CONFIG, "generated-" + ProcessHandle.current().pid());
         settings.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, "127.0.0.1:1");
+        settings.put(StreamsConfig.STATE_DIR_CONFIG, stateDirectory);
         settings.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.LongSerde.class);
         settings.put(StreamsConfig.DSL_STORE_SUPPLIERS_CLASS_CONFIG,
@@ -155,7 +203,8 @@ public final class GeneratedTopologies {
         return settings;
     }
 
-    private static void runCase(List<String> kinds, BufferedReader in, PrintStream out) throws IOException {
+    private static void runCase(List<String> kinds, Properties settings, BufferedReader in, PrintStream out)
+            throws IOException {
         StreamsBuilder builder = new StreamsBuilder();
         KStream<String, Long> numbers = builder.stream("numbers");
         for (int index = 0; index < kinds.size(); index++) {
@@ -166,7 +215,7 @@ public final class GeneratedTopologies {
         }
         numbers.to("timed");
 
-        try (TopologyTestDriver driver = new TopologyTestDriver(builder.build(), settings(), Instant.EPOCH)) {
+        try (TopologyTestDriver driver = new TopologyTestDriver(builder.build(), settings, Instant.EPOCH)) {
             for (String line = in.readLine(); !line.isEmpty(); line = in.readLine()) {
                 String[] fields = line.split("\t");
                 driver.createInputTopic(fields[0], new StringSerializer(), new LongSerializer())
@@ -188,7 +237,7 @@ public final class GeneratedTopologies {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         PrintStream out = new PrintStream(System.out, false, StandardCharsets.UTF_8);
         for (String line = in.readLine(); line != null; line = in.readLine()) {
-            runCase(Arrays.asList(line.split(" ")), in, out);
+            runCase(Arrays.asList(line.split(" ")), settings(arguments[0]), in, out);
         }
         out.flush();
     }

@@ -55,7 +55,8 @@ fn results_do_not_depend_on_partitions_or_restarts() {
     for seed in seeds() {
         println!("KELD_TEST_SEED={seed}");
         let mut random = Random(seed);
-        let plan = Plan { shares_side: true, ..Plan::draw(&mut random, |_| true) };
+        let plan = Plan::draw(&mut random, |_| true).varied(&mut random);
+        let plan = Plan { shares_side: true, ..plan };
         let records = plan.records(&mut random, RECORDS, (100, 0));
 
         let [single, partitioned] = [1, 3].map(|partitions| {
@@ -70,14 +71,26 @@ fn results_do_not_depend_on_partitions_or_restarts() {
     assert!(with_output >= seeds().count() / 2, "only {with_output} topologies have output");
 }
 
+fn emits_unmatched(plan: &Plan) -> bool {
+    matches!(plan.stages.last(), Some(Stage::OuterJoin | Stage::LeftJoin))
+}
+
 /// A case that avoids the deliberate differences in `topologies.rs`.
 fn comparable_case(seed: u64) -> (Plan, Vec<Input>) {
     let mut random = Random(seed);
     // A foreign-key join drops the response to an update that the next update has overtaken, so its
     // results for a burst depend on the order in which a driver serves the internal topics.
     let plan = Plan::draw(&mut random, |stage| stage != Stage::ForeignKeyJoin);
-    if !plan.stages.contains(&Stage::OuterJoin) {
-        let records = plan.records(&mut random, RECORDS, (100, 16));
+    let plan = plan.varied(&mut random);
+    if !emits_unmatched(&plan) {
+        // The libraries close or expire these windows at different times, which records later than
+        // the grace period would expose.
+        let last = plan.stages.last();
+        let is_sensitive = matches!(
+            last,
+            Some(Stage::CogroupWindows | Stage::CogroupSessions | Stage::SlidingOnClose)
+        );
+        let records = plan.records(&mut random, RECORDS, (100, if is_sensitive { 4 } else { 16 }));
         return (plan, records);
     }
 
@@ -102,7 +115,10 @@ fn results_equal_those_of_kafka_streams() {
         writeln!(input).expect("memory");
     }
     let program = setup::tests_directory().join("java/GeneratedTopologies.java");
-    let expected = theirs(java_main(program), input);
+    let state_directory = tempfile::tempdir().expect("a directory");
+    let mut java = java_main(program);
+    java.arg(state_directory.path());
+    let expected = theirs(java, input);
     assert_eq!(expected.len(), cases.len());
 
     let mut differences = String::new();
@@ -110,14 +126,16 @@ fn results_equal_those_of_kafka_streams() {
     for ((seed, (plan, records)), mut expected) in seeds().zip(&cases).zip(expected) {
         // Kafka Streams does not restart here. In both libraries `suppress` can forget its stream
         // time in a restart, and then holds a late update back instead of emitting it at once.
-        let restarts = (!plan.stages.contains(&Stage::Suppress)).then_some(Random(seed));
+        let suppresses =
+            matches!(plan.stages.last(), Some(Stage::Suppress | Stage::SuppressBounded));
+        let restarts = (!suppresses).then_some(Random(seed));
         let mut found = Vec::new();
         for (topic, output) in OUTPUTS.into_iter().zip(run(plan, records, 1, restarts)) {
             let line = |(key, value, time)| format!("{topic}\t{key}\t{value}\t{time}");
             found.extend(output.into_iter().map(line));
         }
         found.push("end".to_owned());
-        if plan.stages.contains(&Stage::OuterJoin) {
+        if emits_unmatched(plan) {
             // The sort is stable, so the records of `untimed` keep their order.
             let order = |line: &String| line.starts_with("timed").then(|| line.clone());
             found.sort_by_key(order);

@@ -4,8 +4,8 @@
 
 use crate::kafka_streams_parity::Random;
 use keld_streams::{
-    Context, JoinWindows, ProcessError, Processor, Record, Sessions, Stream, Table, Topology,
-    Windowed, Windows,
+    BatchOutput, Context, JoinWindows, ProcessError, Processor, Record, Sessions, Stream, Table,
+    Topology, Windowed, Windows,
 };
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ pub(super) const JOIN: JoinWindows = JoinWindows { before: GRACE, after: GRACE, 
 
 /// The topics with the results before and after the last stage.
 pub(super) const OUTPUTS: [&str; 2] = ["untimed", "timed"];
+
+const SHARED_SIDE: &str = "side";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
@@ -39,6 +41,22 @@ pub(super) enum Stage {
     Sessions,
     Sliding,
     OuterJoin,
+    Branch,
+    Batches,
+    Count,
+    TableFilter,
+    InnerLookup,
+    GlobalLookup,
+    VersionedLookup,
+    InnerTableJoin,
+    OuterTableJoin,
+    LeftForeignKeyJoin,
+    SuppressBounded,
+    CogroupWindows,
+    SessionsOnClose,
+    CogroupSessions,
+    SlidingOnClose,
+    LeftJoin,
 }
 
 /// The stages whose results do not depend on a task's stream time, given ordered input.
@@ -69,11 +87,36 @@ const TIMED: [Stage; 6] = [
 ];
 
 impl Stage {
+    /// The stages that can take the place of this one, because they fan out and depend on stream
+    /// time in the same way.
+    fn variants(self) -> Vec<Self> {
+        let others: &[Self] = match self {
+            Self::Filter => &[Self::Branch],
+            Self::Rekey => &[Self::Batches],
+            Self::Reduce => &[Self::Count, Self::TableFilter],
+            Self::TableLookup => &[Self::InnerLookup, Self::GlobalLookup, Self::VersionedLookup],
+            Self::TableJoin => &[Self::InnerTableJoin, Self::OuterTableJoin],
+            Self::ForeignKeyJoin => &[Self::LeftForeignKeyJoin],
+            Self::Suppress => &[Self::SuppressBounded],
+            Self::OnClose => &[Self::CogroupWindows],
+            Self::Sessions => &[Self::SessionsOnClose, Self::CogroupSessions],
+            Self::Sliding => &[Self::SlidingOnClose],
+            Self::OuterJoin => &[Self::LeftJoin],
+            _ => &[],
+        };
+        [&[self][..], others].concat()
+    }
+
     /// Whether one input record can have several results.
     pub(super) fn fans_out(self) -> bool {
         matches!(
             self,
-            Self::FlatMap | Self::Regroup | Self::WindowJoin | Self::Hopping | Self::ForeignKeyJoin
+            Self::FlatMap
+                | Self::Regroup
+                | Self::WindowJoin
+                | Self::Hopping
+                | Self::ForeignKeyJoin
+                | Self::LeftForeignKeyJoin
         )
     }
 
@@ -87,6 +130,15 @@ impl Stage {
                 | Self::Cogroup
                 | Self::ForeignKeyJoin
                 | Self::OuterJoin
+                | Self::InnerLookup
+                | Self::GlobalLookup
+                | Self::VersionedLookup
+                | Self::InnerTableJoin
+                | Self::OuterTableJoin
+                | Self::LeftForeignKeyJoin
+                | Self::CogroupWindows
+                | Self::CogroupSessions
+                | Self::LeftJoin
         )
     }
 }
@@ -119,12 +171,22 @@ impl Plan {
         Self { stages, shares_side: false, prefix: String::new() }
     }
 
+    /// Replaces each stage with one of its variants, or with itself.
+    pub(super) fn varied(self, random: &mut Random) -> Self {
+        let stages = self.stages.iter().map(|stage| pick(random, &stage.variants())).collect();
+        Self { stages, ..self }
+    }
+
     pub(super) fn name(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
     pub(super) fn side_topic(&self, index: usize) -> String {
-        self.name(&format!("side-{}", if self.shares_side { 0 } else { index }))
+        // The topic of a global table can have no other reader.
+        if self.shares_side && self.stages[index] != Stage::GlobalLookup {
+            return self.name(SHARED_SIDE);
+        }
+        self.name(&format!("side-{index}"))
     }
 
     /// The input topics, of which the first is the main one.
@@ -155,16 +217,21 @@ impl Plan {
     }
 
     pub(super) fn add_to(&self, topology: &Topology) {
-        let shared = self
-            .inputs()
-            .get(1)
-            .filter(|_| self.shares_side)
-            .map(|topic| topology.stream::<String, i64>(topic));
+        let shared = self.name(SHARED_SIDE);
+        let shared =
+            self.inputs().contains(&shared).then(|| topology.stream::<String, i64>(&shared));
         let mut numbers = topology.stream::<String, i64>(&self.name("numbers"));
         for (index, stage) in self.stages.iter().enumerate() {
             if index + 1 == self.stages.len() {
                 numbers.to(&self.name(OUTPUTS[0]));
             }
+            if *stage == Stage::GlobalLookup {
+                let rows = topology.global_table::<String, i64>(&self.side_topic(index));
+                let sum = |_: &String, number: &i64, row: Option<&i64>| number + row.unwrap_or(&0);
+                numbers = numbers.left_join_global(&rows, |_, number| key_of(*number), sum);
+                continue;
+            }
+
             let has_own = stage.has_side_input() && !self.shares_side;
             let own = has_own.then(|| topology.stream::<String, i64>(&self.side_topic(index)));
             let name = self.name(&format!("stage-{index}"));
@@ -227,6 +294,12 @@ fn apply<'t>(
     let sums = || input.group_by_key().reduce(&format!("{name}-sums"), add);
     let windowed = |windows: Windows| input.group_by_key().windowed(windows);
     let tumbling = Windows::Tumbling { size: SIZE, grace: GRACE };
+    let sessions = Sessions { gap: GRACE, grace: GRACE };
+    let sliding = Windows::Sliding { difference: SIZE, grace: GRACE };
+    let cogrouped = || {
+        let both = input.group_by_key().cogroup(|_, number, sum: &mut i64| *sum += number);
+        both.cogroup(&other().group_by_key(), |_, number, sum| *sum -= number)
+    };
     let held = format!("{name}-held");
     match stage {
         Stage::Filter => input.filter(|_, number| number % 7 != 0),
@@ -250,11 +323,7 @@ fn apply<'t>(
             let windows = Windows::Hopping { size: SIZE, advance: SIZE / 2, grace: SIZE };
             window_updates(&windowed(windows).reduce(name, add))
         }
-        Stage::Cogroup => {
-            let both = input.group_by_key().cogroup(|_, number, sum: &mut i64| *sum += number);
-            let both = both.cogroup(&other().group_by_key(), |_, number, sum| *sum -= number);
-            updates(&both.aggregate(name, || 0))
-        }
+        Stage::Cogroup => updates(&cogrouped().aggregate(name, || 0)),
         Stage::ForeignKeyJoin => {
             updates(&sums().join_by(name, |_, sum| key_of(*sum), &rows(), |_, sum, row| sum + row))
         }
@@ -264,15 +333,63 @@ fn apply<'t>(
         }
         Stage::OnClose => window_updates(&windowed(tumbling).on_close().reduce(name, add)),
         Stage::Sessions => {
-            let sessions = Sessions { gap: GRACE, grace: GRACE };
             window_updates(&input.group_by_key().sessions(sessions).reduce(name, add))
         }
-        Stage::Sliding => {
-            let windows = Windows::Sliding { difference: SIZE, grace: GRACE };
-            window_updates(&windowed(windows).reduce(name, add))
-        }
+        Stage::Sliding => window_updates(&windowed(sliding).reduce(name, add)),
         Stage::OuterJoin => input.outer_join(name, other(), JOIN, |_, left, right| {
             left.unwrap_or(&100) + right.unwrap_or(&200)
         }),
+        Stage::Branch => {
+            let [even, odd] = input.branch(|_, number| usize::from(number % 2 != 0));
+            even.merge(&odd.map_values(|_, number| number + 2))
+        }
+        Stage::Batches => rekeyed_in_batches(input),
+        Stage::Count => {
+            let counts = input.group_by(|_, number| key_of(*number)).count(name);
+            updates(&counts.map_values(|_, count| count.cast_signed()))
+        }
+        Stage::TableFilter => updates(&sums().filter(|_, sum| sum % 3 != 0)),
+        Stage::InnerLookup => input.join_table(name, &rows(), |_, number, row| number + row),
+        Stage::GlobalLookup => unreachable!("it has no side stream"),
+        Stage::VersionedLookup => {
+            let rows = other().map_values(|_, row| Some(*row));
+            let rows = rows.to_versioned_table(&held, Duration::from_hours(24));
+            input.join_versioned(name, &rows, |_, number, row| number + row.unwrap_or(&0))
+        }
+        Stage::InnerTableJoin => updates(&sums().join(&rows(), |_, sum, row| sum - row)),
+        Stage::OuterTableJoin => updates(
+            &sums().outer_join(&rows(), |_, sum, row| sum.unwrap_or(&100) - row.unwrap_or(&0)),
+        ),
+        Stage::LeftForeignKeyJoin => {
+            let total = |_: &String, sum: &i64, row: Option<&i64>| sum + row.unwrap_or(&0);
+            updates(&sums().left_join_by(name, |_, sum| key_of(*sum), &rows(), total))
+        }
+        Stage::SuppressBounded => updates(&sums().suppress_bounded(&held, SIZE, 2)),
+        Stage::CogroupWindows => {
+            window_updates(&cogrouped().windowed(tumbling).aggregate(name, || 0))
+        }
+        Stage::SessionsOnClose => {
+            window_updates(&input.group_by_key().sessions(sessions).on_close().reduce(name, add))
+        }
+        Stage::CogroupSessions => {
+            let merge = |_: &String, sum: &mut i64, other: i64| *sum += other;
+            window_updates(&cogrouped().sessions(sessions).aggregate(name, || 0, merge))
+        }
+        Stage::SlidingOnClose => window_updates(&windowed(sliding).on_close().reduce(name, add)),
+        Stage::LeftJoin => {
+            input.left_join(name, other(), JOIN, |_, left, right| left + right.unwrap_or(&200))
+        }
     }
+}
+
+fn rekeyed_in_batches<'t>(input: &Numbers<'t>) -> Numbers<'t> {
+    input.flat_map_batches(3, |records| {
+        let outputs = records.iter().enumerate().map(|(input, record)| BatchOutput {
+            input,
+            key: key_of(record.value),
+            value: record.value,
+            timestamp: record.timestamp,
+        });
+        Ok(outputs.collect())
+    })
 }
