@@ -357,6 +357,26 @@ impl State {
         Err(PartitionError::NotEnoughReplicasAfterAppend { partition, size, min })
     }
 
+    /// Rejects an append to a mirror or behind a write fence. Transaction markers pass the fence,
+    /// and enter a mirror until it begins to fetch from its source.
+    #[inline]
+    fn check_appendable(&self, batches: &[Validated]) -> Result<(), PartitionError> {
+        let Settings { mirror, write_fence, .. } = &*self.settings;
+        if mirror.is_none() && write_fence.is_none() {
+            return Ok(());
+        }
+
+        let are_markers = batches.iter().all(|batch| batch.header.is_control());
+        if let Some(reason) = write_fence.as_ref().filter(|_| !are_markers) {
+            let partition = self.partition.clone();
+            return Err(PartitionError::WriteFenced { partition, reason: Arc::clone(reason) });
+        }
+        if are_markers && mirror.as_ref().is_some_and(|mirror| !mirror.is_following) {
+            return Ok(());
+        }
+        self.check_writable()
+    }
+
     fn append(
         &mut self,
         batch: &mut [Validated],
@@ -392,7 +412,7 @@ impl State {
             true => RequiredAcks::AllInSync,
             false => *acks.first()?,
         };
-        self.check_writable().ok()?;
+        self.check_appendable(batches).ok()?;
         let log = self.leader_for(strictest, by.epoch).ok()?;
         let infos = log.append_together(by.append(batches))?;
         if acks.iter().any(|acks| *acks != RequiredAcks::AllInSync) {

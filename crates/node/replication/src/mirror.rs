@@ -29,7 +29,7 @@ use crate::partition::Partition;
 use crate::partition_state::{Role, State};
 use crate::transactions::TransactionMarker;
 use keld_log::{AppendError, AppendInfo, AppendOrigin, EpochEndOffset, PartitionLog};
-use keld_record::{BatchHeader, Validated};
+use keld_record::BatchHeader;
 use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use std::sync::{Arc, MutexGuard};
 
@@ -312,24 +312,6 @@ impl State {
             }
             _ => self.pending_epoch,
         }
-    }
-
-    /// Rejects an append by a local client or coordinator if the partition mirrors another cluster.
-    /// Transaction markers are the exception: they are allowed until the mirror begins to fetch
-    /// from the source cluster. A write fence also rejects everything but markers.
-    #[inline]
-    pub(crate) fn check_appendable(&self, batches: &[Validated]) -> Result<(), PartitionError> {
-        if let Some(reason) = &self.settings.write_fence
-            && !batches.iter().all(|batch| batch.header.is_control())
-        {
-            let (partition, reason) = (self.partition.clone(), Arc::clone(reason));
-            return Err(PartitionError::WriteFenced { partition, reason });
-        }
-        let Some(mirror) = &self.settings.mirror else { return Ok(()) };
-        if !mirror.is_following && batches.iter().all(|batch| batch.header.is_control()) {
-            return Ok(());
-        }
-        self.check_writable()
     }
 
     /// Fails if the partition is a mirror, which clients must not change.

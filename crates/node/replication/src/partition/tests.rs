@@ -278,6 +278,17 @@ fn batches_appended_together_have_an_outcome_each() {
 }
 
 #[test]
+fn a_write_fence_refuses_batches_that_arrive_together() {
+    let world = world(Settings { write_fence: Some("moved".into()), ..settings(i64::MAX, 1) });
+    world.partition.apply(&registration(1, 0, 0, &[1]));
+    let good = batch(&[NOW]);
+
+    let outcomes = world.partition.append_each(&[(&good, RequiredAcks::Leader); 2]);
+    assert!(outcomes.iter().all(|it| matches!(it, Err(PartitionError::WriteFenced { .. }))));
+    assert_eq!(world.partition.offsets().unwrap().log_end, Offset::ZERO);
+}
+
+#[test]
 fn batches_appended_together_count_toward_a_waiters_min_bytes() {
     let world = world(settings(i64::MAX, 1));
     let partition = &world.partition;
