@@ -8,6 +8,7 @@ pub mod delete_records;
 pub mod deleted;
 pub mod erase;
 mod group_positions;
+mod polling;
 pub mod rename;
 pub mod repartition;
 mod system_topics;

@@ -11,6 +11,7 @@ use keld_types::{BrokerId, ErrorCode, TopicId, TopicName};
 use serde::Serialize;
 
 use super::basic_operations::{self, DeletedTopic};
+use super::polling::Polling;
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::shared_reports::Partial;
@@ -240,8 +241,7 @@ async fn record_purge(admin: &Admin, ids: &[String], validate_only: bool) -> Out
 }
 
 async fn wait_until_erased(admin: &Admin, ids: &[String]) -> Outcome {
-    let clock = &admin.client().env().clock;
-    let deadline = clock.monotonic() + PURGE_TIMEOUT;
+    let polling = Polling::every(admin, POLL_INTERVAL).within(PURGE_TIMEOUT);
     for id in ids {
         loop {
             let responses = query(admin, Some(id)).await?;
@@ -249,13 +249,12 @@ async fn wait_until_erased(admin: &Admin, ids: &[String]) -> Outcome {
             let mut busy = busy.filter(|(_, it)| !it.topics.is_empty() || it.broker.removing > 0);
             let busy = busy.next().map(|(broker, _)| broker).or(responses.unreachable.first());
             let Some(broker) = busy else { break };
-            if clock.monotonic() >= deadline {
+            if !polling.wait().await {
                 let message =
                     format!("broker {broker} has not confirmed that it erased the records");
                 return Err(Failure::failed(message)
                     .with_hint("it erases them as soon as it can; check its log"));
             }
-            clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
         }
     }
     Ok(())

@@ -9,6 +9,7 @@ use keld_types::{ErrorCode, TopicId, TopicName};
 use keld_wire::messages::MetadataRequest;
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
 
+use super::polling::Polling;
 use crate::command_error::Failure;
 
 /// How long to wait for all brokers to report the same ID for a topic.
@@ -28,14 +29,14 @@ pub(super) async fn agreed_id(
     name: &TopicName,
     must_exist: bool,
 ) -> Result<Option<TopicId>, Failure> {
-    let (client, clock) = (admin.client(), &admin.client().env().clock);
+    let client = admin.client();
     let topic = MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(vec![topic]),
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
-    let deadline = clock.monotonic() + AGREEMENT_TIMEOUT;
+    let polling = Polling::every(admin, POLL_INTERVAL).within(AGREEMENT_TIMEOUT);
     loop {
         let metadata = client.refresh_topics(std::iter::empty(), false).await?;
         let ask = |broker| client.call_broker(broker, request.clone(), i16::MAX, REQUEST_TIMEOUT);
@@ -49,10 +50,9 @@ pub(super) async fn agreed_id(
         {
             return Ok(id);
         }
-        if clock.monotonic() >= deadline {
+        if !polling.wait().await {
             return Err(Failure::failed(format!("the brokers do not agree on topic {name} yet"))
                 .with_hint("see `keld cluster health`, then run this command again"));
         }
-        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
     }
 }

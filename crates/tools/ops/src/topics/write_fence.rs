@@ -18,6 +18,7 @@ use keld_wire::messages::offset_for_leader_epoch_request::{
 use keld_wire::messages::{DescribeConfigsRequest, OffsetForLeaderEpochRequest};
 
 use super::copy::resource;
+use super::polling::Polling;
 use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
 use crate::start_positions::offsets;
@@ -66,9 +67,8 @@ pub(super) async fn drain(
     topic: &TopicName,
     reason: &str,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let clock = &admin.client().env().clock;
     let mut ends = apply(admin, topic, Some(reason)).await?;
-    let deadline = clock.monotonic() + DRAIN_TIMEOUT;
+    let polling = Polling::every(admin, POLL_INTERVAL).within(DRAIN_TIMEOUT);
     loop {
         let partition =
             |index: &i32| TopicPartition::new(topic.clone(), PartitionIndex::new(*index));
@@ -77,7 +77,7 @@ pub(super) async fn drain(
             offsets(admin, &partitions, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
         let behind = stable.iter().find(|(at, end)| ends.get(&at.partition.get()) != Some(*end));
         let Some((behind, _)) = behind else { return Ok(stable) };
-        if clock.monotonic() >= deadline {
+        if !polling.wait().await {
             return Err(Failure::failed(format!(
                 "a transaction is open in {behind}, or its followers are behind"
             ))
@@ -85,7 +85,6 @@ pub(super) async fn drain(
         }
 
         // A transaction's marker moves the end.
-        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
         ends = log_ends(admin, topic, None).await?;
     }
 }
@@ -193,7 +192,6 @@ async fn wait_until_applied(
     (config, value): (&str, &str),
 ) -> Outcome {
     let client = admin.client();
-    let clock = &client.env().clock;
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: ConfigResourceType::Topic.id(),
@@ -204,15 +202,18 @@ async fn wait_until_applied(
         ..DescribeConfigsRequest::default()
     };
 
-    let deadline = clock.monotonic() + APPLY_TIMEOUT;
-    while clock.monotonic() < deadline {
+    let polling = Polling::every(admin, POLL_INTERVAL).within(APPLY_TIMEOUT);
+    loop {
         let response = client.call_broker(broker, request.clone(), i16::MAX, APPLY_TIMEOUT).await?;
         let is_applied = (response.results.iter().flat_map(|result| &result.configs))
             .any(|entry| &*entry.name == config && entry.value.as_deref().unwrap_or("") == value);
         if is_applied {
             return Ok(());
         }
-        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+        if !polling.wait().await {
+            return Err(Failure::failed(format!(
+                "broker {broker} has not applied {config} of {topic}"
+            )));
+        }
     }
-    Err(Failure::failed(format!("broker {broker} has not applied {config} of {topic}")))
 }

@@ -13,6 +13,7 @@ use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 
 use crate::command_error::Failure;
 use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::topics::polling::Polling;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -101,8 +102,7 @@ impl Brokers {
         timeout: Duration,
         monitor: &mut dyn Monitor,
     ) -> Confirmation {
-        let clock = &admin.client().env().clock;
-        let mut changed_at = clock.monotonic();
+        let mut polling = Polling::every(admin, POLL_INTERVAL).within(timeout);
         let mut last = Confirmation { is_working: true, ..Confirmation::default() };
         monitor.start_phase();
         loop {
@@ -112,20 +112,15 @@ impl Brokers {
             let bytes = Some(round.processed_bytes);
             monitor.progress(PhaseProgress { label: "erasing", done, total, bytes });
 
-            let now = clock.monotonic();
             if (round.processed_bytes, &round.brokers) != (last.processed_bytes, &last.brokers) {
-                changed_at = now;
+                polling = polling.within(timeout);
             }
             // In the second of two idle rounds, followers drop their caches of replaced segments.
-            let is_over = match round.is_working {
-                true => now.saturating_sub(changed_at) >= timeout,
-                false => !last.is_working,
-            };
-            if is_over {
+            let is_idle = !round.is_working && !last.is_working;
+            if is_idle || (!polling.wait().await && round.is_working) {
                 return round;
             }
             last = round;
-            clock.sleep_until(now + POLL_INTERVAL).await;
         }
     }
 

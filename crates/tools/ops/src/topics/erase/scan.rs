@@ -24,6 +24,7 @@ use crate::schema_serde::{Schemas, ValueFormat, schema_headers};
 use crate::search::Search;
 use crate::start_positions::bounds;
 use crate::text_formatting::grouped_plural;
+use crate::topics::polling::Polling;
 
 const FETCH_BYTES_MAX: i32 = 8 << 20;
 
@@ -170,8 +171,7 @@ impl Scanner<'_> {
 impl ReplicaScan<'_> {
     async fn run(&mut self, range: Range<i64>, progress: &mut Progress<'_>) -> Outcome {
         let Scanner { admin, topic, .. } = *self.scanner;
-        let clock = &admin.client().env().clock;
-        let mut deadline = clock.monotonic() + REPLICA_TIMEOUT;
+        let mut polling = Polling::every(admin, POLL_INTERVAL).within(REPLICA_TIMEOUT);
         let mut at = range.start;
         while at < range.end {
             let (batches, next) = match self.fetch(at, range.end).await {
@@ -192,10 +192,8 @@ impl ReplicaScan<'_> {
                 let label = "searching";
                 progress.monitor.progress(PhaseProgress { label, done, total, bytes: None });
                 at = next;
-                deadline = clock.monotonic() + REPLICA_TIMEOUT;
-            } else if clock.monotonic() < deadline {
-                clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
-            } else {
+                polling = polling.within(REPLICA_TIMEOUT);
+            } else if !polling.wait().await {
                 return Err(Failure::failed(format!("it serves no records from offset {at} on")));
             }
         }

@@ -23,6 +23,7 @@ use crate::start_positions::bounds;
 use crate::text_formatting::{grouped_plural, plural};
 use crate::topics::copy::schemas;
 use crate::topics::group_positions::{in_use, is_share_group};
+use crate::topics::polling::Polling;
 use crate::topics::topic_id_agreement::agreed_id;
 use crate::topics::{consumer_groups, write_fence};
 
@@ -232,16 +233,14 @@ async fn wait_for_offsets(
     topic: &TopicName,
     expected: &BTreeSet<GroupId>,
 ) -> Result<usize, Failure> {
-    let clock = &admin.client().env().clock;
-    let deadline = clock.monotonic() + OFFSETS_TIMEOUT;
+    let polling = Polling::every(admin, POLL_INTERVAL).within(OFFSETS_TIMEOUT);
     loop {
         let readers = consumer_groups::find(admin, topic).await?;
         let found: BTreeSet<GroupId> = readers.into_iter().map(|it| it.group.group).collect();
         let Some(missing) = expected.difference(&found).next() else { return Ok(found.len()) };
-        if clock.monotonic() >= deadline {
+        if !polling.wait().await {
             return Err(Failure::failed(format!("the offsets of group {missing} have not moved")));
         }
-        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
     }
 }
 

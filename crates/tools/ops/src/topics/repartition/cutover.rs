@@ -10,6 +10,7 @@ use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::Monitor;
 use crate::topics::copy::SourceTopic;
+use crate::topics::polling::Polling;
 use crate::topics::rename::in_place::{self, Switch};
 use crate::topics::topic_id_agreement::agreed_id;
 use crate::topics::{consumer_groups, write_fence};
@@ -88,7 +89,7 @@ pub(super) async fn follow(
             monitor.note(&note);
             last_note = note;
         }
-        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+        Polling::every(admin, POLL_INTERVAL).wait().await;
     }
 }
 
