@@ -55,7 +55,7 @@ const CASES: &[Case] = &[
     Case { remedies: &[DELETE_COPY], ..plain("topic copy @ @-new") },
     Case {
         prepare: &[],
-        command: "topic rename @ @-new --copy",
+        command: "topic rename @ @-new",
         remedies: &[
             DELETE_COPY,
             (

@@ -84,7 +84,7 @@ fn a_redrive_follows_a_renamed_topic_and_skips_a_recreated_one() {
     reject(&dev, "jobs", 2);
     reject(&dev, "mail", 1);
 
-    run(&dev, "topic rename mail post");
+    run(&dev, "topic rename mail post --in-place");
     run(&dev, "topic delete jobs");
     run(&dev, "topic create jobs -p 1");
     produce(&dev, "jobs", 7..9);

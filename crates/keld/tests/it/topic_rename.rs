@@ -1,4 +1,5 @@
-//! `keld topic rename` of topics that have been in use.
+//! `keld topic rename` of topics that have been in use. `KELD_TEST_RENAMES` is the number of
+//! renames under a running producer.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -28,14 +29,17 @@ fn a_trimmed_and_validated_topic_keeps_its_records_schemas_and_groups() {
     ok(&dev, "topic trim orders --to 2 --execute", "");
 
     ok(&dev, "schema register taken-value - --format avro", "\"string\"");
-    assert!(refused(&dev, "topic rename orders taken").contains("taken-value already has other"));
-    assert!(!ok(&dev, "topic list", "").contains("taken"));
+    for line in ["topic rename orders taken", "topic rename orders taken --in-place"] {
+        assert!(refused(&dev, line).contains("taken-value already has other"), "{line}");
+        assert!(!ok(&dev, "topic list", "").contains("taken"));
+    }
 
-    ok(&dev, "topic rename orders moved", "");
+    ok(&dev, "topic rename orders moved --in-place", "");
     assert_eq!(ok(&dev, "consume moved -o beginning -e -f %o,", ""), "2,3,4,");
-    ok(&dev, "topic rename moved orders", "");
+    ok(&dev, "topic rename moved orders --in-place", "");
 
-    ok(&dev, "topic rename orders purchases --copy", "");
+    ok(&dev, "topic rename orders purchases", "");
+    assert_eq!(ok(&dev, "consume purchases -o beginning -e -f %o,", ""), "0,1,2,");
     ok(&dev, "produce purchases --value-format avro", "{\"id\":3}\n");
     assert!(!run(&dev, &["produce", "purchases"], b"plain\n").status.success());
     let all = ok(&dev, "consume purchases -o beginning -e --value-format auto", "");
@@ -73,7 +77,7 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
     ok(&dev, "acl add anna read -t orders", "");
     ok(&dev, "pipe create feed -c from=input -c to=orders", "");
 
-    let error = refused(&dev, "topic rename orders purchases --strict");
+    let error = refused(&dev, "topic rename orders purchases --in-place --strict");
     assert!(error.contains("User:anna has other ACLs on purchases than on orders"), "{error}");
     assert!(error.contains("pipe feed still names orders"), "{error}");
 
@@ -99,7 +103,7 @@ fn a_tenants_rename_warns_that_it_copies_and_cannot_see_every_group() {
     assert!(refused(&dev, "topic rename orders purchases --strict").contains("may not describe"));
     let output = run(&dev, &["topic", "rename", "orders", "purchases"], b"");
     let notes = text(&output.stderr);
-    assert!(output.status.success() && notes.contains("the records are copied"), "{notes}");
+    assert!(output.status.success(), "{notes}");
     assert!(notes.contains("warning: groups that this user may not describe"), "{notes}");
 }
 
@@ -118,7 +122,7 @@ fn an_open_transaction_commits_behind_the_fence() {
     wait_for(&true, || ok(&dev, "topic describe orders --json", "").contains("\"end\": 1"));
 
     std::thread::scope(|scope| {
-        scope.spawn(|| ok(&dev, "topic rename orders purchases", ""));
+        scope.spawn(|| ok(&dev, "topic rename orders purchases --in-place", ""));
         wait_for(&true, || ok(&dev, "config get topic:orders", "").contains("being renamed"));
         let late = text(&run(&dev, &["produce", "orders"], b"late\n").stderr);
         drop(input);
@@ -133,7 +137,9 @@ fn an_open_transaction_commits_behind_the_fence() {
 fn no_acknowledged_record_is_lost_to_a_concurrent_rename() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start_with(dir.path(), &["auto.create.topics.enable=false"]);
-    for round in 0..5 {
+    let rounds =
+        std::env::var("KELD_TEST_RENAMES").map_or(5_u32, |it| it.parse().expect("a number"));
+    for round in 0..rounds {
         let topic = format!("old-{round}");
         ok(&dev, &format!("topic create {topic}"), "");
         let is_done = AtomicBool::new(false);
@@ -149,14 +155,18 @@ fn no_acknowledged_record_is_lost_to_a_concurrent_rename() {
 
         let (acknowledged, is_renamed) = std::thread::scope(|scope| {
             let writer = scope.spawn(write);
-            let renamed = run(&dev, &["topic", "rename", &topic, &format!("new-{round}")], b"");
+            let mode = if round % 2 == 0 { " --in-place" } else { "" };
+            let line = format!("topic rename {topic} new-{round}{mode}");
+            let renamed = run(&dev, &line.split(' ').collect::<Vec<_>>(), b"");
             is_done.store(true, Ordering::Relaxed);
             (writer.join().expect("no panic"), renamed.status.success())
         });
 
+        assert!(is_renamed || round % 2 == 1, "only a copy refuses a running producer");
         let name = if is_renamed { format!("new-{round}") } else { topic };
         ok(&dev, &format!("produce {name}"), "last\n");
         let records = ok(&dev, &format!("consume {name} -o beginning -e"), "");
         assert!(records.matches("record").count() >= acknowledged, "{acknowledged}: {records}");
+        ok(&dev, &format!("topic delete {name}"), "");
     }
 }

@@ -106,11 +106,12 @@ const rename = (visit, name) =>
     action: 'Rename',
     danger: true,
     fields: [
-      h('p', 'Stop its consumers first. Producers fail until they use the new name. ACLs, pipes and views keep the old name.'),
+      h('p', 'Stop its clients first. ACLs, pipes and views keep the old name.'),
       field('New name', nameInput('to')),
-      checkbox('Stop clients from creating the old name again', { name: 'block' }),
+      checkbox('In place: keep offsets, copy nothing', { name: 'keep' }),
+      checkbox('Also block the old name', { name: 'block' }),
     ],
-    act: ({ to: target, block }) => relocate(visit, 'rename', { topic: name, to: target, block_old_name: Boolean(block) }),
+    act: ({ to: target, keep, block }) => relocate(visit, 'rename', { topic: name, to: target, in_place: !!keep, block_old_name: !!block }),
   });
 
 const copy = (visit, name) =>

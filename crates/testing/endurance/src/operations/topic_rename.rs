@@ -1,4 +1,4 @@
-//! Renames a topic that no copy follows. Its offsets and groups must stay.
+//! Renames in place a topic that no copy follows. Its offsets and groups must stay.
 
 use anyhow::Result;
 
@@ -21,7 +21,7 @@ fn precondition(model: &Model, step: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
-    world.keld(&["topic", "rename", step.topic(), step.text("to")])
+    world.keld(&["topic", "rename", step.topic(), step.text("to"), "--in-place"])
 }
 
 fn effect(model: &mut Model, step: &Step) {

@@ -68,7 +68,7 @@ fn brokers_that_were_down_find_their_replicas_under_the_new_name() {
     run(&cluster, "config set topic:orders keld.remote.roll.ms=3600000", "");
     run(&cluster, "produce orders", "d\n");
 
-    run(&cluster, "topic rename orders first", "");
+    run(&cluster, "topic rename orders first --in-place", "");
     cluster.await_in_sync("first");
     assert_eq!(records(&cluster, "first"), "1=b,2=c,3=d,");
 
@@ -91,8 +91,8 @@ fn brokers_that_were_down_find_their_replicas_under_the_new_name() {
     assert!(response.topics[0].error_code.is_none(), "{response:?}");
 
     // Its other replica misses two renames, of which one takes a name that it has on disk.
-    run(&cluster, "topic rename first second", "");
-    run(&cluster, "topic rename second single", "");
+    run(&cluster, "topic rename first second --in-place", "");
+    run(&cluster, "topic rename second single --in-place", "");
     cluster.restart(3);
     cluster.await_in_sync("single");
     cluster.await_in_sync("alone");

@@ -36,7 +36,7 @@ Examples:
   keld topic usage --watch                # disk usage and rates, largest first
   keld topic readers orders               # its consumer groups and their lag
   keld topic redrive orders-dlt           # preview the dead-letter records to republish
-  keld topic rename orders purchases
+  keld topic rename orders purchases --in-place
   keld topic copy orders orders-before
   keld topic copy orders orders-12 -p 12  # another partition count, with each key in order
   keld topic trim orders --to 7d          # preview the records to delete
@@ -47,12 +47,13 @@ Examples:
   keld topic save orders                  # back up to orders.keld; restore with `keld topic load`";
 
 const RENAME_HELP: &str = "\
-The topic keeps its records, offsets, replicas, configs, schemas and the positions of its groups.
-Stop its consumers first. Its producers get errors until they use the new name. ACLs, pipes and
-views are not changed; the command warns about those that depend on the old name.
+The topic keeps its records, replication factor, configs, schemas and the positions of its groups.
+Stop its consumers first. ACLs, pipes and views are not changed; the command warns about those that
+depend on the old name.
 
-On Apache Kafka, in a cluster with older nodes, or without ALTER on the cluster, the records are
-copied and numbered from 0. That takes as long as `keld topic save`, and producers must stop too.";
+By default, the records are copied and numbered from 0, and the old topic is deleted. That takes as
+long as `keld topic save`, and producers must stop too. With --in-place, nothing is copied, the
+offsets stay, and producers get errors until they use the new name.";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Topic {
@@ -137,15 +138,15 @@ pub(super) enum Topic {
         topic: String,
         /// New topic name.
         to: String,
-        /// Stop clients from creating the old name again automatically.
-        #[arg(long, conflicts_with = "copy")]
+        /// Keep the offsets and copy nothing. Needs current Keld nodes, and ALTER on the cluster.
+        #[arg(long)]
+        in_place: bool,
+        /// Rename in place, and stop clients from creating the old name again automatically.
+        #[arg(long)]
         block_old_name: bool,
         /// Fail if the new name has other ACLs, or a pipe or view names the topic.
         #[arg(long)]
         strict: bool,
-        /// Copy the records and delete the old topic, instead of renaming in place.
-        #[arg(long)]
-        copy: bool,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -279,14 +280,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             let columns = ["group", "type", "state", "members", "partitions", "lag"];
             print_list(terminal, shown.form(), &columns, &groups);
         }
-        Topic::Rename { topic, to, block_old_name, strict, copy: by_copy, connect, shown } => {
+        Topic::Rename { topic, to, in_place, block_old_name, strict, connect, shown } => {
             let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
             connect.confirm(terminal, &format!("rename {from} to {to}"))?;
             let monitor = &mut TerminalMonitor::new(terminal, env);
             let request = RenameRequest {
                 from,
                 to,
-                by_copy,
+                is_in_place: in_place,
                 blocks_old_name: block_old_name,
                 is_strict: strict,
             };

@@ -26,7 +26,12 @@ const CREATE: &[Param] =
     &[TOPIC, PARTITIONS, option("replicas", "--replicas"), option("config", "--config")];
 const UNDELETE: &[Param] = &[TOPIC, option("as", "--as")];
 const COPY: &[Param] = &[TOPIC, positional("to")];
-const RENAME: &[Param] = &[TOPIC, positional("to"), flag("block_old_name", "--block-old-name")];
+const RENAME: &[Param] = &[
+    TOPIC,
+    positional("to"),
+    flag("in_place", "--in-place"),
+    flag("block_old_name", "--block-old-name"),
+];
 const TRIM: &[Param] = &[TOPIC, option("to", "--to"), flag("execute", "--execute")];
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
@@ -126,7 +131,7 @@ async fn rename_topic(Call { admin, params }: Call) -> Handled {
     let request = RenameRequest {
         from: topic_name(&params.required::<String>("topic")?)?,
         to: topic_name(&params.required::<String>("to")?)?,
-        by_copy: false,
+        is_in_place: params.flag("in_place")?,
         blocks_old_name: params.flag("block_old_name")?,
         is_strict: false,
     };

@@ -1,5 +1,4 @@
-//! Renames a topic: in place if the cluster and the user's permissions allow it, or else by copying
-//! (`docs/design/rename.md`).
+//! Renames a topic by copying it, or in place (`docs/design/rename.md`).
 
 mod by_copy;
 pub(super) mod in_place;
@@ -21,9 +20,10 @@ pub struct RenameRequest {
     pub from: TopicName,
     /// The new name.
     pub to: TopicName,
-    /// Whether to copy the records even if the topic could be renamed in place.
-    pub by_copy: bool,
-    /// Whether to stop the brokers from creating the old name automatically.
+    /// Whether to keep the log and its offsets, instead of copying the records.
+    pub is_in_place: bool,
+    /// Whether to stop the brokers from creating the old name automatically. It implies
+    /// `is_in_place`.
     pub blocks_old_name: bool,
     /// Whether to fail instead of warning if ACLs, pipes or views depend on the old name.
     pub is_strict: bool,
@@ -42,15 +42,11 @@ pub async fn rename(
     let (saved, topic) = save::describe(admin, from).await?;
     by_copy::check_not_interrupted(from, &saved.configs)?;
 
-    let obstacle = match request.by_copy {
-        true => None,
-        false => in_place::obstacle(admin, &topic, to).await?,
-    };
-    if let Some(obstacle) = obstacle.as_ref().filter(|_| request.blocks_old_name) {
-        return Err(Failure::failed(format!("cannot block the name {from}: {obstacle}"))
-            .with_hint("leave out --block-old-name"));
+    let copies = !request.is_in_place && !request.blocks_old_name;
+    if !copies && let Some(obstacle) = in_place::obstacle(admin, &topic, to).await? {
+        return Err(Failure::failed(format!("cannot rename {from} in place: {obstacle}"))
+            .with_hint("without --in-place and --block-old-name, the records are copied"));
     }
-    let copies = request.by_copy || obstacle.is_some();
     let mut references = references::find(admin, from, to).await;
     if copies {
         references.extend(consumer_groups::hidden_groups_warning(admin, from).await?);
@@ -61,11 +57,6 @@ pub async fn rename(
     }
 
     let done = if copies {
-        if let Some(obstacle) = obstacle {
-            monitor.note(&format!(
-                "note: the records are copied, because {from} cannot be renamed in place: {obstacle}"
-            ));
-        }
         Box::pin(by_copy::rename(admin, from, to, monitor)).await?
     } else {
         let switch = in_place::Switch {

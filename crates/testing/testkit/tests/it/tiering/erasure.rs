@@ -159,7 +159,7 @@ fn a_key_leaves_three_replicas_the_bucket_and_a_mirror() {
 
     // A renamed topic has backup copies under its earlier ID.
     keld(&brokers, "topic erase people-before --key bob --execute");
-    keld(&brokers, "topic rename people persons");
+    keld(&brokers, "topic rename people persons --in-place");
     cluster.await_in_sync("persons");
     keld(&brokers, "topic erase persons --key bob --execute");
     assert_eq!(traces(store.path(), "address of bob"), Vec::<PathBuf>::new());

@@ -61,7 +61,7 @@ pub(super) async fn rename(
     if offsets != copied.records {
         monitor.note(&format!(
             "note: the records of {to} are numbered from 0 without gaps, so offsets that \
-             applications store outside of groups no longer apply"
+             applications store outside of groups no longer apply; --in-place keeps offsets"
         ));
     }
     let records = grouped_plural(copied.records, "record");
@@ -135,5 +135,5 @@ async fn check_unchanged(admin: &Admin, source: &SourceTopic, is_fenced: bool) -
         return Ok(());
     }
     Err(Failure::failed(format!("a producer is writing to {}", source.name))
-        .with_hint("stop its producers, then try again"))
+        .with_hint("stop its producers and try again, or add --in-place"))
 }
