@@ -126,7 +126,6 @@ fn records_are_found_by_time_and_content() {
         ("consume nothing", "topic nothing does not exist\nhint: "),
         ("topic describe nothing", "topic nothing does not exist"),
         ("topic grow nothing -p 2", "topic nothing does not exist"),
-        ("topic grow __transaction_state -p 99", "cannot add partitions to the internal topic"),
         ("topic delete nothing", "topic nothing does not exist"),
     ] {
         let told = refused(&dev, line);
@@ -134,6 +133,10 @@ fn records_are_found_by_time_and_content() {
     }
     let reset = ok(&dev, "group reset billing orders -p 1 --to -3 -o json", "");
     assert!(reset.contains("\"to\": 9") && !reset.contains("\"partition\": 0"), "{reset}");
+    ok(&dev, "group reset billing orders --to latest --execute", "");
+    let grown = run(&dev, &["topic", "grow", "__consumer_offsets", "-p", "51"], b"");
+    let warning = text(&grown.stderr);
+    assert!(grown.status.success() && warning.contains("lose the state"), "{warning}");
     let deleted = ok(&dev, "topic delete orders -o json", "");
     assert!(deleted.contains("\"result\": \"deleted\""), "{deleted}");
     dev.stop();

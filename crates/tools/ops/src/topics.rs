@@ -20,6 +20,6 @@ mod write_fence;
 
 pub use self::basic_operations::{
     CreateRequest, CreatedTopic, DeletedTopic, PartitionInfo, TopicSummary, create, delete,
-    describe, grow, list, names, overrides,
+    describe, grow, internal_growth_warning, list, names, overrides,
 };
 pub use self::system_topics::is_system_topic;

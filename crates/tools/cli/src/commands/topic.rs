@@ -106,6 +106,9 @@ pub(super) enum Topic {
         /// New total number of partitions.
         #[arg(short, long)]
         partitions: i32,
+        /// Do not ask on a terminal if the topic holds the brokers' own state.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -260,8 +263,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
         Topic::Describe { names, connect, shown } => {
             describe(terminal, &connect.admin(env)?, &names, shown.form()).await?;
         }
-        Topic::Grow { name, partitions, connect, shown } => {
+        Topic::Grow { name, partitions, force, connect, shown } => {
             let topic = topic_name(&name)?;
+            if let Some(warning) = topics::internal_growth_warning(&topic) {
+                terminal.error(warning);
+                if terminal.is_interactive && !force {
+                    connect.confirm_on_any_cluster(terminal, &format!("grow {topic}"))?;
+                }
+            }
             let admin = connect.admin(env)?;
             let warning = growth_warning(&admin, &topic).await;
             shown.done(terminal, &topics::grow(&admin, &topic, partitions).await?.done);

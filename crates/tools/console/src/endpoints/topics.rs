@@ -108,7 +108,7 @@ async fn create(Call { admin, params }: Call) -> Handled {
 async fn grow(Call { admin, params }: Call) -> Handled {
     let partitions = params.required("partitions")?;
     let topic = topic_name(&params.required::<String>("topic")?)?;
-    let warning = growth_warning(&admin, &topic).await;
+    let warning = topics::internal_growth_warning(&topic).or(growth_warning(&admin, &topic).await);
     reply_with_notes(topics::grow(&admin, &topic, partitions).await?, warning.into_iter().collect())
 }
 

@@ -184,17 +184,19 @@ pub async fn overrides(
     Ok(overrides)
 }
 
+/// A warning if more partitions make the brokers lose the state that they keep in `topic`.
+pub fn internal_growth_warning(topic: &TopicName) -> Option<String> {
+    (topic.is_internal() || topic.as_str() == "__remote_log_metadata").then(|| {
+        format!(
+            "warning: brokers find the records of the internal topic {topic} by its partition \
+             count, so with more partitions they lose the state that it holds; to spread its \
+             load, run `keld cluster rebalance` instead"
+        )
+    })
+}
+
 /// Increases a topic's partition count to `partitions`.
 pub async fn grow(admin: &Admin, topic: &TopicName, partitions: i32) -> Result<Done, Failure> {
-    if topic.is_internal() || topic.as_str() == "__remote_log_metadata" {
-        let message = format!(
-            "cannot add partitions to the internal topic {topic}: brokers find its records by the \
-             partition count, so they would lose the state that it holds"
-        );
-        let hint = "to spread its load, run `keld cluster rebalance`";
-        return Err(Failure::failed(message).with_hint(hint));
-    }
-
     let result = admin.create_partitions(topic, partitions, None, false).await?;
     result.map_err(|error| Failure::of_topic(topic, &error))?;
     Ok(Done::new(format!("topic {topic} has {}", plural(partitions, "partition"))))
