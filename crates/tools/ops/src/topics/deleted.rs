@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::basic_operations::{self, DeletedTopic};
 use super::polling::Polling;
+use super::topic_id_agreement::agreed_id;
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::shared_reports::Partial;
@@ -186,17 +187,37 @@ pub async fn purge(
     };
     let (only_kept, to_delete): (Vec<_>, Vec<_>) = names.iter().partition(is_only_kept);
     let to_delete: Vec<TopicName> = to_delete.into_iter().cloned().collect();
+
+    // Without a grace period no broker remembers a deleted topic's ID, so a second run could not
+    // list it. With one, a listed topic that still exists would lose its grace period.
+    let lists_first = !responses.has_grace_period() && !live.is_empty();
+    let listed = if lists_first { &live[..] } else { &[] };
+    if lists_first {
+        let ids: Vec<String> = listed.iter().map(|it| it.id.to_string()).collect();
+        record_purge(admin, &ids, false).await?;
+    }
     let mut deleted = match to_delete.is_empty() {
         true => Partial { report: Vec::new(), outcome: Ok(()) },
         false => basic_operations::delete(admin, &to_delete, if_exists).await?,
     };
+    for topic in listed {
+        if deleted.report.iter().any(|it| it.topic == topic.name.as_str()) {
+            wait_until_deleted(admin, &topic.name, topic.id).await?;
+        } else {
+            change_purged_ids(admin, ConfigOperation::Subtract(topic.id.to_string()), false)
+                .await?;
+        }
+    }
+
     deleted.report.extend(only_kept.into_iter().map(DeletedTopic::of));
     let ids = live.iter().map(|it| (it.name.as_str(), it.id.to_string()));
     let ids = ids.chain(kept.iter().map(|it| (it.topic.as_str(), it.id.clone())));
     let ids = ids.filter(|(name, _)| deleted.report.iter().any(|it| it.topic == *name));
     let ids: Vec<String> = ids.map(|(_, id)| id).collect();
     if !ids.is_empty() {
-        record_purge(admin, &ids, false).await?;
+        if !lists_first || !kept.is_empty() {
+            record_purge(admin, &ids, false).await?;
+        }
         deleted.outcome = deleted.outcome.and(wait_until_erased(admin, &ids).await);
     }
     Ok(deleted)
@@ -218,23 +239,44 @@ pub(super) async fn purge_kept(admin: &Admin, name: &TopicName) -> Result<bool, 
 /// Adds `ids` to the cluster's list of purged topic IDs, and drops the oldest entries of that list.
 async fn record_purge(admin: &Admin, ids: &[String], validate_only: bool) -> Outcome {
     let cluster = ConfigResource::new(ConfigResourceType::Broker, "");
-    let listed =
-        admin.describe_config(std::slice::from_ref(&cluster), Undelete::PURGED_IDS).await?;
+    let listed = admin.describe_config(&[cluster], Undelete::PURGED_IDS).await?;
     let listed = listed.into_values().next().and_then(|entry| entry.value).unwrap_or_default();
     let listed: Vec<&str> = listed.split(',').filter(|id| !id.is_empty()).collect();
     let oldest = listed[..listed.len().saturating_sub(PURGED_IDS_KEPT)].join(",");
     // Subtracting and appending keep the ids that a concurrent purge adds.
     let subtract = (!oldest.is_empty()).then_some(ConfigOperation::Subtract(oldest));
     for operation in subtract.into_iter().chain([ConfigOperation::Append(ids.join(","))]) {
-        let change = vec![(Undelete::PURGED_IDS.to_owned(), operation)];
-        let changes = BTreeMap::from([(cluster.clone(), change)]);
-        for result in admin.alter_configs(&changes, validate_only).await?.into_values() {
-            result.map_err(|error| {
-                Failure::failed(format!("cannot purge topics: {}", kafka_message(&error))).with_hint(
-                    "--purge needs the ALTER_CONFIGS permission on the cluster; without the flag, \
-                     the records are erased when the grace period ends",
-                )
-            })?;
+        change_purged_ids(admin, operation, validate_only).await?;
+    }
+    Ok(())
+}
+
+async fn change_purged_ids(
+    admin: &Admin,
+    operation: ConfigOperation,
+    validate_only: bool,
+) -> Outcome {
+    let cluster = ConfigResource::new(ConfigResourceType::Broker, "");
+    let changes = BTreeMap::from([(cluster, vec![(Undelete::PURGED_IDS.to_owned(), operation)])]);
+    for result in admin.alter_configs(&changes, validate_only).await?.into_values() {
+        result.map_err(|error| {
+            Failure::failed(format!("cannot purge topics: {}", kafka_message(&error))).with_hint(
+                "--purge needs the ALTER_CONFIGS permission on the cluster; without the flag, the \
+                 records are erased when the grace period ends",
+            )
+        })?;
+    }
+    Ok(())
+}
+
+/// Waits until every broker has applied the deletion of the topic `id`. Until then, a broker that
+/// has seen the ID in the list reports nothing left to remove.
+async fn wait_until_deleted(admin: &Admin, name: &TopicName, id: TopicId) -> Outcome {
+    let polling = Polling::every(admin, POLL_INTERVAL).within(PURGE_TIMEOUT);
+    while agreed_id(admin, name, false).await? == Some(id) {
+        if !polling.wait().await {
+            return Err(Failure::failed(format!("the brokers have not deleted {name} yet"))
+                .with_hint("they then erase its records; see `keld cluster health`"));
         }
     }
     Ok(())
