@@ -92,19 +92,23 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
 }
 
 #[test]
-fn a_tenants_rename_warns_that_it_copies_and_cannot_see_every_group() {
+fn a_tenants_rename_is_refused_only_if_a_hidden_group_would_lose_its_offsets() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start_with(dir.path(), &[WITH_RIGHTS[0], "allow.everyone.if.no.acl.found=true"]);
-    ok(&dev, "topic create orders -p 1", "");
+    ok(&dev, "topic create orders unread -p 1", "");
     ok(&dev, "produce orders", "first\n");
+    ok(&dev, "group reset billing orders --to latest --execute", "");
     ok(&dev, "acl add anna read -g *", "");
     ok(&dev, "acl add ANONYMOUS cluster-action --cluster", "");
 
-    assert!(refused(&dev, "topic rename orders purchases --strict").contains("may not describe"));
-    let output = run(&dev, &["topic", "rename", "orders", "purchases"], b"");
+    let error = refused(&dev, "topic rename orders purchases");
+    assert!(error.contains("lose the offsets of 1 group that this user may not"), "{error}");
+    assert!(refused(&dev, "topic rename orders purchases --in-place").contains("needs ALTER"));
+    assert!(!ok(&dev, "topic list", "").contains("purchases"));
+
+    let output = run(&dev, &["topic", "rename", "unread", "renamed"], b"");
     let notes = text(&output.stderr);
-    assert!(output.status.success(), "{notes}");
-    assert!(notes.contains("warning: groups that this user may not describe"), "{notes}");
+    assert!(output.status.success() && !notes.contains("may not describe"), "{notes}");
 }
 
 #[test]

@@ -453,6 +453,7 @@ impl Components {
                 links: Arc::clone(&coordinators.links),
                 catalog: coordinators.catalog.clone(),
                 eraser: Arc::clone(&coordinators.eraser),
+                groups: Arc::clone(&coordinators.groups),
                 diagnostics: Arc::clone(diagnostics),
                 storage: Arc::new(StorageQueries {
                     node_context: Arc::clone(&base.node_context),

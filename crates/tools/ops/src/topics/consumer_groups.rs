@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use keld_client::{Admin, GroupListing};
+use keld_client::{Admin, ConfigResourceType, GroupListing};
+use keld_config::GROUP_COUNT_QUERY;
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
-use keld_wire::messages::OffsetFetchRequest;
+use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use keld_wire::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
+use keld_wire::messages::{DescribeConfigsRequest, OffsetFetchRequest};
 use serde::Serialize;
 
 use crate::command_error::Failure;
@@ -160,6 +162,35 @@ pub(super) async fn hidden_groups_warning(
              their positions are not copied"
         )
     }))
+}
+
+/// The number of groups with a position in `topic` that this user may not describe. `None` if a
+/// broker does not count its groups, as on Apache Kafka.
+pub(super) async fn hidden_group_count(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<Option<usize>, Failure> {
+    let resource = DescribeConfigsResource {
+        resource_type: ConfigResourceType::Topic.id(),
+        resource_name: topic.as_str().into(),
+        configuration_keys: Some(vec![GROUP_COUNT_QUERY.into()]),
+        ..DescribeConfigsResource::default()
+    };
+    let request =
+        DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
+
+    let client = admin.client();
+    let timeout = client.config().request_timeout;
+    let brokers: Vec<BrokerId> = client.metadata().brokers.keys().copied().collect();
+    let mut total = 0_usize;
+    for broker in brokers {
+        let response = client.call_broker(broker, request.clone(), i16::MAX, timeout).await?;
+        let entry = response.results.first().and_then(|result| result.configs.first());
+        let count = entry.and_then(|entry| entry.value.as_deref()?.parse::<usize>().ok());
+        let Some(count) = count else { return Ok(None) };
+        total = total.saturating_add(count);
+    }
+    Ok(Some(total.saturating_sub(find(admin, topic).await?.len())))
 }
 
 /// Fetches the groups' committed offsets for the topic. Each broker responds for the groups that it

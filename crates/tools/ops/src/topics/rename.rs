@@ -7,7 +7,7 @@ mod references;
 use keld_client::Admin;
 use keld_types::TopicName;
 
-use super::{consumer_groups, write_fence};
+use super::write_fence;
 use crate::backup::save;
 use crate::command_error::Failure;
 use crate::progress_reporter::Monitor;
@@ -49,7 +49,7 @@ pub async fn rename(
     }
     let mut references = references::find(admin, from, to).await;
     if copies {
-        references.extend(consumer_groups::hidden_groups_warning(admin, from).await?);
+        references.extend(by_copy::check_hidden_groups(admin, from).await?);
     }
     if request.is_strict && !references.is_empty() {
         return Err(Failure::failed(format!("{from} was not renamed: {}", references.join("; ")))

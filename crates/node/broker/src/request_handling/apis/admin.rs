@@ -17,6 +17,7 @@ pub(crate) mod describe_configs;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_user_scram_credentials;
 pub(crate) mod elect_leaders;
+mod group_count;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_partition_reassignments;
@@ -28,6 +29,7 @@ pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
 
 use crate::common::node_context::NodeContext;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
@@ -58,6 +60,7 @@ pub(crate) struct AdminApi {
     /// `None` without tiered storage.
     pub(crate) catalog: Option<Arc<Catalog>>,
     pub(crate) eraser: Arc<Eraser>,
+    pub(crate) groups: Arc<Groups>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) storage: Arc<StorageQueries>,
     pub(crate) schemas: Arc<SchemaRules>,

@@ -14,7 +14,7 @@ use crate::shared_reports::Done;
 use crate::text_formatting::{grouped_plural, plural};
 use crate::topics::copy::{self, SourceTopic};
 use crate::topics::group_positions::{commit, committed};
-use crate::topics::write_fence;
+use crate::topics::{consumer_groups, write_fence};
 
 /// Renames a topic that has no active producers or consumers. The groups' committed offsets are
 /// translated to the same records in the new topic.
@@ -67,6 +67,29 @@ pub(super) async fn rename(
     let records = grouped_plural(copied.records, "record");
     let groups = plural(copied.offsets.len(), "group");
     Ok(Done::new(format!("renamed {from} to {to}, with {records} and the offsets of {groups}")))
+}
+
+/// Fails if groups that this user may not describe would lose their positions. Returns a warning if
+/// the brokers cannot tell.
+pub(super) async fn check_hidden_groups(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<Option<String>, Failure> {
+    let warning = consumer_groups::hidden_groups_warning(admin, topic).await?;
+    if warning.is_none() {
+        return Ok(None);
+    }
+
+    match consumer_groups::hidden_group_count(admin, topic).await? {
+        None => Ok(warning),
+        Some(0) => Ok(None),
+        Some(count) => Err(Failure::failed(format!(
+            "topic {topic} was not renamed: it would lose the offsets of {} that this user may not \
+             describe",
+            plural(count, "group")
+        ))
+        .with_hint("have a user with READ on all of its groups run this command")),
+    }
 }
 
 /// Fails if the topic with these config overrides still has the fence of a rename by copying.

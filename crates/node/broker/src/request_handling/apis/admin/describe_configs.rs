@@ -1,13 +1,14 @@
 //! DescribeConfigs: every option of a topic, broker, group or client-metrics subscription.
 
 use super::AdminApi;
-use super::schema_query;
+use super::{group_count, schema_query};
 use crate::common::error_codes::INVALID_REQUEST;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::authorization::erasure;
 use crate::request_handling::authorization::schema_query::SchemaQuery;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
+use keld_config::GROUP_COUNT_QUERY;
 use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{
     DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse, ErasureStatus,
@@ -51,6 +52,10 @@ pub(crate) fn handle(
             let values = schema_query::run(query, &api, &context).await;
             respond(&request, entries(&key, values.into_iter()))
         });
+    }
+    if let Some(count) = group_count::answer(api, context, &request) {
+        let found = entries(GROUP_COUNT_QUERY, std::iter::once(count.to_string()));
+        return respond(&request, found).into();
     }
     if let Some(name) = own_name(api, &request) {
         // A status is ready at once, and may be asked for next to other resources.
