@@ -16,6 +16,10 @@ fn a_conditional_record_gets_its_offset_or_is_refused() {
     assert!(!stale.status.success());
     let error = text(&stale.stderr);
     assert!(error.contains("would get offset 1"), "{error}");
+    assert!(error.contains("read the partition's new records"), "{error}");
+    let signed = run(&dev, &["produce", "ledger", "-H", "keld-expected-offset=+1"], b"signed\n");
+    let error = text(&signed.stderr);
+    assert!(error.contains("decimal digits") && !error.contains("compacted"), "{error}");
     ok(&dev, "produce ledger -K : -H keld-expected-offset=1", "b:second\n");
     assert_eq!(records("ledger"), "0/a/first\n1/b/second\n");
 

@@ -2,6 +2,7 @@
 
 use crate::api_error::ApiError;
 use crate::command::{BrokerRef, DecideContext};
+use crate::conditional_append;
 use crate::controller::Controller;
 use crate::partitions::BrokerEvent;
 use keld_metadata::{
@@ -69,6 +70,7 @@ impl Controller {
             let why = "Controller does not support registering ZK brokers.";
             return Err(ApiError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, why));
         }
+        conditional_append::check_registration(image, request)?;
         let version = image.features.metadata_version();
         if version.has_directories() {
             check_directories(image, request)?;

@@ -3,6 +3,7 @@
 use crate::activation::MIN_INSYNC_REPLICAS;
 use crate::api_error::{ApiError, outcome};
 use crate::command::{Decision, Reply};
+use crate::conditional_append;
 use crate::controller::Controller;
 use crate::link_kerberos::validate_link_kerberos;
 use crate::mirrors::mirror_records;
@@ -363,6 +364,9 @@ impl Controller {
                 validate_topic_override(&node, existing, &without_leftovers(existing, all))
                     .map_err(|error| ApiError::config(&error))?;
                 check_tierable(&topic, all)?;
+                if let Some(known) = image.topic(&topic) {
+                    conditional_append::check_configs(image, known, all)?;
+                }
                 if keld_links::is_cluster_internal(&topic)
                     && all.keys().any(|name| ErasureOption::parse(name).is_some())
                 {

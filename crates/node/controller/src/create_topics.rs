@@ -2,6 +2,7 @@
 
 use crate::api_error::ApiError;
 use crate::command::{DecideContext, Decision, Reply};
+use crate::conditional_append;
 use crate::configs::{ConfigOperation, clear_elr_records};
 use crate::controller::Controller;
 use crate::mirrors::{epoch_min, mirror_records};
@@ -159,6 +160,8 @@ impl Controller {
         let topic_id = undelete.map_or(TopicId::new(random), |it| it.topic_id.continuation(random));
         let short_of_space = self.reports.short_of_space();
         let mut assignments = assignments(image, &short_of_space, node, topic, topic_id)?;
+        let replicas = assignments.iter().flat_map(|(assignment, _)| &assignment.replicas);
+        conditional_append::check_new_topic(image, &configs, replicas)?;
         let mut leader_epoch = epoch_min(&configs);
         if let Some(undelete) = undelete {
             leader_epoch = leader_epoch.max(undelete.leader_epoch);

@@ -15,6 +15,7 @@ mod broker_report;
 mod brokers;
 mod client_quotas;
 mod command;
+mod conditional_append;
 mod configs;
 mod controller;
 mod create_topics;
@@ -46,6 +47,7 @@ pub use broker_report::{
 pub use command::{
     BrokerRef, Command, DecideContext, Decision, ProducerIdBlock, Reply, Token, TokenCommand,
 };
+pub use conditional_append::CONDITIONAL_APPEND_FEATURE;
 pub use configs::validate_node_change;
 pub use controller::Controller;
 pub use features::supported_features;

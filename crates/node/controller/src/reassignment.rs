@@ -2,6 +2,7 @@
 //! [`PartitionChange`](crate::partition_change::PartitionChange) when the ISR changes.
 
 use crate::api_error::{ApiError, outcome};
+use crate::conditional_append;
 use crate::controller::Controller;
 use crate::partition_change::{Election, PartitionChange, PartitionContext, plain};
 use crate::partitions::{
@@ -143,6 +144,7 @@ fn alter(
     let change = match &target.replicas {
         Some(replicas) => {
             let replicas: Vec<BrokerId> = replicas.iter().copied().map(BrokerId::new).collect();
+            conditional_append::check_assignment(image, topic, &replicas)?;
             begin(image, subject, replicas, may_change_factor)?
         }
         None => cancel(topic, subject)?,

@@ -2,6 +2,7 @@
 
 use crate::api_error::{ApiError, outcome};
 use crate::command::{Decision, Reply};
+use crate::conditional_append;
 use crate::controller::Controller;
 use crate::create_topics::new_partition;
 use crate::mirrors::epoch_of_more;
@@ -227,6 +228,8 @@ fn added_partitions(
         return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, why));
     }
     let assignments = new_assignments(image, short_of_space, topic, request, additional)?;
+    let replicas = assignments.iter().flat_map(|assignment| &assignment.replicas);
+    conditional_append::check_assignment(image, topic, replicas)?;
     let (version, elr) = (image.features.metadata_version(), image.features.is_elr_enabled());
     let factor = replication_factor(topic);
     let first = i32::try_from(has).unwrap_or(i32::MAX);

@@ -293,6 +293,12 @@ impl ClientError {
 fn invalid_record_advice(message: &str) -> Option<&'static str> {
     if message.contains("Compacted topic") {
         Some("give every record a key, because the topic is compacted")
+    } else if message.contains("but the record would get offset") {
+        Some("read the partition's new records, then write again with its end offset")
+    } else if message.contains("keld-expected-offset") {
+        Some("set the header to the partition's end offset")
+    } else if message.contains("keld.conditional.append.enable") {
+        Some("use a producer without `transactional.id`")
     } else if message.contains("maximum record size") {
         Some("raise the topic's `max.decompressed.message.bytes` or send smaller records")
     } else if message.contains("value: ") || message.contains("key: ") {

@@ -4,7 +4,9 @@ use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::network::listeners::Listeners;
 use keld_config::Listener;
-use keld_controller::{RENAME_FEATURE, REPORTS_FEATURE, supported_features};
+use keld_controller::{
+    CONDITIONAL_APPEND_FEATURE, RENAME_FEATURE, REPORTS_FEATURE, supported_features,
+};
 use keld_metadata::VersionRange;
 use keld_types::BrokerEpoch;
 use keld_wire::Str;
@@ -88,7 +90,7 @@ impl Registration {
 
 /// The features in a registration: Kafka's, and those that mark what a Keld node supports.
 fn features() -> impl Iterator<Item = (&'static str, VersionRange)> {
-    let own = [REPORTS_FEATURE, RENAME_FEATURE];
+    let own = [REPORTS_FEATURE, RENAME_FEATURE, CONDITIONAL_APPEND_FEATURE];
     supported_features().chain(own.map(|name| (name, VersionRange { min: 0, max: 1 })))
 }
 

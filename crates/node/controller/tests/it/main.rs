@@ -5,6 +5,7 @@
 mod acls;
 mod brokers;
 mod cluster;
+mod conditional_append;
 mod configs;
 mod delegation_tokens;
 mod features;

@@ -31,7 +31,8 @@ fn check_batch(batch: &Validated) -> Result<(), ValidateError> {
         }
 
         let value = Header::last_value(&record.headers, EXPECTED_OFFSET).unwrap_or_default();
-        let expected = str::from_utf8(value).ok().and_then(|text| text.parse::<i64>().ok());
+        let digits = str::from_utf8(value).ok().filter(|_| value.iter().all(u8::is_ascii_digit));
+        let expected = digits.and_then(|text| text.parse::<i64>().ok());
         let offset = record.offset.get();
         let message = match expected {
             Some(expected) if expected == offset => continue,

@@ -28,7 +28,14 @@ pub(crate) fn register_broker(
 ) -> Reply {
     let decided = api.quorum.submit(Command::RegisterBroker(request));
     Reply::later(async move {
-        match decided.await {
+        let reply = decided.await;
+        // The response has no field for the reason.
+        if let ControllerReply::Refused(error) = &reply
+            && error.code == ErrorCode::UNSUPPORTED_VERSION
+        {
+            tracing::warn!(%error, "refused a broker's registration");
+        }
+        match reply {
             ControllerReply::Registered(epoch) => wire::BrokerRegistrationResponse {
                 broker_epoch: epoch.get(),
                 ..wire::BrokerRegistrationResponse::default()
