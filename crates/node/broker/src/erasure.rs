@@ -12,7 +12,7 @@ use keld_config::TopicConfig;
 use keld_diagnostics::{ErasureQuery, ErasureStatus};
 use keld_links::{MirrorOptions, Origins};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType, LoadedDelta, TopicImage};
-use keld_types::{Backoff, ErasureList, ErasureOption, TopicId, TopicName};
+use keld_types::{Backoff, ErasedOffsets, ErasureList, ErasureOption, TopicId, TopicName};
 use pass::{Job, PassResult, Progress};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -57,6 +57,18 @@ fn list_ids(options: &ConfigMap, are_confirmed: bool) -> Vec<String> {
     lists.filter(|(_, is_confirmed)| *is_confirmed == are_confirmed).map(|it| it.0.into()).collect()
 }
 
+/// The records of the lists in `options` that are not confirmed.
+fn pending_records(options: &ConfigMap) -> ErasureList {
+    let mut records = ErasureList::default();
+    for id in list_ids(options, false) {
+        if let Some(value) = options.get(&ErasureOption::List(&id).name()) {
+            // The controller accepts only valid lists.
+            records.add_value(value);
+        }
+    }
+    records
+}
+
 fn shortened(mut messages: Vec<String>) -> Vec<String> {
     if messages.len() > MESSAGES_MAX {
         let omitted = messages.split_off(MESSAGES_MAX).len();
@@ -71,17 +83,41 @@ impl Eraser {
     }
 
     /// Starts the tasks of the topics that a metadata update gives a pending list.
-    pub(crate) fn follow(self: &Arc<Self>, loaded: &LoadedDelta) {
-        if !self.parts.node_context.config().roles.broker {
+    ///
+    /// A broker that is starting or fenced may get a list long after the other replicas have
+    /// applied it, so it withholds the records from consumers until it has done so too.
+    pub(crate) fn follow(self: &Arc<Self>, loaded: &LoadedDelta, has_just_registered: bool) {
+        let config = self.parts.node_context.config();
+        if !config.roles.broker {
             return;
         }
-        let changed = loaded.delta.changed_configs.iter();
-        for resource in changed.filter(|it| it.resource_type == ConfigResourceType::Topic) {
-            if loaded.after.config(resource).is_some_and(|it| !list_ids(it, false).is_empty())
+
+        let own = loaded.before.broker(config.node_id);
+        let is_returning = has_just_registered || own.is_none_or(|broker| broker.fenced);
+        let resources: Vec<ConfigResource> = if has_just_registered {
+            loaded.after.topic_ids.keys().map(|name| ConfigResource::topic(name.as_str())).collect()
+        } else {
+            loaded.delta.changed_configs.iter().cloned().collect()
+        };
+        for resource in resources.iter().filter(|it| it.resource_type == ConfigResourceType::Topic)
+        {
+            if let Some(options) = loaded.after.config(resource)
+                && !list_ids(options, false).is_empty()
                 && let Some(topic) = loaded.after.topic(&TopicName::new(resource.name.as_str()))
             {
+                if is_returning {
+                    self.withhold(topic.id, &pending_records(options));
+                }
                 self.task(topic.id).wakeup.notify_one();
             }
+        }
+    }
+
+    /// Makes the topic's replicas refuse consumers up to the last of `records`, and nowhere else.
+    fn withhold(&self, id: TopicId, records: &ErasureList) {
+        let Some(local) = self.parts.partitions.topic_by_id(id) else { return };
+        for replica in local.partitions.values() {
+            replica.withhold_below(records.0.get(&replica.id().partition).map(ErasedOffsets::end));
         }
     }
 
@@ -185,13 +221,7 @@ impl Eraser {
             let is_watched = *locked(&task.watched) == lists;
             let job = Job { lists, is_watched };
             if job != progress.job {
-                let mut records = ErasureList::default();
-                let names = job.lists.iter().map(|id| ErasureOption::List(id).name());
-                for value in names.filter_map(|name| options.get(&name)) {
-                    // The controller accepts only valid lists.
-                    records.add_value(value);
-                }
-                progress = Progress::new(job.clone(), records);
+                progress = Progress::new(job.clone(), pending_records(&options));
                 backoff = Backoff::new(PASS_INTERVAL_MIN, PASS_INTERVAL_MAX);
                 if !is_watched {
                     node_context.sleep_unless_stopped(WATCH_DELAY).await;
@@ -209,5 +239,6 @@ impl Eraser {
                 () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
         }
+        self.withhold(id, &ErasureList::default());
     }
 }

@@ -129,6 +129,14 @@ pub enum PartitionError {
         /// The start offset of the leader epoch, which the high watermark must reach.
         epoch_start: Offset,
     },
+    /// A replica that missed an erasure has not removed the records yet. OFFSET_NOT_AVAILABLE.
+    #[error("Records of partition {partition} below offset {end} are being erased")]
+    BeingErased {
+        /// The partition that the consumer tried to read.
+        partition: TopicPartition,
+        /// The first offset that can be read.
+        end: Offset,
+    },
     /// The offset is invalid for DeleteRecords. OFFSET_OUT_OF_RANGE.
     #[error("The offset {offset} for partition {partition} is not valid")]
     InvalidOffset {

@@ -101,6 +101,7 @@ impl Partition {
             brokers: None,
             dirty: DirtyFlag::default(),
             awaits_remote_end: false,
+            unerased_end: None,
             offline_reason: None,
         };
         Arc::new_cyclic(|this| Self {

@@ -206,6 +206,12 @@ impl Partition {
         self.read_in(&mut self.state(), request, ServedBy::AnyReplica, waiting)
     }
 
+    /// Refuses consumers' reads below `end`, where this replica may still have erased records.
+    /// `None` allows them again.
+    pub fn withhold_below(&self, end: Option<Offset>) {
+        self.locked().unerased_end = end;
+    }
+
     pub(crate) fn read_in(
         &self,
         state: &mut State,
@@ -214,7 +220,15 @@ impl Partition {
         waiting: Blocking,
     ) -> Result<Read, PartitionError> {
         let pending = request.last_fetched_epoch.and_then(|_| state.begun_epoch());
+        let unerased_end = state.unerased_end;
         let (log, leader_epoch) = state.serving(served_by, request.current_leader_epoch)?;
+        if let Some(end) = unerased_end
+            && request.offset < end
+            && request.from != ReadFrom::Replica
+        {
+            let partition = self.topic_partition().clone();
+            return Err(PartitionError::BeingErased { partition, end });
+        }
         let offsets = offsets_of(log);
         let end = end_for(&offsets, request.from);
         let seen = ObservedState { end, leader_epoch };

@@ -26,7 +26,9 @@ pub(crate) fn error_code(error: &PartitionError) -> ErrorCode {
             ErrorCode::NOT_LEADER_OR_FOLLOWER
         }
         PartitionError::RefusedAnswer { .. } => ErrorCode::UNKNOWN_SERVER_ERROR,
-        PartitionError::OffsetNotAvailable { .. } => ErrorCode::OFFSET_NOT_AVAILABLE,
+        PartitionError::OffsetNotAvailable { .. } | PartitionError::BeingErased { .. } => {
+            ErrorCode::OFFSET_NOT_AVAILABLE
+        }
         PartitionError::InvalidOffset { .. } | PartitionError::EndsElsewhere { .. } => {
             ErrorCode::OFFSET_OUT_OF_RANGE
         }

@@ -195,6 +195,7 @@ impl EraserParts {
                 }
             }
         }
+        replica.withhold_below(None);
         let behind = || Unfinished::Waiting("the replica has not caught up".to_owned());
         is_caught_up.then_some(()).ok_or_else(behind)
     }

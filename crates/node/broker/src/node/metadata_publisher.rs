@@ -210,7 +210,7 @@ impl Publisher {
         self.parts.schemas.follow(&self.node_context.config(), loaded);
         self.parts.links.follow(loaded);
         self.parts.tiering.iter().for_each(|tiering| tiering.follow(loaded));
-        self.parts.eraser.follow(loaded);
+        self.parts.eraser.follow(loaded, progress == RegistrationProgress::JustRegistered);
         self.parts.writer.published();
     }
 

@@ -79,6 +79,7 @@ fn error_name(error: &PartitionError) -> &'static str {
         PartitionError::StaleReplica { .. } => "StaleReplica",
         PartitionError::RefusedAnswer { .. } => "RefusedAnswer",
         PartitionError::OffsetNotAvailable { .. } => "OffsetNotAvailable",
+        PartitionError::BeingErased { .. } => "BeingErased",
         PartitionError::InvalidOffset { .. } => "InvalidOffset",
         PartitionError::EndsElsewhere { .. } => "EndsElsewhere",
         PartitionError::NotDeletable { .. } => "NotDeletable",

@@ -9,6 +9,7 @@ use keld_env::{Disk, FileKind};
 use keld_metadata::ConfigResourceType;
 use keld_types::TopicName;
 use std::path::Path;
+use wire::fetch_request::{FetchPartition, FetchTopic};
 use wire::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 const SEEDS: u64 = 6;
@@ -121,6 +122,42 @@ fn run(seed: u64) {
     for broker in 1..=3 {
         assert!(holds(cluster.disk(broker), Path::new("/data/t-0"), "last"), "broker {broker}");
     }
+}
+
+#[test]
+fn a_returning_replica_serves_no_listed_record() {
+    let mut cluster = Cluster::new(3);
+    cluster.create(1, &[&[1, 2, 3]]);
+    write(&cluster, "personal", Some("value"));
+    write(&cluster, "last", Some("value"));
+    let epoch = cluster.known(1, 0).leader_epoch;
+    let disk = cluster.stop(3);
+    cluster.wait("broker 3 is fenced", |cluster| !cluster.active().contains(&3));
+    record_list(&cluster, format!("0@{epoch}:0"));
+    cluster.wait("the others confirm", |cluster| (1..=2).all(|id| confirms(cluster, id)));
+
+    cluster.start(3, disk);
+    cluster.wait("broker 3 serves consumers", |cluster| {
+        if !cluster.active().contains(&3) {
+            return false;
+        }
+        let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
+        let topic =
+            FetchTopic { topic: "t".into(), partitions: vec![partition], ..Default::default() };
+        let request = wire::FetchRequest {
+            replica_id: -1,
+            max_bytes: 1 << 20,
+            session_epoch: -1,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let topics = cluster.ask(3, request, 12).responses.into_iter();
+        let data = topics.flat_map(|topic| topic.partitions).next().unwrap();
+        let bytes = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        assert!(!text.contains("personal"), "broker 3 served an erased record");
+        text.contains("last")
+    });
 }
 
 #[test]
