@@ -1,18 +1,20 @@
-//! Kills each command that changes a topic's data before each of its changing requests, and runs it
+//! Kills each command that changes something before each of its changing requests, and runs it
 //! again. The result must be that of a run without interruption.
 //!
-//! A command with many steps is killed only at every second one, unless `KELD_INTERRUPT_ALL` is set.
+//! This file has the commands for topics and groups. Some steps and commands are left out unless
+//! `KELD_INTERRUPT_ALL` is set.
 
+mod other_resources;
+mod reassignments;
 mod request_gate;
-
-use std::process::{Command, Stdio};
 
 use keld_testkit::eventually;
 use serde_json::Value;
 
 use self::request_gate::RequestGate;
 use crate::record_search::{ok, run};
-use crate::{Dev, KELD, text};
+use crate::topic_erase::holds;
+use crate::{Dev, text};
 
 /// In every line, `@` stands for the name of a topic with keyed records and the group `@-group`.
 /// `DIR` stands for a temporary directory.
@@ -99,28 +101,8 @@ impl Trial<'_> {
         }
     }
 
-    /// Runs the command, and kills it before the changing request after the first `allowed`.
-    /// Returns the number of those that it sent.
     fn run_until(&self, allowed: usize) -> usize {
-        let line = self.expand(self.case.command);
-        let budget = self.gate.limit(&self.name, allowed);
-        let mut child = Command::new(KELD)
-            .args(line.split(' '))
-            .args(["-b", &self.gate.address(), "-X", &format!("client.id={}", self.name)])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("keld starts");
-
-        let status = eventually(&format!("`{line}` ends or is cut off"), || {
-            let status = child.try_wait().expect("a status");
-            let is_cut = budget.lock().expect("no panic").is_cut;
-            if is_cut || status.is_some() { Ok(status.filter(|_| !is_cut)) } else { Err("running") }
-        });
-        assert!(status.is_none_or(|status| status.success()), "{line}");
-        child.kill().ok();
-        child.wait().expect("its end");
-        budget.lock().expect("no panic").sent
+        self.gate.run_until(&self.name, &self.expand(self.case.command), allowed)
     }
 
     /// Runs the command again, and follows its advice. A command that has nothing left to do may
@@ -181,16 +163,44 @@ fn a_second_run_completes_every_other_command() {
     interrupt_all(|case| !is_rename_or_copy(case));
 }
 
+#[test]
+fn a_purge_without_a_grace_period_is_completed_after_any_step() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    // Only a purge removes the files within the test's time.
+    let options = ["keld.topic.delete.grace.ms=0", "log.segment.delete.delay.ms=3600000"];
+    let dev = Dev::start_with(dir.path(), &options);
+    let gate = RequestGate::start(&[dev.address.as_str()]);
+
+    for step in 1_usize.. {
+        let topic = format!("purged-{step:02}");
+        ok(&dev, &format!("topic create {topic} -p 1"), "");
+        ok(&dev, &format!("produce {topic}"), "personal data\n");
+        assert!(holds(dir.path(), "personal data"));
+
+        let line = format!("topic delete {topic} --purge --if-exists");
+        let sent = gate.run_until(&topic, &line, step);
+        ok(&dev, &line, "");
+        eventually(&format!("the records are erased after step {step}"), || {
+            if holds(dir.path(), "personal data") { Err("a file has them") } else { Ok(()) }
+        });
+        if sent < step {
+            break;
+        }
+    }
+}
+
+fn is_full_sweep() -> bool {
+    std::env::var_os("KELD_INTERRUPT_ALL").is_some()
+}
+
 fn is_rename_or_copy(case: &Case) -> bool {
     ["topic rename", "topic copy"].iter().any(|verb| case.command.starts_with(verb))
 }
 
 fn interrupt_all(is_selected: fn(&Case) -> bool) {
     let dir = tempfile::tempdir().expect("temporary directory");
-    let gate = RequestGate::bind();
-    let advertised = format!("advertised.listeners=PLAINTEXT://{}", gate.address());
-    let dev = Dev::start_with(&dir.path().join("data"), &[&advertised]);
-    gate.forward_to(&dev.address);
+    let dev = Dev::start(&dir.path().join("data"));
+    let gate = RequestGate::start(&[dev.address.as_str()]);
     let directory = dir.path().to_str().expect("a UTF-8 path");
 
     for (number, case) in CASES.iter().filter(|case| is_selected(case)).enumerate() {
@@ -214,7 +224,7 @@ fn interrupt_all(is_selected: fn(&Case) -> bool) {
                 state => Err(format!("{state:#?} instead of {expected:#?}")),
             });
         };
-        let tries_all = steps <= ALL_STEPS_MAX || std::env::var_os("KELD_INTERRUPT_ALL").is_some();
+        let tries_all = steps <= ALL_STEPS_MAX || is_full_sweep();
         std::thread::scope(|scope| {
             // Before the first step, nothing has changed.
             for step in (1..steps).step_by(if tries_all { 1 } else { 2 }) {

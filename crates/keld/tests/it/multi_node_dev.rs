@@ -18,14 +18,14 @@ struct Node {
 
 /// The node processes of a cluster started with `keld dev --nodes`. They exit whenever their parent
 /// process does.
-struct Nodes {
+pub(crate) struct Nodes {
     child: Child,
     out: BufReader<ChildStdout>,
     all: Vec<Node>,
 }
 
 impl Nodes {
-    fn start(data: &Path, number: usize) -> Self {
+    pub(crate) fn start(data: &Path, number: usize) -> Self {
         let mut child = Command::new(KELD)
             .args(["dev", "--no-sql", "--port", "0", "--nodes", &number.to_string(), "--data"])
             .arg(data)
@@ -52,7 +52,7 @@ impl Nodes {
         Self { child, out, all }
     }
 
-    fn bootstrap(&self) -> String {
+    pub(crate) fn bootstrap(&self) -> String {
         let all: Vec<&str> = self.all.iter().map(|node| node.address.as_str()).collect();
         all.join(",")
     }
@@ -69,7 +69,7 @@ impl Nodes {
     }
 
     /// Runs the command `line`, which must succeed, and returns its output.
-    fn ok(&self, line: &str) -> String {
+    pub(crate) fn ok(&self, line: &str) -> String {
         let output = self.run(line);
         let (out, err) = (text(&output.stdout), text(&output.stderr));
         assert!(output.status.success(), "{line}\n{out}\n{err}");

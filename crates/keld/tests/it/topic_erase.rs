@@ -24,7 +24,7 @@ fn assert_has(text: &str, part: &str) {
 }
 
 /// Whether a file at any depth below `dir` contains `part`.
-fn holds(dir: &Path, part: &str) -> bool {
+pub(crate) fn holds(dir: &Path, part: &str) -> bool {
     fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| match entry.path() {
         path if path.is_dir() => holds(&path, part),
         path => String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(part),

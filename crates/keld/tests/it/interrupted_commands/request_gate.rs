@@ -1,64 +1,138 @@
-//! A proxy that lets only a number of a client's changing requests reach the broker.
+//! A proxy that lets only a number of a command's changing requests reach the brokers.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// The API keys of Produce, OffsetCommit, CreateTopics, DeleteTopics, DeleteRecords, AlterConfigs,
-/// CreatePartitions, DeleteGroups, IncrementalAlterConfigs and OffsetDelete.
-const CHANGING: [u8; 10] = [0, 8, 19, 20, 21, 33, 37, 42, 44, 47];
+use keld_testkit::eventually;
+
+use crate::KELD;
+
+/// The API keys of Produce, OffsetCommit, CreateTopics, DeleteTopics, DeleteRecords, EndTxn,
+/// WriteTxnMarkers, CreateAcls, DeleteAcls, AlterConfigs, CreatePartitions, DeleteGroups,
+/// ElectLeaders, IncrementalAlterConfigs, AlterPartitionReassignments, OffsetDelete,
+/// AlterClientQuotas, AlterUserScramCredentials and AlterShareGroupOffsets.
+const CHANGING: [u8; 19] =
+    [0, 8, 19, 20, 21, 26, 27, 30, 31, 33, 37, 42, 43, 44, 45, 47, 49, 51, 91];
 
 /// The position of the client ID in a request, after its length, key, version, correlation ID and
 /// the ID's own length.
 const CLIENT_ID_AT: usize = 14;
 
-pub(super) struct Budget {
+/// The names under which a local broker advertises itself. Both have the same length.
+const HOSTS: [&[u8]; 2] = [b"127.0.0.1", b"localhost"];
+
+struct Budget {
     allowed: usize,
-    pub(super) sent: usize,
+    sent: usize,
     /// Whether a request was held back. All earlier ones have their responses by then.
-    pub(super) is_cut: bool,
+    is_cut: bool,
 }
 
-type Budgets = Arc<Mutex<BTreeMap<String, Arc<Mutex<Budget>>>>>;
-
 pub(super) struct RequestGate {
-    listener: TcpListener,
-    budgets: Budgets,
+    /// The port of each broker, and the gate's port in front of it.
+    ports: Vec<(u16, u16)>,
+    /// By the start of the client ID.
+    budgets: Mutex<BTreeMap<String, Arc<Mutex<Budget>>>>,
 }
 
 impl RequestGate {
-    pub(super) fn bind() -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-        Self { listener, budgets: Budgets::default() }
+    /// Serves connections to the brokers at `addresses` until the test process ends.
+    pub(super) fn start(addresses: &[&str]) -> Arc<Self> {
+        let mut listeners = Vec::new();
+        let mut ports = Vec::new();
+        for address in addresses {
+            let port = address.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+            ports.push((port.expect("a port"), listener.local_addr().expect("bound").port()));
+            listeners.push(listener);
+        }
+
+        let gate = Arc::new(Self { ports, budgets: Mutex::default() });
+        for (listener, &(broker, _)) in listeners.into_iter().zip(&gate.ports) {
+            let gate = Arc::clone(&gate);
+            let accept = move || {
+                for client in listener.incoming().flatten() {
+                    let gate = Arc::clone(&gate);
+                    // An error means that one side has closed the connection.
+                    let serve = move || gate.forward(client, broker).ok();
+                    thread::Builder::new().spawn(serve).expect("a thread");
+                }
+            };
+            thread::Builder::new().spawn(accept).expect("a thread");
+        }
+        gate
     }
 
-    pub(super) fn address(&self) -> String {
-        self.listener.local_addr().expect("an address").to_string()
-    }
-
-    /// Serves connections until the test process ends.
-    pub(super) fn forward_to(&self, broker: &str) {
-        let listener = self.listener.try_clone().expect("a listener");
-        let budgets = Arc::clone(&self.budgets);
-        let broker = broker.to_owned();
-        let accept = move || {
-            for client in listener.incoming().flatten() {
-                let (budgets, broker) = (Arc::clone(&budgets), broker.clone());
-                // An error means that one side has closed the connection.
-                let serve = move || forward(client, &broker, &budgets).ok();
-                thread::Builder::new().spawn(serve).expect("a thread");
-            }
-        };
-        thread::Builder::new().spawn(accept).expect("a thread");
-    }
-
-    /// Limits the clients whose ID starts with `client_id`.
-    pub(super) fn limit(&self, client_id: &str, allowed: usize) -> Arc<Mutex<Budget>> {
+    /// Runs the command `line` as the client `name`, and kills it before the changing request after
+    /// the first `allowed`. Returns the number of those that it sent.
+    pub(super) fn run_until(&self, name: &str, line: &str, allowed: usize) -> usize {
         let budget = Arc::new(Mutex::new(Budget { allowed, sent: 0, is_cut: false }));
-        self.budgets.lock().expect("no panic").insert(client_id.to_owned(), Arc::clone(&budget));
-        budget
+        self.budgets.lock().expect("no panic").insert(name.to_owned(), Arc::clone(&budget));
+        let address = format!("127.0.0.1:{}", self.ports[0].1);
+        let mut child = Command::new(KELD)
+            .args(line.split(' '))
+            .args(["-b", &address, "-X", &format!("client.id={name}")])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("keld starts");
+
+        let status = eventually(&format!("`{line}` ends or is cut off"), || {
+            let status = child.try_wait().expect("a status");
+            let is_cut = budget.lock().expect("no panic").is_cut;
+            if is_cut || status.is_some() { Ok(status.filter(|_| !is_cut)) } else { Err("running") }
+        });
+        assert!(status.is_none_or(|status| status.success()), "{line}");
+        child.kill().ok();
+        child.wait().expect("its end");
+        budget.lock().expect("no panic").sent
+    }
+
+    fn forward(&self, mut client: TcpStream, broker: u16) -> io::Result<()> {
+        let mut broker = TcpStream::connect((Ipv4Addr::LOCALHOST, broker))?;
+        client.set_nodelay(true)?;
+        broker.set_nodelay(true)?;
+        loop {
+            let request = read_frame(&mut client)?;
+            let budget = self.budget_of(&request);
+
+            // The lock is held until the response has come.
+            let mut locked = budget.as_ref().map(|budget| budget.lock().expect("no panic"));
+            if let Some(budget) = &mut locked {
+                if budget.sent == budget.allowed {
+                    budget.is_cut = true;
+                    return Ok(());
+                }
+                budget.sent += 1;
+            }
+            broker.write_all(&request)?;
+            let mut response = read_frame(&mut broker)?;
+            self.advertise_gate(&mut response);
+            client.write_all(&response)?;
+        }
+    }
+
+    fn budget_of(&self, request: &[u8]) -> Option<Arc<Mutex<Budget>>> {
+        let budgets = self.budgets.lock().expect("no panic");
+        let own = budgets.iter().find(|(id, _)| request[CLIENT_ID_AT..].starts_with(id.as_bytes()));
+        own.filter(|_| CHANGING.contains(&request[5])).map(|(_, budget)| Arc::clone(budget))
+    }
+
+    /// Replaces the brokers' addresses. In every response, a host is followed by its port.
+    fn advertise_gate(&self, response: &mut [u8]) {
+        let address = |host: &[u8], port: u16| [host, &u32::from(port).to_be_bytes()].concat();
+        for &(broker, gate) in &self.ports {
+            let new = address(HOSTS[0], gate);
+            for old in HOSTS.map(|host| address(host, broker)) {
+                while let Some(at) = response.windows(old.len()).position(|it| it == old) {
+                    response[at..at + old.len()].copy_from_slice(&new);
+                }
+            }
+        }
     }
 }
 
@@ -69,31 +143,4 @@ fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     frame.resize(4 + u32::from_be_bytes(length) as usize, 0);
     stream.read_exact(&mut frame[4..])?;
     Ok(frame)
-}
-
-fn forward(mut client: TcpStream, broker: &str, budgets: &Budgets) -> io::Result<()> {
-    let mut broker = TcpStream::connect(broker)?;
-    client.set_nodelay(true)?;
-    broker.set_nodelay(true)?;
-    loop {
-        let request = read_frame(&mut client)?;
-        let budget = {
-            let budgets = budgets.lock().expect("no panic");
-            let own =
-                budgets.iter().find(|(id, _)| request[CLIENT_ID_AT..].starts_with(id.as_bytes()));
-            own.filter(|_| CHANGING.contains(&request[5])).map(|(_, budget)| Arc::clone(budget))
-        };
-
-        // The lock is held until the response has come.
-        let mut locked = budget.as_ref().map(|budget| budget.lock().expect("no panic"));
-        if let Some(budget) = &mut locked {
-            if budget.sent == budget.allowed {
-                budget.is_cut = true;
-                return Ok(());
-            }
-            budget.sent += 1;
-        }
-        broker.write_all(&request)?;
-        client.write_all(&read_frame(&mut broker)?)?;
-    }
 }
