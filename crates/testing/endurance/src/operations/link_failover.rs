@@ -1,4 +1,4 @@
-//! Fails over a mirror that has caught up. It keeps its records and receives no more.
+//! Promotes or fails over a mirror that has caught up. It keeps its records and receives no more.
 
 use anyhow::{Context, Result};
 
@@ -8,7 +8,7 @@ use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "link-failover",
-    arguments: &[("topic", TOPICS)],
+    arguments: &[("topic", TOPICS), ("verb", &["failover", "promote"])],
     stops_clients: true,
     precondition,
     action,
@@ -22,7 +22,7 @@ fn precondition(model: &Model, step: &Step) -> bool {
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let mirror = model.topics[step.topic()].follower(Kind::Mirror).context("no mirror")?;
     let target = world.second_cluster()?;
-    world.keld_at(&target, &["link", "failover", &mirror.name]).map(drop)
+    world.keld_at(&target, &["link", step.text("verb"), &mirror.name]).map(drop)
 }
 
 fn effect(model: &mut Model, step: &Step) {

@@ -1,14 +1,14 @@
-//! Renames in place a topic that no copy follows. Its offsets and groups must stay.
+//! Renames a topic that no copy follows. In place, its offsets and groups must stay.
 
 use anyhow::Result;
 
 use super::{Operation, Step};
-use crate::model::{Model, TOPICS};
+use crate::model::{Model, TOPICS, Topic};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-rename",
-    arguments: &[("topic", TOPICS), ("to", TOPICS)],
+    arguments: &[("topic", TOPICS), ("to", TOPICS), ("mode", &["in-place", "copy"])],
     stops_clients: true,
     precondition,
     action,
@@ -16,16 +16,28 @@ pub(super) const OPERATION: Operation = Operation {
 };
 
 fn precondition(model: &Model, step: &Step) -> bool {
+    // The model cannot predict the offset to which a copy translates a group's position.
+    let keeps_groups = |topic: &Topic| step.text("mode") == "in-place" || topic.groups.is_empty();
+    let topic = model.topics.get(step.topic());
     !model.topics.contains_key(step.text("to"))
-        && model.topics.get(step.topic()).is_some_and(|topic| topic.copies.is_empty())
+        && topic.is_some_and(|topic| topic.copies.is_empty() && keeps_groups(topic))
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
-    world.keld(&["topic", "rename", step.topic(), step.text("to"), "--in-place"])
+    let mut arguments = vec!["topic", "rename", step.topic(), step.text("to")];
+    if step.text("mode") == "in-place" {
+        arguments.push("--in-place");
+    }
+    world.keld(&arguments)
 }
 
 fn effect(model: &mut Model, step: &Step) {
-    if let Some(topic) = model.topics.remove(step.topic()) {
-        model.topics.insert(step.text("to").to_owned(), topic);
+    let Some(mut topic) = model.topics.remove(step.topic()) else { return };
+    if step.text("mode") == "copy" {
+        model.deleted.insert(step.topic().to_owned(), topic.clone());
+        for record in topic.partitions.iter_mut().flat_map(|log| &mut log.0) {
+            record.offset = None;
+        }
     }
+    model.topics.insert(step.text("to").to_owned(), topic);
 }
