@@ -47,6 +47,30 @@ fn the_manual_names_only_commands_flags_and_options_that_exist() {
     assert!(problems.is_empty(), "these do not exist:\n{}", problems.join("\n"));
 }
 
+/// `keld-cli` parses the suggestions of its own commands in full, but does not know these.
+#[test]
+fn messages_suggest_only_flags_that_the_node_commands_have() {
+    let mut tree = command_tree::all();
+    tree.build();
+    let cli = keld_cli::command();
+    let is_own =
+        |verb: &str| tree.find_subcommand(verb).is_some() && cli.find_subcommand(verb).is_none();
+
+    let mut checked = 0;
+    for file in files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")) {
+        let text = fs::read_to_string(&file).unwrap_or_default().replace("\\\n", "");
+        for (at, _) in text.match_indices("`keld ") {
+            let line = text[at + 1..].split(['`', '\n']).next().unwrap_or_default();
+            if line.split(' ').nth(1).is_some_and(is_own) {
+                let unknown = unknown_words(&tree, line);
+                assert!(unknown.is_empty(), "{}: {unknown:?} in `{line}`", file.display());
+                checked += 1;
+            }
+        }
+    }
+    assert!(checked > 10, "only {checked} commands were found");
+}
+
 #[test]
 fn misspelt_names_are_found() {
     let mut tree = command_tree::all();

@@ -1,7 +1,8 @@
 //! Tests that the `keld` commands in the messages of all crates parse with the real command line.
 //!
-//! The commands are taken from the string literals in the sources, so a rare message is covered
-//! too. A command without a placeholder may be a mere mention, which can lack required arguments.
+//! The commands are taken from the string literals in the sources and the console's pages, so a
+//! rare message is covered too. A command without a placeholder may be a mere mention, which can
+//! lack required arguments.
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +26,7 @@ fn source_files(directory: &Path, files: &mut Vec<PathBuf>) {
         }
         if path.is_dir() {
             source_files(&path, files);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+        } else if path.extension().is_some_and(|extension| extension == "rs" || extension == "js") {
             files.push(path);
         }
     }
@@ -34,7 +35,7 @@ fn source_files(directory: &Path, files: &mut Vec<PathBuf>) {
 /// Each command in `source` without its leading `keld`, and the lines around it.
 fn suggestions(source: &str) -> Vec<(String, String)> {
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    let code = code.replace("\\\n", "");
+    let code = code.replace("\\\n", "").replace("\\`", "`").replace("${", "{");
     let lines: Vec<&str> = code.lines().filter(|line| !line.trim().starts_with("//")).collect();
 
     let mut found = Vec::new();
@@ -141,6 +142,8 @@ fn a_wrong_suggestion_is_detected() {
         (r#"format!("run `keld group redrive {group}`")"#, false),
         (r#"format!("run `keld topic grow {topic} --count {count}`")"#, false),
         (r#"hint("see `keld topic show`")"#, false),
+        (r"empty: `Start one with \`keld consume ${name} -g billing\``", true),
+        (r"empty: `Start one with \`keld consume ${name} --member billing\``", false),
         (r#"hint("see `keld topic describe`")"#, true),
     ] {
         let (text, nearby) = suggestions(source).remove(0);
