@@ -38,7 +38,7 @@ const DEAD_LETTER: &str = "produce @-letters -H __connect.errors.topic=@ \
     -H __connect.errors.partition=0 -H __connect.errors.offset=0 -H __connect.errors.task.id=0";
 
 const CASES: &[Case] = &[
-    plain("topic rename @ @-new --block-old-name"),
+    plain("topic rename @ @-new --in-place"),
     plain("topic copy @ @-new -p 3 --partitioner murmur2 --allow-repeats"),
     plain("topic copy @ @-new -p 4 --partitioner murmur2 --cutover --retire-as @-old"),
     plain("topic trim @ --to 2 --execute"),

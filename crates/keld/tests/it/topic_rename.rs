@@ -34,8 +34,9 @@ fn a_trimmed_and_validated_topic_keeps_its_records_schemas_and_groups() {
         assert!(!ok(&dev, "topic list", "").contains("taken"));
     }
 
-    ok(&dev, "topic rename orders moved --in-place", "");
+    ok(&dev, "topic rename orders moved --in-place --allow-old-name", "");
     assert_eq!(ok(&dev, "consume moved -o beginning -e -f %o,", ""), "2,3,4,");
+    assert!(!ok(&dev, "config get brokers", "").contains("orders"));
     ok(&dev, "topic rename moved orders --in-place", "");
 
     ok(&dev, "topic rename orders purchases", "");
@@ -81,7 +82,10 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
     assert!(error.contains("User:anna has other ACLs on purchases than on orders"), "{error}");
     assert!(error.contains("pipe feed still names orders"), "{error}");
 
-    let output = run(&dev, &["topic", "rename", "orders", "purchases", "--block-old-name"], b"");
+    assert!(refused(&dev, "topic rename orders purchases --in-place").contains("other ACLs"));
+
+    let line = "topic rename orders purchases --in-place --allow-other-acls";
+    let output = run(&dev, &line.split(' ').collect::<Vec<_>>(), b"");
     let notes = text(&output.stderr);
     assert!(output.status.success() && notes.contains("warning: pipe feed"), "{notes}");
     assert_eq!(ok(&dev, "consume purchases --share workers -c 1", ""), "waiting\n");

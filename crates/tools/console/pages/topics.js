@@ -108,10 +108,10 @@ const rename = (visit, name) =>
     fields: [
       h('p', 'Stop its clients first. ACLs, pipes and views keep the old name.'),
       field('New name', nameInput('to')),
-      checkbox('In place: keep offsets, copy nothing', { name: 'keep' }),
-      checkbox('Also block the old name', { name: 'block' }),
+      checkbox('In place, without copying', { name: 'keep' }),
+      checkbox('Allow other ACLs', { name: 'acls' }),
     ],
-    act: ({ to: target, keep, block }) => relocate(visit, 'rename', { topic: name, to: target, in_place: !!keep, block_old_name: !!block }),
+    act: ({ to: target, keep, acls }) => relocate(visit, 'rename', { topic: name, to: target, in_place: !!keep, allow_other_acls: !!(keep && acls) }),
   });
 
 const copy = (visit, name) =>

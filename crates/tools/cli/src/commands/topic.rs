@@ -141,12 +141,16 @@ pub(super) enum Topic {
         topic: String,
         /// New topic name.
         to: String,
-        /// Keep the offsets and copy nothing. Needs current Keld nodes, and ALTER on the cluster.
+        /// Keep the offsets and copy nothing. Needs current Keld nodes, and ALTER and ALTER_CONFIGS
+        /// on the cluster.
         #[arg(long)]
         in_place: bool,
-        /// Rename in place, and stop clients from creating the old name again automatically.
-        #[arg(long)]
-        block_old_name: bool,
+        /// Let clients create the old name again automatically.
+        #[arg(long, requires = "in_place")]
+        allow_old_name: bool,
+        /// Continue although the new name has other ACLs than the old one.
+        #[arg(long, requires = "in_place")]
+        allow_other_acls: bool,
         /// Fail if the new name has other ACLs, or a pipe or view names the topic.
         #[arg(long)]
         strict: bool,
@@ -289,7 +293,16 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             let columns = ["group", "type", "state", "members", "partitions", "lag"];
             print_list(terminal, shown.form(), &columns, &groups);
         }
-        Topic::Rename { topic, to, in_place, block_old_name, strict, connect, shown } => {
+        Topic::Rename {
+            topic,
+            to,
+            in_place,
+            allow_old_name,
+            allow_other_acls,
+            strict,
+            connect,
+            shown,
+        } => {
             let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
             connect.confirm(terminal, &format!("rename {from} to {to}"))?;
             let monitor = &mut TerminalMonitor::new(terminal, env);
@@ -297,7 +310,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
                 from,
                 to,
                 is_in_place: in_place,
-                blocks_old_name: block_old_name,
+                allows_old_name: allow_old_name,
+                allows_other_acls: allow_other_acls,
                 is_strict: strict,
             };
             let report = Box::pin(rename(&connect.admin(env)?, &request, monitor)).await?;

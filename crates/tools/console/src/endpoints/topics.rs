@@ -30,7 +30,7 @@ const RENAME: &[Param] = &[
     TOPIC,
     positional("to"),
     flag("in_place", "--in-place"),
-    flag("block_old_name", "--block-old-name"),
+    flag("allow_other_acls", "--allow-other-acls"),
 ];
 const TRIM: &[Param] = &[TOPIC, option("to", "--to"), flag("execute", "--execute")];
 
@@ -132,7 +132,8 @@ async fn rename_topic(Call { admin, params }: Call) -> Handled {
         from: topic_name(&params.required::<String>("topic")?)?,
         to: topic_name(&params.required::<String>("to")?)?,
         is_in_place: params.flag("in_place")?,
-        blocks_old_name: params.flag("block_old_name")?,
+        allows_old_name: false,
+        allows_other_acls: params.flag("allow_other_acls")?,
         is_strict: false,
     };
     let env = admin.client().env().clone();

@@ -22,9 +22,10 @@ pub struct RenameRequest {
     pub to: TopicName,
     /// Whether to keep the log and its offsets, instead of copying the records.
     pub is_in_place: bool,
-    /// Whether to stop the brokers from creating the old name automatically. It implies
-    /// `is_in_place`.
-    pub blocks_old_name: bool,
+    /// Whether clients may create the old name automatically after a rename in place.
+    pub allows_old_name: bool,
+    /// Whether a rename in place may change who has access to the records.
+    pub allows_other_acls: bool,
     /// Whether to fail instead of warning if ACLs, pipes or views depend on the old name.
     pub is_strict: bool,
 }
@@ -42,10 +43,10 @@ pub async fn rename(
     let (saved, topic) = save::describe(admin, from).await?;
     by_copy::check_not_interrupted(from, &saved.configs)?;
 
-    let copies = !request.is_in_place && !request.blocks_old_name;
+    let copies = !request.is_in_place;
     if !copies && let Some(obstacle) = in_place::obstacle(admin, &topic, to).await? {
         return Err(Failure::failed(format!("cannot rename {from} in place: {obstacle}"))
-            .with_hint("without --in-place and --block-old-name, the records are copied"));
+            .with_hint("without --in-place, the records are copied"));
     }
     let mut references = references::find(admin, from, to).await;
     if copies {
@@ -55,6 +56,13 @@ pub async fn rename(
         return Err(Failure::failed(format!("{from} was not renamed: {}", references.join("; ")))
             .with_hint("change them first, or leave out --strict"));
     }
+    if !copies && !request.allows_other_acls {
+        let changes = references::changed_access(admin, from, to).await?;
+        if !changes.is_empty() {
+            return Err(Failure::failed(format!("{from} was not renamed: {}", changes.join("; ")))
+                .with_hint("give both names the same ACLs, or add --allow-other-acls"));
+        }
+    }
 
     let done = if copies {
         Box::pin(by_copy::rename(admin, from, to, monitor)).await?
@@ -63,7 +71,7 @@ pub async fn rename(
             from,
             to,
             fence: write_fence::reason(admin, from).await?,
-            blocks_old_name: request.blocks_old_name,
+            blocks_old_name: !request.allows_old_name,
         };
         Box::pin(switch.run(admin, monitor)).await?
     };

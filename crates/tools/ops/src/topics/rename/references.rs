@@ -35,7 +35,8 @@ fn mentions(text: &str, name: &TopicName) -> bool {
     text.split(is_separator).any(|word| word == name.as_str())
 }
 
-async fn changed_access(
+/// A sentence for each principal whose ACLs differ between the two names.
+pub(super) async fn changed_access(
     admin: &Admin,
     from: &TopicName,
     to: &TopicName,
