@@ -5,6 +5,7 @@
 use super::client::ControllerClient;
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
+use crate::security::audit::AuditedClient;
 use keld_controller::{Command, Reply};
 use keld_tiering::METADATA_TOPIC;
 use keld_types::{ErrorCode, TopicName};
@@ -74,14 +75,19 @@ impl TopicCreator {
 
     /// Creates a topic unless its creation is in flight. The name must be valid.
     pub(crate) fn create(self: &Arc<Self>, topic: TopicName) {
+        self.create_for(topic, None);
+    }
+
+    /// Like [`Self::create`], and records the new topic as a change by `client`.
+    pub(crate) fn create_for(self: &Arc<Self>, topic: TopicName, client: Option<AuditedClient>) {
         let (partitions, replication_factor, options) = self.kind(topic.as_str());
-        self.ask(topic, partitions, replication_factor, options);
+        self.ask(topic, partitions, replication_factor, options, client);
     }
 
     /// Creates a dead-letter topic unless its creation is in flight.
     pub(crate) fn create_dead_letter_topic(self: &Arc<Self>, topic: TopicName) {
         let options = vec![(DLQ_ENABLE_CONFIG, "true".to_owned())];
-        self.ask(topic, DEFAULT.into(), DEFAULT, options);
+        self.ask(topic, DEFAULT.into(), DEFAULT, options, None);
     }
 
     fn ask(
@@ -90,6 +96,7 @@ impl TopicCreator {
         num_partitions: i32,
         replication_factor: i16,
         options: Options,
+        client: Option<AuditedClient>,
     ) {
         let configs = options.into_iter().map(|(name, value)| CreatableTopicConfig {
             name: name.into(),
@@ -103,12 +110,16 @@ impl TopicCreator {
             configs: configs.collect(),
             ..CreatableTopic::default()
         };
-        self.create_topics_from(vec![wanted]);
+        self.create_topics_from(vec![wanted], client);
     }
 
     /// Asks the controller to create `topics` in one request, skipping any topic whose creation is
-    /// already in flight.
-    pub(crate) fn create_topics_from(self: &Arc<Self>, mut topics: Vec<CreatableTopic>) {
+    /// already in flight. Each new topic is recorded as a change by `client`.
+    pub(crate) fn create_topics_from(
+        self: &Arc<Self>,
+        mut topics: Vec<CreatableTopic>,
+        client: Option<AuditedClient>,
+    ) {
         topics.retain(|topic| self.begin(&TopicName::new(&*topic.name)));
         if topics.is_empty() {
             return;
@@ -120,7 +131,15 @@ impl TopicCreator {
         let request = CreateTopicsRequest { topics, timeout_ms, ..CreateTopicsRequest::default() };
         let this = Arc::clone(self);
         let task = async move {
-            let refused = refusal(this.controller.decide(Command::CreateTopics(request)).await);
+            let reply = this.controller.decide(Command::CreateTopics(request)).await;
+            if let (Some(client), Reply::CreateTopics(response)) = (&client, &reply) {
+                for topic in response.topics.iter().filter(|topic| topic.error_code.is_none()) {
+                    let partitions = ("partitions".to_owned(), topic.num_partitions);
+                    client.changed("TOPIC", topic.name.as_str(), [partitions]);
+                }
+            }
+
+            let refused = refusal(reply);
             names.iter().for_each(|topic| this.end(topic));
             let topics = names.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
             match refused {

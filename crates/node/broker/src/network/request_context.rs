@@ -1,6 +1,6 @@
 //! The context that a handler receives with each request body.
 
-use crate::security::audit::Caller;
+use crate::security::audit::{AuditLog, AuditedClient, Caller};
 use crate::security::authorizer::{Access, on_cluster};
 use keld_net::ClientSoftware;
 use keld_security::acl::{AclOperation, Action, ResourceType};
@@ -61,6 +61,11 @@ impl RequestContext {
 
     pub(crate) fn caller(&self) -> Caller<'_> {
         Caller { principal: &self.principal, host: self.host(), api: self.api_key }
+    }
+
+    /// The client as `log` names it in a change. `None` if changes are not audited.
+    pub(crate) fn audited(&self, log: Option<&Arc<AuditLog>>) -> Option<AuditedClient> {
+        AuditedClient::new(log?, &self.caller(), self.client_id(), self.connection_id)
     }
 
     /// Authorizes an operation on a resource and logs a denial.

@@ -418,6 +418,7 @@ impl Components {
                 partitions: Arc::clone(&data_plane.partitions),
                 brokers: BrokerClient::new(Arc::clone(&base.node_context), "groups", 1),
                 topics: Arc::clone(&base.topics),
+                audit: base.audit.clone(),
             }),
             transactions: Arc::new(TransactionsApi {
                 node_context: Arc::clone(&base.node_context),
@@ -426,6 +427,7 @@ impl Components {
                 groups: Arc::clone(&coordinators.groups),
                 producer_ids: Arc::clone(&coordinators.producer_ids),
                 producer_id_usage: Arc::clone(&base.metrics.producer_ids),
+                audit: base.audit.clone(),
             }),
             share_states: Arc::clone(&coordinators.share_states),
             shares: Arc::new(SharesApi {
@@ -442,6 +444,7 @@ impl Components {
                 telemetry: Arc::clone(telemetry),
                 served: APIS.iter().map(|api| api.key).collect(),
                 encoded_topics: EncodedTopics::default(),
+                audit: base.audit.clone(),
             }),
             admin: Arc::new(AdminApi {
                 node_context: Arc::clone(&base.node_context),
@@ -463,6 +466,7 @@ impl Components {
                     producer_ids: Arc::clone(&base.metrics.producer_ids),
                 }),
                 schemas: Arc::clone(&data_plane.schemas),
+                audit: base.audit.clone(),
             }),
             quorum: Arc::new(QuorumApi {
                 node_context: Arc::clone(&base.node_context),

@@ -4,14 +4,17 @@
 //! ([`AuditLog::next`]). Overflow is counted, and the count is written to the log. If auditing is
 //! disabled there is no [`AuditLog`] and no cost.
 
+mod api_effects;
+mod audited_client;
 mod audited_request;
 mod event;
 mod log;
 mod queue;
 mod request_changes;
 
+pub(crate) use api_effects::is_change;
+pub(crate) use audited_client::AuditedClient;
 pub(crate) use audited_request::{AuditReport, AuditedRequest};
 pub(crate) use event::Caller;
 pub use log::AuditLog;
 pub use queue::{AuditBatch, AuditDestination};
-pub(crate) use request_changes::is_change;

@@ -1,15 +1,20 @@
 //! Tests of the audit events for client requests.
 
+use super::groups::{commit, found, member};
 use super::support::{Client, World};
+use super::transactions::{JOINING, Producer, find, initialize};
 use crate::node::Node;
 use crate::security::audit::AuditDestination;
 use futures_util::FutureExt as _;
+use keld_diagnostics::{StorageQuery, StorageTask};
 use keld_security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use keld_types::ErrorCode;
 use keld_wire::Str;
 use keld_wire::messages as wire;
 use keld_wire::messages::incremental_alter_configs_request as altering;
+use keld_wire::messages::write_txn_markers_request as markers;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// The audit events recorded since the last call.
 pub(super) fn told(node: &Node) -> Vec<Value> {
@@ -171,4 +176,147 @@ fn repeated_denials_and_accesses_are_audited_only_once() {
     let events = told(&world.node);
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!([&events[0]["event"], &events[0]["operation"]], ["use", "WRITE"]);
+}
+
+/// A node with one partition for each coordinator, which audits only changes.
+fn auditing_changes() -> World {
+    World::new(&[
+        OPTIONS[0],
+        ("auto.create.topics.enable", "true"),
+        ("offsets.topic.num.partitions", "1"),
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("transaction.state.log.num.partitions", "1"),
+    ])
+}
+
+/// Each new change as `API resource: attribute = new value`.
+fn changes(world: &World) -> Vec<String> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let mut lines = Vec::new();
+    for event in told(&world.node) {
+        for change in event["changes"].as_array().into_iter().flatten() {
+            let parts = [&event["api"], &event["resource"], &change["name"], &change["after"]];
+            let [api, resource, name, after] = parts.map(text);
+            lines.push(format!("{api} {resource}: {name} = {after}"));
+        }
+    }
+    lines
+}
+
+#[test]
+fn offset_resets_and_removed_members_are_audited() {
+    let world = auditing_changes();
+    let id = world.create("t", 1, &[]);
+    let leave = |member_id: &Str| wire::LeaveGroupRequest {
+        group_id: "g".into(),
+        member_id: member_id.clone(),
+        ..Default::default()
+    };
+
+    world.talk(move |env| async move {
+        let mut client = Client::connect(&env).await;
+        found(&mut client, "g").await;
+        for offset in 0..20 {
+            client.call(commit("g", "t", id, offset), 8).await;
+        }
+        Client::connect(&env).await.call(commit("g", "t", id, 99), 10).await;
+    });
+    let resets = (0..10).chain([99]).map(|it| format!("OffsetCommit g: offset of t-0 = {it}"));
+    assert_eq!(changes(&world), resets.collect::<Vec<_>>());
+
+    let removed = world.talk(move |env| async move {
+        let mut client = Client::connect(&env).await;
+        let leaving = member(&mut client, "g").await.member_id;
+        // The coordinator refuses a reset of an active group, so nothing changes.
+        client.call(commit("g", "t", id, 5), 8).await;
+        assert_eq!(client.call(leave(&leaving), 1).await.error_code, ErrorCode::NONE);
+
+        let removed = member(&mut client, "g").await.member_id;
+        let members = [removed.clone(), Str::from("absent")].map(|member_id| {
+            wire::leave_group_request::MemberIdentity { member_id, ..Default::default() }
+        });
+        let request = wire::LeaveGroupRequest { members: members.into(), ..leave(&Str::EMPTY) };
+        client.call(request, 5).await;
+        removed
+    });
+    assert_eq!(changes(&world), [format!("LeaveGroup g: member {removed} = removed")]);
+}
+
+#[test]
+fn automatic_topics_and_storage_tasks_are_audited() {
+    let world = auditing_changes();
+    world.talk(|env| async move {
+        let topic = wire::metadata_request::MetadataRequestTopic {
+            name: Some("new".into()),
+            ..Default::default()
+        };
+        let request = wire::MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
+        Client::connect(&env).await.call(request, 9).await;
+    });
+    world.run_for(Duration::from_secs(1));
+    assert_eq!(changes(&world), ["Metadata new: partitions = 1"]);
+
+    world.talk(|env| async move {
+        for query in [StorageQuery::Status, StorageQuery::Start(StorageTask::Scrub)] {
+            let resource = wire::describe_configs_request::DescribeConfigsResource {
+                resource_type: 4,
+                resource_name: "1".into(),
+                configuration_keys: Some(vec![query.to_string().into()]),
+                ..Default::default()
+            };
+            let request =
+                wire::DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+            Client::connect(&env).await.call(request, 4).await;
+        }
+    });
+    assert_eq!(changes(&world), ["DescribeConfigs 1: scrub = requested"]);
+}
+
+#[test]
+fn transactions_that_another_client_aborts_are_audited() {
+    let world = auditing_changes();
+    world.create("t", 1, &[]);
+    world.talk(|env| async move { Client::connect(&env).await.call(find(1, "a"), 4).await });
+    world.run_for(Duration::from_secs(5));
+
+    let hanging = world.talk(|env| async move {
+        let mut client = Client::connect(&env).await;
+        let mut producers = Vec::new();
+        for name in ["a", "b"] {
+            let given = client.call(initialize(name, 60_000), 5).await;
+            assert_eq!(given.error_code, ErrorCode::NONE);
+            let producer = Producer {
+                name: name.to_owned(),
+                id: given.producer_id,
+                epoch: given.producer_epoch,
+            };
+            client.call(producer.write(0, 0, "x"), JOINING).await;
+            producers.push(producer);
+        }
+        client.call(initialize("a", 60_000), 5).await;
+
+        let topic = markers::WritableTxnMarkerTopic {
+            name: "t".into(),
+            partition_indexes: vec![0],
+            ..Default::default()
+        };
+        let marker = markers::WritableTxnMarker {
+            producer_id: producers[1].id,
+            producer_epoch: producers[1].epoch,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let abort = wire::WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
+        client.call(abort, 1).await;
+        producers[1].id
+    });
+    assert_eq!(
+        changes(&world),
+        [
+            "InitProducerId a: open transaction = aborted".to_owned(),
+            format!(
+                "WriteTxnMarkers t: transaction of producer {hanging} in partition 0 = aborted"
+            ),
+        ]
+    );
 }

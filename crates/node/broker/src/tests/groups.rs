@@ -124,7 +124,7 @@ fn heartbeat(group: &str, member: &Str, generation: i32) -> HeartbeatRequest {
 }
 
 /// Obtains a member id and joins with it.
-async fn member(client: &mut Client, group: &str) -> JoinGroupResponse {
+pub(super) async fn member(client: &mut Client, group: &str) -> JoinGroupResponse {
     let refused = client.call(join(group, ""), 9).await;
     assert_eq!(refused.error_code, ErrorCode::MEMBER_ID_REQUIRED);
     assert!(refused.member_id.starts_with("test-"), "{}", refused.member_id);
@@ -133,7 +133,7 @@ async fn member(client: &mut Client, group: &str) -> JoinGroupResponse {
     joined
 }
 
-fn commit(group: &str, topic: &str, id: TopicId, offset: i64) -> OffsetCommitRequest {
+pub(super) fn commit(group: &str, topic: &str, id: TopicId, offset: i64) -> OffsetCommitRequest {
     OffsetCommitRequest {
         group_id: group.into(),
         generation_id_or_member_epoch: -1,

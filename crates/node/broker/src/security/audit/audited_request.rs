@@ -14,6 +14,10 @@ use serde_json::Value;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+/// The most resources in a controller's report. For a larger request, the forwarding broker takes
+/// the old values from its own metadata.
+const REPORTED_MAX: usize = 10_000;
+
 /// A client request that changes cluster state. The node that received the request holds it until
 /// it has written the result to the audit log.
 #[derive(Debug)]
@@ -83,10 +87,10 @@ pub(crate) struct AuditReport {
 
 impl AuditReport {
     /// Starts an audit report from an encoded request, including its header. Returns `None` if the
-    /// request changes nothing.
+    /// request changes nothing, or names too many resources.
     pub(crate) fn begin(image: &ClusterImage, request: Bytes) -> Option<Self> {
         let (preamble, request, _) = parse_request(request).ok()?;
-        let changes = Changes::of(image, &request)?;
+        let changes = Changes::of(image, &request).filter(|it| it.count() <= REPORTED_MAX)?;
         Some(Self { api: preamble.api_key, version: preamble.version(), changes })
     }
 
@@ -94,6 +98,6 @@ impl AuditReport {
     /// it as JSON.
     pub(crate) fn end(self, answer: &Bytes) -> Option<Bytes> {
         let (_, response, _) = parse_response(answer.clone(), self.api, self.version).ok()?;
-        Some(Value::Array(self.changes.events(&response)).to_string().into())
+        Some(Value::Array(self.changes.events(&response).collect()).to_string().into())
     }
 }

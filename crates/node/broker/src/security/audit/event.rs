@@ -8,10 +8,53 @@ use std::net::IpAddr;
 /// One audit event as JSON. Null fields are omitted.
 pub(crate) type Event = Value;
 
+/// The memory for the attributes that one request changes. A request can make the description repeat
+/// a long name or an old value for each of its items.
+const CHANGES_BYTES_MAX: usize = 32 << 20;
+
+/// The memory of a small JSON object, besides its text.
+const OBJECT_BYTES: usize = 768;
+
 /// The principal, host and API of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller<'a> {
     pub(crate) principal: &'a Principal,
     pub(crate) host: IpAddr,
     pub(crate) api: ApiKey,
+}
+
+/// Bounds the memory of the `changes` in the events of one request.
+#[derive(Default)]
+pub(super) struct ChangeBudget {
+    used_bytes: usize,
+}
+
+impl ChangeBudget {
+    /// Returns the first `changes` that fit, and whether any are left out.
+    pub(super) fn take(&mut self, changes: impl IntoIterator<Item = Value>) -> (Vec<Value>, bool) {
+        let mut kept = Vec::new();
+        for change in changes {
+            if self.used_bytes >= CHANGES_BYTES_MAX {
+                return (kept, true);
+            }
+            self.used_bytes += OBJECT_BYTES + change.to_string().len();
+            kept.push(change);
+        }
+        (kept, false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_changes_of_a_request_share_one_budget() {
+        let mut budget = ChangeBudget::default();
+        assert_eq!(budget.take([Value::Null]), (vec![Value::Null], false));
+
+        let (kept, is_truncated) = budget.take(std::iter::repeat(Value::Null));
+        assert!(is_truncated && (40_000..50_000).contains(&kept.len()), "{}", kept.len());
+        assert_eq!(budget.take([Value::Null]), (Vec::new(), true));
+    }
 }

@@ -3,9 +3,9 @@
 mod http_events;
 mod stored_definitions;
 
+use super::api_effects::is_change;
 use super::event::{Caller, Event};
 use super::queue::{AuditBatch, AuditDestination, AuditQueue};
-use super::request_changes::is_change;
 use crate::common::node_context::NodeContext;
 use bytes::Bytes;
 use keld_config::AuditConfig;
@@ -83,6 +83,18 @@ impl AuditLog {
         self.config.changes && is_change(api)
     }
 
+    /// Whether `keld.audit.events` has `changes`.
+    pub(super) fn audits_changes(&self) -> bool {
+        self.config.changes
+    }
+
+    /// Counts an occurrence of `what`. Returns whether it is among the first `count_max` of the
+    /// current deduplication interval.
+    pub(super) fn is_among_first(&self, count_max: usize, what: impl Hash) -> bool {
+        let now = self.node_context.env.clock.monotonic();
+        (0..count_max).any(|occurrence| self.seen.is_new((&what, occurrence), now))
+    }
+
     /// Whether operations that the ACLs allow, such as reads and writes, are also written to the
     /// audit log.
     pub(crate) fn audits_uses(&self) -> bool {
@@ -144,7 +156,12 @@ impl AuditLog {
 
     /// Writes the audit events in `results`, which describe the outcome of a request that changes
     /// cluster state.
-    pub(crate) fn changed(&self, who: &Caller<'_>, client_id: &str, results: Vec<Event>) {
+    pub(crate) fn changed(
+        &self,
+        who: &Caller<'_>,
+        client_id: &str,
+        results: impl IntoIterator<Item = Event>,
+    ) {
         let client_id = json!({ "client_id": (!client_id.is_empty()).then_some(client_id) });
         for result in results {
             self.record("change", [caller_fields(who), client_id.clone(), result]);

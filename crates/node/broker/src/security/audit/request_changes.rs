@@ -3,7 +3,7 @@
 //! [`Changes::of`] inspects the request before it runs, and [`Changes::events`] inspects the
 //! response. Secrets are redacted.
 
-use super::event::Event;
+use super::event::{ChangeBudget, Event};
 use keld_config::describe_configs::is_secret;
 use keld_config::{Scope, definition};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource, ConfigResourceType, QuotaEntity};
@@ -11,45 +11,12 @@ use keld_security::acl::{Acl, AclFilter};
 use keld_security::sasl::scram::ScramHash;
 use keld_types::{ErrorCode, TopicId, TopicName};
 use keld_wire::messages::{AlterClientQuotasRequest, alter_partition_reassignments_request};
-use keld_wire::{ApiKey, Request, Response, Str};
+use keld_wire::{Request, Response, Str};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The text that replaces a secret value in the audit log.
 const HIDDEN: &str = "[hidden]";
-
-/// Whether requests of this API change cluster state and are audited as changes. Requests between
-/// nodes and group membership requests are not.
-pub(crate) const fn is_change(key: ApiKey) -> bool {
-    matches!(
-        key,
-        ApiKey::CreateTopics
-            | ApiKey::DeleteTopics
-            | ApiKey::CreatePartitions
-            | ApiKey::CreateAcls
-            | ApiKey::DeleteAcls
-            | ApiKey::AlterClientQuotas
-            | ApiKey::AlterUserScramCredentials
-            | ApiKey::AlterConfigs
-            | ApiKey::IncrementalAlterConfigs
-            | ApiKey::ElectLeaders
-            | ApiKey::AlterPartitionReassignments
-            | ApiKey::UpdateFeatures
-            | ApiKey::UnregisterBroker
-            | ApiKey::UnregisterController
-            | ApiKey::AddRaftVoter
-            | ApiKey::RemoveRaftVoter
-            | ApiKey::DeleteRecords
-            | ApiKey::DeleteGroups
-            | ApiKey::OffsetDelete
-            | ApiKey::AlterReplicaLogDirs
-            | ApiKey::AlterShareGroupOffsets
-            | ApiKey::DeleteShareGroupOffsets
-            | ApiKey::CreateDelegationToken
-            | ApiKey::RenewDelegationToken
-            | ApiKey::ExpireDelegationToken
-    )
-}
 
 /// One resource, such as a topic, that a request asks to change, as described in the audit log.
 #[derive(Debug)]
@@ -59,6 +26,22 @@ struct ChangedResource {
     /// The resource's changed attributes, such as its configs. Each has its name, old value and new
     /// value.
     values: Vec<Value>,
+    /// Whether `values` lacks some, because the request has too many.
+    is_truncated: bool,
+}
+
+/// Collects the resources of a request.
+#[derive(Default)]
+struct Resources {
+    items: Vec<ChangedResource>,
+    budget: ChangeBudget,
+}
+
+impl Resources {
+    fn add(&mut self, kind: &'static str, name: String, values: impl IntoIterator<Item = Value>) {
+        let (values, is_truncated) = self.budget.take(values);
+        self.items.push(ChangedResource { kind, name, values, is_truncated });
+    }
 }
 
 /// The changes to cluster state that a request asks for, as described in the audit log.
@@ -107,6 +90,7 @@ fn result(item: ChangedResource, code: ErrorCode) -> Event {
         "allowed": !is_refused,
         "error": (!code.is_none()).then(|| code.to_string()),
         "changes": (!item.values.is_empty()).then_some(item.values),
+        "truncated": item.is_truncated.then_some(true),
     })
 }
 
@@ -114,21 +98,19 @@ impl Changes {
     /// Lists the changes that a request asks for, with the old values taken from the current
     /// metadata. Returns `None` for read-only and validate-only requests.
     pub(crate) fn of(image: &ClusterImage, request: &Request) -> Option<Self> {
-        let mut items = Vec::new();
-        let mut add =
-            |kind, name: String, values| items.push(ChangedResource { kind, name, values });
+        let mut all = Resources::default();
         match request {
             Request::CreateTopics(asked) if !asked.validate_only => {
                 for topic in &asked.topics {
                     let options = topic.configs.iter().map(|option| {
                         config_change(Scope::Topic, &option.name, None, option.value.as_deref())
                     });
-                    let mut values = match topic.num_partitions {
+                    let partitions = match topic.num_partitions {
                         count @ 1.. => vec![value("partitions", Value::Null, count)],
                         _default => Vec::new(),
                     };
-                    values.extend(options);
-                    add("TOPIC", topic.name.to_string(), values);
+                    let values = partitions.into_iter().chain(options);
+                    all.add("TOPIC", topic.name.to_string(), values);
                 }
             }
             Request::DeleteTopics(asked) => {
@@ -139,14 +121,16 @@ impl Changes {
                     let name = topic.name.clone().or_else(name);
                     name.unwrap_or_else(|| topic.topic_id.to_string().into())
                 });
-                by_name.chain(stated).for_each(|name| add("TOPIC", name.to_string(), Vec::new()));
+                by_name
+                    .chain(stated)
+                    .for_each(|name| all.add("TOPIC", name.to_string(), Vec::new()));
             }
             Request::CreatePartitions(asked) if !asked.validate_only => {
                 for topic in &asked.topics {
                     let known = image.topic(&TopicName::new(&*topic.name));
                     let before = known.map(|known| known.partitions.len());
                     let values = vec![value("partitions", before, topic.count)];
-                    add("TOPIC", topic.name.to_string(), values);
+                    all.add("TOPIC", topic.name.to_string(), values);
                 }
             }
             Request::AlterConfigs(asked) if !asked.validate_only => {
@@ -161,7 +145,7 @@ impl Changes {
                         let before = before.get(name).map(String::as_str);
                         (before != after).then(|| config_change(scope, name, before, after))
                     });
-                    add(kind, resource.resource_name.to_string(), values.collect());
+                    all.add(kind, resource.resource_name.to_string(), values);
                 }
             }
             Request::IncrementalAlterConfigs(asked) if !asked.validate_only => {
@@ -181,26 +165,24 @@ impl Changes {
                         };
                         config_change(scope, &option.name, before, after.as_deref())
                     });
-                    add(kind, resource.resource_name.to_string(), values.collect());
+                    all.add(kind, resource.resource_name.to_string(), values);
                 }
             }
             Request::CreateAcls(asked) => {
                 for creation in &asked.creations {
                     let after = Acl::from_creation(creation).ok().map(|acl| acl.to_string());
                     let name = creation.resource_name.to_string();
-                    add("ACL", name, vec![value("acl", Value::Null, after)]);
+                    all.add("ACL", name, vec![value("acl", Value::Null, after)]);
                 }
             }
             Request::DeleteAcls(asked) => {
                 for filter in &asked.filters {
                     let filter = AclFilter::from_deletion(filter).and_then(|filter| filter.name);
-                    add("ACL", filter.unwrap_or_else(|| "*".to_owned()), Vec::new());
+                    all.add("ACL", filter.unwrap_or_else(|| "*".to_owned()), Vec::new());
                 }
             }
             Request::AlterClientQuotas(asked) if !asked.validate_only => {
-                quotas(image, asked).into_iter().for_each(|(name, values)| {
-                    add("QUOTA", name, values);
-                });
+                add_quotas(&mut all, image, asked);
             }
             Request::AlterUserScramCredentials(asked) => {
                 let deleted = asked.deletions.iter().map(|it| (&it.name, it.mechanism, None));
@@ -211,27 +193,27 @@ impl Changes {
                     let name = ScramHash::of_id(mechanism)
                         .map_or("unknown mechanism", ScramHash::mechanism);
                     let values = vec![value(name, is_known.then_some(HIDDEN), after)];
-                    add("USER", user.to_string(), values);
+                    all.add("USER", user.to_string(), values);
                 }
             }
             Request::AlterPartitionReassignments(asked) => {
                 for topic in &asked.topics {
                     let name = TopicName::new(&*topic.name);
                     let values = topic.partitions.iter().map(|one| replicas(image, &name, one));
-                    add("TOPIC", topic.name.to_string(), values.collect());
+                    all.add("TOPIC", topic.name.to_string(), values);
                 }
             }
             Request::UpdateFeatures(asked) if !asked.validate_only => {
                 for update in &asked.feature_updates {
                     let before = image.features.level(&update.feature);
                     let values = vec![value("level", before, update.max_version_level)];
-                    add("FEATURE", update.feature.to_string(), values);
+                    all.add("FEATURE", update.feature.to_string(), values);
                 }
             }
             Request::ElectLeaders(asked) => match &asked.topic_partitions {
-                None => add("TOPIC", "*".to_owned(), Vec::new()),
+                None => all.add("TOPIC", "*".to_owned(), Vec::new()),
                 Some(topics) => {
-                    topics.iter().for_each(|it| add("TOPIC", it.topic.to_string(), Vec::new()));
+                    topics.iter().for_each(|it| all.add("TOPIC", it.topic.to_string(), Vec::new()));
                 }
             },
             Request::DeleteRecords(asked) => {
@@ -240,17 +222,17 @@ impl Changes {
                         let name = format!("start of partition {}", one.partition_index);
                         value(name, Value::Null, one.offset)
                     });
-                    add("TOPIC", topic.name.to_string(), values.collect());
+                    all.add("TOPIC", topic.name.to_string(), values);
                 }
             }
             Request::DeleteGroups(asked) => {
                 let groups = asked.groups_names.iter();
-                groups.for_each(|group| add("GROUP", group.to_string(), Vec::new()));
+                groups.for_each(|group| all.add("GROUP", group.to_string(), Vec::new()));
             }
             Request::OffsetDelete(asked) => {
                 let topics: Vec<&str> = asked.topics.iter().map(|it| &*it.name).collect();
                 let values = vec![value("topics with offsets", topics, Value::Null)];
-                add("GROUP", asked.group_id.to_string(), values);
+                all.add("GROUP", asked.group_id.to_string(), values);
             }
             Request::AlterShareGroupOffsets(asked) => {
                 let topics = asked.topics.iter();
@@ -260,12 +242,12 @@ impl Changes {
                     let name = format!("start of {}-{}", topic.topic_name, one.partition_index);
                     value(name, Value::Null, one.start_offset)
                 });
-                add("GROUP", asked.group_id.to_string(), values.collect());
+                all.add("GROUP", asked.group_id.to_string(), values);
             }
             Request::DeleteShareGroupOffsets(asked) => {
                 let topics: Vec<&str> = asked.topics.iter().map(|it| &*it.topic_name).collect();
                 let values = vec![value("topics with offsets", topics, Value::Null)];
-                add("GROUP", asked.group_id.to_string(), values);
+                all.add("GROUP", asked.group_id.to_string(), values);
             }
             Request::AlterReplicaLogDirs(asked) => {
                 for (dir, topic) in
@@ -274,46 +256,51 @@ impl Changes {
                     let values = topic.partitions.iter().map(|index| {
                         value(format!("directory of partition {index}"), Value::Null, &*dir.path)
                     });
-                    add("TOPIC", topic.name.to_string(), values.collect());
+                    all.add("TOPIC", topic.name.to_string(), values);
                 }
             }
             Request::UnregisterBroker(asked) => {
-                add("BROKER", asked.broker_id.to_string(), Vec::new());
+                all.add("BROKER", asked.broker_id.to_string(), Vec::new());
             }
             Request::UnregisterController(asked) => {
-                add("CONTROLLER", asked.controller_id.to_string(), Vec::new());
+                all.add("CONTROLLER", asked.controller_id.to_string(), Vec::new());
             }
             Request::AddRaftVoter(asked) => {
-                add("VOTER", asked.voter_id.to_string(), Vec::new());
+                all.add("VOTER", asked.voter_id.to_string(), Vec::new());
             }
             Request::RemoveRaftVoter(asked) => {
-                add("VOTER", asked.voter_id.to_string(), Vec::new());
+                all.add("VOTER", asked.voter_id.to_string(), Vec::new());
             }
             Request::CreateDelegationToken(asked) => {
                 let owner = asked.owner_principal_name.as_deref().unwrap_or_default();
-                add("DELEGATION_TOKEN", owner.to_owned(), Vec::new());
+                all.add("DELEGATION_TOKEN", owner.to_owned(), Vec::new());
             }
             Request::RenewDelegationToken(_) | Request::ExpireDelegationToken(_) => {
-                add("DELEGATION_TOKEN", String::new(), Vec::new());
+                all.add("DELEGATION_TOKEN", String::new(), Vec::new());
             }
             _only_asks => return None,
         }
-        Some(Self(items))
+        Some(Self(all.items))
+    }
+
+    /// The number of resources that the request names.
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
     }
 
     /// Builds one audit event for each resource that the request asked to change, with its result
     /// taken from `response`.
-    pub(crate) fn events(self, response: &Response) -> Vec<Event> {
+    pub(crate) fn events(self, response: &Response) -> Box<dyn Iterator<Item = Event>> {
         if let Response::DeleteAcls(answer) = response {
-            return self.deleted_acls(answer);
+            return Box::new(self.deleted_acls(answer).into_iter());
         }
         let outcomes = outcomes(response);
         let items = self.0.into_iter().enumerate();
-        let events = items.map(|(place, item)| {
+        let events = items.map(move |(place, item)| {
             let code = outcomes.of(place, &item.name);
             result(item, code)
         });
-        events.collect()
+        Box::new(events)
     }
 
     /// Builds the audit events for DeleteAcls from its response, because only the response lists
@@ -329,7 +316,8 @@ impl Changes {
                 let before = Acl::from_deleted(deleted).map(|acl| acl.to_string());
                 let values = vec![value("acl", before, Value::Null)];
                 let name = deleted.resource_name.to_string();
-                result(ChangedResource { kind: "ACL", name, values }, deleted.error_code)
+                let item = ChangedResource { kind: "ACL", name, values, is_truncated: false };
+                result(item, deleted.error_code)
             }));
         }
         events
@@ -386,8 +374,8 @@ fn entity_name<'a>(parts: impl Iterator<Item = (&'a Str, Option<&'a Str>)>) -> S
     parts.collect::<Vec<_>>().join(", ")
 }
 
-fn quotas(image: &ClusterImage, asked: &AlterClientQuotasRequest) -> Vec<(String, Vec<Value>)> {
-    let entries = asked.entries.iter().map(|entry| {
+fn add_quotas(all: &mut Resources, image: &ClusterImage, asked: &AlterClientQuotasRequest) {
+    for entry in &asked.entries {
         let pairs = entry.entity.iter();
         let pairs = pairs.map(|it| {
             (it.entity_type.to_string(), it.entity_name.as_ref().map(ToString::to_string))
@@ -398,9 +386,8 @@ fn quotas(image: &ClusterImage, asked: &AlterClientQuotasRequest) -> Vec<(String
             value(&*change.key, before, (!change.remove).then_some(change.value))
         });
         let parts = entry.entity.iter().map(|it| (&it.entity_type, it.entity_name.as_ref()));
-        (entity_name(parts), values.collect())
-    });
-    entries.collect()
+        all.add("QUOTA", entity_name(parts), values);
+    }
 }
 
 fn replicas(

@@ -12,7 +12,7 @@ use keld_config::GROUP_COUNT_QUERY;
 use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{
     DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse, ErasureStatus,
-    StorageQuery,
+    StorageQuery, StorageTask,
 };
 use keld_links::{LinkQuery, LinkResponse};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
@@ -74,11 +74,17 @@ pub(crate) fn handle(
         }
         if let Some(query) = CatalogQuery::parse(name) {
             let is_allowed = context.authorize_cluster(AclOperation::Alter);
+            if is_allowed {
+                audit_task(api, context, catalog_task(&query));
+            }
             return catalog_query(api, is_allowed.then_some(query), name.to_owned(), request);
         }
         if let Some(query) = StorageQuery::parse(name) {
             let may_start = matches!(query, StorageQuery::Start(_))
                 && context.authorize_cluster(AclOperation::Alter);
+            if may_start {
+                audit_task(api, context, storage_task(&query));
+            }
             let name = name.to_owned();
             let response = Arc::clone(&api.storage).answer(query, may_start);
             return Reply::later(async move {
@@ -124,6 +130,41 @@ pub(crate) fn handle(
     });
     let results = results.collect();
     DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() }.into()
+}
+
+/// Records that a query asks this broker to run `task`.
+fn audit_task(api: &AdminApi, context: &RequestContext, task: Option<String>) {
+    let Some(task) = task else { return };
+    let Some(client) = context.audited(api.audit.as_ref()) else { return };
+    let broker = api.node_context.config().node_id.to_string();
+    client.changed("BROKER", &broker, [(task, "requested")]);
+}
+
+/// The task that a storage query starts. `None` if it only reads.
+fn storage_task(query: &StorageQuery) -> Option<String> {
+    match query {
+        StorageQuery::Start(StorageTask::Scrub) => Some("scrub".to_owned()),
+        StorageQuery::Start(StorageTask::Compact(topic)) => Some(format!("compaction of {topic}")),
+        StorageQuery::Status | StorageQuery::Progress(_) => None,
+    }
+}
+
+/// The task that a catalog query starts. `None` if it only reads.
+fn catalog_task(query: &CatalogQuery) -> Option<String> {
+    let task = match query {
+        CatalogQuery::Flush => "catalog update",
+        CatalogQuery::Upload => "upload of tiered partitions",
+        CatalogQuery::TakeOver => "takeover of the object store",
+        CatalogQuery::Adoptions { retry: true } => "retry of failed restores",
+        CatalogQuery::Adoptions { retry: false }
+        | CatalogQuery::Offsets
+        | CatalogQuery::Commits(_)
+        | CatalogQuery::Sources
+        | CatalogQuery::Versions(_)
+        | CatalogQuery::Plan(_)
+        | CatalogQuery::CheckOwner => return None,
+    };
+    Some(task.to_owned())
 }
 
 /// Answers a cluster link query that is encoded as a config key in a DescribeConfigs request. The

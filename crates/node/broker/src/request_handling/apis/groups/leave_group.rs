@@ -26,12 +26,30 @@ pub(crate) fn handle(
     let asked = api.groups.ask(&request.group_id, |shard, token, now| {
         shard.leave_group(&request.group_id, &request.members, token, now)
     });
-    match asked {
-        ShardReply::Now(reply) => response(reply, version).into(),
-        later @ ShardReply::Later(_) => {
-            Reply::later(async move { response(later.reply().await, version) })
+
+    let audit = api.audit.as_ref().filter(|_| removes_others(&request, context.client_id()));
+    let client = context.audited(audit);
+    let respond = move |reply: GroupReply| {
+        if let (Some(client), GroupReply::LeaveGroup(left)) = (&client, &reply) {
+            let removed = left.members.iter().filter(|member| member.error_code.is_none());
+            let removed = removed.map(|member| {
+                let id = member.group_instance_id.as_ref().unwrap_or(&member.member_id);
+                (format!("member {id}"), "removed")
+            });
+            client.changed("GROUP", request.group_id.as_str(), removed);
         }
+        response(reply, version)
+    };
+    match asked {
+        ShardReply::Now(reply) => respond(reply).into(),
+        later @ ShardReply::Later(_) => Reply::later(async move { respond(later.reply().await) }),
     }
+}
+
+/// A consumer leaves alone, and the coordinator has formed its member ID from its client ID.
+fn removes_others(request: &LeaveGroupRequest, client_id: &str) -> bool {
+    let [member] = &request.members[..] else { return true };
+    !member.member_id.as_str().strip_prefix(client_id).is_some_and(|rest| rest.starts_with('-'))
 }
 
 fn response(reply: GroupReply, version: i16) -> LeaveGroupResponse {

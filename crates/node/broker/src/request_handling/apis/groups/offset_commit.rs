@@ -4,6 +4,7 @@ use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
+use crate::security::audit::AuditedClient;
 use keld_coordinator::Reply as GroupReply;
 use keld_metadata::ClusterImage;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicName};
@@ -12,6 +13,7 @@ use keld_wire::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use keld_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The first OffsetCommit version that identifies topics by id.
@@ -39,13 +41,46 @@ pub(crate) fn handle(
     let asked = api.groups.ask(&request.group_id, |shard, token, now| {
         shard.commit_offsets(&request, &group_context, token, now)
     });
-    match asked {
-        ShardReply::Now(reply) => refused.merge(reply, &request.topics).into(),
-        later @ ShardReply::Later(_) => {
-            let topics = request.topics;
-            Reply::later(async move { refused.merge(later.reply().await, &topics) })
+
+    // An offset reset is a commit by a client that is not a member of the group.
+    let audit = api.audit.as_ref().filter(|_| request.generation_id_or_member_epoch < 0);
+    let client = context.audited(audit);
+    let respond = move |reply: GroupReply| {
+        if let (Some(client), GroupReply::OffsetCommit(response)) = (&client, &reply) {
+            audit_reset(client, &request, response);
         }
+        refused.merge(reply, &request.topics)
+    };
+    match asked {
+        ShardReply::Now(reply) => respond(reply).into(),
+        later @ ShardReply::Later(_) => Reply::later(async move { respond(later.reply().await) }),
     }
+}
+
+/// Records the offsets of `request` that the coordinator has stored.
+#[cold]
+fn audit_reset(
+    client: &AuditedClient,
+    request: &OffsetCommitRequest,
+    response: &OffsetCommitResponse,
+) {
+    let mut stored = BTreeSet::new();
+    for topic in &response.topics {
+        let accepted = topic.partitions.iter().filter(|it| it.error_code.is_none());
+        stored.extend(accepted.map(|it| (topic.name.as_str(), it.partition_index)));
+    }
+    if stored.is_empty() || !client.records_commit(request.group_id.as_str()) {
+        return;
+    }
+
+    let offsets = request.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(move |it| ((topic.name.as_str(), it.partition_index), it.committed_offset))
+    });
+    let offsets = offsets.filter(|(partition, _)| stored.contains(partition));
+    let named =
+        offsets.map(|((topic, index), offset)| (format!("offset of {topic}-{index}"), offset));
+    client.changed("GROUP", request.group_id.as_str(), named);
 }
 
 /// Resolves the name and id of a topic in an OffsetCommit request, and keeps only its partitions

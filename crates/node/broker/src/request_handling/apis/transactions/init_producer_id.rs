@@ -4,7 +4,7 @@ use super::{TransactionsApi, fenced_as};
 use crate::data_plane::producer_id_usage::Requester;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
-use keld_coordinator::{Initialize, NEVER_MS, Producer, TransactionReply};
+use keld_coordinator::{Initialize, NEVER_MS, Producer, TransactionReply, TransactionStatus};
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};
 use keld_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use std::sync::Arc;
@@ -46,6 +46,18 @@ pub(crate) fn handle(
         id: ProducerId::new(request.producer_id),
         epoch: ProducerEpoch::new(request.producer_epoch),
     };
+
+    // A new producer aborts the open transaction of its predecessor. Admin clients use that.
+    let is_open = || {
+        let info = api.transactions.describe(transactional_id).ok().flatten();
+        info.is_some_and(|info| matches!(info.status, TransactionStatus::Ongoing))
+    };
+    let audit = api.audit.as_ref().filter(|_| known == Producer::NONE && is_open());
+    if let Some(client) = context.audited(audit) {
+        let change = ("open transaction".to_owned(), "aborted");
+        client.changed("TRANSACTIONAL_ID", transactional_id.as_str(), [change]);
+    }
+
     let request = Initialize {
         transactional_id: TransactionalId::new(&**transactional_id),
         timeout_ms: if request.enable2_pc { NEVER_MS } else { request.transaction_timeout_ms },

@@ -4,8 +4,10 @@
 use super::TransactionsApi;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
+use crate::security::audit::AuditedClient;
 use futures_util::future::join_all;
 use keld_replication::TransactionMarker;
+use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use keld_types::{PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition};
 use keld_wire::messages::write_txn_markers_request::WritableTxnMarker;
 use keld_wire::messages::write_txn_markers_response::{
@@ -20,12 +22,14 @@ const OWN_EPOCH: i8 = 2;
 
 pub(crate) fn handle(
     api: &Arc<TransactionsApi>,
-    _context: &RequestContext,
+    context: &RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> Reply {
+    let audit = api.audit.as_ref().filter(|_| !is_coordinator(api, context));
+    let client = context.audited(audit);
     let api = Arc::clone(api);
     Reply::later(async move {
-        let markers = request.markers.into_iter().map(|marker| write(&api, marker));
+        let markers = request.markers.into_iter().map(|it| write(&api, it, client.as_ref()));
         WriteTxnMarkersResponse {
             markers: join_all(markers).await,
             ..WriteTxnMarkersResponse::default()
@@ -33,7 +37,21 @@ pub(crate) fn handle(
     })
 }
 
-async fn write(api: &TransactionsApi, asked: WritableTxnMarker) -> WritableTxnMarkerResult {
+/// Whether the request comes from a transaction coordinator of Keld or Kafka. Any client can choose
+/// such a client ID, so the sender must also connect as a node does.
+fn is_coordinator(api: &TransactionsApi, context: &RequestContext) -> bool {
+    let client_id = context.client_id();
+    client_id.starts_with("broker-")
+        && (client_id.ends_with("-transactions") || client_id.ends_with("-txn-marker-sender"))
+        && *context.listener == *api.node_context.config().inter_broker_listener_name.as_str()
+        && context.permits(AclOperation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+}
+
+async fn write(
+    api: &TransactionsApi,
+    asked: WritableTxnMarker,
+    client: Option<&AuditedClient>,
+) -> WritableTxnMarkerResult {
     let marker = TransactionMarker {
         producer_id: ProducerId::new(asked.producer_id),
         producer_epoch: ProducerEpoch::new(asked.producer_epoch),
@@ -48,6 +66,17 @@ async fn write(api: &TransactionsApi, asked: WritableTxnMarker) -> WritableTxnMa
     });
     // The results are in request order.
     let written = api.markers.write_here(marker, partitions.collect()).await;
+    if let Some(client) = client {
+        let outcome = if asked.transaction_result { "committed" } else { "aborted" };
+        for (partition, ..) in written.iter().filter(|(_, code, _)| code.is_none()) {
+            let name = format!(
+                "transaction of producer {} in partition {}",
+                asked.producer_id, partition.partition
+            );
+            client.changed("TOPIC", partition.topic.as_str(), [(name, outcome)]);
+        }
+    }
+
     let mut written = written.into_iter();
     let topics = asked.topics.into_iter().map(|topic| {
         let partitions = written.by_ref().take(topic.partition_indexes.len());

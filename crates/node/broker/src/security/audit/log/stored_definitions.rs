@@ -32,7 +32,8 @@ impl AuditLog {
             events.collect::<Option<Vec<_>>>()
         });
         let unreadable = || vec![event("TOPIC", topic.as_str(), "records", "written")];
-        let events = described.map_or_else(unreadable, |all| all.into_iter().flatten().collect());
+        let events: Vec<Event> =
+            described.map_or_else(unreadable, |all| all.into_iter().flatten().collect());
         self.changed(who, client_id, events);
     }
 }

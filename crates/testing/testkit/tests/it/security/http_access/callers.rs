@@ -24,6 +24,7 @@ fn permissions_and_audit_events_follow_the_user() {
     hidden_topics_are_not_taken_for_absent(&node);
     wildcards_do_not_cover_protected_topics(&node);
     pipes_and_schemas_are_audited(&node);
+    an_offset_reset_is_audited(&node);
     assert_eq!(["payroll", "report"].map(|name| may_drop_table(&node, name)), [false, true]);
 }
 
@@ -206,4 +207,14 @@ fn pipes_and_schemas_are_audited(node: &HttpNode) {
     }
     let events = std::fs::read_to_string(node.audit_file()).expect("the audit log");
     assert!(!events.contains(token), "{events}");
+}
+
+fn an_offset_reset_is_audited(node: &HttpNode) {
+    node.run(&["acl", "add", "anna", "all", "-g", "billing"]);
+    let reset = ["group", "reset", "billing", "orders", "--to", "earliest", "--execute"];
+    let (is_good, output) = run_as(node, "anna", &reset);
+    assert!(is_good, "{output}");
+    let event = json!({ "event": "change", "principal": "User:anna", "api": "OffsetCommit",
+        "resource": "billing", "changes": [{ "name": "offset of orders-0", "after": 0 }] });
+    await_audit_event(node, &event);
 }
