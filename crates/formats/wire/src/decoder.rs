@@ -57,6 +57,13 @@ impl Decoder {
         Self { bytes, position: 0, base: 0, budget }
     }
 
+    /// Lowers the memory budget for array elements to `bytes_max`. Returns whether it was higher.
+    pub fn limit_elements(&mut self, bytes_max: usize) -> bool {
+        let was_higher = self.budget > bytes_max;
+        self.budget = self.budget.min(bytes_max);
+        was_higher
+    }
+
     /// The number of bytes left.
     pub fn remaining(&self) -> usize {
         self.bytes.len() - self.position

@@ -17,6 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Kafka's limit on the metadata records that one request may generate.
 const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
+/// The most ACLs that a DeleteAcls response lists. Each filter lists all that it matches, also those
+/// that another filter matched.
+const MATCHES_MAX: usize = 10 * RECORDS_PER_REQUEST_MAX;
+
 fn too_many() -> Decision {
     let why = "Unable to perform excessively large batch operation.";
     Decision::refused(ApiError::new(ErrorCode::POLICY_VIOLATION, why))
@@ -79,7 +83,11 @@ impl Controller {
             .collect();
         let mut gone: BTreeSet<Uuid> = BTreeSet::new();
         let mut filter_results = Vec::with_capacity(request.filters.len());
+        let mut match_count = 0;
         for asked in &request.filters {
+            if match_count > MATCHES_MAX {
+                return too_many();
+            }
             let Some(filter) = AclFilter::from_deletion(asked) else {
                 filter_results.push(DeleteAclsFilterResult {
                     error_code: ErrorCode::INVALID_REQUEST,
@@ -91,6 +99,7 @@ impl Controller {
             let chosen = known.iter().filter(|(acl, _)| filter.matches(acl));
             let matching_acls = chosen.map(|(acl, id)| {
                 gone.insert(*id);
+                match_count += 1;
                 deleted(acl)
             });
             filter_results.push(DeleteAclsFilterResult {

@@ -52,8 +52,9 @@ impl Controller {
         image: &ClusterImage,
         request: &IncrementalAlterConfigsRequest,
     ) -> Decision {
-        let keys: Vec<_> =
+        let mut keys: Vec<_> =
             request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
+        keys.sort_unstable();
         let mut records = Vec::new();
         let mut response = IncrementalAlterConfigsResponse::default();
         for resource in &request.resources {
@@ -98,8 +99,9 @@ impl Controller {
         image: &ClusterImage,
         request: &AlterConfigsRequest,
     ) -> Decision {
-        let keys: Vec<_> =
+        let mut keys: Vec<_> =
             request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
+        keys.sort_unstable();
         let mut records = Vec::new();
         let mut response = AlterConfigsResponse::default();
         for resource in &request.resources {
@@ -501,8 +503,9 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-fn once(keys: &[(i8, Str)], key: &(i8, Str)) -> Result<(), ApiError> {
-    if keys.iter().filter(|other| *other == key).count() > 1 {
+fn once(sorted_keys: &[(i8, Str)], key: &(i8, Str)) -> Result<(), ApiError> {
+    let first = sorted_keys.partition_point(|other| other < key);
+    if sorted_keys.get(first + 1) == Some(key) {
         return Err(invalid_request("Each resource must appear at most once."));
     }
     Ok(())

@@ -9,7 +9,7 @@ use keld_config::{BrokerLayers, NodeConfig};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 use keld_types::{BrokerId, ClusterId, ErrorCode, TopicName};
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Kafka's default broker session timeout, used if the node's configuration is invalid.
@@ -24,12 +24,22 @@ pub struct Controller {
     pub(crate) layers: BrokerLayers,
     /// The node's parsed static configuration, or `None` if that is invalid.
     own_config: Option<Arc<NodeConfig>>,
+    /// The latest result of [`Self::node_config`]. Each resource of a request needs it, and parsing
+    /// all options for each would let one request stall the controller.
+    dynamic_config: Arc<Mutex<Option<DynamicConfig>>>,
     /// Broker heartbeat sessions.
     pub(crate) sessions: BrokerSessions,
     /// The reports in the brokers' latest heartbeats.
     pub(crate) reports: BrokerReports,
     /// The schedule of the controller's periodic tasks, such as preferred leader election.
     pub(crate) periodic: PeriodicTasks,
+}
+
+/// The node's parsed configuration under the cluster-wide and its own dynamic configs.
+#[derive(Debug)]
+struct DynamicConfig {
+    overrides: [Option<Arc<ConfigMap>>; 2],
+    parsed: Arc<NodeConfig>,
 }
 
 impl Controller {
@@ -46,6 +56,7 @@ impl Controller {
             node_id,
             layers,
             own_config,
+            dynamic_config: Arc::default(),
             sessions: BrokerSessions::new(session),
             reports: BrokerReports::default(),
             periodic,
@@ -85,6 +96,19 @@ impl Controller {
 
     /// The node's parsed configuration, including the image's dynamic configs.
     pub(crate) fn node_config(&self, image: &ClusterImage) -> Result<Arc<NodeConfig>, ApiError> {
+        let resources = [ConfigResource::broker_default(), ConfigResource::broker(self.node_id)];
+        let overrides = resources.map(|resource| image.config(&resource).cloned());
+        let mut latest = self.dynamic_config.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = latest.as_ref().filter(|known| known.overrides == overrides) {
+            return Ok(Arc::clone(&known.parsed));
+        }
+
+        let parsed = self.parse_node_config(image)?;
+        *latest = Some(DynamicConfig { overrides, parsed: Arc::clone(&parsed) });
+        Ok(parsed)
+    }
+
+    fn parse_node_config(&self, image: &ClusterImage) -> Result<Arc<NodeConfig>, ApiError> {
         let layers = match (self.layers_of(image), &self.own_config) {
             (Cow::Borrowed(_), Some(own)) => return Ok(Arc::clone(own)),
             (layers, _) => layers,
@@ -100,5 +124,38 @@ impl Controller {
     pub(crate) fn topic_overrides(image: &ClusterImage, topic: &TopicName) -> ConfigMap {
         let resource = ConfigResource::topic(topic.as_str());
         image.config(&resource).map(|known| (**known).clone()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keld_config::Properties;
+
+    #[test]
+    fn the_configuration_is_parsed_once_per_change() {
+        let mut properties = Properties::new();
+        for (name, value) in [
+            ("process.roles", "broker,controller"),
+            ("node.id", "1"),
+            ("listeners", "PLAINTEXT://node:9092,CONTROLLER://node:9093"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("controller.quorum.voters", "1@node:9093"),
+        ] {
+            properties.set(name, value);
+        }
+        let layers = BrokerLayers::new(properties);
+        let controller = Controller::new(ClusterId::new("cluster"), BrokerId::new(1), layers);
+        let with_retention = |ms: &str| {
+            let mut image = ClusterImage::empty();
+            let options = ConfigMap::from([("log.retention.ms".to_owned(), ms.to_owned())]);
+            let configs = Arc::make_mut(&mut image.configs);
+            configs.insert(ConfigResource::broker_default(), Arc::new(options));
+            controller.node_config(&image).expect("valid")
+        };
+
+        let first = with_retention("1000");
+        assert!(Arc::ptr_eq(&first, &with_retention("1000")));
+        assert_ne!(first.topic_default_values, with_retention("2000").topic_default_values);
     }
 }

@@ -82,11 +82,11 @@ pub(crate) struct Api {
     pub(crate) serve: Serve,
 }
 
-/// All supported APIs. One whose response grows with a list in the request uses `serve_listing`.
+/// All supported APIs. One that repeats a name or state for each item of a list uses `serve_listing`.
 #[rustfmt::skip]
 pub(crate) static APIS: &[Api] = &[
-    Api { key: ApiKey::Produce, required_acl: RequiredAcl::Topic(Operation::Write), serve: |a, c, i| serve(&a.records, c, i, produce::handle) },
-    Api { key: ApiKey::Fetch, required_acl: RequiredAcl::Topic(Operation::Read), serve: |a, c, i| if c.is_controller_listener { serve(&a.quorum, c, i, raft_rpcs::fetch) } else { serve(&a.records, c, i, filtered_fetch::handle) } },
+    Api { key: ApiKey::Produce, required_acl: RequiredAcl::Topic(Operation::Write), serve: |a, c, i| serve_listing(a, &a.records, c, i, produce::handle) },
+    Api { key: ApiKey::Fetch, required_acl: RequiredAcl::Topic(Operation::Read), serve: |a, c, i| if c.is_controller_listener { serve(&a.quorum, c, i, raft_rpcs::fetch) } else { serve_listing(a, &a.records, c, i, filtered_fetch::handle) } },
     Api { key: ApiKey::ListOffsets, required_acl: RequiredAcl::Topic(Operation::Describe), serve: |a, c, i| serve_listing(a, &a.records, c, i, list_offsets::handle) },
     Api { key: ApiKey::Metadata, required_acl: RequiredAcl::Topic(Operation::Describe), serve: |a, c, i| serve_listing(a, &a.cluster, c, i, metadata::handle) },
     Api { key: ApiKey::OffsetCommit, required_acl: RequiredAcl::Group(Operation::Read), serve: |a, c, i| serve_listing(a, &a.groups, c, i, offset_commit::handle) },

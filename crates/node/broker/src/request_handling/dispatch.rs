@@ -22,6 +22,7 @@ use crate::request_handling::apis::admin::local_config_validation::{self, Valida
 use crate::request_handling::apis::cluster::api_versions;
 use crate::request_handling::apis::{Api, Apis, find};
 use crate::request_handling::authorization::links;
+use crate::request_handling::expansion;
 use crate::security::audit::{AuditLog, AuditedRequest, is_change};
 use crate::security::authorizer::Authorizer;
 use bytes::Bytes;
@@ -174,6 +175,12 @@ impl Dispatch {
             };
             return Err(InvalidRequest { client_id, reason });
         };
+        if let Err(error) = expansion::bound_decoded(api_key, version, &input, &self.node_context) {
+            return Err(InvalidRequest {
+                client_id,
+                reason: Reason::Body { name, version, error },
+            });
+        }
         let authorizer = self.authorizer.as_ref();
         let context = RequestContext {
             access: authorizer

@@ -1,20 +1,20 @@
-//! Bounds the memory to which a request that lists topics, partitions or IDs can expand.
+//! Bounds the memory and the work to which a request can expand.
 //!
-//! The decoder bounds the decoded request, but a response can be far larger, in two ways:
+//! [`bound_decoded`] applies to every API, and keeps the decoded request within the request memory.
+//! That also bounds a response that has one entry of a similar size per item. The response to a
+//! request that lists topics, partitions or IDs can be far larger, in two ways:
 //!
 //! - A partition takes four bytes in a request. Handling it takes a response entry, and often a
 //!   copy of the topic's name in a key or an error message. [`Listing::cost_bytes`] estimates that,
 //!   and a request that would not fit into the request memory is refused as a whole.
 //! - Each mention of a group or a partition may copy all of its state. [`Listing::drop_repeats`]
 //!   removes all but a few repeats, so the response still covers everything that was named.
-//!
-//! Produce and the fetch APIs do not pass through here. Their own byte limits bound them.
 
 use crate::common::node_context::NodeContext;
 use crate::common::request_memory::request_memory;
 use keld_types::Uuid;
-use keld_wire::{DecodeError, Rpc, Str, messages as wire};
-use std::collections::BTreeSet;
+use keld_wire::{ApiKey, DecodeError, Decoder, Request, Rpc, Str, messages as wire};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The estimated memory of one listed item besides its name: its response entry as a struct and
 /// encoded, and a key in a set.
@@ -23,6 +23,9 @@ const ITEM_BYTES: usize = 192;
 /// The cost that is allowed however small the request memory is. Up to it, the budget is not looked
 /// up.
 const COST_BYTES_MIN: usize = 16 << 20;
+
+/// The size of a body up to which the decoder's own budget, then 24 MiB at most, is bound enough.
+const SMALL_BODY_BYTES: usize = 1 << 20;
 
 /// The number of repeats in one request that get their own response entry, as in Kafka.
 const REPEATS_MAX: usize = 16;
@@ -46,6 +49,61 @@ pub(crate) trait Listing: Rpc {
 pub(crate) struct Items {
     name_bytes: usize,
     count: usize,
+}
+
+/// Refuses a body whose decoded lists would exceed the node's request memory. It runs before the
+/// quotas, the audit log and forwarding, which each decode the body again.
+#[inline]
+pub(crate) fn bound_decoded(
+    api: ApiKey,
+    version: i16,
+    body: &Decoder,
+    node_context: &NodeContext,
+) -> Result<(), DecodeError> {
+    if body.remaining() <= SMALL_BODY_BYTES {
+        return Ok(());
+    }
+
+    // The handler reports every other error.
+    let excess = |bytes_max: usize| {
+        let mut trial = body.clone();
+        let is_limited = trial.limit_elements(bytes_max);
+        match is_limited.then(|| Request::decode(api, &mut trial, version)) {
+            Some(Err(DecodeError::TooManyElements { count, .. })) => Some(count),
+            _ => None,
+        }
+    };
+    let budget = || request_memory(node_context, &node_context.config()).max(COST_BYTES_MIN);
+    match excess(COST_BYTES_MIN).and_then(|_| excess(budget())) {
+        None => Ok(()),
+        Some(count) => Err(DecodeError::TooManyElements {
+            field: "the decoded request would exceed queued.max.request.bytes: a list",
+            count,
+        }),
+    }
+}
+
+/// Merges the `entries` of a response that have the same key into the first of them. A search per
+/// entry would take quadratic time.
+pub(crate) fn merge_entries<T, K: Ord>(
+    entries: Vec<T>,
+    key: impl Fn(&T) -> K,
+    merge: impl Fn(&mut T, T),
+) -> Vec<T> {
+    if entries.len() < 2 {
+        return entries;
+    }
+
+    let mut positions: BTreeMap<K, usize> = BTreeMap::new();
+    let mut merged: Vec<T> = Vec::new();
+    for entry in entries {
+        let position = *positions.entry(key(&entry)).or_insert(merged.len());
+        match merged.get_mut(position) {
+            Some(first) => merge(first, entry),
+            None => merged.push(entry),
+        }
+    }
+    merged
 }
 
 /// Refuses a request that would exceed the node's request memory, and drops excess repeats.
@@ -136,6 +194,8 @@ listings! {
     DescribeUserScramCredentialsRequest: |it| it.users.iter().flatten().map(|u| one(&u.name));
     ElectLeadersRequest: |it| it.topic_partitions.iter().flatten()
         .map(|t| topic(&t.topic, &t.partitions));
+    FetchRequest: |it| it.topics.iter().map(|t| topic(&t.topic, &t.partitions))
+        .chain(it.forgotten_topics_data.iter().map(|t| topic(&t.topic, &t.partitions)));
     FindCoordinatorRequest: |it| it.coordinator_keys.iter().map(|key| one(key));
     ListOffsetsRequest: |it| it.topics.iter().map(|t| topic(&t.name, &t.partitions));
     ListPartitionReassignmentsRequest: |it| it.topics.iter().flatten()
@@ -149,6 +209,7 @@ listings! {
         group(&it.group_id, it.topics.iter().map(|t| topic(&t.name, &t.partitions)))
     };
     OffsetForLeaderEpochRequest: |it| it.topics.iter().map(|t| topic(&t.topic, &t.partitions));
+    ProduceRequest: |it| it.topic_data.iter().map(|t| topic(&t.name, &t.partition_data));
     TxnOffsetCommitRequest: |it| {
         group(&it.group_id, it.topics.iter().map(|t| topic(&t.name, &t.partitions)))
     };

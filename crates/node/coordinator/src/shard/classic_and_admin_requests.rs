@@ -18,24 +18,29 @@ use keld_wire::messages::list_groups_response::ListedGroup;
 use keld_wire::messages::{
     HeartbeatRequest, JoinGroupRequest, LeaveGroupResponse, SyncGroupRequest,
 };
+use std::collections::BTreeSet;
 
 /// First DescribeGroups version that returns an error for a missing group.
 const DESCRIBE_NOT_FOUND_VERSION: i16 = 6;
 
 /// The state and type filters of ListGroups. An empty list matches all.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Filter<'a> {
-    states: &'a [Str],
-    types: &'a [Str],
+#[derive(Debug)]
+struct Filter {
+    states: BTreeSet<String>,
+    types: BTreeSet<String>,
 }
 
-impl Filter<'_> {
+impl Filter {
+    fn new(states: &[Str], types: &[Str]) -> Self {
+        Self {
+            states: states.iter().map(|state| state.trim().to_lowercase()).collect(),
+            types: types.iter().map(|kind| kind.to_lowercase()).collect(),
+        }
+    }
+
     fn wants(&self, group: &ListedGroup) -> bool {
-        let state = group.group_state.to_lowercase();
-        (self.states.is_empty()
-            || self.states.iter().any(|wanted| wanted.to_lowercase().trim() == state))
-            && (self.types.is_empty()
-                || self.types.iter().any(|wanted| wanted.to_lowercase() == *group.group_type))
+        (self.states.is_empty() || self.states.contains(&group.group_state.to_lowercase()))
+            && (self.types.is_empty() || self.types.contains(group.group_type.as_str()))
     }
 }
 
@@ -188,7 +193,7 @@ impl GroupShard {
 
     /// Handles ListGroups for the groups of this `__consumer_offsets` partition.
     pub fn list_groups(&self, states: &[Str], types: &[Str]) -> Vec<ListedGroup> {
-        let filter = Filter { states, types };
+        let filter = Filter::new(states, types);
         let share = self.share.iter().map(|(id, group)| ListedGroup {
             group_id: Str::from(id.as_str()),
             protocol_type: Str::from_static("share"),

@@ -1,7 +1,7 @@
 //! Share sessions: the partitions that a member reads from this broker, and its session epoch.
 
 use keld_types::{ErrorCode, GroupId, MemberId, TopicIdPartition};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The share session epoch with which a request opens a session.
@@ -92,11 +92,11 @@ impl Sessions {
             return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH);
         }
         session.epoch = if session.epoch == i32::MAX { FIRST + 1 } else { session.epoch + 1 };
-        for partition in added {
-            if !session.partitions.contains(&partition) {
-                session.partitions.push(partition);
-            }
+        if !added.is_empty() {
+            let mut known: BTreeSet<_> = session.partitions.iter().copied().collect();
+            session.partitions.extend(added.into_iter().filter(|it| known.insert(*it)));
         }
+        let forgotten: BTreeSet<TopicIdPartition> = forgotten.iter().copied().collect();
         session.partitions.retain(|partition| !forgotten.contains(partition));
         if !session.partitions.is_empty() {
             session.partitions.rotate_left(1);

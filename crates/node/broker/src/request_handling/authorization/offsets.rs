@@ -3,6 +3,7 @@
 use super::{Authorize, Decision, Permissions, amend, append_denied, remove_denied, topic_name};
 use keld_security::acl::AclOperation;
 use keld_types::ErrorCode;
+use keld_wire::Str;
 use keld_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 use keld_wire::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -21,6 +22,7 @@ use keld_wire::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
     OffsetFetchRequest, OffsetFetchResponse,
 };
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 /// The first OffsetFetch version in which a request can name several groups.
@@ -144,11 +146,11 @@ fn several(request: &mut OffsetFetchRequest, permissions: &Permissions<'_>) -> D
             ..OffsetFetchResponseGroup::default()
         })
         .collect();
-    let mut hidden = Vec::new();
-    let mut asks_all = Vec::new();
+    let mut hidden: BTreeMap<Str, VecDeque<_>> = BTreeMap::new();
+    let mut asks_all = BTreeSet::new();
     for group in &mut request.groups {
         let Some(topics) = &mut group.topics else {
-            asks_all.push(group.group_id.clone());
+            asks_all.insert(group.group_id.clone());
             continue;
         };
         let topics = remove_denied(topics, |topic| {
@@ -156,7 +158,7 @@ fn several(request: &mut OffsetFetchRequest, permissions: &Permissions<'_>) -> D
             name.is_none_or(|name| permissions.topic(AclOperation::Describe, &name))
         });
         if !topics.is_empty() {
-            hidden.push((group.group_id.clone(), topics));
+            hidden.entry(group.group_id.clone()).or_default().push_back(topics);
         }
     }
     if refused.is_empty() && hidden.is_empty() && asks_all.is_empty() {
@@ -174,8 +176,7 @@ fn several(request: &mut OffsetFetchRequest, permissions: &Permissions<'_>) -> D
                     name.is_some_and(|name| response_filter.describes(&name))
                 });
             }
-            if let Some(place) = hidden.iter().position(|(id, _)| *id == group.group_id) {
-                let (_, topics) = hidden.swap_remove(place);
+            if let Some(topics) = hidden.get_mut(&group.group_id).and_then(VecDeque::pop_front) {
                 group.topics.extend(topics.into_iter().map(hidden_topic));
             }
         }

@@ -20,6 +20,7 @@ use keld_wire::messages::{
     DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest,
     ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse, share_acknowledge_response,
 };
+use std::collections::{BTreeMap, VecDeque};
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
@@ -113,14 +114,14 @@ impl Authorize for DescribeShareGroupOffsetsRequest {
                 ..DescribeShareGroupOffsetsResponseGroup::default()
             })
             .collect();
-        let mut hidden = Vec::new();
+        let mut hidden: BTreeMap<Str, VecDeque<_>> = BTreeMap::new();
         for group in &mut self.groups {
             let Some(topics) = &mut group.topics else { continue };
             let taken = remove_denied(topics, |topic| {
                 permissions.topic(AclOperation::Describe, &topic.topic_name)
             });
             if !taken.is_empty() {
-                hidden.push((group.group_id.clone(), taken));
+                hidden.entry(group.group_id.clone()).or_default().push_back(taken);
             }
         }
         let response_filter = permissions.for_response();
@@ -131,10 +132,10 @@ impl Authorize for DescribeShareGroupOffsetsRequest {
                 }
                 // Filter the topics that the request did not name.
                 group.topics.retain(|topic| response_filter.describes(&topic.topic_name));
-                let Some(place) = hidden.iter().position(|(id, _)| *id == group.group_id) else {
+                let Some(topics) = hidden.get_mut(&group.group_id).and_then(VecDeque::pop_front)
+                else {
                     continue;
                 };
-                let (_, topics) = hidden.swap_remove(place);
                 group.topics.extend(topics.into_iter().map(|topic| {
                     let partitions = topic.partitions.iter().map(|index| {
                         DescribeShareGroupOffsetsResponsePartition {

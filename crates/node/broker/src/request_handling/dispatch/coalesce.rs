@@ -2,6 +2,7 @@
 
 use super::quota_enforcement::Metered;
 use super::{Dispatch, InvalidRequest, ParsedRequest};
+use crate::common::node_context::NodeContext;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::answer;
 use crate::request_handling::apis::records::produce;
@@ -9,6 +10,7 @@ use crate::request_handling::apis::records::produce::coalesce::{
     handle_coalescable, is_coalescable,
 };
 use crate::request_handling::authorization::records::may_produce;
+use crate::request_handling::expansion;
 use bytes::Bytes;
 use keld_env::Monotonic;
 use keld_net::{HandlerResponse, Outcome, Session};
@@ -41,7 +43,7 @@ impl Dispatch {
             let mut opened = self.open(session, frame);
             let metered = opened.as_mut().ok().filter(|_| are_quotas_set);
             let metered = metered.and_then(|opened| self.meter(session, opened, length, began));
-            let other = match opened.and_then(ParsedRequest::produce) {
+            let other = match opened.and_then(|opened| opened.produce(&self.node_context)) {
                 Ok(single)
                     if is_coalescable(&self.apis.records, &single.1)
                         && may_produce(&single.0, &single.1) =>
@@ -82,9 +84,14 @@ impl Dispatch {
 
 impl ParsedRequest {
     /// Decodes the body as a Produce request.
-    fn produce(mut self) -> Result<(RequestContext, ProduceRequest), InvalidRequest> {
-        let request = ProduceRequest::decode(&mut self.input, self.context.version)
-            .map_err(|error| InvalidRequest::body(&self.context, error))?;
+    fn produce(
+        mut self,
+        node_context: &NodeContext,
+    ) -> Result<(RequestContext, ProduceRequest), InvalidRequest> {
+        let invalid = |error| InvalidRequest::body(&self.context, error);
+        let mut request =
+            ProduceRequest::decode(&mut self.input, self.context.version).map_err(invalid)?;
+        expansion::bound(&mut request, node_context).map_err(invalid)?;
         Ok((self.context, request))
     }
 }

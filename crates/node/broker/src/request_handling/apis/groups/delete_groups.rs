@@ -10,7 +10,7 @@ use keld_types::{ErrorCode, PartitionIndex};
 use keld_wire::Str;
 use keld_wire::messages::delete_groups_response::DeletableGroupResult;
 use keld_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) fn handle(
@@ -60,11 +60,9 @@ fn delete(
     groups: Vec<Str>,
 ) -> impl Future<Output = DeleteGroupsResponse> + Send + use<> {
     let mut by_shard: BTreeMap<PartitionIndex, Vec<Str>> = BTreeMap::new();
-    for group in groups {
-        let groups = by_shard.entry(api.groups.partition_of(&group)).or_default();
-        if !groups.contains(&group) {
-            groups.push(group);
-        }
+    let mut seen = BTreeSet::new();
+    for group in groups.into_iter().filter(|group| seen.insert(group.clone())) {
+        by_shard.entry(api.groups.partition_of(&group)).or_default().push(group);
     }
     let asked: Vec<(ShardReply, Vec<Str>)> = by_shard
         .into_iter()

@@ -4,10 +4,12 @@ use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
+use crate::request_handling::expansion::merge_entries;
 use crate::security::audit::AuditedClient;
 use keld_coordinator::Reply as GroupReply;
 use keld_metadata::ClusterImage;
-use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicName};
+use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicName, Uuid};
+use keld_wire::Str;
 use keld_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 use keld_wire::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -130,23 +132,12 @@ impl ResponseBuilder {
             error_code,
             ..OffsetCommitResponsePartition::default()
         });
-        self.put(OffsetCommitResponseTopic {
+        self.topics.push(OffsetCommitResponseTopic {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
             partitions: partitions.collect(),
             ..OffsetCommitResponseTopic::default()
         });
-    }
-
-    fn put(&mut self, topic: OffsetCommitResponseTopic) {
-        let by_id = self.by_id;
-        let is_same = |known: &&mut OffsetCommitResponseTopic| {
-            if by_id { known.topic_id == topic.topic_id } else { known.name == topic.name }
-        };
-        match self.topics.iter_mut().find(is_same) {
-            Some(known) => known.partitions.extend(topic.partitions),
-            None => self.topics.push(topic),
-        }
     }
 
     fn merge(
@@ -156,9 +147,7 @@ impl ResponseBuilder {
     ) -> OffsetCommitResponse {
         match reply {
             GroupReply::OffsetCommit(response) if self.topics.is_empty() => return response,
-            GroupReply::OffsetCommit(response) => {
-                response.topics.into_iter().for_each(|topic| self.put(topic));
-            }
+            GroupReply::OffsetCommit(response) => self.topics.extend(response.topics),
             GroupReply::Error(error_code) => {
                 asked.iter().for_each(|topic| self.put_all(topic, error_code));
             }
@@ -171,6 +160,14 @@ impl ResponseBuilder {
     }
 
     fn into_response(self) -> OffsetCommitResponse {
-        OffsetCommitResponse { topics: self.topics, ..OffsetCommitResponse::default() }
+        let by_id = self.by_id;
+        let topics = merge_entries(
+            self.topics,
+            |topic| {
+                if by_id { (topic.topic_id, Str::EMPTY) } else { (Uuid::ZERO, topic.name.clone()) }
+            },
+            |first, topic| first.partitions.extend(topic.partitions),
+        );
+        OffsetCommitResponse { topics, ..OffsetCommitResponse::default() }
     }
 }

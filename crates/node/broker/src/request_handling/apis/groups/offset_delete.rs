@@ -4,6 +4,7 @@ use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::ShardReply;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
+use crate::request_handling::expansion::merge_entries;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::{ErrorCode, PartitionIndex, TopicName};
 use keld_wire::messages::offset_delete_request::OffsetDeleteRequestTopic;
@@ -30,7 +31,7 @@ pub(crate) fn handle(
             });
         if !missing.is_empty() || known.is_none() {
             let missing = OffsetDeleteRequestTopic { partitions: missing, ..topic.clone() };
-            put(&mut refused, missing_topic(&missing));
+            refused.push(missing_topic(&missing));
         }
         if !existing.is_empty() {
             topic.partitions = existing;
@@ -62,13 +63,6 @@ fn missing_topic(topic: &OffsetDeleteRequestTopic) -> OffsetDeleteResponseTopic 
     }
 }
 
-fn put(topics: &mut Vec<OffsetDeleteResponseTopic>, topic: OffsetDeleteResponseTopic) {
-    match topics.iter_mut().find(|known| known.name == topic.name) {
-        Some(known) => known.partitions.extend(topic.partitions),
-        None => topics.push(topic),
-    }
-}
-
 /// Builds the OffsetDelete response from the coordinator's reply and the partitions already
 /// `refused`. A group-level error replaces all partition results.
 fn response(
@@ -78,10 +72,12 @@ fn response(
     let error = |error_code| OffsetDeleteResponse { error_code, ..OffsetDeleteResponse::default() };
     match reply {
         GroupReply::OffsetDelete(mut response) => {
-            for topic in std::mem::take(&mut response.topics) {
-                put(&mut refused, topic);
-            }
-            response.topics = refused;
+            refused.append(&mut response.topics);
+            response.topics = merge_entries(
+                refused,
+                |topic| topic.name.clone(),
+                |first, topic| first.partitions.extend(topic.partitions),
+            );
             response
         }
         GroupReply::Error(error_code) => error(error_code),

@@ -165,9 +165,11 @@ fn respond(
 ) -> ShareFetchResponse {
     let mut endpoints = LeaderEndpoints::default();
     let mut responses: Vec<ShareFetchableTopicResponse> = Vec::new();
+    let mut positions = BTreeMap::new();
     let mut tell = |id: TopicIdPartition, data: PartitionData| {
         let topic_id = id.topic_id.uuid();
-        match responses.iter_mut().find(|topic| topic.topic_id == topic_id) {
+        let position = *positions.entry(topic_id).or_insert(responses.len());
+        match responses.get_mut(position) {
             Some(topic) => topic.partitions.push(data),
             None => responses.push(ShareFetchableTopicResponse {
                 topic_id,

@@ -7,6 +7,7 @@ use keld_coordinator::{NameRegex, TransactionInfo, TransactionStatus};
 use keld_types::{ErrorCode, TransactionalId};
 use keld_wire::messages::list_transactions_response::TransactionState;
 use keld_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) fn handle(
@@ -21,10 +22,11 @@ pub(crate) fn handle(
         return error(ErrorCode::INVALID_REGULAR_EXPRESSION).into();
     };
     let now_ms = api.node_context.env.clock.wall_ms();
+    let states: BTreeSet<&str> = request.state_filters.iter().map(|it| it.as_str()).collect();
+    let producers: BTreeSet<i64> = request.producer_id_filters.iter().copied().collect();
     let mut is_wanted = |id: &TransactionalId, info: &TransactionInfo| {
         let state = info.status.name();
-        let (states, producers) = (&request.state_filters, &request.producer_id_filters);
-        let has_state = states.is_empty() || states.iter().any(|wanted| &**wanted == state);
+        let has_state = states.is_empty() || states.contains(state);
         let has_id = producers.is_empty() || producers.contains(&info.producer.id.get());
         let age_ms = now_ms.saturating_sub(info.started_ms);
         let is_old = request.duration_filter < 0 || age_ms > request.duration_filter;

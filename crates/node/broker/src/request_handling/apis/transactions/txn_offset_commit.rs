@@ -8,11 +8,13 @@ use crate::common::error_codes::error_code;
 use crate::coordinators::transactions::{TransactionalProducer, VerificationError};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
+use crate::request_handling::expansion::merge_entries;
 use keld_coordinator::{Producer, Reply as GroupReply, TransactionVersion};
 use keld_metadata::ClusterImage;
 use keld_types::{
-    ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, TransactionalId,
+    ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, TransactionalId, Uuid,
 };
+use keld_wire::Str;
 use keld_wire::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use keld_wire::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -51,11 +53,11 @@ pub(crate) fn handle(
         match commit(&api, &request, version).await {
             GroupReply::TxnOffsetCommit(response) => {
                 let after = std::mem::replace(&mut refused.topics, response.topics);
-                after.into_iter().for_each(|topic| refused.add(topic));
+                refused.topics.extend(after);
             }
             GroupReply::Error(code) => {
                 let code = code_for_version(code, version);
-                request.topics.iter().for_each(|topic| refused.add(with_code(topic, code)));
+                refused.topics.extend(request.topics.iter().map(|topic| with_code(topic, code)));
             }
             _other => {}
         }
@@ -139,7 +141,7 @@ impl ResponseBuilder {
             image.topic(&TopicName::new(&*topic.name))
         };
         let Some(known) = known else {
-            self.add(with_code(
+            self.topics.push(with_code(
                 &topic,
                 if self.by_id {
                     ErrorCode::UNKNOWN_TOPIC_ID
@@ -156,27 +158,23 @@ impl ResponseBuilder {
             .partition(|it| known.partition(PartitionIndex::new(it.partition_index)).is_some());
         topic.partitions = missing;
         if !topic.partitions.is_empty() {
-            self.add(with_code(&topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+            self.topics.push(with_code(&topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
         }
         topic.partitions = existing;
         Some(topic).filter(|topic| !topic.partitions.is_empty())
     }
 
-    /// Adds a topic's partition results to the response, merged into the topic's existing entry if
-    /// it has one, because clients use only a topic's last entry.
-    fn add(&mut self, topic: TxnOffsetCommitResponseTopic) {
-        let by_id = self.by_id;
-        let is_same = |known: &&mut TxnOffsetCommitResponseTopic| {
-            if by_id { known.topic_id == topic.topic_id } else { known.name == topic.name }
-        };
-        match self.topics.iter_mut().find(is_same) {
-            Some(known) => known.partitions.extend(topic.partitions),
-            None => self.topics.push(topic),
-        }
-    }
-
+    /// Merges the entries of each topic, because clients use only the last one.
     fn into_response(self) -> TxnOffsetCommitResponse {
-        TxnOffsetCommitResponse { topics: self.topics, ..TxnOffsetCommitResponse::default() }
+        let by_id = self.by_id;
+        let topics = merge_entries(
+            self.topics,
+            |topic| {
+                if by_id { (topic.topic_id, Str::EMPTY) } else { (Uuid::ZERO, topic.name.clone()) }
+            },
+            |first, topic| first.partitions.extend(topic.partitions),
+        );
+        TxnOffsetCommitResponse { topics, ..TxnOffsetCommitResponse::default() }
     }
 }
 

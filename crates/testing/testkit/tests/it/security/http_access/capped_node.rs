@@ -73,7 +73,7 @@ impl CappedNode {
         node
     }
 
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(self.files.directory().join("capped.txt")).expect("the log")
     }
 

@@ -1,7 +1,8 @@
 //! Every API whose response grows with a list in the request, against a capped node.
 
 use super::capped_node::{CappedNode, GROWTH_BYTES_MAX};
-use keld_testkit::{ask_at, setup};
+use keld_testkit::{ask_at, eventually, setup};
+use keld_types::ErrorCode;
 use keld_wire::{Rpc, Str, messages as wire};
 use std::collections::BTreeSet;
 use std::fs;
@@ -106,6 +107,7 @@ fn every_list_shaped_api_refuses_a_request_that_expands_too_far() {
         DescribeShareGroupOffsetsRequest 0
             |it| add(&mut it.groups).topics.insert(Vec::new()) => topic_name, partitions;
         ElectLeadersRequest 2 |it| it.topic_partitions.insert(Vec::new()) => topic, partitions;
+        FetchRequest 12 |it| &mut it.topics => topic, partitions;
         ListOffsetsRequest 7 |it| &mut it.topics => name, partitions;
         ListPartitionReassignmentsRequest 0
             |it| it.topics.insert(Vec::new()) => name, partition_indexes;
@@ -113,6 +115,7 @@ fn every_list_shaped_api_refuses_a_request_that_expands_too_far() {
         OffsetDeleteRequest 0 |it| &mut it.topics => name, partitions;
         OffsetFetchRequest 7 |it| it.topics.insert(Vec::new()) => name, partition_indexes;
         OffsetForLeaderEpochRequest 4 |it| &mut it.topics => topic, partitions;
+        ProduceRequest 9 |it| { it.acks = 1; &mut it.topic_data } => name, partition_data;
         TxnOffsetCommitRequest 3 |it| &mut it.topics => name, partitions;
         WriteTxnMarkersRequest 1 |it| &mut add(&mut it.markers).topics => name, partition_indexes;
     }
@@ -144,6 +147,83 @@ fn every_list_shaped_api_refuses_a_request_that_expands_too_far() {
     });
 
     assert_eq!(checks.apis, bounded_apis(), "each API needs a row");
+    let growth = node.peak_bytes() - before;
+    assert!(growth < GROWTH_BYTES_MAX, "{} MiB", growth >> 20);
+}
+
+/// Sends a request whose `list` takes 17 MiB when it is decoded, which the decoder alone allows.
+fn assert_refused<R: Rpc + Default, T: Clone>(
+    node: &CappedNode,
+    version: i16,
+    list: fn(&mut R) -> &mut Vec<T>,
+    item: T,
+) {
+    let refusals = || node.log().matches("the decoded request would exceed").count();
+    let before = refusals();
+    let mut request = R::default();
+    list(&mut request).resize((17 << 20) / size_of::<T>(), item);
+
+    assert!(ask_at(&node.bootstrap(), request, version).is_err(), "{} is not bounded", R::NAME);
+    eventually(R::NAME, || if refusals() > before { Ok(()) } else { Err(node.log()) });
+}
+
+#[test]
+fn the_other_apis_stay_within_the_request_memory() {
+    let node = CappedNode::start(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:ANONYMOUS"),
+    ]);
+    let before = node.peak_bytes();
+    let name = Str::from("twelve-bytes");
+    let acl = wire::create_acls_request::AclCreation {
+        resource_type: 2,
+        resource_name: name.clone(),
+        resource_pattern_type: 3,
+        principal: "User:a".into(),
+        host: "*".into(),
+        operation: 3,
+        permission_type: 3,
+        ..Default::default()
+    };
+    let member =
+        wire::leave_group_request::MemberIdentity { member_id: name.clone(), ..Default::default() };
+    let resource = wire::incremental_alter_configs_request::AlterConfigsResource {
+        resource_name: name,
+        ..Default::default()
+    };
+
+    assert_refused(&node, 1, |it: &mut wire::CreateAclsRequest| &mut it.creations, acl.clone());
+    assert_refused(&node, 3, |it: &mut wire::LeaveGroupRequest| &mut it.members, member);
+    assert_refused(
+        &node,
+        0,
+        |it: &mut wire::IncrementalAlterConfigsRequest| &mut it.resources,
+        resource,
+    );
+
+    // Each filter lists all ACLs again.
+    let named = |index: usize| wire::create_acls_request::AclCreation {
+        resource_name: index.to_string().into(),
+        ..acl.clone()
+    };
+    let creations = (0..500).map(named).collect();
+    let create = wire::CreateAclsRequest { creations, ..Default::default() };
+    let created = ask_at(&node.bootstrap(), create, 1).expect("a response");
+    assert_eq!(created.results[0].error_code, ErrorCode::NONE);
+    let any = wire::delete_acls_request::DeleteAclsFilter {
+        resource_type_filter: 1,
+        resource_name_filter: None,
+        pattern_type_filter: 1,
+        principal_filter: None,
+        host_filter: None,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    };
+    let delete = wire::DeleteAclsRequest { filters: vec![any; 5000], ..Default::default() };
+    let deleted = ask_at(&node.bootstrap(), delete, 1).expect("a response");
+    assert_eq!(deleted.filter_results[0].error_code, ErrorCode::POLICY_VIOLATION);
+
     let growth = node.peak_bytes() - before;
     assert!(growth < GROWTH_BYTES_MAX, "{} MiB", growth >> 20);
 }
