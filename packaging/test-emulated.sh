@@ -10,6 +10,7 @@ printf '#!/bin/bash\nexec %s "$@"\n' "$(printf '%q ' "$@")" > "$KELD"
 chmod +x "$KELD"
 tar -xzf "$released/1/dev.tar.gz" --strip-components=1 -C "$work"
 
+echo "== $*"
 coproc "$KELD" dev --no-sql --port 0 --data "$work/data"
 node=$!
 trap 'kill $node; wait $node; rm -rf "${work:?}"' EXIT

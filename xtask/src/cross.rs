@@ -2,6 +2,7 @@
 //!
 //! `macos` type-checks the SDK and the binary for Arm Macs, and links nothing. `arm` builds the
 //! binary for Arm Linux and runs it under QEMU, which does not reproduce Arm's memory ordering.
+//! Neither optimizes, because each result runs for seconds at most.
 //! The toolchains come from conda-forge, in the versions that have these standard libraries.
 
 use std::fs;
@@ -16,13 +17,23 @@ use crate::setup::target_directory;
 const MACOS: &str = "aarch64-apple-darwin";
 const ARM: &str = "aarch64-unknown-linux-gnu";
 
+/// The page sizes of Arm kernels, in bytes. The allocator must work with each.
+const PAGE_SIZES: [&str; 3] = ["4096", "16384", "65536"];
+
+/// The declarations that mimalloc needs from two headers of Apple's that Zig lacks.
+const APPLE_HEADERS: [(&str, &str); 2] = [
+    ("CommonCryptoError.h", "enum { kCCSuccess };\n"),
+    ("CommonRandom.h", "int CCRandomGenerateBytes(void *, unsigned long);\n"),
+];
+
 /// Compiles the C dependencies for macOS. Zig has its own names for the target's flags.
 const ZIG_CC: &str = r#"#!/bin/sh
 for word; do
     shift
     case $word in --target=* | -arch | arm64 | -mmacosx-version-min=*) ;; *) set -- "$@" "$word" ;; esac
 done
-exec zig cc -target aarch64-macos "$@"
+export ZIG_GLOBAL_CACHE_DIR="${0%/*}/zig-cache"
+exec zig cc -target aarch64-macos -fno-sanitize=undefined -g0 -I "${0%/*}/apple" "$@"
 "#;
 
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
@@ -39,12 +50,18 @@ fn check_macos() -> anyhow::Result<()> {
     fs::write(&compiler, ZIG_CC)?;
     fs::set_permissions(&compiler, fs::Permissions::from_mode(0o755))?;
 
-    for package in ["keld-client", "keld"] {
-        let mut check = cargo(&prefix, "check", MACOS)?;
-        check.env("CC_aarch64_apple_darwin", &compiler).env("AR_aarch64_apple_darwin", "zig ar");
-        finish(check.args(["--package", package]))?;
+    let headers = prefix.join("apple/CommonCrypto");
+    fs::create_dir_all(&headers)?;
+    for (name, text) in APPLE_HEADERS {
+        fs::write(headers.join(name), text)?;
     }
-    Ok(())
+
+    let mut check = cargo(&prefix, "check", MACOS)?;
+    check.env("CC_aarch64_apple_darwin", &compiler).env("AR_aarch64_apple_darwin", "zig ar");
+    for package in ["keld", "keld-client", "keld-streams", "keld-events"] {
+        check.args(["--package", package]);
+    }
+    finish(&mut check)
 }
 
 fn run_arm() -> anyhow::Result<()> {
@@ -60,8 +77,12 @@ fn run_arm() -> anyhow::Result<()> {
     finish(build.args(["--ignore-rust-version", "--package", "keld"]))?;
 
     let binary = prefix.join("target").join(ARM).join("debug/keld");
-    let mut test = Command::new("packaging/test-emulated.sh");
-    finish(test.args(["qemu-aarch64", "-L", "/usr/aarch64-linux-gnu"]).arg(binary))
+    for page_size in PAGE_SIZES {
+        let mut test = Command::new("packaging/test-emulated.sh");
+        test.args(["qemu-aarch64", "-p", page_size, "-L", "/usr/aarch64-linux-gnu"]);
+        finish(test.arg(&binary))?;
+    }
+    Ok(())
 }
 
 /// Installs conda-forge's `packages` for `target` once, and returns their prefix.
@@ -83,7 +104,13 @@ fn cargo(prefix: &Path, verb: &str, target: &str) -> anyhow::Result<Command> {
 
     let mut cargo = Command::new(programs.join("cargo"));
     cargo.env("PATH", std::env::join_paths(path)?).env("RUSTC", programs.join("rustc"));
-    cargo.args([verb, "--locked", "--target", target, "--target-dir"]).arg(prefix.join("target"));
+    cargo.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "0");
+    cargo.env("CARGO_PROFILE_DEV_SPLIT_DEBUGINFO", "off");
+    // These come last on the compilers' command lines, so they override the profile's exceptions.
+    cargo.env("RUSTFLAGS", "-Copt-level=0").env("TARGET_CFLAGS", "-O0 -DZSTD_NO_INLINE");
+
+    cargo.args([verb, "--locked", "--keep-going", "--target", target, "--target-dir"]);
+    cargo.arg(prefix.join("target"));
     Ok(cargo)
 }
 
