@@ -48,7 +48,13 @@ replay() {
 
     kill -KILL -- -$container
     wait $container 2> /dev/null || true
-    while "${enter[@]}" /bin/bash -c "< /dev/tcp/localhost/$port" 2> /dev/null; do sleep 0.05; done
+    deadline=$((SECONDS + 60))
+    while "${enter[@]}" /bin/bash -c "< /dev/tcp/localhost/$port" 2> /dev/null; do
+        if ((SECONDS > deadline)); then
+            echo "port $port is still open 60 s after the container was killed" && exit 1
+        fi
+        sleep 0.05
+    done
 }
 
 common=(
