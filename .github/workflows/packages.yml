@@ -26,7 +26,9 @@ jobs:
       - name: Install a C compiler, Python and Maven
         if: matrix.container
         run: |
-          dnf install -y gcc git maven python3.11
+          # The default stream is too old for Maven's dependency plug-in.
+          dnf module enable -y maven:3.8
+          dnf install -y gcc git gzip maven python3.11 tar
           ln -s /usr/bin/python3.11 /usr/local/bin/python3
       - uses: actions/checkout@v4
       - uses: actions/setup-java@v4
