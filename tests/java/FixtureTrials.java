@@ -1,7 +1,10 @@
+import java.io.OutputStream;
+import java.io.PrintStream;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
-import java.util.stream.LongStream;
+import java.util.concurrent.Callable;
 import keld.testing.KeldCluster;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -11,24 +14,41 @@ import org.apache.kafka.common.serialization.StringSerializer;
 import org.apache.kafka.common.test.KafkaClusterTestKit;
 import org.apache.kafka.common.test.TestKitNodes;
 
-/** FixtureTrials REPEATS: compares Keld's fixture with Kafka's embedded cluster, and drops responses. */
+/** FixtureTrials REPEATS times|drops: compares start times with Kafka's embedded cluster, or drops responses. */
 public final class FixtureTrials {
+    private static final PrintStream RESULTS = System.out;
+
     private FixtureTrials() {}
 
     public static void main(String[] arguments) throws Exception {
+        // Kafka prints what it formats.
+        System.setOut(new PrintStream(OutputStream.nullOutputStream()));
         int repeats = Integer.parseInt(arguments[0]);
-        for (int nodes : new int[] {1, 3}) {
-            long[] keld = new long[Math.max(repeats / 10, 1)];
-            long[] kafka = new long[keld.length];
-            // The first round loads the classes, and is overwritten.
-            for (int round = -1; round < keld.length; round++) {
-                keld[Math.max(round, 0)] = keldNanos(nodes);
-                kafka[Math.max(round, 0)] = kafkaNanos(nodes);
+        switch (arguments[1]) {
+            case "times" -> {
+                printTimes("1 Keld node", repeats / 5, () -> keldNanos(1));
+                printTimes("3 Keld nodes", repeats / 20, () -> keldNanos(3));
+                printTimes("1 KafkaClusterTestKit node", repeats / 20, FixtureTrials::kafkaNanos);
             }
-            System.out.printf("Java, %d nodes: first record after %d ms with Keld, %d ms with KafkaClusterTestKit%n",
-                    nodes, medianMs(keld), medianMs(kafka));
+            case "drops" -> dropResponses(repeats);
+            default -> throw new IllegalArgumentException("unknown trial " + arguments[1]);
+        }
+    }
+
+    private static void printTimes(String cluster, int runs, Callable<Long> trial) throws Exception {
+        // The first run loads the classes.
+        long firstMs = trial.call() / 1_000_000;
+        long[] ms = new long[Math.max(runs, 1)];
+        for (int run = 0; run < ms.length; run++) {
+            ms[run] = trial.call() / 1_000_000;
         }
 
+        Arrays.sort(ms);
+        RESULTS.printf("Java, %s: first record after %d ms (%d to %d in %d runs, after a first run of %d)%n",
+                cluster, ms[ms.length / 2], ms[0], ms[ms.length - 1], ms.length, firstMs);
+    }
+
+    private static void dropResponses(int repeats) throws Exception {
         try (KeldCluster keld = KeldCluster.start("--request-faults")) {
             for (int repeat = 0; repeat < 2 * repeats; repeat++) {
                 boolean isIdempotent = repeat % 2 == 0;
@@ -39,7 +59,7 @@ public final class FixtureTrials {
                 }
             }
         }
-        System.out.printf("Java: a dropped response duplicates only without idempotence, %d times%n", repeats);
+        RESULTS.printf("Java: a dropped response duplicates only without idempotence, %d times%n", repeats);
     }
 
     private static long keldNanos(int nodes) throws Exception {
@@ -49,17 +69,17 @@ public final class FixtureTrials {
         }
     }
 
-    private static long kafkaNanos(int nodes) throws Exception {
-        long began = System.nanoTime();
+    private static long kafkaNanos() throws Exception {
         TestKitNodes layout = new TestKitNodes.Builder()
-                .setCombined(true).setNumBrokerNodes(nodes).setNumControllerNodes(nodes).build();
+                .setCombined(true).setNumBrokerNodes(1).setNumControllerNodes(1).build();
         // The same settings as Keld's fixture.
         KafkaClusterTestKit kafka = new KafkaClusterTestKit.Builder(layout)
                 .setConfigProp("group.initial.rebalance.delay.ms", "0")
                 .setConfigProp("offsets.topic.num.partitions", "4")
-                .setConfigProp("offsets.topic.replication.factor", Integer.toString(nodes))
-                .setConfigProp("default.replication.factor", Integer.toString(nodes))
+                .setConfigProp("offsets.topic.replication.factor", "1")
                 .build();
+        // The builder generates a certificate that this trial does not use, so its time does not count.
+        long began = System.nanoTime();
         try {
             kafka.format();
             kafka.startup();
@@ -89,9 +109,5 @@ public final class FixtureTrials {
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             return producer.send(new ProducerRecord<>(topic, "paid")).get().offset();
         }
-    }
-
-    private static long medianMs(long[] nanos) {
-        return LongStream.of(nanos).sorted().toArray()[nanos.length / 2] / 1_000_000;
     }
 }

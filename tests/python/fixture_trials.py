@@ -1,4 +1,4 @@
-"""fixture_trials.py REPEATS: the long trials of `keld dev --fixture`, for `cargo xtask bench fixture`."""
+"""fixture_trials.py REPEATS times|starts|drops: a trial of `cargo xtask bench fixture`."""
 
 import os
 import statistics
@@ -15,8 +15,10 @@ REPEATS = int(sys.argv[1])
 
 
 def first_record_ms(nodes):
+    """The times until the fixture is ready, and until a group has consumed a record."""
     began = time.monotonic()
     with Keld("--nodes", str(nodes)) as keld:
+        ready = time.monotonic() - began
         servers = {"bootstrap.servers": keld.bootstrap_servers}
         producer = Producer(servers)
         producer.produce("orders", "paid")
@@ -27,7 +29,7 @@ def first_record_ms(nodes):
         took = time.monotonic() - began
         consumer.close()
         del producer
-    return took * 1000
+    return round(ready * 1000), round(took * 1000)
 
 
 def start_with_registry(_):
@@ -60,16 +62,27 @@ def copies_after_a_dropped_response(keld, idempotence, topic):
     return consumer.get_watermark_offsets(TopicPartition(topic, 0), 60)[1]
 
 
-def main():
-    for nodes in (1, 3):
-        times = [first_record_ms(nodes) for _ in range(max(REPEATS // 10, 1))]
-        print(f"librdkafka, {nodes} Keld nodes: first record after {statistics.median(times):.0f} ms")
+def print_times():
+    for nodes, runs in ((1, REPEATS // 5), (3, REPEATS // 20)):
+        ready, consumed = zip(*(first_record_ms(nodes) for _ in range(max(runs, 1))), strict=True)
+        print(
+            f"librdkafka, --nodes {nodes}: ready after {statistics.median(ready):.0f} ms,",
+            f"first record after {statistics.median(consumed):.0f} ms",
+            f"({min(consumed)} to {max(consumed)} in {len(consumed)} runs)",
+        )
 
+
+def start_many():
     with ThreadPoolExecutor(16) as pool:
         started = len(list(pool.map(start_with_registry, range(10 * REPEATS))))
     print(f"{started} fixtures started, 16 at a time, each with its registry")
-    print(f"nothing is left {cleanup_ms():.0f} ms after kill -9 of the test runner")
 
+    took = cleanup_ms()
+    print(f"nothing is left {took:.0f} ms after kill -9 of the test runner")
+    assert took <= 2000
+
+
+def drop_responses():
     with Keld("--request-faults") as keld:
         for repeat in range(REPEATS):
             assert copies_after_a_dropped_response(keld, True, f"once-{repeat}") == 1
@@ -77,4 +90,4 @@ def main():
     print(f"librdkafka: a dropped response duplicates only without idempotence, {REPEATS} times")
 
 
-main()
+{"times": print_times, "starts": start_many, "drops": drop_responses}[sys.argv[2]]()

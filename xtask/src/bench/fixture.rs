@@ -22,16 +22,25 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     let classes = tempfile::tempdir()?;
     let class_path = format!("{}:{}", classes.path().display(), setup::fixture_class_path()?);
 
-    let mut python = Command::new(setup::python()?);
-    python.args(["-u", "tests/python/fixture_trials.py", repeats]);
-    python.env("PYTHONPATH", "packaging/fixtures/python");
+    let interpreter = setup::python()?;
+    let python = |trial: &str| {
+        let mut python = Command::new(&interpreter);
+        python.args(["-Bu", "tests/python/fixture_trials.py", repeats, trial]);
+        python.env("PYTHONPATH", "packaging/fixtures/python");
+        python
+    };
+    let java = |trial: &str| {
+        let mut java = Command::new("java");
+        java.args(["-cp", &class_path, "FixtureTrials", repeats, trial]);
+        java
+    };
     let mut javac = Command::new("javac");
     javac.args(["-proc:none", "-cp", &class_path, "-sourcepath", "packaging/fixtures/java", "-d"]);
     javac.arg(classes.path()).arg("tests/java/FixtureTrials.java");
-    let mut java = Command::new("java");
-    java.args(["-cp", &class_path, "FixtureTrials", repeats]);
 
-    for mut step in [python, javac, java] {
+    let steps =
+        [javac, python("times"), java("times"), python("starts"), python("drops"), java("drops")];
+    for mut step in steps {
         let status = step.env("KELD_BINARY", &binary).status();
         ensure!(status.with_context(|| format!("run {step:?}"))?.success(), "{step:?} failed");
     }
