@@ -35,6 +35,7 @@ impl LocalNode {
     pub(crate) async fn start(&self, env: &Env) -> anyhow::Result<Roles> {
         let properties = self.properties();
         let config = NodeConfig::from_properties(&properties).context("invalid --override")?;
+        warn_of_ignored_options(&config, &self.options);
         fs::create_dir_all(&self.directory)
             .with_context(|| format!("cannot create {}", self.directory.display()))?;
         if !self.directory.join("meta.properties").exists() {
@@ -106,6 +107,15 @@ pub(crate) fn properties(
         properties.set(name.as_str(), value.as_str());
     }
     properties
+}
+
+/// Logs the warnings of `config` about `options`, such as a misspelt `--override`.
+pub(crate) fn warn_of_ignored_options(config: &NodeConfig, options: &[(String, String)]) {
+    for warning in &config.warnings {
+        if options.iter().any(|(name, _)| *name == warning.name) {
+            tracing::warn!(option = %warning.name, "option {}", warning.message);
+        }
+    }
 }
 
 /// Returns the default data directory for `name`: `$XDG_DATA_HOME/keld/NAME`, or else

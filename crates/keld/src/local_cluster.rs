@@ -27,7 +27,7 @@ use keld_env::{Address, Env, Monotonic};
 use keld_transport::https::Document;
 
 use crate::command_output::print_status;
-use crate::embedded_node::{NodePorts, properties};
+use crate::embedded_node::{NodePorts, properties, warn_of_ignored_options};
 use crate::sql_server;
 use crate::storage::{format_for, passwords};
 
@@ -45,7 +45,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between status checks of a local cluster or of its node processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The first pause between attempts to reach a node that is starting, which takes about as long.
+/// The backoff between attempts to reach a node that is starting, which takes about as long. It does
+/// not grow, because a test would wait for most of the last one.
 const START_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The limit on the response of an HTTP endpoint that is asked whether it is ready.
@@ -213,6 +214,10 @@ impl LocalCluster {
                 properties.set(OPTION_REGISTRY, format!("127.0.0.1:{}", free_port()?));
             }
             let config = NodeConfig::from_properties(&properties).context("invalid --override")?;
+            if processes.is_empty() {
+                // Each node logs them too, but to a file that a fixture removes.
+                warn_of_ignored_options(&config, &self.options);
+            }
             fs::write(home.properties(), file(&properties))
                 .with_context(|| format!("cannot write {}", home.properties().display()))?;
             let users = self.user.iter().map(|(name, password)| (&**name, &**password));
@@ -245,7 +250,7 @@ impl LocalCluster {
         config.api_timeout = timeout;
         config.request_timeout = timeout / 2;
         config.retry_backoff = START_BACKOFF;
-        config.retry_backoff_max = POLL_INTERVAL;
+        config.retry_backoff_max = START_BACKOFF;
         Admin::new(Client::lazy(env.clone(), config))
     }
 
@@ -279,7 +284,7 @@ impl LocalCluster {
                 START_TIMEOUT.as_secs(),
                 self.output()
             );
-            env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
+            env.clock.sleep_until(env.clock.monotonic() + START_BACKOFF).await;
         }
     }
 

@@ -170,8 +170,15 @@ impl Fixture {
         *processes = cluster.start(env)?;
         cluster.await_cluster(env, processes, began).await?;
         let admin = cluster.admin(env, START_TIMEOUT);
-        admin.list_group_offsets(&GroupId::new(PROBE_ID), None).await?;
-        admin.describe_transactions(&[TransactionalId::new(PROBE_ID)]).await?;
+        let group = GroupId::new(PROBE_ID);
+        let transactional_ids = [TransactionalId::new(PROBE_ID)];
+        // Together, because each waits for an internal topic to be created.
+        let (groups, transactions) = tokio::join!(
+            admin.list_group_offsets(&group, None),
+            admin.describe_transactions(&transactional_ids)
+        );
+        groups?;
+        transactions?;
         for process in &mut *processes {
             let url = format!("http://{}/subjects", process.registry);
             process.await_url(env, &url).await?;
@@ -247,12 +254,13 @@ impl Subprocess {
         Ok(Self(child.with_context(|| format!("cannot run {}", command.get_program().display()))?))
     }
 
-    async fn wait(&mut self, env: &Env) -> io::Result<ExitStatus> {
+    /// Waits for the process to exit, and checks that every `interval`.
+    async fn wait(&mut self, env: &Env, interval: Duration) -> io::Result<ExitStatus> {
         loop {
             if let Some(status) = self.0.try_wait()? {
                 return Ok(status);
             }
-            env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
+            env.clock.sleep_until(env.clock.monotonic() + interval).await;
         }
     }
 }
@@ -289,7 +297,7 @@ async fn run_keld(env: &Env, words: &[&str], path: &Path) -> anyhow::Result<()> 
     let mut command = Command::new(std::env::current_exe()?);
     command.args(words).arg(path).stdin(Stdio::null()).stdout(Stdio::null());
 
-    let status = Subprocess::spawn(&mut command)?.wait(env).await?;
+    let status = Subprocess::spawn(&mut command)?.wait(env, START_BACKOFF).await?;
     ensure!(status.success(), "`keld {}` ended with {status}", words.join(" "));
     Ok(())
 }
@@ -336,7 +344,7 @@ async fn wrap(
         stop.insisted(&*env.clock).await;
     };
     let status = tokio::select! {
-        status = child.wait(env) => status?,
+        status = child.wait(env, POLL_INTERVAL) => status?,
         () = forward_signals => bail!("stopped twice, so the command was killed"),
     };
     let code = status.code().or(status.signal().map(|signal| 128 + signal));

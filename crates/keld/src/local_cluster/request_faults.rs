@@ -151,7 +151,11 @@ impl FaultRequest {
             (ActionName::Delay, None, Some(ms)) => Action::Delay(Duration::from_millis(ms.into())),
             (ActionName::Disconnect, None, None) => Action::Disconnect,
             (ActionName::DropResponse, None, None) => Action::DropResponse,
-            _ => bail!("only the action `error` needs `error`, and only `delay` needs `delay_ms`"),
+            (ActionName::Error, None, _) => {
+                bail!("the action `error` needs the field `error`, such as NOT_ENOUGH_REPLICAS")
+            }
+            (ActionName::Delay, _, None) => bail!("the action `delay` needs the field `delay_ms`"),
+            _ => bail!("only the action `error` takes `error`, and only `delay` takes `delay_ms`"),
         })
     }
 }

@@ -104,7 +104,11 @@ fn a_wrapped_command_gets_a_seeded_cluster_and_gives_its_status() {
     fs::write(seed.path().join("topics/orders.properties"), "partitions=3\n").expect("written");
     let wrap = |words: &[&str]| {
         let mut command = Command::new(KELD);
-        command.args(["dev", "--seed"]).arg(seed.path()).arg("--").args(words);
+        command
+            .args(["dev", "--override", "num.partition=3", "--seed"])
+            .arg(seed.path())
+            .arg("--")
+            .args(words);
         command.env("TMPDIR", temporary.path()).env("KELD_PROFILE", "production");
         let output = command.stdin(Stdio::null()).output().expect("keld runs");
         assert_eq!(fs::read_dir(temporary.path()).expect("listed").count(), 0);
@@ -115,6 +119,8 @@ fn a_wrapped_command_gets_a_seeded_cluster_and_gives_its_status() {
     let printed = text(&output.stdout);
     assert_eq!(output.status.code(), Some(7), "{}", text(&output.stderr));
     assert!(printed.contains("orders") && printed.contains("http://127.0.0.1:"), "{printed}");
+    let warnings = text(&output.stderr);
+    assert!(warnings.contains("did you mean num.partitions?"), "{warnings}");
 
     let missing = text(&wrap(&["no-such-program"]).stderr);
     assert!(missing.contains("cannot run no-such-program"), "{missing}");
@@ -197,13 +203,15 @@ fn request_faults_hit_only_the_next_matching_requests() {
     fixture.output_of("echo other | $0 produce orders");
     assert!(!fixture.shell("echo refused | $0 produce bills").status.success());
 
-    for fields in [
-        json!({ "action": "error" }),
-        json!({ "action": "error", "error": "NONE" }),
-        json!({ "action": "disconnect", "delay_ms": 5 }),
-        json!({ "action": "disconnect", "topic": "absent" }),
+    for (fields, cause) in [
+        (json!({ "action": "error" }), "needs the field `error`"),
+        (json!({ "action": "delay" }), "needs the field `delay_ms`"),
+        (json!({ "action": "error", "error": "NONE" }), "unknown error `NONE`"),
+        (json!({ "action": "disconnect", "delay_ms": 5 }), "only `delay` takes `delay_ms`"),
+        (json!({ "action": "disconnect", "topic": "absent" }), "topic absent"),
     ] {
-        assert_eq!(fixture.send(&fault(fields.clone()))["ok"], false, "{fields}");
+        let answer = fixture.send(&fault(fields));
+        assert!(answer["error"].as_str().is_some_and(|it| it.contains(cause)), "{answer}");
     }
 }
 
