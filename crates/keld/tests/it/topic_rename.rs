@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::link_offset_sync::wait_for;
 use crate::record_search::{ok, refused, run};
-use crate::{Dev, KELD, WITH_RIGHTS, text};
+use crate::{Dev, KELD, WITH_RIGHTS, free_port, text};
 
 #[test]
 fn a_trimmed_and_validated_topic_keeps_its_records_schemas_and_groups() {
@@ -81,6 +81,14 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
     let error = refused(&dev, "topic rename orders purchases --in-place --strict");
     assert!(error.contains("User:anna has other ACLs on purchases than on orders"), "{error}");
     assert!(error.contains("pipe feed still names orders"), "{error}");
+
+    ok(&dev, "topic create dlq.jobs -p 1 -c errors.deadletterqueue.group.enable=true", "");
+    ok(&dev, "config set group:workers errors.deadletterqueue.topic.name=dlq.jobs", "");
+    let link = format!("link create west --from 127.0.0.1:{} --topics dlq.* --unseen", free_port());
+    ok(&dev, &link, "");
+    let error = refused(&dev, "topic rename dlq.jobs dlq.other --strict");
+    assert!(error.contains("group workers still sends dead letters to dlq.jobs"), "{error}");
+    assert!(error.contains("link west creates dlq.jobs again"), "{error}");
 
     assert!(refused(&dev, "topic rename orders purchases --in-place").contains("other ACLs"));
 

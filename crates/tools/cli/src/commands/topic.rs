@@ -151,7 +151,7 @@ pub(super) enum Topic {
         /// Continue although the new name has other ACLs than the old one.
         #[arg(long, requires = "in_place")]
         allow_other_acls: bool,
-        /// Fail if the new name has other ACLs, or a pipe or view names the topic.
+        /// Fail if the new name has other ACLs, or a pipe, view, link or group names the topic.
         #[arg(long)]
         strict: bool,
         #[command(flatten)]

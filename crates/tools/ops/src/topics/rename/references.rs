@@ -1,12 +1,16 @@
-//! Finds the ACLs, pipes and SQL views that a rename affects. It changes none of them.
+//! Finds the ACLs, pipes, SQL views, links and dead-letter queues that a rename affects. It changes none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use keld_client::{Admin, ClientError, SharedLog};
+use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType, SharedLog};
+use keld_config::links_of;
+use keld_links::NameFilter;
 use keld_security::acl::{AclFilter, PatternFilter, ResourceType};
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
+use crate::command_error::Failure;
+use crate::groups::dead_letter_queues;
 use crate::pipes::Pipes;
 
 /// The topic in which `keld-sql` stores the definitions of views, by name.
@@ -15,15 +19,19 @@ const SQL_DEFINITIONS: &str = "_keld_sql";
 /// A sentence for each thing that depends on the name `from`, and for each check that failed.
 pub(super) async fn find(admin: &Admin, from: &TopicName, to: &TopicName) -> Vec<String> {
     let checks = [
-        ("ACLs", changed_access(admin, from, to).await),
-        ("pipes", pipes(admin, from).await),
-        ("SQL views", views(admin, from).await),
+        ("ACLs", changed_access(admin, from, to).await.map_err(Failure::from)),
+        ("pipes", pipes(admin, from).await.map_err(Failure::from)),
+        ("SQL views", views(admin, from).await.map_err(Failure::from)),
+        ("links", links(admin, from).await),
+        ("dead-letter queues", dead_letter_groups(admin, from).await),
     ];
     let mut sentences = Vec::new();
     for (kind, found) in checks {
         match found {
             Ok(found) => sentences.extend(found),
-            Err(error) => sentences.push(format!("cannot check the {kind} of {from}: {error}")),
+            Err(failure) => {
+                sentences.push(format!("cannot check the {kind} of {from}: {}", failure.message()));
+            }
         }
     }
     sentences
@@ -102,4 +110,33 @@ async fn views(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, ClientEr
     }
     let names = naming.into_iter().filter(|(_, is_naming)| *is_naming);
     Ok(names.map(|(name, _)| format!("SQL definition {name} still names {topic}")).collect())
+}
+
+/// The links of this cluster whose patterns select the name, as after a promotion.
+async fn links(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, Failure> {
+    let cluster = ConfigResource::new(ConfigResourceType::Broker, "");
+    let mut options = BTreeMap::new();
+    for entries in admin.describe_configs(&[cluster], false, false).await?.into_values() {
+        options.extend(entries?.into_iter().map(|it| (it.name, it.value.unwrap_or_default())));
+    }
+
+    let mut sentences = Vec::new();
+    for (link, options) in links_of(&options) {
+        let list = |name: &str, default: &str| -> Vec<String> {
+            let patterns = options.get(name).map_or(default, String::as_str).split(',');
+            patterns.map(|pattern| pattern.trim().to_owned()).collect()
+        };
+        let filter = NameFilter::new(&list("topics", "*"), &list("topics.exclude", ""));
+        let prefix = options.get("prefix").map_or("", String::as_str);
+        if topic.as_str().strip_prefix(prefix).is_some_and(|name| filter.has(name)) {
+            sentences.push(format!("link {link} creates {topic} again if its source has it"));
+        }
+    }
+    Ok(sentences)
+}
+
+async fn dead_letter_groups(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, Failure> {
+    let queues = dead_letter_queues(admin).await?.into_iter();
+    let naming = queues.filter(|queue| queue.topic == topic.as_str());
+    Ok(naming.map(|it| format!("group {} still sends dead letters to {topic}", it.group)).collect())
 }
