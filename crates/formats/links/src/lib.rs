@@ -11,6 +11,7 @@ mod leader_confirmation;
 mod log_checksums;
 mod mirror_lag;
 mod mirror_leader_epochs;
+mod mirror_names;
 mod mirror_options;
 mod name_filter;
 mod promotion;
@@ -29,6 +30,7 @@ pub use leader_confirmation::{
 pub use log_checksums::{Digest, DigestQuery, DigestedBatch, RangeChecksum};
 pub use mirror_lag::{Confirmation, Progress};
 pub use mirror_leader_epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
+pub use mirror_names::{MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, pipe_mirror_name, source_name};
 pub use mirror_options::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, MirrorOptions,
     is_cluster_internal, is_link_option, sets_mark, validate_marks,

@@ -7,19 +7,25 @@ use keld_types::wildcard_matches;
 pub struct NameFilter {
     include: Vec<String>,
     exclude: Vec<String>,
+    always: &'static [&'static str],
 }
 
 impl NameFilter {
     /// Creates a filter from include and exclude patterns.
     pub fn new(include: &[String], exclude: &[String]) -> Self {
-        Self { include: include.to_vec(), exclude: exclude.to_vec() }
+        Self { include: include.to_vec(), exclude: exclude.to_vec(), always: &[] }
+    }
+
+    /// Also selects `names`, whatever the patterns say.
+    pub fn and_always(self, names: &'static [&'static str]) -> Self {
+        Self { always: names, ..self }
     }
 
     /// Whether the filter selects `name`.
     pub fn has(&self, name: &str) -> bool {
         let any =
             |patterns: &[String]| patterns.iter().any(|pattern| wildcard_matches(pattern, name));
-        any(&self.include) && !any(&self.exclude)
+        self.always.contains(&name) || any(&self.include) && !any(&self.exclude)
     }
 
     /// Returns the filter's include patterns that match none of `names`, and so may be misspelt.

@@ -57,6 +57,8 @@ pub struct LinkConfig {
     pub replication_factor: i16,
     /// `paused`: whether the cluster link is paused and sends no requests to the source cluster.
     pub is_paused: bool,
+    /// `pipes`: whether the definitions and positions of the source cluster's pipes are mirrored.
+    pub has_pipes: bool,
 }
 
 impl LinkConfig {
@@ -71,6 +73,10 @@ impl LinkConfig {
             }
         }
         let parsed = Parsed::new(Scope::Link, options)?;
+        if parsed.boolean("pipes") && !parsed.text("prefix").is_empty() {
+            let reason = "pipes cannot be mirrored with a prefix, because they name their topics";
+            return Err(invalid(reason.to_owned()));
+        }
         let address = |text: &String| {
             HostPort::parse(text)
                 .filter(|address| address.port > 0 && !address.host.is_empty())
@@ -99,6 +105,7 @@ impl LinkConfig {
             prefix: parsed.text("prefix").to_owned(),
             replication_factor: i16::try_from(parsed.int("replication.factor")).unwrap_or(i16::MAX),
             is_paused: parsed.boolean("paused"),
+            has_pipes: parsed.boolean("pipes"),
         })
     }
 }

@@ -8,11 +8,11 @@ use keld_transport::timer;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 
 /// The backoff after a conflicting write, or while a new topic's metadata propagates.
-const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The maximum number of attempts to store a pipe configuration change that conflicts with other
 /// writers.
-const ATTEMPTS_MAX: u32 = 100;
+pub(crate) const ATTEMPTS_MAX: u32 = 100;
 
 /// The reason why [`PipeStore::change_as`] did not store a change.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +42,12 @@ pub struct PipeStore {
 impl PipeStore {
     /// A store for the cluster of `client`. Nothing is read until [`Self::catch_up`].
     pub fn new(client: &Client) -> Self {
-        let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
+        Self::of_topic(client, TOPIC)
+    }
+
+    /// Like [`Self::new`], for a mirror of `__keld_pipes`.
+    pub(crate) fn of_topic(client: &Client, topic: &str) -> Self {
+        let partition = TopicPartition::new(TopicName::new(topic), PartitionIndex::new(0));
         let log = SharedLog::new(client, partition);
         Self { client: client.clone(), log, state: State::default(), next: Offset::ZERO }
     }

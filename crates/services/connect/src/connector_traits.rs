@@ -13,6 +13,7 @@ use keld_schemas::Schema;
 use keld_types::{Offset, TopicPartition};
 
 use crate::schema_decoding::Decoding;
+use crate::sink_positions::TopicOrigins;
 use crate::source_writer::SourceWriter;
 use crate::status::StatusReporter;
 use crate::worker_context::WorkerContext;
@@ -81,6 +82,7 @@ pub(crate) struct SinkContext {
     pub(crate) place: WorkerContext,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
+    pub(crate) origins: Arc<TopicOrigins>,
 }
 
 /// Writes records to an external system, in order within each partition.

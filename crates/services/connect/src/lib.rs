@@ -20,6 +20,7 @@ mod fair_queue;
 mod grpc;
 mod http_server;
 mod leader_election;
+pub mod link_takeover;
 mod lookup_table_loader;
 mod ordered_records;
 mod output_topics;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use keld_client::{ConsumerRecord, OffsetAndMetadata};
+use keld_pipes::TopicOrigin;
 use keld_types::{Offset, TopicPartition};
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
@@ -18,10 +19,38 @@ pub(crate) fn position_note(topic_id: &str, next: i64) -> String {
     format!("{topic_id} {next}")
 }
 
-/// The offset in a [`position_note`], or 0 if it is for another topic or is none.
-pub(crate) fn noted_position(note: &str, topic_id: &str) -> i64 {
-    let next = note.split_once(' ').filter(|(id, _)| *id == topic_id);
-    next.and_then(|(_, next)| next.parse().ok()).unwrap_or(0)
+/// The origins of former mirror topics, by topic.
+pub(crate) type TopicOrigins = BTreeMap<String, TopicOrigin>;
+
+/// Identifies the records of a partition, whose first offsets may be those of a mirrored topic.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PartitionIdentity {
+    /// The ID of the topic. A changed ID reveals a recreated topic.
+    pub(crate) topic_id: String,
+    /// The offset up to which the partition equals that of a topic of another cluster, by its ID.
+    shared: BTreeMap<String, i64>,
+}
+
+impl PartitionIdentity {
+    pub(crate) fn new(
+        partition: &TopicPartition,
+        topic_id: String,
+        origins: &TopicOrigins,
+    ) -> Self {
+        let origin = origins.get(partition.topic.as_str()).filter(|origin| origin.id == topic_id);
+        let index = usize::try_from(partition.partition.get()).unwrap_or(usize::MAX);
+        let shared = origin.into_iter().flat_map(|origin| &origin.shared);
+        let shared =
+            shared.filter_map(|(id, ends)| Some((id.clone(), *ends.get(index)?))).collect();
+        Self { topic_id, shared }
+    }
+
+    /// The offset in a [`position_note`], or 0 if it is for an unrelated topic or is none.
+    pub(crate) fn position(&self, note: &str) -> i64 {
+        let Some((id, next)) = note.split_once(' ') else { return 0 };
+        let next: i64 = next.parse().unwrap_or(0);
+        if id == self.topic_id { next } else { self.shared.get(id).map_or(0, |end| next.min(*end)) }
+    }
 }
 
 /// The offsets that a sink has received and committed.
@@ -80,6 +109,20 @@ mod tests {
     use keld_types::{PartitionIndex, TopicName};
 
     use super::*;
+
+    #[test]
+    fn positions_of_earlier_clusters_count_up_to_each_failover() {
+        let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1));
+        let second = TopicOrigin::new("b".into(), "a".into(), vec![0, 7], None);
+        let third = TopicOrigin::new("c".into(), "b".into(), vec![0, 9], Some(&second));
+        let origins = TopicOrigins::from([("t".to_owned(), third)]);
+
+        let identity = PartitionIdentity::new(&partition, "c".into(), &origins);
+        let notes = ["a 5", "a 20", "b 20", "c 20", "x 20", ""];
+        assert_eq!(notes.map(|note| identity.position(note)), [5, 7, 9, 20, 0, 0]);
+        let recreated = PartitionIdentity::new(&partition, "d".into(), &origins);
+        assert_eq!(recreated.position("b 5"), 0);
+    }
 
     #[test]
     fn only_offsets_without_records_are_skipped() {

@@ -152,6 +152,7 @@ pub(crate) async fn read(
 /// Follows the committed source positions whose record keys start with a prefix.
 pub(crate) struct PositionReader {
     client: Client,
+    partition: TopicPartition,
     log: SharedLog,
     prefix: String,
     next: Offset,
@@ -159,16 +160,26 @@ pub(crate) struct PositionReader {
     pub(crate) known: BTreeMap<String, Value>,
 }
 
-fn partition() -> TopicPartition {
-    TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0))
+pub(crate) fn partition(topic: &str) -> TopicPartition {
+    TopicPartition::new(TopicName::new(topic), PartitionIndex::new(0))
 }
 
 impl PositionReader {
     pub(crate) async fn new(client: &Client, prefix: &str) -> Result<Self, ClientError> {
-        let log = SharedLog::new(client, partition());
+        Self::of_topic(client, TOPIC, prefix).await
+    }
+
+    /// Like [`Self::new`], for a mirror of the positions topic.
+    pub(crate) async fn of_topic(
+        client: &Client,
+        topic: &str,
+        prefix: &str,
+    ) -> Result<Self, ClientError> {
+        let partition = partition(topic);
+        let log = SharedLog::new(client, partition.clone());
         let next = log.start().await?;
         let prefix = prefix.to_owned();
-        Ok(Self { client: client.clone(), log, prefix, next, known: BTreeMap::new() })
+        Ok(Self { client: client.clone(), partition, log, prefix, next, known: BTreeMap::new() })
     }
 
     /// Waits up to `timeout` for a record that [`Self::catch_up`] has not read.
@@ -180,21 +191,25 @@ impl PositionReader {
     pub(crate) async fn catch_up(&mut self) -> Result<(), ClientError> {
         let end = self.log.end().await?;
         while self.next < end {
-            let read = self.log.stored_batches(self.next).await?;
-            for batch in &read.batches {
-                self.apply(batch).map_err(|error| ClientError::Records {
-                    partition: partition(),
-                    offset: self.next,
-                    reason: error.to_string(),
-                })?;
-            }
-            if read.next == self.next {
+            if !self.read_more().await? {
                 // Wait for another pipe's open transaction to end.
                 timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
             }
-            self.next = read.next;
         }
         Ok(())
+    }
+
+    /// Reads one fetch. Returns false at the end of the topic, or at an open transaction.
+    pub(crate) async fn read_more(&mut self) -> Result<bool, ClientError> {
+        let read = self.log.stored_batches(self.next).await?;
+        for batch in &read.batches {
+            self.apply(batch).map_err(|error| ClientError::Records {
+                partition: self.partition.clone(),
+                offset: self.next,
+                reason: error.to_string(),
+            })?;
+        }
+        Ok(std::mem::replace(&mut self.next, read.next) != read.next)
     }
 
     fn apply(&mut self, batch: &RecordBatch) -> Result<(), RecordError> {

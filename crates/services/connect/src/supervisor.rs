@@ -6,15 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use keld_client::ClientError;
 use keld_pipes::{PipeDirection, RestartBackoff};
 use keld_transport::timer;
 use keld_types::TopicName;
 
+use crate::config_store::PipeStore;
 use crate::connector_traits::{SinkContext, SourceContext};
 use crate::connector_types::{sink, source};
 use crate::leader_election::run_as_leader;
 use crate::lookup_table_loader::Lookups;
 use crate::pipe_context::PipeContext;
+use crate::sink_positions::TopicOrigins;
 use crate::sink_runner::drain;
 use crate::sinks::postgres::ordered_runner;
 use crate::source_writer::SourceWriter;
@@ -159,6 +162,15 @@ async fn warn_of_missing_inputs(job: &PipeContext) -> Infallible {
     }
 }
 
+/// Reads which topics were mirrors. The user of `keld pipe run` need not have access to them.
+async fn topic_origins(job: &PipeContext) -> Result<TopicOrigins, ClientError> {
+    let mut store = PipeStore::new(&job.place.client);
+    match Box::pin(store.catch_up(Duration::ZERO)).await {
+        Err(error) if !error.is_topic_denied() => Err(error),
+        _ => Ok(store.state().origins.clone()),
+    }
+}
+
 async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
     match &job.pipe.way {
         PipeDirection::In { kind, options, .. } => {
@@ -186,7 +198,11 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
                 return Some(format!("unknown connector type {}", kind.name));
             };
             let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
-            let ctx = SinkContext { place, pipe, options: options.clone() };
+            let origins = match job.end.run_until_cancelled(topic_origins(job)).await? {
+                Ok(origins) => Arc::new(origins),
+                Err(error) => return Some(error.to_string()),
+            };
+            let ctx = SinkContext { place, pipe, options: options.clone(), origins };
             if options.is("transactions") {
                 return Box::pin(ordered_runner::run(job, lookups, ctx)).await;
             }

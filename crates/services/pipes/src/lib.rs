@@ -57,6 +57,8 @@ pub use pipe::{CLASS, ConnectorTypes, Kind, Options, Pipe, PipeDirection, Settin
 pub use pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 pub use pipe_record::{DecimalMark, Item, Payload, lossless_text};
 pub use schema_serializer::RegisteredSchema;
-pub use stored_pipes::{Change, Counts, PipeDefinition, Record, Refused, State, Status, TOPIC};
+pub use stored_pipes::{
+    Change, Counts, PipeDefinition, Record, Refused, State, Status, TOPIC, TopicOrigin,
+};
 pub use transform::{MatchCounts, Transform};
 pub use url_redaction::HIDDEN;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `pipe/NAME` | the pipe's `settings`, `paused`, `stopped` if it is true, and its `keld.owner` |
 //! | `resync/NAME/TOPIC` | the ID of the newest request to read the table of that topic again |
+//! | `origin/TOPIC` | the [`TopicOrigin`] of a former mirror that a sink reads |
 //! | `classes` | the `settings` of the event classes |
 //! | `status/NAME/NODE` | the pipe's status on a node: `state`, `reason`, `since`, `restarts`, `at`, `counts` |
 //!
@@ -36,6 +37,8 @@ pub struct State {
     pub owners: BTreeMap<String, Ownership>,
     /// The ID of the newest request to read a captured table again, by pipe name and topic.
     pub resyncs: BTreeMap<(String, String), i64>,
+    /// The origins of former mirror topics, by topic.
+    pub origins: BTreeMap<String, TopicOrigin>,
     /// The event classes.
     pub classes: Classes,
     /// The reported statuses, by pipe name and node.
@@ -49,6 +52,30 @@ pub struct PipeDefinition {
     pub settings: BTreeMap<String, String>,
     /// Whether the pipe is paused.
     pub is_paused: bool,
+}
+
+/// The topics of other clusters whose offsets a former mirror shares.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TopicOrigin {
+    /// The ID of the topic in this cluster.
+    pub id: String,
+    /// For the ID of each such topic, the offset in each partition up to which both are equal.
+    pub shared: BTreeMap<String, Vec<i64>>,
+}
+
+impl TopicOrigin {
+    /// The origin of the topic `id`, which has mirrored the topic `source_id` up to `ends`. `earlier`
+    /// is the origin of that source, if it was a mirror itself.
+    pub fn new(id: String, source_id: String, ends: Vec<i64>, earlier: Option<&Self>) -> Self {
+        let earlier = earlier.filter(|origin| origin.id == source_id);
+        let mut shared = earlier.map(|origin| origin.shared.clone()).unwrap_or_default();
+        shared.remove(&id);
+        for (offset, end) in shared.values_mut().flat_map(|offsets| offsets.iter_mut().zip(&ends)) {
+            *offset = (*offset).min(*end);
+        }
+        shared.insert(source_id, ends);
+        Self { id, shared }
+    }
 }
 
 /// The status of a pipe on one node.
@@ -116,6 +143,17 @@ pub enum Change {
         /// The request's ID, which must exceed those of the table's earlier requests.
         id: i64,
     },
+    /// Stores a pipe of another cluster, paused and with its owner.
+    Import {
+        /// The pipe's name.
+        name: String,
+        /// The pipe's raw settings.
+        settings: BTreeMap<String, String>,
+        /// The pipe's owner in the other cluster.
+        ownership: Option<Box<Ownership>>,
+    },
+    /// Stores the origin of the named topic.
+    Origin(String, TopicOrigin),
     /// Replaces the settings of the event classes.
     Classes(BTreeMap<String, String>),
 }
@@ -271,6 +309,12 @@ impl State {
                 self.classes = Classes::parse(&decode::<ClassesRecord>(key, value)?.settings)?;
             }
             ("classes", None) => self.classes = Classes::default(),
+            ("origin", Some(value)) => {
+                self.origins.insert(name.to_owned(), decode(key, value)?);
+            }
+            ("origin", None) => {
+                self.origins.remove(name);
+            }
             ("resync", value) => {
                 let (pipe, topic) = name
                     .split_once('/')
@@ -352,6 +396,20 @@ impl State {
                 let definition = PipeDefinition { settings: settings.clone(), is_paused };
                 let is_stopped = self.stopped.contains(name);
                 Ok(vec![PipeRecord::new(&definition, is_stopped, ownership).keyed(name)])
+            }
+            Change::Import { name, settings, ownership } => {
+                let definition = PipeDefinition { settings: settings.clone(), is_paused: true };
+                if self.pipes.get(name).is_some_and(|there| *there != definition) {
+                    return Err(ChangeError::AlreadyExists(name.clone()));
+                }
+                let mut record = PipeRecord::new(&definition, false, ownership.as_deref().cloned());
+                record.is_unowned = record.owner.is_none();
+                Ok(vec![record.keyed(name)])
+            }
+            Change::Origin(topic, origin) => {
+                let is_new = self.origins.get(topic) != Some(origin);
+                let record = || (format!("origin/{topic}").into_bytes(), encode(origin));
+                Ok(Vec::from_iter(is_new.then(record)))
             }
             Change::Pause(name) => paused(name, true, false),
             Change::Stop(name) => paused(name, true, true),

@@ -4,6 +4,7 @@ mod create;
 mod describe;
 mod failback;
 mod pause_resume_delete;
+mod pipes;
 mod promote;
 mod read_link_state;
 mod remote_create;

@@ -119,7 +119,7 @@ impl Link {
     /// Returns the name that a mirror topic has in the source cluster. `None` if the name `mirror`
     /// lacks the cluster link's topic prefix.
     pub(super) fn source_name(&self, mirror: &TopicName) -> Option<TopicName> {
-        mirror.as_str().strip_prefix(self.config.prefix.as_str()).map(TopicName::new)
+        keld_links::source_name(mirror, &self.config.prefix)
     }
 
     /// The id of the cluster link's source cluster. It is empty if none is configured and the

@@ -9,8 +9,9 @@ use keld_client::{
 use keld_controller::{Command, Reply};
 use keld_env::Monotonic;
 use keld_links::{
-    LocalTopic, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, MirrorOptions, MirrorSelection,
-    NameFilter, ProblemKind, SourceTopic, Step, TopicProblem, is_cluster_internal, plan,
+    LocalTopic, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, MIRRORED_PIPE_POSITIONS,
+    MIRRORED_PIPES, MirrorOptions, MirrorSelection, NameFilter, ProblemKind, SourceTopic, Step,
+    TopicProblem, is_cluster_internal, pipe_mirror_name, plan,
 };
 use keld_types::{ErasureOption, ErrorCode, LeaderEpoch, TopicName};
 use keld_wire::Str;
@@ -102,9 +103,11 @@ impl Pass<'_> {
     }
 
     async fn sync_topics(&mut self, metadata: &ClusterMetadata) -> Result<(), ClientError> {
-        let there: Vec<SourceTopic> = metadata.topics.values().filter_map(source_topic).collect();
         let config = &self.link.config;
-        let topics = NameFilter::new(&config.topics, &config.topics_exclude);
+        let there = metadata.topics.values().filter_map(|it| source_topic(it, config.has_pipes));
+        let there: Vec<SourceTopic> = there.collect();
+        let topics = NameFilter::new(&config.topics, &config.topics_exclude)
+            .and_always(&[MIRRORED_PIPES, MIRRORED_PIPE_POSITIONS]);
         let cluster = self.shared.node_context.cluster_id.to_string();
         let link = &self.link.name;
         let wanted =
@@ -344,11 +347,13 @@ fn all_refused(names: Vec<TopicName>, reply: &Reply) -> Vec<TopicResult> {
     names.into_iter().map(|name| (name, code, None)).collect()
 }
 
-fn source_topic(topic: &keld_client::TopicMetadata) -> Option<SourceTopic> {
-    let is_internal = topic.is_internal || is_cluster_internal(&topic.name);
+/// Describes a topic that a link may mirror. The topics of pipes get the names of their mirrors.
+fn source_topic(topic: &keld_client::TopicMetadata, has_pipes: bool) -> Option<SourceTopic> {
+    let renamed = pipe_mirror_name(&topic.name).filter(|_| has_pipes);
+    let is_internal = renamed.is_none() && (topic.is_internal || is_cluster_internal(&topic.name));
     let epochs = topic.partitions.iter().map(|partition| partition.leader_epoch);
     (!is_internal && !topic.partitions.is_empty()).then(|| SourceTopic {
-        name: topic.name.clone(),
+        name: renamed.unwrap_or_else(|| topic.name.clone()),
         id: topic.id,
         partitions: topic.partitions.len(),
         leader_epoch: epochs.max().unwrap_or(LeaderEpoch::new(0)),

@@ -23,7 +23,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The topics that `keld.acl.protection.enable` excludes from broad ACLs: the audit log, and the
 /// definitions and positions of pipes.
-const PROTECTED_TOPICS: &[&str] = &["_keld_audit", "__keld_pipes", "__keld_pipe_positions"];
+const PROTECTED_TOPICS: &[&str] = &[
+    "_keld_audit",
+    "__keld_pipes",
+    "__keld_pipe_positions",
+    keld_links::MIRRORED_PIPES,
+    keld_links::MIRRORED_PIPE_POSITIONS,
+];
 
 /// The ACL operation that an API requires, and the resource type it applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -35,7 +35,7 @@ use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
 use crate::schema_decoding::Decoding;
-use crate::sink_positions::position_note;
+use crate::sink_positions::{PartitionIdentity, TopicOrigins, position_note};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -61,6 +61,7 @@ struct TableSink {
     client: Client,
     settings: Arc<Settings>,
     hints: SchemaHints,
+    origins: Arc<TopicOrigins>,
     tables: BTreeMap<TopicName, BufferedTable>,
     /// For each partition, the offset up to which its records are committed to an Iceberg table. An
     /// entry is removed when [`Sink::settle`] returns it, so that the consumer group commits it.
@@ -129,20 +130,24 @@ impl BufferedTable {
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
-    Box::pin(async move {
-        let tls = ctx.place.outbound_tls(&ctx.options)?;
-        let settings = Settings::new(&ctx.place.env, &ctx.place.folders, tls, &ctx.pipe).await?;
-        Ok(Box::new(TableSink::new(ctx.place.client.clone(), Arc::new(settings))) as Box<dyn Sink>)
-    })
+    Box::pin(async move { Ok(Box::new(TableSink::open(&ctx).await?) as Box<dyn Sink>) })
 }
 
 impl TableSink {
+    async fn open(ctx: &SinkContext) -> Result<Self, String> {
+        let tls = ctx.place.outbound_tls(&ctx.options)?;
+        let settings = Settings::new(&ctx.place.env, &ctx.place.folders, tls, &ctx.pipe).await?;
+        let origins = Arc::clone(&ctx.origins);
+        Ok(Self { origins, ..Self::new(ctx.place.client.clone(), Arc::new(settings)) })
+    }
+
     fn new(client: Client, settings: Arc<Settings>) -> Self {
         let (tables, durable) = (BTreeMap::new(), BTreeMap::new());
         Self {
             client,
             settings,
             hints: SchemaHints::default(),
+            origins: Arc::default(),
             tables,
             durable,
             has_open_batch: false,
@@ -176,7 +181,8 @@ impl TableSink {
                 wait: None,
             }),
         };
-        let buffer = table.writer.new_buffer(partition.partition.get(), topic_id, note).await?;
+        let identity = PartitionIdentity::new(partition, topic_id, &self.origins);
+        let buffer = table.writer.new_buffer(partition.partition.get(), identity, note).await?;
         table.partitions.insert(partition.clone(), buffer);
         table.partition_count = partition_count;
         Ok(())
@@ -188,7 +194,8 @@ impl TableSink {
         let partition = &batch.partition;
         let first = batch.items.first().map_or(batch.next.get(), |item| item.offset);
         let buffer = self.tables.get(&partition.topic).and_then(|it| it.partitions.get(partition));
-        let Some(known_id) = buffer.filter(|it| first < it.next).map(|it| it.topic_id.clone())
+        let Some(known_id) =
+            buffer.filter(|it| first < it.next).map(|it| it.identity.topic_id.clone())
         else {
             return Ok(());
         };
@@ -367,7 +374,7 @@ impl Sink for TableSink {
 
     fn settled_note(&self, partition: &TopicPartition) -> String {
         let buffer = self.tables.get(&partition.topic).and_then(|it| it.partitions.get(partition));
-        buffer.map(|it| position_note(&it.topic_id, it.stored)).unwrap_or_default()
+        buffer.map(|it| position_note(&it.identity.topic_id, it.stored)).unwrap_or_default()
     }
 
     fn leave(&mut self, partitions: &[TopicPartition]) {

@@ -25,7 +25,7 @@ use crate::connector_traits::{
     Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
 use crate::schema_decoding::Decoding;
-use crate::sink_positions::{noted_position, position_note};
+use crate::sink_positions::{PartitionIdentity, position_note};
 use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -102,8 +102,7 @@ struct ObjectSink {
 
 #[derive(Default)]
 struct PartitionBuffer {
-    /// The ID of the topic that the records come from.
-    topic_id: String,
+    identity: PartitionIdentity,
     records: Vec<Record>,
     bytes: usize,
     /// The offset that follows the last batch.
@@ -145,7 +144,8 @@ impl ObjectSink {
         self.log(partition).recover().await?;
 
         self.durable.remove(partition);
-        self.buffers.insert(partition.clone(), PartitionBuffer { topic_id, ..Default::default() });
+        let identity = PartitionIdentity::new(partition, topic_id, &self.ctx.origins);
+        self.buffers.insert(partition.clone(), PartitionBuffer { identity, ..Default::default() });
         Ok(())
     }
 
@@ -196,7 +196,7 @@ impl ObjectSink {
                 return Err(format!("commits of {partition} keep conflicting with other writers"));
             }
             let head = log.recover().await?;
-            let stored = noted_position(&head.position, &buffer.topic_id);
+            let stored = buffer.identity.position(&head.position);
             let records = buffer.records.iter().filter(|record| record.offset >= stored);
             let records: Vec<Record> = records.cloned().collect();
             if records.is_empty() {
@@ -208,7 +208,10 @@ impl ObjectSink {
             let token = env.random.next_u64();
             let files = env.block("encode files", move || layout.files(&topic, records, token));
             let files = files.await.ok_or("internal error while encoding a file")??;
-            if log.append(&head, position_note(&buffer.topic_id, buffer.next), files).await? {
+            if log
+                .append(&head, position_note(&buffer.identity.topic_id, buffer.next), files)
+                .await?
+            {
                 break;
             }
         }

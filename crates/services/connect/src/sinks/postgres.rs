@@ -17,6 +17,7 @@ mod target;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -39,7 +40,7 @@ use crate::connector_traits::{
 use crate::pipe_context::group_id;
 use crate::postgres::{PgConfig, PgConnection, config, sqlstate};
 use crate::schema_decoding::Decoding;
-use crate::sink_positions::{noted_position, position_note};
+use crate::sink_positions::{PartitionIdentity, TopicOrigins, position_note};
 use crate::sink_progress::TopicEnds;
 use crate::worker_context::CA_CERTIFICATES;
 
@@ -131,6 +132,7 @@ struct PostgresSink {
     connection: Option<PgConnection>,
     /// The ID and partition count of each input topic. A changed ID reveals a recreated topic.
     topics: BTreeMap<TopicName, (String, usize)>,
+    origins: Arc<TopicOrigins>,
     creates_tables: bool,
     /// Whether the table `keld_moved_rows` is known to exist.
     has_moved_rows: bool,
@@ -179,6 +181,7 @@ impl PostgresSink {
             },
             connection: None,
             topics: BTreeMap::new(),
+            origins: Arc::clone(&ctx.origins),
             creates_tables: ctx.options.is("auto.create"),
             has_moved_rows: false,
             has_stale_rows: false,
@@ -210,7 +213,28 @@ impl PostgresSink {
         }
         connection.timeout = Some(STATEMENT_TIMEOUT);
         tables::create(&mut connection, &self.config, "keld_offsets", OFFSETS).await?;
+        self.inherit_offsets(&mut connection).await?;
         Ok(connection)
+    }
+
+    /// Converts the offsets that the pipe stored in another cluster to those of the former mirrors.
+    async fn inherit_offsets(&mut self, connection: &mut PgConnection) -> Result<(), String> {
+        for topic in &self.from {
+            let Some(origin) = self.origins.get(topic) else { continue };
+            for (source_id, ends) in &origin.shared {
+                let update = format!(
+                    "UPDATE keld_offsets SET topic_id = {}, refused = '[]', \
+                     next = least(next, coalesce((ARRAY{ends:?}::bigint[])[part + 1], 0)) \
+                     WHERE pipe = {} AND topic = {} AND topic_id = {}",
+                    literal(&origin.id),
+                    literal(&self.pipe),
+                    literal(topic),
+                    literal(source_id)
+                );
+                connection.rows(&update).await?;
+            }
+        }
+        Ok(())
     }
 
     fn table_of(&self, topic: &TopicName) -> String {
@@ -473,7 +497,8 @@ impl Sink for PostgresSink {
             let topic = self.client.topic(&partition.topic, false).await;
             let topic = topic.map_err(|error| error.to_string())?;
             let id = topic.id.to_string();
-            self.written.insert(partition.clone(), noted_position(note, &id));
+            let identity = PartitionIdentity::new(partition, id.clone(), &self.origins);
+            self.written.insert(partition.clone(), identity.position(note));
             self.topics.insert(partition.topic.clone(), (id, topic.partitions.len()));
             self.targets.remove(&partition.topic);
             self.review_at = self.env.clock.monotonic();

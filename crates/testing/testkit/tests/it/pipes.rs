@@ -8,6 +8,7 @@ mod doc_examples;
 mod grpc;
 mod iceberg_engines;
 mod iceberg_sink;
+mod link_failover;
 mod mysql_changes;
 mod mysql_debezium;
 mod mysql_failures;

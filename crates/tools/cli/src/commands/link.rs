@@ -137,6 +137,9 @@ pub(super) struct Create {
     /// Prefix for mirror names, such as `west.`, so that both clusters can write.
     #[arg(long, default_value = "")]
     prefix: String,
+    /// Also mirror the source's pipes. A promotion or failover creates them here, paused.
+    #[arg(long)]
+    pipes: bool,
     /// Replication factor of the mirrors; the cluster's default unless given.
     #[arg(long)]
     replication_factor: Option<i16>,
@@ -261,6 +264,7 @@ async fn create(terminal: &mut Terminal, env: &Env, args: Create) -> Outcome {
         groups: args.groups,
         acls: args.acls,
         prefix: args.prefix,
+        has_pipes: args.pipes,
         replication_factor: args.replication_factor,
         skip_source_check: args.unseen,
         dry_run: args.dry_run,

@@ -85,6 +85,7 @@ async fn create(Call { admin, params }: Call) -> Handled {
         groups: text_or("groups", "*")?,
         acls: text("acls")?,
         prefix: text("prefix")?,
+        has_pipes: false,
         replication_factor: params.optional("replication_factor")?,
         skip_source_check: params.flag("unseen")?,
         dry_run: params.flag("dry_run")?,

@@ -44,6 +44,8 @@ pub struct NewLink {
     pub acls: String,
     /// The prefix added to a source topic's name to form the name of its mirror topic.
     pub prefix: String,
+    /// Whether to mirror the definitions and positions of the source cluster's pipes.
+    pub has_pipes: bool,
     /// The replication factor of the mirror topics. `None` uses the cluster's default.
     pub replication_factor: Option<i16>,
     /// Whether to create the cluster link without first contacting its source cluster.
@@ -91,6 +93,9 @@ pub async fn create(admin: &Admin, create: &NewLink) -> Result<CreatedLink, Fail
         ("prefix", &create.prefix),
     ] {
         options.insert(name.to_owned(), value.clone());
+    }
+    if create.has_pipes {
+        options.insert("pipes".to_owned(), "true".to_owned());
     }
     if let Some(factor) = create.replication_factor {
         options.insert("replication.factor".to_owned(), factor.to_string());

@@ -4,12 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use keld_client::{Admin, ConfigOperation};
+use keld_connect::link_takeover::Completeness;
 use keld_env::Monotonic;
-use keld_links::{Blocker, LinkStatus, MIRROR_OPTIONS, Promotion};
+use keld_links::{
+    Blocker, LinkStatus, MIRROR_OPTIONS, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, Promotion,
+};
 use keld_types::TopicName;
 use serde::Serialize;
 
 use super::pause_resume_delete::{Changes, alter};
+use super::pipes;
 use super::read_link_state::{self, Mirrors};
 use crate::command_error::Failure;
 use crate::text_formatting::shell_quote;
@@ -78,8 +82,21 @@ async fn named_mirrors(
 pub async fn failover(admin: &Admin, target: &MirrorSelection) -> Result<Promoted, Failure> {
     let (named, mirrors) = named_mirrors(admin, target).await?;
     let status = read_link_state::status(admin, &target.link, &mirrors).await?;
-    let topics = Promotion::new(named).topics(&status);
+    let mut topics = Promotion::new(named).topics(&status);
+    let notes = match take_over_pipes(admin, target, &topics, Completeness::Unknown).await {
+        Ok(notes) => notes,
+        // Pipes must not hold up the failover. Their mirrors stay, for another attempt.
+        Err(failure) => {
+            topics.retain(|topic| topic != MIRRORED_PIPES && topic != MIRRORED_PIPE_POSITIONS);
+            vec![format!(
+                "warning: {}; run the failover again to create the pipes, whose sinks may then \
+                 write records twice",
+                failure.message()
+            )]
+        }
+    };
     let mut promoted = make_writable(admin, target, &topics, &status).await?;
+    promoted.warnings.extend(notes);
     for topic in &topics {
         let lag = status.topic_lag(topic);
         if lag.records.is_none() {
@@ -133,7 +150,27 @@ pub async fn promote(
         () = interrupted => return Err(Failure::failed("interrupted; nothing was changed")),
         complete = wait => complete?,
     };
-    make_writable(admin, target, &topics, &status).await
+    let notes = take_over_pipes(admin, target, &topics, Completeness::Complete).await?;
+    let mut promoted = make_writable(admin, target, &topics, &status).await?;
+    promoted.warnings.extend(notes);
+    Ok(promoted)
+}
+
+/// Takes over the pipes of a link with `pipes=true`. Returns messages for the user.
+async fn take_over_pipes(
+    admin: &Admin,
+    target: &MirrorSelection,
+    topics: &BTreeSet<String>,
+    completeness: Completeness,
+) -> Result<Vec<String>, Failure> {
+    let options = read_link_state::link(admin, &target.link).await?;
+    let has_pipes = options.get("pipes").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+    if target.dry_run || !has_pipes {
+        return Ok(Vec::new());
+    }
+    // Only the promotion of the whole link confirms every topic that the positions refer to.
+    let completeness = if target.topics.is_empty() { completeness } else { Completeness::Unknown };
+    Box::pin(pipes::take_over(admin, topics, completeness)).await
 }
 
 struct Waiting<'a> {

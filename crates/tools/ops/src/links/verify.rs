@@ -111,7 +111,7 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
     let mut pairs = Vec::new();
     for (name, topic) in own.describe_topics(&names).await? {
         let is_compacted = is_compacted(own, &name).await?;
-        let there = TopicName::new(name.as_str().strip_prefix(&*prefix).unwrap_or(name.as_str()));
+        let there = keld_links::source_name(&name, &prefix).unwrap_or_else(|| name.clone());
         let partitions = topic?.partitions;
         let at_source = source.client().topic(&there, false).await?.partitions.len();
         if at_source != partitions.len() {

@@ -6,7 +6,7 @@ use crate::links::broker_handles::Shared;
 use crate::links::link::Link;
 use crate::links::source_cluster_requests::Source;
 use keld_client::TransactionFilter;
-use keld_links::{MirrorOptions, has_epochs_of_mirrors};
+use keld_links::{MirrorOptions, has_epochs_of_mirrors, is_cluster_internal};
 use keld_metadata::{ClusterImage, ConfigResource, TopicImage};
 use keld_security::acl::{Acl, ResourceType};
 use keld_types::{BrokerId, ErrorCode, TopicName};
@@ -45,6 +45,8 @@ pub(super) async fn take(
     let image = shared.node_context.image();
     for topic in image.topic_ids.values().filter_map(|id| image.topic_by_id(*id)) {
         match link_of(&image, topic) {
+            // A wildcard ACL must not become an exact one for the mirrored passwords of pipes.
+            _ if is_cluster_internal(&topic.name) => continue,
             Some(name) if *name == *link.name => inventory.mirrors.insert(topic.name.to_string()),
             None if was_mirror(topic) => inventory.former_mirrors.insert(topic.name.to_string()),
             _other => continue,

@@ -13,12 +13,11 @@ use super::catalog::{ATTEMPTS_MAX, Catalog};
 use super::compaction::Compactor;
 use super::directory_commit;
 use super::settings::Settings;
-use crate::sink_positions::{noted_position, position_note};
+use crate::sink_positions::{PartitionIdentity, position_note};
 
 /// The buffered rows of one partition.
 pub(super) struct PartitionBuffer {
-    /// The ID of the topic that the records come from. A changed ID reveals a recreated topic.
-    pub(super) topic_id: String,
+    pub(super) identity: PartitionIdentity,
     /// The name of the table property that stores the partition's next offset.
     property: String,
     pub(super) rows: Vec<Arc<Row>>,
@@ -39,7 +38,7 @@ impl PartitionBuffer {
     /// Returns the partition's next offset to write, as the Iceberg table's properties store it.
     /// Returns 0 if they store none, or if the offset belongs to a deleted topic of the same name.
     fn committed(&self, table: &keld_tables::Table) -> i64 {
-        noted_position(table.property(&self.property).unwrap_or_default(), &self.topic_id)
+        self.identity.position(table.property(&self.property).unwrap_or_default())
     }
 
     /// Starts again at the table's offset if the table has lost records that it had.
@@ -137,13 +136,13 @@ impl TableWriter {
     pub(super) async fn new_buffer(
         &mut self,
         partition: i32,
-        topic_id: String,
+        identity: PartitionIdentity,
         note: &str,
     ) -> Result<PartitionBuffer, String> {
         let property = format!("{}{partition}", self.settings.offset_prefix);
         let mut buffer = PartitionBuffer {
-            stored: noted_position(note, &topic_id),
-            topic_id,
+            stored: identity.position(note),
+            identity,
             property,
             rows: Vec::new(),
             bytes: 0,
@@ -201,7 +200,7 @@ impl TableWriter {
             let rows = &rows[rows.partition_point(|row| row.offset() < buffer.stored)..];
             if !rows.is_empty() {
                 partitions.push(rows.to_vec());
-                let position = position_note(&buffer.topic_id, buffer.ready_end());
+                let position = position_note(&buffer.identity.topic_id, buffer.ready_end());
                 offsets.insert(buffer.property.clone(), position);
             }
         }

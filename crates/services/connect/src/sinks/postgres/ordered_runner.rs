@@ -26,7 +26,7 @@ use crate::pipe_context::PipeContext;
 use crate::postgres::PgConnection;
 use crate::postgres::captured_tables::KEY_PREFIX;
 use crate::schema_decoding::decode;
-use crate::sink_positions::{Offsets, noted_position, position_note};
+use crate::sink_positions::{Offsets, PartitionIdentity, position_note};
 use crate::source_offsets::{self, PositionReader};
 
 /// How often the sink reviews the database, and how long it waits for the source.
@@ -129,12 +129,12 @@ impl<'a> Runner<'a> {
             let log = SharedLog::sharing(client, partition.clone(), 0);
             let start = log.start().await?;
             let stored = Offset::new(stored);
+            let topic_id = sink.topic_id(&partition.topic).to_owned();
+            let identity = PartitionIdentity::new(&partition, topic_id, &ctx.origins);
             // A commit without a note is a user's reset, and one with a note repeats `keld_offsets`.
             let next = match committed.get(&partition) {
                 Some(commit) if commit.metadata.is_empty() => commit.offset.max(start).max(stored),
-                Some(it) if noted_position(&it.metadata, sink.topic_id(&partition.topic)) > 0 => {
-                    stored
-                }
+                Some(it) if identity.position(&it.metadata) > 0 => stored,
                 _ => start.max(stored),
             };
             if next < start {
