@@ -6,11 +6,20 @@
 use serde::{Deserialize, Serialize};
 
 use crate::change_event::{ChangeEvent, source_lsn};
+use crate::pipe::{Setting, SettingType};
 use crate::pipe_record::Item;
 use crate::postgres::OLD_KEY;
 
 /// The header with a record's unit and its index in that unit, as `UNIT.INDEX`.
 pub const ORDER: &str = "__keld.order";
+
+/// The setting with which a CDC source numbers its records.
+pub const TRANSACTIONS: Setting = Setting {
+    name: "transactions",
+    default: Some("false"),
+    form: SettingType::Word(&["true", "false"]),
+    about: "whether records get the header __keld.order, which a sink with sink.transactions=true needs",
+};
 
 /// The key under which a source stores its [`OrderCounter`] among its positions.
 pub const COUNTER_KEY: &str = "order";

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use keld_env::Monotonic;
 use keld_pipes::mysql::{BinlogCapture, BinlogError, MySqlEnvelope};
-use keld_pipes::{Item, Kind, Options, Setting, SettingType};
+use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order};
 use keld_transport::timer;
 
 use self::catalog::TableScope;
@@ -77,12 +77,7 @@ const KIND: Kind = Kind {
             form: SettingType::Text,
             about: "the prefix of the topics, which are named PREFIX.DATABASE.TABLE; if empty, the pipe's name",
         },
-        Setting {
-            name: "transactions",
-            default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether records get the header __keld.order, which a sink with sink.transactions=true needs",
-        },
+        commit_order::TRANSACTIONS,
         Setting {
             name: "server.id",
             default: Some("0"),

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use keld_client::Client;
 use keld_pipes::postgres::{PgOutputDecoder, WalPosition};
-use keld_pipes::{Item, Kind, Options, Setting, SettingType};
+use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order};
 
 use self::checkpoint::{Checkpoint, SlotClaim, StoredState};
 use self::publications::Publications;
@@ -84,12 +84,7 @@ const KIND: Kind = Kind {
             form: SettingType::Word(&["true", "false"]),
             about: "whether a delete event has zero or an empty value, as in Debezium, instead of null for each NOT NULL column that PostgreSQL does not send",
         },
-        Setting {
-            name: "transactions",
-            default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether records get the header __keld.order, which a sink with sink.transactions=true needs",
-        },
+        commit_order::TRANSACTIONS,
         Setting {
             name: "partitions",
             default: Some("leaf"),
