@@ -13,10 +13,12 @@
 
 mod date_conversion;
 mod exact_values;
+mod generated_columns;
 mod oversized_rows;
 mod quoting;
 mod snapshot_cursor;
 mod table_shape;
+mod typed_rows;
 mod types;
 mod wal_reader;
 
@@ -26,10 +28,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::generated_columns::{GeneratedColumn, GeneratedQuery};
 pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
 pub use self::snapshot_cursor::SnapshotCursor;
 pub use self::table_shape::{ColumnShape, Migration, TableShape};
+pub use self::typed_rows::{TypedColumn, typed_rows};
 pub use self::types::{ArrayElement, Type};
 pub use self::wal_reader::{
     Commit, IsUnread, WalBatch, WalEffect, WalError, WalMessage, WalPosition, WalReader,

@@ -13,6 +13,7 @@ mod checkpoint;
 pub(crate) mod cleanup;
 mod ddl_event_trigger;
 mod failover;
+mod generated_columns;
 mod key_ranges;
 mod migrations;
 pub(crate) mod preflight;
@@ -32,6 +33,7 @@ use keld_pipes::postgres::{PgOutputDecoder, WalPosition};
 use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order};
 
 use self::checkpoint::{Checkpoint, SlotClaim, StoredState};
+use self::generated_columns::GeneratedColumns;
 use self::publications::Publications;
 use self::slot::{OwnerLabel, Slot, SlotSnapshot};
 use self::snapshot::SnapshotReader;
@@ -85,6 +87,12 @@ const KIND: Kind = Kind {
             about: "whether a delete event has zero or an empty value, as in Debezium, instead of null for each NOT NULL column that PostgreSQL does not send",
         },
         commit_order::TRANSACTIONS,
+        Setting {
+            name: "generated.columns",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether inserts and updates have the values of generated columns, as snapshots do",
+        },
         Setting {
             name: "partitions",
             default: Some("leaf"),
@@ -159,6 +167,7 @@ struct Session<'a> {
     slot: Slot,
     publications: Publications,
     changes: PgOutputDecoder,
+    generated: GeneratedColumns,
     /// Follows `__keld_pipes` for resync requests.
     requests: PipeStore,
 }
@@ -210,8 +219,9 @@ impl<'a> Session<'a> {
         let changes =
             PgOutputDecoder::new(prefix.unwrap_or(&ctx.pipe.name), options.text("database"));
         let requests = PipeStore::new(&ctx.place.client);
+        let generated = GeneratedColumns::new();
         let mut session =
-            Self { config, control, checkpoint, slot, publications, changes, requests };
+            Self { config, control, checkpoint, slot, publications, changes, generated, requests };
         session.enable_failover().await?;
         session.detect_migrations().await?;
         Ok(session)

@@ -21,6 +21,7 @@ mod postgres_cdc_crashes;
 mod postgres_copy_fixture;
 mod postgres_failover;
 mod postgres_fixture;
+mod postgres_generated_columns;
 mod postgres_lifecycle;
 mod postgres_migrations;
 mod postgres_random_histories;

@@ -13,7 +13,7 @@
 use keld_pipes::postgres::{literal, quoted};
 
 use super::slot::companion_name;
-use super::system_catalogs::HAS_IDENTITY;
+use super::system_catalogs::has_identity;
 use crate::postgres::PgConnection;
 
 /// The DDL command tags on which the pipe's event trigger fires: commands that can create a table,
@@ -41,6 +41,7 @@ pub(super) async fn install(
         Some([_, is_superuser]) if is_superuser == "on" => {}
         _ => return Ok(Err("the pipe's user is not a superuser".to_owned())),
     }
+    let has_identity = has_identity(full);
     let (name, publication) = (quoted(&name), quoted(full));
     let (full, inserts) = (literal(full), literal(inserts));
     // The function runs as a superuser, so it must not live in a schema that another role has prepared.
@@ -63,14 +64,14 @@ BEGIN
   END IF;
   IF tg_tag <> 'CREATE TABLE' THEN
     FOR target IN SELECT c.oid FROM pg_publication_rel r JOIN pg_class c ON c.oid = r.prrelid
-      WHERE r.prpubid = full_id AND NOT {HAS_IDENTITY}
+      WHERE r.prpubid = full_id AND NOT {has_identity}
     LOOP
       EXECUTE format('ALTER PUBLICATION {publication} DROP TABLE ONLY %s', target);
     END LOOP;
   END IF;
   FOR target IN SELECT c.oid FROM pg_class c
     WHERE c.oid IN (SELECT objid FROM pg_event_trigger_ddl_commands() WHERE classid = 'pg_class'::regclass)
-    AND c.relkind = 'r' AND c.relpersistence = 'p' AND {HAS_IDENTITY}
+    AND c.relkind = 'r' AND c.relpersistence = 'p' AND {has_identity}
     AND NOT EXISTS (SELECT FROM pg_publication_rel r WHERE r.prpubid = full_id AND r.prrelid = c.oid)
     AND EXISTS (SELECT FROM pg_publication p WHERE p.pubname = {inserts} AND (p.puballtables OR EXISTS (
       SELECT FROM pg_publication_rel r WHERE r.prpubid = p.oid

@@ -19,7 +19,7 @@ use keld_transport::timer;
 use super::checkpoint::Checkpoint;
 use super::ddl_event_trigger;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
-use super::system_catalogs::{self, HAS_IDENTITY, Publication, PublishedTable};
+use super::system_catalogs::{self, Publication, PublishedTable};
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection, sqlstate};
 
 /// The polling interval while waiting for older PostgreSQL transactions to end. The source waits
@@ -112,6 +112,9 @@ impl Publications {
             }
         }
         this.inserts = Some(inserts.clone());
+        let is_wanted = this.computes_generated_columns(checkpoint);
+        let keep_generated =
+            publish_generated_columns(control, [slot, &inserts], is_wanted).await?;
         if let Err(reason) = ddl_event_trigger::install(control, slot, &inserts).await? {
             tracing::info!(
                 pipe = this.owner.pipe,
@@ -126,6 +129,7 @@ impl Publications {
             label.tables != this.owner.tables || label.is_by_root != this.owner.is_by_root
         }) {
             let create = create_inserts(&inserts, &this.configured_scope(), &this.owner);
+            let create = format!("{create}; {keep_generated}");
             change_scope(control, checkpoint, &inserts, &create).await??;
         }
         Ok(this)
@@ -200,6 +204,12 @@ impl Publications {
         self.inserts.is_some()
     }
 
+    /// Whether the source adds generated columns to changes. An administrator's publication decides
+    /// the columns itself.
+    pub(super) fn computes_generated_columns(&self, checkpoint: &Checkpoint<'_>) -> bool {
+        self.is_managed() && checkpoint.ctx.options.is("generated.columns")
+    }
+
     /// Returns the name of the PostgreSQL publication that lists every table that the pipe
     /// captures.
     pub(super) fn scope(&self) -> &str {
@@ -241,8 +251,12 @@ impl Publications {
             unlogged = system_catalogs::unlogged(control).await?;
         }
         warn_of(&mut warnings, "no changes are captured for", &unlogged, " (unlogged or foreign)");
-        let generated = system_catalogs::generated_columns(control, self.scope()).await?;
-        let advice = " (generated): a copy must compute them itself";
+        let computes = self.computes_generated_columns(checkpoint);
+        let generated = system_catalogs::generated_columns(control, self.scope(), computes).await?;
+        let advice = match self.is_managed() && !computes {
+            true => " (generated): set source.generated.columns=true, or compute them in the copy",
+            false => " (generated): a copy must compute them itself",
+        };
         warn_of(&mut warnings, "changes have no values for", &generated, advice);
         if !checkpoint.rereads() {
             let deferrable = system_catalogs::deferrable_keys(control, self.scope()).await?;
@@ -371,7 +385,8 @@ impl Publications {
         let added = control.attempt(&add).await?;
         // The table is locked now, so its key cannot be dropped between this check and the commit.
         let is_safe = format!(
-            "SELECT {HAS_IDENTITY} AND c.oid = {oid} FROM pg_class c WHERE c.oid = to_regclass({})",
+            "SELECT {} AND c.oid = {oid} FROM pg_class c WHERE c.oid = to_regclass({})",
+            system_catalogs::has_identity(&self.full),
             literal(name)
         );
         if added.is_err() || control.value(&is_safe).await? != "t" {
@@ -402,6 +417,37 @@ fn create_inserts(name: &str, scope: &str, label: &OwnerLabel) -> String {
         label.statement(name),
         quoted = quoted(name)
     )
+}
+
+/// On PostgreSQL 18 or later, makes both publications include stored generated columns, if that
+/// `is_wanted` or one of them does: `pgoutput` needs the same columns in both. Returns the statements
+/// that do so, or none.
+async fn publish_generated_columns(
+    control: &mut PgConnection,
+    names: [&str; 2],
+    is_wanted: bool,
+) -> Result<String, String> {
+    let query = format!(
+        "SELECT string_agg(to_jsonb(p) ->> 'pubgencols', '') FROM pg_publication p \
+         WHERE pubname IN ({})",
+        names.map(literal).join(", ")
+    );
+    // Each has `s` for stored or `n` for none. Earlier servers lack the option.
+    let current = control.value(&query).await?;
+    if current.is_empty() || !is_wanted && !current.contains('s') {
+        return Ok(String::new());
+    }
+
+    let set = "SET (publish_generated_columns = stored)";
+    let statements =
+        names.map(|name| format!("ALTER PUBLICATION {} {set}", quoted(name))).join("; ");
+    if current != "ss" {
+        control.rows(&statements).await?;
+        // The trigger of an earlier release ignores the option. The caller installs the current one.
+        let trigger = quoted(&companion_name(names[0], "guard"));
+        control.attempt(&format!("DROP EVENT TRIGGER IF EXISTS {trigger}")).await?.ok();
+    }
+    Ok(statements)
 }
 
 /// Runs `statements`, which alter the pipe's insert-only PostgreSQL publication, and requests a

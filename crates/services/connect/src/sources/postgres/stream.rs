@@ -9,7 +9,7 @@ use keld_pipes::postgres::{
 use keld_transport::timer;
 
 use super::slot::RESTORED;
-use super::{BYTES_MAX, ITEMS_MAX, Session, system_catalogs};
+use super::{BYTES_MAX, ITEMS_MAX, Session, generated_columns, system_catalogs};
 use crate::postgres::{CopyData, PgConnection};
 
 /// The shortest interval at which the source updates its publications and confirms its LSN to
@@ -79,8 +79,20 @@ impl Session<'_> {
         }
         if let Some(table) = self.changes.table(oid) {
             self.checkpoint.describe_table(table);
+            if self.publications.computes_generated_columns(&self.checkpoint) {
+                let columns = generated_columns::of_table(&mut self.control, oid).await?;
+                self.generated.insert(table.topic.clone(), columns);
+                self.generated.retain(|_, columns| !columns.is_empty());
+            }
         }
         Ok(())
+    }
+
+    /// Writes the changes that `reader` has collected, with its position.
+    async fn write_batch(&mut self, reader: &mut WalReader) -> Result<(), String> {
+        let mut batch = reader.take_batch();
+        self.add_generated_columns(&mut batch.items).await?;
+        self.checkpoint.advance(batch).await
     }
 
     /// Returns the last PostgreSQL transaction that was written to topics, if the replication
@@ -177,14 +189,14 @@ impl Session<'_> {
             if let Some(data) = data {
                 heard_at = clock.monotonic();
                 if self.receive(&mut reader, data).await? {
-                    return self.checkpoint.advance(reader.take_batch()).await.map(|()| true);
+                    return self.write_batch(&mut reader).await.map(|()| true);
                 }
             }
 
             let began = clock.monotonic();
             let is_tick = began >= tick;
             if reader.is_batch_due(is_tick || !connection.has_more(), ITEMS_MAX, BYTES_MAX) {
-                self.checkpoint.advance(reader.take_batch()).await?;
+                self.write_batch(&mut reader).await?;
             }
             // The reply to a tick is a keepalive, which moves the LSN over WAL of other tables.
             if let Some(lsn) = reader.take_confirmation(is_tick) {

@@ -8,17 +8,40 @@ use crate::postgres::PgConnection;
 /// identity. Without one, `UPDATE` and `DELETE` fail while the table is published.
 ///
 /// PostgreSQL ignores deferrable and invalid indexes as replica identities. From version 18 on it
-/// also rejects an identity that contains an unpublished generated column.
-pub(super) const HAS_IDENTITY: &str = "EXISTS (\
-    SELECT FROM (\
-        SELECT NULL::int2[] WHERE c.relreplident = 'f' \
-        UNION ALL SELECT i.indkey::int2[] FROM pg_index i \
-        WHERE i.indrelid = c.oid AND i.indisvalid AND i.indislive AND i.indimmediate \
-        AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)\
-    ) k (columns) \
-    WHERE current_setting('server_version_num')::int < 180000 OR NOT EXISTS (\
-        SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped \
-        AND to_jsonb(a) ->> 'attgenerated' <> '' AND (k.columns IS NULL OR a.attnum = ANY (k.columns))))";
+/// also rejects an identity that contains a generated column that `publication` omits.
+pub(super) fn has_identity(publication: &str) -> String {
+    format!(
+        "EXISTS (SELECT FROM (\
+             SELECT NULL::int2[] WHERE c.relreplident = 'f' \
+             UNION ALL SELECT i.indkey::int2[] FROM pg_index i \
+             WHERE i.indrelid = c.oid AND i.indisvalid AND i.indislive AND i.indimmediate \
+             AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)\
+         ) k (columns) \
+         WHERE current_setting('server_version_num')::int < 180000 OR NOT EXISTS (\
+             SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND {} \
+             AND (k.columns IS NULL OR a.attnum = ANY (k.columns))))",
+        is_unpublished_generated(publication)
+    )
+}
+
+/// An SQL condition that is true if the `pg_attribute` row `a` is a generated column that
+/// `publication` omits. From version 18 on, a publication can include the stored ones.
+fn is_unpublished_generated(publication: &str) -> String {
+    format!(
+        "NOT a.attisdropped AND to_jsonb(a) ->> 'attgenerated' <> '' \
+         AND to_jsonb(a) ->> 'attgenerated' IS DISTINCT FROM (\
+             SELECT to_jsonb(p) ->> 'pubgencols' FROM pg_publication p WHERE p.pubname = {})",
+        literal(publication)
+    )
+}
+
+/// An SQL condition that is true if the generated column `a`, with the `pg_attrdef` row `d`, uses
+/// only built-in functions, operators and types, whose OIDs are below 16384. Evaluating any other
+/// would run a table owner's code with the privileges of the pipe's user.
+pub(super) const IS_COMPUTABLE: &str = "(a.atttypid < 16384 AND d.adbin::text !~ 'ROWCOMPARE|:varattno -' \
+    AND NOT EXISTS (\
+        SELECT FROM regexp_matches(d.adbin::text, ':[a-z_]*(?:funcid|opno|type|typeid) ([0-9]+)', 'g') m \
+        WHERE m[1]::bigint >= 16384))";
 
 /// A table whose changes a publication covers.
 #[derive(Debug)]
@@ -46,7 +69,7 @@ pub(super) async fn tables(
         "WITH tree (root, member) AS (SELECT DISTINCT relid, relid FROM pg_get_publication_tables({}))",
         literal(publication)
     );
-    tree_members(control, &tree, "true").await
+    tree_members(control, publication, &tree, "true").await
 }
 
 /// Like [`tables`], but with the partitions of a table that is published as their root.
@@ -54,7 +77,7 @@ pub(super) async fn leaves(
     control: &mut PgConnection,
     publication: &str,
 ) -> Result<Vec<PublishedTable>, String> {
-    tree_members(control, &partition_tree(publication), "c.relkind <> 'p'").await
+    tree_members(control, publication, &partition_tree(publication), "c.relkind <> 'p'").await
 }
 
 /// An SQL `WITH` clause whose `tree` pairs each published table, `root`, with each `member`: itself
@@ -72,14 +95,16 @@ pub(super) fn partition_tree(publication: &str) -> String {
 /// The members `c` of `tree` that meet the SQL `condition`.
 async fn tree_members(
     control: &mut PgConnection,
+    publication: &str,
     tree: &str,
     condition: &str,
 ) -> Result<Vec<PublishedTable>, String> {
+    let has_identity = has_identity(publication);
     // A partition logs its own identity columns, but they are read as those of its root.
     let query = format!(
         "{tree} SELECT c.oid, root, format('%I.%I', n.nspname, c.relname), \
-         {HAS_IDENTITY} AND (member = root OR (\
-             SELECT {HAS_IDENTITY} FROM pg_class c, pg_class leaf WHERE c.oid = root AND leaf.oid = member \
+         {has_identity} AND (member = root OR (\
+             SELECT {has_identity} FROM pg_class c, pg_class leaf WHERE c.oid = root AND leaf.oid = member \
              AND (leaf.relreplident = c.relreplident OR c.relreplident = 'd' AND leaf.relreplident = 'f'))), \
          c.relkind IN ('r', 'p') AND c.relpersistence = 'p', pg_has_role(c.relowner, 'USAGE') \
          FROM tree JOIN pg_class c ON c.oid = member JOIN pg_namespace n ON n.oid = c.relnamespace \
@@ -201,20 +226,20 @@ pub(super) async fn unpublished(
 }
 
 /// The generated columns of a publication's tables that it does not publish, as `TABLE.COLUMN`.
+/// With `computes`, omits those that the source computes.
 pub(super) async fn generated_columns(
     control: &mut PgConnection,
     publication: &str,
+    computes: bool,
 ) -> Result<Vec<String>, String> {
-    // From version 18 on, an administrator's publication can include stored generated columns.
     let query = format!(
         "SELECT format('%I.%I.%I', n.nspname, c.relname, a.attname) FROM pg_class c \
          JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid \
-         WHERE c.oid IN (SELECT relid FROM pg_get_publication_tables({publication})) \
-         AND a.attgenerated <> '' AND NOT a.attisdropped \
-         AND a.attgenerated::text IS DISTINCT FROM (\
-             SELECT to_jsonb(p) ->> 'pubgencols' FROM pg_publication p WHERE p.pubname = {publication}) \
-         ORDER BY 1",
-        publication = literal(publication)
+         JOIN pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum \
+         WHERE c.oid IN (SELECT relid FROM pg_get_publication_tables({})) \
+         AND a.attgenerated <> '' AND {} AND NOT ({computes} AND {IS_COMPUTABLE}) ORDER BY 1",
+        literal(publication),
+        is_unpublished_generated(publication)
     );
     Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
 }

@@ -211,20 +211,47 @@ fn verify_finds_differences_and_resync_repairs_them() {
 }
 
 #[test]
-fn empty_arrays_are_copied_and_uncapturable_columns_and_keys_are_named() {
+fn empty_arrays_and_generated_columns_are_copied_and_what_cannot_be_is_named() {
     let test = Fixture::start(
         "CREATE TABLE lists (id int PRIMARY KEY, tags text[], counts int[]);
+         CREATE FUNCTION own(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1';
          CREATE TABLE sums (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);
+         CREATE TABLE texts (id int PRIMARY KEY, body text, tags text,
+             size int GENERATED ALWAYS AS (length(body)) STORED,
+             tag text GENERATED ALWAYS AS (upper(tags)) STORED);
+         ALTER TABLE texts ALTER body SET STORAGE EXTERNAL;
+         CREATE TABLE odd (id int PRIMARY KEY, body text, custom int GENERATED ALWAYS AS (own(id)) STORED,
+             mixed int GENERATED ALWAYS AS (id + length(body)) STORED);
+         ALTER TABLE odd ALTER body SET STORAGE EXTERNAL;
          CREATE TABLE ranks (id int PRIMARY KEY DEFERRABLE); ALTER TABLE ranks REPLICA IDENTITY FULL",
-        "INSERT INTO lists VALUES (1, '{}', '{}'), (2, NULL, '{}')",
+        "INSERT INTO lists VALUES (1, '{}', '{}'), (2, NULL, '{}'); INSERT INTO sums VALUES (1);
+         INSERT INTO texts VALUES (1, repeat('a', 5000)); INSERT INTO odd VALUES (1, repeat('a', 5000))",
         &[],
     );
-    test.lake(&["lists"]);
-    test.await_lake(&["lists"]);
+    let tables = ["lists", "sums", "texts"];
+    test.lake(&tables);
 
-    test.await_status("db", "running", "changes have no values for public.sums.twice (generated)");
-    test.database.follow(&test.node, "db", &["source.snapshot.migrations=false", "--replace"]);
+    test.await_status(
+        "db",
+        "running",
+        "public.sums.twice, public.texts.size, public.texts.tag (generated)",
+    );
+    let more = ["source.snapshot.migrations=false", "source.generated.columns=true", "--replace"];
+    test.database.follow(&test.node, "db", &more);
     test.await_status("db", "running", "copies can lose rows of public.ranks when");
+    test.await_status("db", "running", "changes have no values for public.odd.custom (generated)");
+
+    test.database.sql(
+        "INSERT INTO sums VALUES (2); UPDATE sums SET id = 3 WHERE id = 1; UPDATE odd SET id = id;
+           UPDATE texts SET tags = 'b'; INSERT INTO texts VALUES (2, 'abc')",
+    );
+    test.await_status("db", "running", "column mixed in db.public.odd may be outdated");
+    test.await_lake(&tables);
+
+    // This variable names the directory of that version's programs.
+    if let Some(programs) = std::env::var_os("KELD_TEST_POSTGRES_18") {
+        super::postgres_generated_columns::check_postgres_18(programs.into());
+    }
 }
 
 #[test]
