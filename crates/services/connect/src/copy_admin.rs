@@ -1,9 +1,11 @@
-//! Verifies and repairs copies of PostgreSQL tables, for `keld pipe verify` and `keld pipe resync`.
+//! Verifies and repairs copies of database tables, for `keld pipe verify` and `keld pipe resync`.
 //!
 //! Both run in the user's process with the user's ACLs. Verification connects with the pipes'
 //! settings and may read any file that they name, so servers must not call it for their users.
 
 mod checksums;
+mod comparison;
+mod mysql_table;
 mod resync;
 mod suspects;
 mod verify;
@@ -13,8 +15,9 @@ use std::time::Duration;
 use keld_client::{Client, ClientError};
 use keld_pipes::{Pipe, PipeDirection, State};
 
+pub use self::comparison::VerifyProgress;
 pub use self::resync::{Resync, ResyncState};
-pub use self::verify::{CopyPair, TableReport, Verdict, VerifyProgress};
+pub use self::verify::{CopyPair, TableReport, Verdict};
 use crate::config_store::{PipeStore, StoreError};
 use crate::connector_types::KINDS;
 use crate::postgres::captured_tables::{self, CapturedTable};
@@ -33,7 +36,7 @@ pub enum CopyError {
     Store(#[from] StoreError),
 }
 
-/// A table that a `postgres` source captures.
+/// A table that a `postgres` or `mysql` source captures.
 struct SourceTable {
     pipe: Pipe,
     topic: String,

@@ -15,7 +15,7 @@ const RANGE_ROWS: usize = 5000;
 pub(super) const ROWS_MAX: usize = 100_000;
 
 /// The number of keys that one query looks up.
-const LOOKUP_KEYS: usize = 500;
+pub(super) const LOOKUP_KEYS: usize = 500;
 
 /// A column as `pg_attribute` describes it.
 pub(super) struct TableColumn {
@@ -74,6 +74,11 @@ impl ChecksumTable {
             texts.join(", ")
         );
         Self { connection, from: format!("{table} AS t"), key: key.join(", "), checksum }
+    }
+
+    /// Continues with another `FROM` item that has the same columns.
+    pub(super) fn set_table(&mut self, table: &str) {
+        self.from = format!("{table} AS t");
     }
 
     pub(super) fn has_key(&self) -> bool {

@@ -1,32 +1,25 @@
-//! Compares a PostgreSQL table with its PostgreSQL copy while both change.
+//! Compares a PostgreSQL or MySQL table with its PostgreSQL copy while both change.
 //!
 //! One pass compares the checksums of key ranges, and then those of the rows in each range that
 //! differs. `suspects` decides which of these rows were only in flight. Reports contain no values.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use keld_client::Client;
-use keld_env::Monotonic;
-use keld_pipes::postgres::{identifier, literal, quoted};
+use keld_pipes::postgres::{identifier, quoted};
 use keld_pipes::{Options, Pipe, PipeDirection};
-use keld_transport::timer;
-use keld_types::TopicName;
 use serde::Serialize;
 
 use super::checksums::{self, ChecksumTable, ROWS_MAX};
+use super::comparison::{Comparison, Source, VerifyProgress};
+use super::mysql_table::{self, MySqlTable};
 use super::suspects::Suspects;
 use super::{CopyError, SourceTable, read_state, source_tables};
 use crate::connector_types::KINDS;
-use crate::pipe_context::group_id;
 use crate::postgres::{PgConfig, PgConnection, is_data_error, sqlstate};
-use crate::sink_progress::TopicEnds;
 use crate::sinks::postgres::{find_table, table_name};
-use crate::sources::postgres::streaming_slot;
+use crate::sources::mysql::table_reader::TableReader;
 use crate::worker_context::AllowedDirectories;
-
-/// The interval between two checks of the pipes' positions, and between two rounds.
-const POLL: Duration = Duration::from_millis(500);
 
 /// Without `row_security = off`, a policy would hide rows instead of causing an error.
 const SESSION_SETTINGS: &str =
@@ -63,18 +56,10 @@ pub struct TableReport {
     pub reason: String,
 }
 
-/// The progress of [`CopyPair::verify`].
-#[derive(Clone, Copy, Debug)]
-pub enum VerifyProgress {
-    /// Key ranges are being compared.
-    Scanning {
-        /// The number of rows compared so far.
-        rows: u64,
-        /// PostgreSQL's estimate of the table's rows, or 0.
-        estimate: u64,
-    },
-    /// This many rows are checked again once the pipes have caught up.
-    Rechecking(usize),
+/// The connection to the database of a source.
+enum SourceConnection {
+    Postgres(Box<PgConnection>),
+    MySql(Box<TableReader>),
 }
 
 /// One topic of a `postgres` sink, with the table that it copies.
@@ -132,7 +117,7 @@ impl CopyPair {
         let resolved = sink.with_topics(tables.iter().map(|table| table.topic.as_str()));
         let from: Vec<String> = resolved.consumed_topics().map(str::to_owned).collect();
         if from.is_empty() {
-            return Err(refused("`from` matches no topic of a postgres source"));
+            return Err(refused("`from` matches no topic of a postgres or mysql source"));
         }
         let target = |topic: &str| table_name(options(&sink).text("table"), topic);
         let mut pairs = Vec::new();
@@ -143,15 +128,15 @@ impl CopyPair {
             }
             let is_shared = from.iter().any(|it| it != topic && target(it) == target(topic));
             let source = match found.pop() {
-                None => Err("no postgres source of this cluster has written the topic".to_owned()),
+                None => {
+                    Err("no postgres or mysql source of this cluster has written the topic"
+                        .to_owned())
+                }
                 Some(_) if is_shared || !found.is_empty() => {
                     Err("the copy receives the rows of several tables".to_owned())
                 }
                 Some(table) if !table.pipe.steps.is_empty() => {
                     Err(format!("pipe {} has transforms", table.pipe.name))
-                }
-                Some(table) if table.pipe.kind().name == "mysql" => {
-                    Err("only PostgreSQL sources can be compared".to_owned())
                 }
                 Some(table) => Ok(table),
             };
@@ -186,7 +171,10 @@ impl CopyPair {
             // The server's message would quote the value.
             let reason = match is_data_error(&error) {
                 true => {
-                    format!("the key's type differs in the copy (SQLSTATE {})", sqlstate(&error))
+                    format!(
+                        "a key or a value does not fit the copy's types (SQLSTATE {})",
+                        sqlstate(&error)
+                    )
                 }
                 false => error,
             };
@@ -206,9 +194,18 @@ impl CopyPair {
         timeout: Duration,
         progress: &mut (dyn FnMut(VerifyProgress) + Send),
     ) -> Result<TableReport, String> {
-        let mut source = connect(client, &table.pipe).await?;
         let source_name = format!("{}.{}", identifier(&table.schema), identifier(&table.name));
-        let mut columns = checksums::columns(&mut source, &source_name).await?;
+        let (source, mut columns) = if table.pipe.kind().name == "mysql" {
+            let reader =
+                Box::pin(TableReader::open(client, options(&table.pipe), &table.name)).await;
+            let reader = reader.map_err(|error| error.to_string())?;
+            let columns = mysql_table::columns(&reader);
+            (SourceConnection::MySql(Box::new(reader)), columns)
+        } else {
+            let mut connection = connect(client, &table.pipe).await?;
+            let columns = checksums::columns(&mut connection, &source_name).await?;
+            (SourceConnection::Postgres(Box::new(connection)), columns)
+        };
         if columns.is_empty() {
             return Err("the source table no longer exists".to_owned());
         }
@@ -227,29 +224,32 @@ impl CopyPair {
             return Ok(self.report(Verdict::Differs, reason));
         }
 
-        if !columns.iter().any(|column| column.is_key) {
-            // One query reads the whole table.
-            (source.timeout, copy.timeout) = (None, None);
-        }
-        // Inheritance children have their own topics, but a partitioned table has no rows itself.
-        let only = format!(
-            "SELECT 'ONLY' FROM pg_class WHERE oid = to_regclass({}) AND relkind <> 'p'",
-            literal(&source_name)
-        );
-        let only = source.value(&only).await?;
+        let has_key = columns.iter().any(|column| column.is_key);
+        // Without a key, one query reads the whole table.
+        copy.timeout = copy.timeout.filter(|_| has_key);
+        let source = match source {
+            SourceConnection::Postgres(mut connection) => {
+                connection.timeout = connection.timeout.filter(|_| has_key);
+                Source::postgres(*connection, &source_name, &columns).await?
+            }
+            SourceConnection::MySql(reader) => {
+                let converter = connect(client, &self.sink).await?;
+                Source::MySql(Box::new(MySqlTable::new(*reader, converter).await?))
+            }
+        };
         let mut comparison = Comparison {
             client,
-            pair: self,
+            sink: &self.sink,
             table,
-            source: ChecksumTable::new(source, &format!("{only} {source_name}"), &columns),
+            source,
             copy: ChecksumTable::new(copy, &quoted(&name), &columns),
             suspects: Suspects::default(),
             progress,
         };
-        let (rows, is_whole) = comparison.scan(&source_name).await?;
+        let (rows, is_whole) = comparison.scan().await?;
         let obstacle = comparison.recheck(client.env().clock.monotonic() + timeout).await?;
 
-        let Comparison { suspects, source, .. } = comparison;
+        let suspects = comparison.suspects;
         let stopped = format!("the scan stopped after {ROWS_MAX} rows that were not the same");
         let obstacle = obstacle.or((!is_whole).then_some(stopped));
         let result = match (suspects.has_differences(), &obstacle) {
@@ -257,7 +257,7 @@ impl CopyPair {
             (false, Some(_)) => Verdict::Unknown,
             (false, None) => Verdict::Equal,
         };
-        let is_uncounted = result == Verdict::Differs && !source.has_key();
+        let is_uncounted = result == Verdict::Differs && !has_key;
         let keyless = "rows cannot be matched without a primary key".to_owned();
         let reason = obstacle.or(is_uncounted.then_some(keyless)).unwrap_or_default();
         let count = |count: u64| (reason.is_empty() || count > 0 && !is_uncounted).then_some(count);
@@ -268,123 +268,5 @@ impl CopyPair {
             changed: count(suspects.changed),
             ..self.report(result, reason.clone())
         })
-    }
-}
-
-/// A comparison in progress.
-struct Comparison<'a> {
-    client: &'a Client,
-    pair: &'a CopyPair,
-    table: &'a SourceTable,
-    source: ChecksumTable,
-    copy: ChecksumTable,
-    suspects: Suspects,
-    progress: &'a mut (dyn FnMut(VerifyProgress) + Send),
-}
-
-impl Comparison<'_> {
-    /// Finds the rows that are not the same. Returns the number of source rows, and false if it
-    /// stopped early.
-    async fn scan(&mut self, source_name: &str) -> Result<(u64, bool), String> {
-        let estimate = format!(
-            "SELECT reltuples::bigint FROM pg_class WHERE oid = to_regclass({})",
-            literal(source_name)
-        );
-        let estimate = self.source.connection.value(&estimate).await?.parse().unwrap_or(0);
-
-        let mut rows = 0;
-        let mut after = None;
-        loop {
-            let last = self.source.range_end(after.as_ref()).await?;
-            let range = self.source.range(after.as_ref(), last.as_ref());
-            let summary = self.source.summary(&range).await?;
-            rows += summary.0;
-            if summary != self.copy.summary(&range).await? {
-                let source = self.source.rows(&range).await?;
-                let copy = self.copy.rows(&range).await?;
-                self.suspects.add(&source, &copy);
-                if self.suspects.undecided().max(source.len()).max(copy.len()) >= ROWS_MAX {
-                    return Ok((rows, false));
-                }
-            }
-
-            (self.progress)(VerifyProgress::Scanning { rows, estimate });
-            if last.is_none() {
-                return Ok((rows, true));
-            }
-            after = last;
-        }
-    }
-
-    /// Decides each suspect row. Returns why some are undecided at `deadline`.
-    async fn recheck(&mut self, deadline: Monotonic) -> Result<Option<String>, String> {
-        while self.suspects.undecided() > 0 {
-            let keys = self.suspects.keys();
-            if !self.pause(deadline).await {
-                return Ok(Some(format!(
-                    "{} rows were still changing or unconfirmed: repeat with a longer --wait",
-                    keys.len()
-                )));
-            }
-
-            let before = self.source.look_up(&keys).await?;
-            if let Some(pipe) = self.lagging_pipe(deadline).await? {
-                return Ok(Some(format!(
-                    "pipe {pipe} did not catch up in time: see `keld pipe explain {pipe}`"
-                )));
-            }
-            let copy = self.copy.look_up(&keys).await?;
-            let after = self.source.look_up(&keys).await?;
-            self.suspects.decide(&before, &copy, &after);
-        }
-        Ok(None)
-    }
-
-    /// Waits until the copy has every change that the source database has committed by now. Returns
-    /// the name of the pipe that is still behind at `deadline`.
-    async fn lagging_pipe(&mut self, deadline: Monotonic) -> Result<Option<String>, String> {
-        let now = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
-                   ELSE pg_current_wal_flush_lsn() END";
-        let lsn = self.source.connection.value(now).await?;
-        while !self.is_captured(&lsn).await? {
-            if !self.pause(deadline).await {
-                return Ok(Some(self.table.pipe.name.clone()));
-            }
-        }
-
-        let client = self.client;
-        let group = group_id(&self.pair.sink);
-        let topic = TopicName::new(self.pair.topic.as_str());
-        let mut ends = TopicEnds::of(client, &topic).await.map_err(|error| error.to_string())?;
-        loop {
-            let reached = ends.are_reached(client, &group, BTreeMap::new()).await;
-            if reached.map_err(|error| error.to_string())? {
-                return Ok(None);
-            }
-            if !self.pause(deadline).await {
-                return Ok(Some(self.pair.sink.name.clone()));
-            }
-        }
-    }
-
-    /// Whether the source pipe has written all changes up to `lsn`, and has no snapshot pending.
-    async fn is_captured(&mut self, lsn: &str) -> Result<bool, String> {
-        let Some(slot) = streaming_slot(self.client, &self.table.pipe.name).await? else {
-            return Ok(false);
-        };
-        let query = format!(
-            "SELECT confirmed_flush_lsn >= {} FROM pg_replication_slots WHERE slot_name = {}",
-            literal(lsn),
-            literal(&slot)
-        );
-        Ok(self.source.connection.value(&query).await? == "t")
-    }
-
-    /// Reports progress and waits briefly. Returns false if `deadline` has passed.
-    async fn pause(&mut self, deadline: Monotonic) -> bool {
-        (self.progress)(VerifyProgress::Rechecking(self.suspects.undecided()));
-        let clock = &*self.client.env().clock;
-        timer::sleep(clock, POLL).await;
-        clock.monotonic() < deadline
     }
 }

@@ -17,6 +17,7 @@ mod packets;
 pub(crate) mod preflight;
 mod snapshot;
 mod stream;
+pub(crate) mod table_reader;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -44,6 +44,15 @@ impl BinlogPosition {
         seen
     }
 
+    /// Whether all changes of the transactions `executed` are in topics.
+    pub fn covers(&self, executed: &GtidSet) -> bool {
+        if self.is_partial() {
+            self.executed.contains(executed)
+        } else {
+            self.seen().contains(executed)
+        }
+    }
+
     pub(super) fn is_partial(&self) -> bool {
         self.last.as_ref().is_some_and(|last| last.events.is_some())
     }

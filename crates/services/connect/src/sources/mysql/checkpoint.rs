@@ -16,8 +16,8 @@ use crate::connector_traits::SourceContext;
 use crate::postgres::captured_tables::{CapturedTable, KEY_PREFIX, ResyncResponse};
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
 
-const POSITION_KEY: &str = "binlog";
-const TABLES_KEY: &str = "binlog-tables";
+pub(super) const POSITION_KEY: &str = "binlog";
+pub(super) const TABLES_KEY: &str = "binlog-tables";
 
 /// The key of the topic prefix and the database. If they change, the source starts over.
 const SCOPE_KEY: &str = "binlog-scope";

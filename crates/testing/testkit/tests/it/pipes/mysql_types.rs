@@ -129,6 +129,25 @@ pub(super) fn check_types(test: &Fixture) {
     test.await_status("table shop.typed has zero or invalid dates in column");
 }
 
+/// `keld pipe verify` accepts equal tables, and counts each kind of difference.
+fn check_verify(test: &Fixture, copy: &Database) {
+    assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 2);
+
+    copy.sql(
+        "DELETE FROM names WHERE n IN (1, 600); UPDATE names SET n = 0 WHERE n = 300;
+         INSERT INTO names SELECT n, upper(name), raw FROM names WHERE n IN (3, 5, 7)",
+    );
+    let output = std::process::Command::new(keld_testkit::setup::keld_binary().expect("built"))
+        .args(["pipe", "verify", "copy", "--table", "names", "-o", "json"])
+        .args(["-b", &test.node.bootstrap()])
+        .output()
+        .expect("keld runs");
+    let reports: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let counts = ["rows", "missing", "changed", "extra"].map(|name| reports[0][name].as_u64());
+    assert_eq!(counts, [600, 2, 1, 3].map(Some), "{reports}");
+    assert!(!output.status.success());
+}
+
 #[test]
 fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
     let test = Fixture::start(Flavor::MariaDb);
@@ -145,13 +164,20 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
          at datetime(6), took time, raw blob)",
     );
     test.server.sql(&[1, 2, 3].map(row).concat());
+    // More than one page of rows, whose keys the two databases sort differently.
+    test.server.sql(
+        "CREATE TABLE names (n int, name varchar(9), raw varbinary(2), PRIMARY KEY (name, raw));
+         INSERT INTO names WITH RECURSIVE s (n) AS (SELECT 1 UNION SELECT n + 1 FROM s WHERE n < 600)
+         SELECT n, concat(IF(n % 2, 'a', 'B'), n % 7), unhex(hex(n + 4096)) FROM s",
+    );
     test.keld(&["topic", "create", "db.shop.orders", "--partitions", "3"]);
     test.follow(&["source.transactions=true"]);
     test.await_changes("orders", 3);
+    test.await_changes("names", 600);
 
     let sink = copy.sink_settings("postgres");
     let more = [
-        "from=db.shop.orders",
+        "from=db.shop.orders,db.shop.names",
         "sink.auto.create=true",
         "sink.snapshot.delete=true",
         "sink.transactions=true",
@@ -179,6 +205,7 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
     await_copy("id, total, big, at, took, raw", &format!("4|4.50|{same}\n5|3.50|{same}\n"));
     test.server.sql("ALTER TABLE orders ADD n int DEFAULT 7; DELETE FROM orders WHERE id = 4");
     await_copy("id, n", "5|7\n");
+    check_verify(&test, &copy);
 
     eventually("Iceberg has the rows", || {
         let response = read_tables(&[test.root().join("db.shop.orders")]).concat();

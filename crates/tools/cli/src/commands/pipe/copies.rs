@@ -1,4 +1,4 @@
-//! `keld pipe verify` and `keld pipe resync`: compare and repair copies of PostgreSQL tables.
+//! `keld pipe verify` and `keld pipe resync`: compare and repair copies of database tables.
 
 use std::time::Duration;
 
