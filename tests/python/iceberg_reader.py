@@ -10,6 +10,7 @@ Without arguments, it reads one JSON request per line and prints one JSON respon
 | `engine` | `pyiceberg` (the default) or `duckdb`, which needs `requirements-duckdb.txt` on `PYTHONPATH` |
 | `sql` | a query over `events`; without it, each row is returned as an object |
 | `filter` | a row filter, with which PyIceberg skips files |
+| `history` | if true, `rows` has the first row of `sql` for each snapshot |
 | `action` | instead of reading: `register` (with `metadata`), `rewrite`, `expire`, or `partitions` for their row counts |
 
 The response has `rows`, or `error`. PyIceberg adds `types`, `files` and `snapshots`.
@@ -75,6 +76,10 @@ def read_with_duckdb(request: Message) -> Message:
 
 def read_with_pyiceberg(request: Message) -> Message:
     table = load(request)
+    if request.get("history"):
+        scans = [table.scan(snapshot_id=it.snapshot_id).to_arrow() for it in table.snapshots()]
+        queries = (connection(False).register("events", it).sql(request["sql"]) for it in scans)
+        return {"rows": [query.fetchall()[0] for query in queries]}
     scan = table.scan(row_filter=request.get("filter", "true"))
     events = scan.to_arrow()
     if "sql" in request:

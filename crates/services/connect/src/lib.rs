@@ -23,6 +23,8 @@ mod leader_election;
 pub mod link_takeover;
 mod lookup_table_loader;
 mod ordered_records;
+mod ordered_runner;
+mod ordered_sink;
 mod output_topics;
 mod pipe_context;
 mod pipe_owner_acls;

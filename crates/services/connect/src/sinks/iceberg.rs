@@ -6,6 +6,7 @@
 mod catalog;
 mod compaction;
 mod directory_commit;
+mod ordered;
 mod postgres_column_types;
 pub(crate) mod rename_column;
 mod rest_catalog;
@@ -25,6 +26,7 @@ use keld_client::Client;
 use keld_tables::{Mode, Record, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
+pub(crate) use self::ordered::open_ordered;
 use self::postgres_column_types::SourceTypes;
 pub(crate) use self::settings::declared_columns;
 use self::settings::{KIND, Settings};
@@ -69,6 +71,8 @@ struct TableSink {
     /// Whether the dead-letter records of the last batch may still be unwritten. The sink runner
     /// writes them before its next call to the sink, except before the final flush.
     has_open_batch: bool,
+    /// Whether the batches arrive in the source's commit order, so that no record has to wait.
+    is_ordered: bool,
 }
 
 /// The table of one topic, with the buffered rows of the assigned partitions.
@@ -151,6 +155,7 @@ impl TableSink {
             tables,
             durable,
             has_open_batch: false,
+            is_ordered: false,
         }
     }
 
@@ -211,9 +216,13 @@ impl TableSink {
         self.assign(partition, topic_id, partition_count, "").await
     }
 
-    fn is_full(&self) -> bool {
+    fn buffered_bytes(&self) -> usize {
         let buffers = self.tables.values().flat_map(|table| table.partitions.values());
-        buffers.map(|buffer| buffer.bytes).sum::<usize>() >= BUFFER_BYTES_MAX
+        buffers.map(|buffer| buffer.bytes).sum()
+    }
+
+    fn is_full(&self) -> bool {
+        self.buffered_bytes() >= BUFFER_BYTES_MAX
     }
 
     async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, String> {
@@ -229,7 +238,8 @@ impl TableSink {
             Mode::Append => None,
         };
         let mut waiting = None;
-        if self.settings.rules.mode == Mode::Upsert && table.partition_count > 1 {
+        if self.settings.rules.mode == Mode::Upsert && table.partition_count > 1 && !self.is_ordered
+        {
             let buffers = table.partitions.iter();
             let buffered = buffers.map(|(at, it)| (at.clone(), Offset::new(it.next))).collect();
             let gate = &mut table.snapshot_gate;

@@ -10,7 +10,7 @@
 
 mod bisection;
 mod copy_state;
-pub(crate) mod ordered_runner;
+mod ordered;
 mod review;
 mod tables;
 mod target;
@@ -32,6 +32,7 @@ use serde_json::{Value, json};
 
 use self::bisection::{Deferral, FOREIGN_KEY_VIOLATION, UNIQUE_VIOLATION, insert};
 use self::copy_state::LockedCopy;
+pub(crate) use self::ordered::open_ordered;
 pub(crate) use self::tables::{check, find_table, table_name};
 use self::target::CachedTarget;
 use crate::connector_traits::{

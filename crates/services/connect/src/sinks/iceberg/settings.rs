@@ -38,6 +38,18 @@ pub(super) const KIND: Kind = Kind {
             about: "the commit interval in milliseconds",
         },
         Setting {
+            name: "transactions",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether each commit has only whole transactions of a source with source.transactions=true, in commit order; the sink then runs on one node",
+        },
+        Setting {
+            name: "transaction.bytes",
+            default: Some("134217728"),
+            form: SettingType::Number(1 << 20, 1 << 40),
+            about: "with sink.transactions=true, the memory in bytes for one transaction; a larger one is committed in parts, with a warning",
+        },
+        Setting {
             name: "file.bytes",
             default: Some("67108864"),
             form: SettingType::Number(1 << 20, 1 << 30),
@@ -252,6 +264,7 @@ impl Settings {
             ),
             ("sink.partition.column", rules.partitioning.is_some(), "sink.partition"),
             ("sink.source.times", rules.mode == Mode::Upsert, "sink.mode=upsert"),
+            ("sink.transaction.bytes", options.is("transactions"), "sink.transactions=true"),
             ("sink.index.bytes", rules.mode == Mode::Upsert, "sink.mode=upsert"),
         ] {
             let mut set = pipe.settings.iter().filter(|(_, value)| !value.is_empty());

@@ -14,6 +14,7 @@ use keld_types::{Offset, TopicName, TopicPartition};
 use super::PostgresSink;
 use super::bisection::{Deferral, UNIQUE_VIOLATION, insert};
 use super::copy_state::LockedCopy;
+use crate::ordered_sink::rejection;
 use crate::postgres::{PgConnection, sqlstate};
 
 /// The role may have this setting already, without the privilege to change it.
@@ -23,11 +24,8 @@ pub(super) const REPLICA_ROLE: &str = "SELECT set_config('session_replication_ro
 /// The reason why a transaction of the source was not written.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TransactionError {
-    #[error(
-        "offset {offset} of {partition} was rejected, so its transaction is not applied: {reason}; \
-         correct the table, or drop the record with a transform"
-    )]
-    Rejected { partition: String, offset: i64, reason: String },
+    #[error("{0}")]
+    Rejected(String),
     #[error("{0}")]
     UnfitTable(String),
     #[error("keld_offsets has changed: the database was restored, or another pipe has this name")]
@@ -44,8 +42,7 @@ impl From<String> for TransactionError {
 
 impl TransactionError {
     pub(super) fn rejected(topic: &TopicName, item: &Item, reason: String) -> Self {
-        let partition = format!("{topic}-{}", item.partition);
-        Self::Rejected { partition, offset: item.offset, reason }
+        Self::Rejected(rejection(topic, item, &reason))
     }
 }
 

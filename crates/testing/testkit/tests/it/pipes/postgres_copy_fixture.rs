@@ -90,9 +90,13 @@ impl Fixture {
     }
 
     pub(super) fn lake(&self, tables: &[&str]) {
+        self.lake_with(tables, &[]);
+    }
+
+    pub(super) fn lake_with(&self, tables: &[&str], more: &[&str]) {
         let location = format!("sink.location={}", self.root.path().display());
         let settings = ["sink.mode=upsert", "sink.interval.ms=200", "sink.latest.file=false"];
-        let settings = [&settings[..], &["sink=table", &location]].concat();
+        let settings = [&settings[..], &["sink=table", &location], more].concat();
         self.sink("lake", tables, &settings).expect("the sink is created");
     }
 

@@ -12,17 +12,21 @@ use std::process::{Command, Stdio};
 
 /// Returns the response of `iceberg_reader.py` for each table directory, as a line of JSON.
 pub(super) fn read_tables(directories: &[PathBuf]) -> Vec<String> {
+    ask_reader(&directories.iter().map(|table| json!({ "table": table })).collect::<Vec<_>>())
+}
+
+/// Returns the response of `iceberg_reader.py` to each request, as a line of JSON.
+pub(super) fn ask_reader(requests: &[serde_json::Value]) -> Vec<String> {
     let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
     let mut command = Command::new("timeout");
     command.arg("300").arg(python).arg(setup::tests_directory().join("python/iceberg_reader.py"));
     let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut child = child.expect("Python runs");
-    let requests = directories.iter().map(|table| format!("{}\n", json!({ "table": table })));
-    let requests: String = requests.collect();
-    child.stdin.take().expect("piped").write_all(requests.as_bytes()).expect("written");
+    let input: String = requests.iter().map(|request| format!("{request}\n")).collect();
+    child.stdin.take().expect("piped").write_all(input.as_bytes()).expect("written");
     let output = child.wait_with_output().expect("Python ends");
     let lines = String::from_utf8(output.stdout).expect("text");
-    assert_eq!(lines.lines().count(), directories.len(), "{}", output.status);
+    assert_eq!(lines.lines().count(), requests.len(), "{}", output.status);
     lines.lines().map(str::to_owned).collect()
 }
 

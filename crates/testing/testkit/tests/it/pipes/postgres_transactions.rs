@@ -1,8 +1,11 @@
-//! A PostgreSQL copy with `sink.transactions=true` shows only states that its source has had.
+//! A copy in PostgreSQL or Iceberg with `sink.transactions=true` shows only states that its source
+//! has had.
 
 use super::postgres_copy_fixture::Fixture;
+use super::postgres_to_iceberg::ask_reader;
 use super::try_read;
 use keld_testkit::eventually;
+use serde_json::{Value, json};
 
 const SCHEMA: &str = "
     CREATE TABLE owners (id int PRIMARY KEY, code int UNIQUE, boss int REFERENCES owners, body text);
@@ -48,6 +51,8 @@ fn transactions_are_applied_whole_and_in_commit_order() {
     test.await_status("copy", "failed", "needs source.transactions=true in pipe db");
     test.database.follow(&test.node, "db", &["source.transactions=true", "--replace"]);
     test.await_copies(&tables);
+    let in_lake = ["accounts", "bulk", "owners"];
+    test.lake_with(&in_lake, &["sink.transactions=true"]);
 
     test.database.script("copy", WATCH);
     let transfer = |n: i32| {
@@ -89,4 +94,24 @@ fn transactions_are_applied_whole_and_in_commit_order() {
     let seen = test.database.ask_in("copy", "SELECT DISTINCT * FROM seen ORDER BY 3");
     assert_eq!(seen, Ok("900|0|1\n900|0|51\n".to_owned()));
     test.assert_no_dead_letters();
+
+    // Each transaction above keeps `bulk` at 1 or 51 rows, and `owners` loses one row in all.
+    test.await_lake(&in_lake);
+    let counts = |table: &str| {
+        let sql = "select count(*) from events";
+        json!({ "table": test.directory(table), "history": true, "sql": sql })
+    };
+    let responses = ask_reader(&[counts("bulk"), counts("owners")]);
+    for (response, allowed) in responses.iter().zip([[1, 51], [8, 9]]) {
+        let parsed: Value = serde_json::from_str(response).expect("JSON");
+        let snapshots = parsed["rows"].as_array().filter(|rows| !rows.is_empty());
+        let is_allowed = |row: &Value| allowed.iter().any(|count| row[0] == *count);
+        assert!(snapshots.is_some_and(|rows| rows.iter().all(is_allowed)), "{response}");
+    }
+
+    let location = format!("sink.location={}", test.root.path().join("parts").display());
+    let small = ["sink.transactions=true", "sink.transaction.bytes=1048576", "sink=table"];
+    std::fs::create_dir(test.root.path().join("parts")).expect("created");
+    super::create(&test.node, "parts", &[&small[..], &["from=db.public.bulk", &location]].concat());
+    test.await_status("parts", "running", "it was committed in parts to db.public.bulk");
 }

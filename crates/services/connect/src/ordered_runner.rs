@@ -1,4 +1,4 @@
-//! Runs the `postgres` sink with `sink.transactions=true`: one node reads all partitions in the
+//! Runs a sink with `sink.transactions=true`: one node reads all partitions in the
 //! source's commit order, and commits only between the source's transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,35 +15,31 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::PostgresSink;
-use super::transactions::TransactionError;
 use crate::config_store::make_topic;
-use crate::connector_traits::{Sink as _, SinkContext};
+use crate::connector_traits::SinkContext;
 use crate::leader_election::run_as_leader;
 use crate::lookup_table_loader::Lookups;
 use crate::ordered_records::OrderedRecords;
-use crate::pipe_context::PipeContext;
-use crate::postgres::PgConnection;
+use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, rejection};
+use crate::pipe_context::{PipeContext, group_id};
 use crate::postgres::captured_tables::KEY_PREFIX;
 use crate::schema_decoding::decode;
 use crate::sink_positions::{Offsets, PartitionIdentity, position_note};
+use crate::sinks::{iceberg, postgres};
 use crate::source_offsets::{self, PositionReader};
 
-/// How often the sink reviews the database, and how long it waits for the source.
+/// How often the sink reviews its destination, and how long it waits for the source.
 const POLL: Duration = Duration::from_secs(1);
 
-/// The sink sends its buffered records to the database when it has this many, or this many bytes.
+/// The runner passes its buffered records to the sink when it has this many, or this many bytes.
 const BUFFER_RECORDS_MAX: usize = 5000;
 const BUFFER_BYTES_MAX: usize = 4 << 20;
-
-/// The ID and the partition count of each input topic that exists.
-type InputTopics = BTreeMap<TopicName, (String, usize)>;
 
 /// The reason why the sink stopped.
 #[derive(Debug, thiserror::Error)]
 enum RunError {
     #[error(
-        "sink.transactions=true needs source.transactions=true in pipe {0}, which must be a postgres source"
+        "sink.transactions=true needs source.transactions=true in pipe {0}, which must be a postgres or mysql source"
     )]
     Unnumbered(String),
     #[error("sink.transactions=true needs the topics of one source, but these are from {0}")]
@@ -55,8 +51,6 @@ enum RunError {
         .partition.topic
     )]
     Gap { partition: TopicPartition, stored: Offset, start: Offset, group: GroupId },
-    #[error(transparent)]
-    Transaction(#[from] TransactionError),
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("{0}")]
@@ -93,17 +87,16 @@ struct Runner<'a> {
     /// The offsets for the consumer group, which show the lag and reveal a restored database.
     commits: &'a watch::Sender<Offsets>,
     schemas: Schemas,
-    sink: PostgresSink,
+    sink: Box<dyn OrderedSink>,
+    topics: InputTopics,
     records: OrderedRecords,
-    /// The connection, while it has an open transaction.
-    transaction: Option<PgConnection>,
-    buffer: BTreeMap<TopicName, Vec<Item>>,
+    buffer: OrderedBatch,
     /// The records of the open transaction, by topic.
     counts: BTreeMap<String, Counts>,
 }
 
 impl<'a> Runner<'a> {
-    /// Finds the offset at which the database needs each partition.
+    /// Finds the offset at which the destination needs each partition.
     async fn open(
         job: &'a PipeContext,
         lookups: &'a Lookups,
@@ -111,34 +104,37 @@ impl<'a> Runner<'a> {
         commits: &'a watch::Sender<Offsets>,
     ) -> Result<Self, RunError> {
         let client = &job.place.client;
-        let mut sink = PostgresSink::new(ctx)?;
+        let mut sink = match job.pipe.kind().name {
+            "table" => iceberg::open_ordered(ctx).await?,
+            _ => postgres::open_ordered(ctx)?,
+        };
         let (topics, partitions) = input_topics(job).await?;
-        sink.topics = topics;
-        sink.written = partitions.into_iter().map(|partition| (partition, 0)).collect();
-        let mut connection = sink.connected().await?;
-        sink.written = sink.stored_offsets(&mut connection).await?;
-        sink.release(connection, true);
+        let stored = sink.begin(topics.clone(), partitions).await?;
 
+        let group = group_id(&job.pipe);
         let mut committed = BTreeMap::new();
         let admin = Admin::new(client.clone());
-        for (partition, commit) in admin.list_group_offsets(&sink.group, None).await? {
+        for (partition, commit) in admin.list_group_offsets(&group, None).await? {
             committed.extend(commit.ok().map(|commit| (partition, commit)));
         }
         let mut starts = Vec::new();
-        for (partition, stored) in sink.written.clone() {
+        for (partition, stored) in stored {
             let log = SharedLog::sharing(client, partition.clone(), 0);
             let start = log.start().await?;
             let stored = Offset::new(stored);
-            let topic_id = sink.topic_id(&partition.topic).to_owned();
+            let topic_id =
+                topics.get(&partition.topic).map(|(id, _)| id.clone()).unwrap_or_default();
             let identity = PartitionIdentity::new(&partition, topic_id, &ctx.origins);
-            // A commit without a note is a user's reset, and one with a note repeats `keld_offsets`.
+            // A commit without a note is a user's reset, and a note has what the destination had.
             let next = match committed.get(&partition) {
                 Some(commit) if commit.metadata.is_empty() => commit.offset.max(start).max(stored),
-                Some(it) if identity.position(&it.metadata) > 0 => stored,
+                Some(it) if identity.position(&it.metadata) > stored.get() => stored,
+                // An Iceberg table stores no offset for records that a transform has dropped.
+                Some(it) if identity.position(&it.metadata) > 0 => stored.max(it.offset.min(start)),
                 _ => start.max(stored),
             };
             if next < start {
-                return Err(RunError::Gap { partition, stored, start, group: sink.group });
+                return Err(RunError::Gap { partition, stored, start, group });
             }
             starts.push((partition, next));
         }
@@ -149,14 +145,14 @@ impl<'a> Runner<'a> {
             commits,
             schemas: Schemas::new(client),
             sink,
+            topics,
             records: OrderedRecords::new(client, starts),
-            transaction: None,
-            buffer: BTreeMap::new(),
+            buffer: OrderedBatch::default(),
             counts: BTreeMap::new(),
         })
     }
 
-    /// Copies until the input topics change or the database is restored.
+    /// Copies until the input topics change or the destination is restored.
     async fn run(mut self) -> Result<(), RunError> {
         let job = self.job;
         let clock = &*job.place.env.clock;
@@ -166,15 +162,17 @@ impl<'a> Runner<'a> {
         let mut review_at = clock.monotonic();
         loop {
             positions.catch_up().await?;
-            let (open_unit, warning) = source_progress(&positions.known, &self.sink.topics)?;
+            let (open_unit, warning) = source_progress(&positions.known, &self.topics)?;
             let is_due = clock.monotonic() >= review_at;
             // A topic or a partition that is new now may have records of the complete units.
-            if (is_due || open_unit != applied) && input_topics(job).await?.0 != self.sink.topics {
+            if (is_due || open_unit != applied) && input_topics(job).await?.0 != self.topics {
                 return Ok(());
             }
             if let Some(unit) = open_unit.filter(|_| open_unit != applied) {
                 self.apply(unit).await?;
                 applied = open_unit;
+            } else if self.sink.has_uncommitted() {
+                self.flush(true).await?;
             }
 
             if is_due {
@@ -190,7 +188,7 @@ impl<'a> Runner<'a> {
                 }
                 job.report.differs(review.difference);
                 // The supervisor warns of a missing topic.
-                if self.sink.topics.len() == job.pipe.consumed_topics().count() {
+                if self.topics.len() == job.pipe.consumed_topics().count() {
                     job.report.warn(&warning.or(review.warning).unwrap_or_default());
                 }
                 review_at = clock.monotonic() + POLL;
@@ -212,7 +210,7 @@ impl<'a> Runner<'a> {
             self.add(item).await?;
 
             let is_full = buffered >= BUFFER_RECORDS_MAX || bytes >= BUFFER_BYTES_MAX;
-            if is_full || ends_unit && self.transaction.is_some() {
+            if is_full || ends_unit && self.sink.has_uncommitted() {
                 self.flush(ends_unit).await?;
                 buffered = 0;
                 bytes = 0;
@@ -228,45 +226,35 @@ impl<'a> Runner<'a> {
         let decoded = decode(&mut self.schemas, &mut item, decoding)
             .await
             .map_err(|error| error.to_string())?;
-        let is_kept = decoded
-            .map_err(|error| error.to_string())
-            .and_then(|_| self.lookups.carry(&mut item).map_err(|(_, reason)| reason))
-            .map_err(|reason| TransactionError::rejected(&topic, &item, reason))?;
+        let schema = decoded.map_err(|error| rejection(&topic, &item, &error.to_string()))?;
+        let carried = self.lookups.carry(&mut item);
+        let is_kept = carried.map_err(|(_, reason)| rejection(&topic, &item, &reason))?;
 
         let counts = self.counts.entry(topic.to_string()).or_default();
         counts.written += u64::from(is_kept && !SnapshotMark::of(&item.headers).is_empty);
         counts.filtered += u64::from(!is_kept);
         if let Some(item) = if is_kept { Some(item) } else { snapshot_end(&item) } {
-            self.buffer.entry(topic).or_default().push(item);
+            self.buffer.records.entry(topic).or_default().push((item, schema));
         }
         Ok(())
     }
 
-    /// Sends the buffered records to the database, and commits if they end a unit.
+    /// Passes the buffered records to the sink, which may commit if they end a unit.
     async fn flush(&mut self, ends_unit: bool) -> Result<(), RunError> {
         self.job.permissions.check_inputs(&self.job.pipe)?;
         let positions = self.records.positions();
-        let is_stored =
-            |(at, next): &(TopicPartition, Offset)| self.sink.written.get(at) == Some(&next.get());
-        if !positions.iter().all(is_stored) {
-            let _wait = self.job.report.wait_for_destination();
-            let mut connection = match self.transaction.take() {
-                Some(connection) => connection,
-                None => self.sink.begin_transaction().await?,
-            };
-            for (topic, items) in std::mem::take(&mut self.buffer) {
-                self.sink.write_in_transaction(&mut connection, &topic, &items).await?;
-            }
-            if !ends_unit {
-                self.transaction = Some(connection);
-                return Ok(());
-            }
-            self.sink.commit_transaction(connection, positions.clone()).await?;
-            self.job.report.count(std::mem::take(&mut self.counts));
+        let records = std::mem::take(&mut self.buffer.records);
+        let wait = self.job.report.wait_for_destination();
+        self.sink.write(OrderedBatch { records, positions: positions.clone(), ends_unit }).await?;
+        drop(wait);
+        if !ends_unit || self.sink.has_uncommitted() {
+            return Ok(());
         }
 
+        self.job.report.count(std::mem::take(&mut self.counts));
         let commit = |(at, offset): (TopicPartition, Offset)| {
-            let metadata = position_note(self.sink.topic_id(&at.topic), offset.get());
+            let topic_id = self.topics.get(&at.topic).map_or("", |(id, _)| id.as_str());
+            let metadata = position_note(topic_id, self.sink.stored(&at));
             (at, OffsetAndMetadata { offset, metadata })
         };
         self.commits.send_replace(positions.into_iter().map(commit).collect());

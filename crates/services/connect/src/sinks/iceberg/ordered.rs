@@ -1,0 +1,163 @@
+//! The `table` sink with `sink.transactions=true`: each commit of a table ends where a transaction of
+//! the source ends, and all tables commit up to the same transaction, one after the other.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::BoxFuture;
+use keld_types::{Offset, TopicName, TopicPartition};
+
+use super::TableSink;
+use crate::connector_traits::{Batch, Review, Sink as _, SinkContext};
+use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, rejection};
+use crate::schema_decoding::Decoding;
+
+const RESTORED: &str = "a table has lost records that it had: writing them again";
+
+struct OrderedTables {
+    sink: TableSink,
+    /// The setting `sink.transaction.bytes`.
+    transaction_bytes_max: usize,
+    /// The size of the buffered rows at the last end of a unit.
+    whole_bytes: usize,
+    /// The tables that have had a part of a transaction since the pipe started.
+    split_tables: Vec<TopicName>,
+    /// Whether the tables have a part of a transaction now.
+    is_split: bool,
+}
+
+pub(crate) async fn open_ordered(ctx: &SinkContext) -> Result<Box<dyn OrderedSink>, String> {
+    let bytes_max = ctx.options.number("transaction.bytes");
+    Ok(Box::new(OrderedTables {
+        sink: TableSink { is_ordered: true, ..TableSink::open(ctx).await? },
+        transaction_bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
+        whole_bytes: 0,
+        split_tables: Vec::new(),
+        is_split: false,
+    }))
+}
+
+impl OrderedTables {
+    async fn apply(&mut self, batch: OrderedBatch) -> Result<(), String> {
+        let ends_unit = batch.ends_unit;
+        for batch in by_partition(batch) {
+            let outcome = self.sink.buffer(&batch).await?;
+            if let Some((index, reason)) = outcome.refused.first() {
+                return Err(rejection(&batch.partition.topic, &batch.items[*index], reason));
+            }
+        }
+
+        let bytes = self.sink.buffered_bytes();
+        if ends_unit {
+            let now = self.sink.settings.env.clock.monotonic();
+            let since = self.sink.tables.values().filter_map(|table| table.since).min();
+            let is_due = since.is_some_and(|since| now >= since + self.sink.settings.interval);
+            if is_due || self.is_split || self.sink.is_full() {
+                self.commit(true).await?;
+            }
+            self.whole_bytes = self.sink.buffered_bytes();
+        } else if bytes.saturating_sub(self.whole_bytes) > self.transaction_bytes_max {
+            self.commit(false).await?;
+            self.whole_bytes = 0;
+        }
+        Ok(())
+    }
+
+    /// Commits every table that has buffered rows.
+    async fn commit(&mut self, ends_unit: bool) -> Result<(), String> {
+        let now = self.sink.settings.env.clock.monotonic();
+        let mut committed = Vec::new();
+        for (topic, table) in self.sink.tables.iter_mut().filter(|(_, it)| it.since.is_some()) {
+            if !ends_unit {
+                // The two events of a key change stay together.
+                table.hold_key_changes(now, false);
+                if !self.split_tables.contains(topic) {
+                    self.split_tables.push(topic.clone());
+                }
+            }
+            table.writer.flush(&mut table.partitions).await?;
+            if table.partitions.values().any(|buffer| buffer.must_rewind) {
+                return Err(RESTORED.to_owned());
+            }
+
+            let mut flushed = Vec::new();
+            for (partition, buffer) in table.partitions.iter_mut().filter(|(_, it)| it.is_dirty) {
+                buffer.drop_ready();
+                flushed.push(partition.partition.get());
+            }
+            table.release_held_rows();
+            table.since.take_if(|_| ends_unit);
+            committed.push((topic, table, flushed));
+        }
+        self.is_split = !ends_unit;
+
+        // Compaction comes last, so that the tables differ for as short a time as possible.
+        for (topic, table, flushed) in committed {
+            if let Err(reason) = table.writer.compact(&flushed).await {
+                tracing::warn!(%topic, reason, "cannot compact the data files of a table");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The records of each partition that has some.
+fn by_partition(batch: OrderedBatch) -> Vec<Batch> {
+    let mut records = batch.records;
+    let of_partition = |(partition, next): (TopicPartition, Offset)| {
+        let index = partition.partition.get();
+        let own = records.get_mut(&partition.topic)?.extract_if(.., |it| it.0.partition == index);
+        let (items, schemas): (Vec<_>, Vec<_>) = own.unzip();
+        (!items.is_empty()).then_some(Batch { partition, items, next, schemas })
+    };
+    batch.positions.into_iter().filter_map(of_partition).collect()
+}
+
+impl OrderedSink for OrderedTables {
+    fn decoding(&self) -> Decoding {
+        self.sink.decoding()
+    }
+
+    fn begin(
+        &mut self,
+        topics: InputTopics,
+        partitions: Vec<TopicPartition>,
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, String>> {
+        Box::pin(async move {
+            let mut offsets = BTreeMap::new();
+            for partition in partitions {
+                let (id, count) = topics.get(&partition.topic).cloned().unwrap_or_default();
+                self.sink.assign(&partition, id, count, "").await?;
+                let stored = self.stored(&partition);
+                offsets.insert(partition, stored);
+            }
+            Ok(offsets)
+        })
+    }
+
+    fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.apply(batch))
+    }
+
+    fn has_uncommitted(&self) -> bool {
+        self.sink.tables.values().any(|table| table.since.is_some())
+    }
+
+    fn stored(&self, partition: &TopicPartition) -> i64 {
+        let table = self.sink.tables.get(&partition.topic);
+        table.and_then(|table| table.partitions.get(partition)).map_or(0, |buffer| buffer.stored)
+    }
+
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+        Box::pin(async move {
+            let review = self.sink.review().await?;
+            let names: Vec<&str> = self.split_tables.iter().map(TopicName::as_str).collect();
+            let split = (!names.is_empty()).then(|| {
+                format!(
+                    "a transaction exceeded sink.transaction.bytes, so it was committed in parts to {}",
+                    names.join(", ")
+                )
+            });
+            Ok(Review { warning: review.warning.or(split), ..review })
+        })
+    }
+}
