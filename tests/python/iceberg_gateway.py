@@ -4,6 +4,7 @@ Usage: `iceberg_gateway.py PORT`, with the catalog's port. It prints its own por
 It accepts the bearer token `static-token`, tokens for the client `pipe` with the secret `s3cr&t`,
 and requests that the key `keld` has signed for Glue. `POST /fault/NAME` spoils the next commit,
 and `GET /fault` returns the number of faults that are still to come.
+After `POST /vend/PORT/KEY`, the table `vended` is in the S3 server on that port, with that key.
 """
 
 import http.client
@@ -22,6 +23,7 @@ PREFIX = "/v1/catalogs/main/"
 tokens = {"static-token"}
 faults: list[str] = []
 paused_until = [0.0]
+vended: list[str] = []
 
 
 class Gateway(BaseHTTPRequestHandler):
@@ -60,6 +62,19 @@ class Gateway(BaseHTTPRequestHandler):
         response = connection.getresponse()
         return response.status, response.read()
 
+    def vend(self, body: bytes) -> None:
+        status, data = self.forward(body)
+        if status != 200:
+            return self.reply(status, data)
+        table = json.loads(data)
+        table["metadata"]["location"] = "s3://events/vended"
+        if vended and self.headers.get("X-Iceberg-Access-Delegation") == "vended-credentials":
+            port, key = vended
+            keys = {"s3.access-key-id": key, "s3.secret-access-key": "very-secret"}
+            table["config"] = {"s3.endpoint": f"http://127.0.0.1:{port}"}
+            table["storage-credentials"] = [{"prefix": "s3://events/vended", "config": keys}]
+        self.reply(200, table)
+
     def spoil(self, fault: str, body: bytes) -> None:
         if fault in ("applied-502", "applied-silently", "repeated"):
             self.forward(body)
@@ -79,6 +94,9 @@ class Gateway(BaseHTTPRequestHandler):
         if self.path.startswith("/fault"):
             faults.extend(self.path.split("/")[2:])
             self.reply(200, len(faults))
+        elif self.path.startswith("/vend/"):
+            vended[:] = self.path.split("/")[2:]
+            self.reply(200, {})
         elif self.path == "/v1/oauth/tokens":
             form = {name: values[0] for name, values in parse_qs(body.decode()).items()}
             client = {"client_id": "pipe", "client_secret": "s3cr&t", "scope": "catalog"}
@@ -96,6 +114,8 @@ class Gateway(BaseHTTPRequestHandler):
             # The test sees that a fault never goes away.
             faults.extend(["ignored-retry-after-500"] * 1000)
             self.fail(503, "too early")
+        elif self.path.endswith("/tables/vended"):
+            self.vend(body)
         elif faults and self.command == "POST" and "/tables/" in self.path:
             self.spoil(faults.pop(0), body)
         else:

@@ -14,6 +14,7 @@ mod rest_client;
 mod settings;
 mod snapshot_gate;
 pub(crate) mod storage;
+mod vended_credentials;
 mod writer;
 
 use std::collections::BTreeMap;

@@ -36,7 +36,8 @@ impl Catalog {
                     true => rest.load_or_create(settings, topic).await?,
                     false => rest.current().await?,
                 };
-                let store = settings.storage.open(table.location()).await?;
+                let store =
+                    settings.storage.open_with(table.location(), rest.credentials.clone()).await?;
                 rest.catch_up(&table, &store, &settings.offset_prefix).await?;
                 store
             }
@@ -66,10 +67,16 @@ impl Catalog {
 
     /// The current metadata, without manifests.
     pub(super) async fn metadata(&mut self) -> Result<Table, String> {
-        match &mut self.rest {
-            Some(rest) => rest.current().await,
-            None => directory_commit::current(&self.store).await,
+        let Some(rest) = &mut self.rest else {
+            return directory_commit::current(&self.store).await;
+        };
+        let table = rest.current().await?;
+        // Each commit begins here, so the catalog renews its credentials before they expire.
+        if rest.credentials != self.store.credentials {
+            let storage = &self.settings.storage;
+            self.store = storage.open_with(&self.store.location, rest.credentials.clone()).await?;
         }
+        Ok(table)
     }
 
     /// Loads the current version of the Iceberg table, with all manifests in upsert mode and only

@@ -9,12 +9,15 @@ use super::directory_commit;
 use super::rest_client::{RestClient, describe, encode};
 use super::settings::{CatalogSettings, Settings};
 use super::storage::{CommitOutcome, TableStore};
+use super::vended_credentials::VendedCredentials;
 
 /// One table of a REST catalog.
 pub(super) struct RestTable {
     client: RestClient,
     namespace: Vec<String>,
     name: String,
+    /// The credentials that came with the table when it was last loaded.
+    pub(super) credentials: Option<VendedCredentials>,
 }
 
 #[derive(Serialize)]
@@ -31,7 +34,7 @@ pub(super) fn stored_offset(property: &str) -> Option<(&str, i64)> {
 impl RestTable {
     pub(super) fn new(catalog: &CatalogSettings, topic: &str) -> Self {
         let (client, namespace) = (catalog.client.clone(), catalog.namespace.clone());
-        Self { client, namespace, name: catalog.table_name(topic) }
+        Self { client, namespace, name: catalog.table_name(topic), credentials: None }
     }
 
     fn full_name(&self) -> String {
@@ -49,10 +52,29 @@ impl RestTable {
     async fn load(&mut self) -> Result<Option<Table>, String> {
         let response = self.call(None).await?;
         match response.status().as_u16() {
-            200 => Ok(Some(Table::of_response(&self.full_name(), response.body())?)),
+            200 => {
+                let table = Table::of_response(&self.full_name(), response.body())?;
+                self.take_credentials(response.body(), table.location())?;
+                Ok(Some(table))
+            }
             404 => Ok(None),
             _ => Err(self.failed("load", &response)),
         }
+    }
+
+    fn take_credentials(&mut self, response: &[u8], location: &str) -> Result<(), String> {
+        if !self.client.vends_credentials {
+            return Ok(());
+        }
+        self.credentials = VendedCredentials::of_response(response, location);
+        if self.credentials.is_some() {
+            return Ok(());
+        }
+        Err(format!(
+            "the catalog sent no S3 credentials for {}: enable credential vending there, or use \
+             sink.s3.key instead of sink.catalog.vended.credentials",
+            self.full_name()
+        ))
     }
 
     /// Loads the table's metadata.

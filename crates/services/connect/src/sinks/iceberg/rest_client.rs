@@ -41,6 +41,8 @@ pub(super) struct RestClient {
     uri: String,
     warehouse: String,
     authentication: Authentication,
+    /// Whether the catalog is asked for the credentials of each table's storage.
+    pub(super) vends_credentials: bool,
     /// The access token for client credentials, and when to renew it.
     access_token: Option<(Secret, Monotonic)>,
     routes: Option<Routes>,
@@ -162,6 +164,7 @@ impl RestClient {
             clock: Arc::clone(&env.clock),
             warehouse: options.text("catalog.warehouse").to_owned(),
             authentication: Authentication::new(options, &uri)?,
+            vends_credentials: options.is("catalog.vended.credentials"),
             uri,
             access_token: None,
             routes: None,
@@ -246,6 +249,10 @@ impl RestClient {
         body: Option<Bytes>,
     ) -> Result<Request<Bytes>, String> {
         let mut request = request(url, "application/json", body)?;
+        if self.vends_credentials {
+            let value = HeaderValue::from_static("vended-credentials");
+            request.headers_mut().insert("x-iceberg-access-delegation", value);
+        }
         let token = match self.authentication.clone() {
             Authentication::None => return Ok(request),
             Authentication::SigV4(signer) => {

@@ -175,6 +175,12 @@ pub(super) const KIND: Kind = Kind {
             form: SettingType::Text,
             about: "the AWS service, such as glue, for which catalog requests are signed with the S3 key and region",
         },
+        Setting {
+            name: "catalog.vended.credentials",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether each table's files are accessed with the S3 credentials that the catalog sends, instead of sink.s3.key",
+        },
         storage::S3_ENDPOINT,
         storage::S3_REGION,
         storage::S3_KEY,
@@ -274,6 +280,10 @@ impl Settings {
         }
         if !has_catalog && options.text("location").is_empty() {
             return Err("sink=table needs sink.location or sink.catalog.uri".to_owned());
+        }
+        if options.is("catalog.vended.credentials") && !options.text("location").is_empty() {
+            let reason = "with sink.catalog.vended.credentials, the catalog chooses each location";
+            return Err(format!("{reason}: remove sink.location"));
         }
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
         Ok(Self {

@@ -10,6 +10,7 @@ use keld_object_store::{Backend, ObjectStore, StoreConfig};
 use keld_pipes::{Options, Setting, SettingType};
 use keld_tables::{DataFile, EncodedFile, FileParts, Projection, relative_path};
 
+use super::vended_credentials::VendedCredentials;
 use crate::worker_context::AllowedDirectories;
 
 pub(crate) const S3_ENDPOINT: Setting = Setting {
@@ -66,6 +67,8 @@ pub(crate) struct TableStore {
     pub(super) location: String,
     /// The setting `sink.latest.file`.
     pub(super) has_latest_file: bool,
+    /// The catalog's credentials with which `objects` was opened.
+    pub(super) credentials: Option<VendedCredentials>,
 }
 
 impl Storage {
@@ -97,18 +100,34 @@ impl Storage {
 
     /// Opens the store at a location, which a catalog may have chosen.
     pub(crate) async fn open(&self, location: &str) -> Result<TableStore, String> {
+        self.open_with(location, None).await
+    }
+
+    /// Like [`Self::open`], but with a catalog's `credentials` instead of the pipe's, if there are any.
+    pub(super) async fn open_with(
+        &self,
+        location: &str,
+        credentials: Option<VendedCredentials>,
+    ) -> Result<TableStore, String> {
         let (options, location) = (&self.options, location.trim_end_matches('/'));
         let optional = |name: &str| Some(options.text(name)).filter(|text| !text.is_empty());
         let without = |schemes: &[&str]| schemes.iter().find_map(|it| location.strip_prefix(it));
         let (backend, prefix) = if let Some(rest) = without(&["s3://", "s3a://", "s3n://"]) {
             let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-            let backend = Backend::S3 {
-                bucket: bucket.to_owned(),
-                region: options.text("s3.region").to_owned(),
-                endpoint: optional("s3.endpoint").map(str::to_owned),
+            let access = credentials.clone().unwrap_or_else(|| VendedCredentials {
                 key_id: options.text("s3.key").to_owned(),
                 secret_key: options.text("s3.secret").into(),
                 session_token: optional("s3.session.token").map(Into::into),
+                region: None,
+                endpoint: None,
+            });
+            let backend = Backend::S3 {
+                bucket: bucket.to_owned(),
+                region: access.region.unwrap_or_else(|| options.text("s3.region").to_owned()),
+                endpoint: optional("s3.endpoint").map(str::to_owned).or(access.endpoint),
+                key_id: access.key_id,
+                secret_key: access.secret_key,
+                session_token: access.session_token,
             };
             (backend, prefix)
         } else {
@@ -129,7 +148,7 @@ impl Storage {
         let store = self.env.block("open a store", move || keld_object_store::open(&env, &config));
         let objects = store.await.ok_or("internal error while opening a table's storage")??;
         let has_latest_file = options.is("latest.file");
-        Ok(TableStore { objects, location: location.to_owned(), has_latest_file })
+        Ok(TableStore { objects, location: location.to_owned(), has_latest_file, credentials })
     }
 }
 

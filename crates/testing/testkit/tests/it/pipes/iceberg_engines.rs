@@ -5,7 +5,7 @@ mod spark;
 
 use std::path::PathBuf;
 
-use keld_testkit::eventually;
+use keld_testkit::{MockS3, StoreFault, eventually};
 use serde_json::{Value, json};
 
 use self::fixture::Lake;
@@ -23,6 +23,7 @@ fn engines_read_each_kind_of_table_with_and_without_a_catalog() {
     a_table_of_an_earlier_release_is_renamed_and_adopted(&mut lake);
     upsert_tables_after_a_kill(&mut lake);
     a_table_that_the_catalog_lacks_is_registered(&mut lake);
+    vended_credentials_are_used_and_renewed(&lake);
     catalog_faults(&mut lake);
     let output = lake.node.output();
     assert!(["static-token", "s3cr&t", "very-secret"].iter().all(|it| !output.contains(it)));
@@ -138,6 +139,40 @@ fn upsert_tables_after_a_kill(lake: &mut Lake) {
     lake.produce("orders", "{\"id\":4}\t\n");
     expect_orders(lake, &json!([[5, "0.01", "b"]]));
     lake.expect("keld.orders", "select day from events", &json!([["1970-01-02"]]));
+}
+
+fn vended_credentials_are_used_and_renewed(lake: &Lake) {
+    let store = MockS3::start(&lake.directory.path().join("s3")).expect("it starts");
+    let options = store.options();
+    let endpoint = options.iter().find(|(name, _)| *name == "keld.remote.endpoint");
+    let port = endpoint.and_then(|(_, url)| url.rsplit(':').next()).expect("a port");
+    let commit = |count: u32| {
+        lake.produce("vended", "k\t{\"n\":1}\n");
+        eventually("the catalog has the commit", || {
+            let address = lake.catalog.trim_start_matches("http://");
+            let path = "/v1/namespaces/keld/tables/vended";
+            let (_, table) =
+                crate::registry::call(address, "GET", path, &Value::Null).expect("a response");
+            let offset =
+                table["metadata"]["properties"]["keld.vended.0"].as_str().unwrap_or_default();
+            offset.ends_with(&format!(" {count}")).then_some(()).ok_or_else(|| table.to_string())
+        });
+    };
+
+    lake.keld(&["topic", "create", "vended"], "");
+    lake.vend(port, "test-key");
+    let settings =
+        format!("{}|{BEARER}|sink.catalog.vended.credentials=true", lake.through_gateway());
+    lake.pipe("vended", "vended", &settings);
+    commit(1);
+    lake.vend(port, "next-key");
+    store.set_fault(Some(StoreFault::ExpiredKey));
+    commit(2);
+
+    assert!(store.objects().join("vended/data").is_dir());
+    let explained = lake.keld(&["pipe", "explain", "vended"], "");
+    assert!(!explained.contains("ExpiredToken"), "{explained}");
+    lake.keld(&["pipe", "delete", "vended"], "");
 }
 
 fn catalog_faults(lake: &mut Lake) {

@@ -138,6 +138,12 @@ impl Lake {
         call(&self.gateway, "POST", path.trim_end_matches('/'), &Value::Null).expect("a response").1
     }
 
+    /// Makes the gateway send the access key `key` for the S3 server on `port`.
+    pub(super) fn vend(&self, port: &str, key: &str) {
+        call(&self.gateway, "POST", &format!("/vend/{port}/{key}"), &Value::Null)
+            .expect("a response");
+    }
+
     /// Sends `request` about an Iceberg table to `iceberg_reader.py`, and returns the response. A
     /// `table` of the form `NAMESPACE.NAME` is looked up in the REST catalog. Any other name is a
     /// table in the test's directory.
