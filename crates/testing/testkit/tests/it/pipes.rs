@@ -13,6 +13,7 @@ mod mysql_changes;
 mod mysql_debezium;
 mod mysql_failures;
 mod mysql_fixture;
+mod mysql_random_histories;
 mod mysql_types;
 mod node_crashes;
 mod object_sink;

@@ -249,6 +249,7 @@ const TESTED_ELSEWHERE: &[(Scope, &str, &str)] = &[
     (Scope::Topic, "errors.deadletterqueue.group.enable", "src/tests/shares/dead_letters.rs"),
     (Scope::Topic, "keld.remote.origin", "../../testing/testkit/tests/it/tiering/restore.rs"),
     (Scope::Topic, "unclean.leader.election.enable", "../controller/scenarios/20-unclean-election-turned-on.txt"),
+    (Scope::Link, "pipes", "../../testing/testkit/tests/it/pipes/link_failover.rs"),
     (Scope::ClientMetrics, "interval.ms", "src/request_handling/apis/cluster/telemetry.rs"),
     (Scope::ClientMetrics, "match", "src/request_handling/apis/cluster/telemetry.rs"),
     (Scope::ClientMetrics, "metrics", "src/request_handling/apis/cluster/telemetry.rs"),

@@ -3,11 +3,49 @@
 use super::postgres_copy_fixture::Fixture;
 use super::postgres_to_iceberg::read_tables;
 use super::{create, try_read};
+use crate::links::alone_with;
 use crate::transactions::commands::keld;
-use keld_testkit::{TestNode, eventually};
+use keld_testkit::{NodeOptions, TestNode, eventually};
 use serde_json::Value;
+use std::path::Path;
 
 const TABLES: [&str; 2] = ["log", "orders"];
+
+/// Starts a node like [`super::node`], with the cluster ID `id`.
+fn other_cluster(folder: &Path, id: &str) -> TestNode {
+    let options = NodeOptions::default().with("keld.pipes.enable", "true");
+    alone_with(id, options.with("keld.pipes.folders", &folder.display().to_string()))
+}
+
+/// Replaces `node` with a standby that mirrors it, and resumes the pipes `db`, `copy` and `lake`
+/// there. `write` changes the source database just before the node is killed.
+pub(super) fn fail_over(node: &mut TestNode, folder: &Path, write: impl FnOnce()) {
+    let standby = start_standby(node, folder, "pipe/lake");
+    write();
+    node.kill();
+    *node = standby;
+
+    keld(node, &["link", "failover", "west"], "").expect("failed over");
+    for pipe in ["db", "copy", "lake"] {
+        keld(node, &["pipe", "resume", pipe], "").expect("resumed");
+    }
+}
+
+/// Starts a node that mirrors `node` over the link `west`. Waits until it has the record `last_pipe`
+/// and a table of the source `db`.
+fn start_standby(node: &TestNode, folder: &Path, last_pipe: &str) -> TestNode {
+    let standby = other_cluster(folder, "cGlwZXMtc3RhbmRieS0wMQ");
+    let from = node.bootstrap();
+    keld(&standby, &["link", "create", "west", "--from", &from, "--pipes"], "").expect("created");
+    eventually("the standby has the pipes and their positions", || {
+        let definitions = try_read(&standby, "__keld_mirrored_pipes", "%k\n")?;
+        let positions = try_read(&standby, "__keld_mirrored_pipe_positions", "%k\n")?;
+        let has_all = definitions.iter().any(|key| key == last_pipe)
+            && positions.iter().any(|key| key.starts_with("db/*/table/"));
+        has_all.then_some(()).ok_or(format!("{definitions:?} {positions:?}"))
+    });
+    standby
+}
 
 /// Waits until the operations in the topic of `orders` are `expected`.
 #[track_caller]
@@ -48,7 +86,7 @@ fn pipes_continue_in_another_cluster_without_duplicates_or_a_missed_delete() {
     await_history(&test);
 
     // Without group offsets, only the destinations know how far the sinks have come.
-    let second = super::node(test.root.path());
+    let second = other_cluster(test.root.path(), "cGlwZXMtc3RhbmRieS0wMg");
     let from = test.node.bootstrap();
     let link = ["link", "create", "old", "--from", &from, "--pipes", "--groups", ""];
     let refusal = keld(&second, &[&link[..], &["--prefix", "a."]].concat(), "");
@@ -73,16 +111,11 @@ fn pipes_continue_in_another_cluster_without_duplicates_or_a_missed_delete() {
     await_history(&test);
 
     // The destinations get ahead of this standby, and so does the replication slot.
-    let third = test.standby();
+    let third = start_standby(&test.node, test.root.path(), "pipe/history");
     await_events(&third, "rrrd");
-    eventually("the standby has the log, the pipes and their positions", || {
+    eventually("the standby has the log", || {
         let log = try_read(&third, "db.public.log", "%o\n")?;
-        let definitions = try_read(&third, "__keld_mirrored_pipes", "%k\n")?;
-        let positions = try_read(&third, "__keld_mirrored_pipe_positions", "%k\n")?;
-        let has_all = log.len() == 2
-            && definitions.iter().any(|key| key == "pipe/history")
-            && positions.iter().any(|key| key == "db/*/place");
-        has_all.then_some(()).ok_or(format!("{log:?} {definitions:?} {positions:?}"))
+        (log.len() == 2).then_some(()).ok_or(format!("{log:?}"))
     });
     keld(&third, &["link", "pause", "west"], "").expect("paused");
     test.database.sql("INSERT INTO orders VALUES (4), (5), (6), (7), (8), (9)");

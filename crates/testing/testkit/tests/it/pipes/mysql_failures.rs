@@ -74,21 +74,7 @@ fn while_paused(test: &mut Fixture, change: impl FnOnce(&mut Server)) -> String 
 }
 
 fn fail_over(primary: &mut Server) {
-    primary.stop();
-    let mut replica = primary.backup();
-    primary.run();
-    replica.run_as_replica(primary);
-    primary.sql("UPDATE small SET n = 2 WHERE id = 1");
-    eventually("the replica has caught up", || {
-        let n = replica.sql("SELECT n FROM small WHERE id = 1");
-        (n == "2\n").then_some(()).ok_or(n)
-    });
-
-    replica.sql("STOP REPLICA; RESET REPLICA ALL; UPDATE small SET n = 2 WHERE id = 2");
-    replica.stop();
-    replica.port = primary.port;
-    *primary = replica;
-    primary.run();
+    primary.fail_over("UPDATE small SET n = 2 WHERE id = 1", "UPDATE small SET n = 2 WHERE id = 2");
 }
 
 fn survives_failures(flavor: Flavor) {

@@ -197,6 +197,31 @@ impl Server {
         });
     }
 
+    /// Replaces this server with a replica at the same address. `before` runs on the old primary,
+    /// and `after` on the new one while it still has its own address.
+    pub(super) fn fail_over(&mut self, before: &str, after: &str) {
+        self.stop();
+        let mut replica = self.backup();
+        self.run();
+        replica.run_as_replica(self);
+        self.sql(before);
+        let position = match self.flavor {
+            Flavor::MySql => "SELECT @@global.gtid_executed",
+            Flavor::MariaDb => "SELECT @@global.gtid_binlog_pos",
+        };
+        let expected = self.sql(position);
+        eventually("the replica has caught up", || {
+            let found = replica.sql(position);
+            (found == expected).then_some(()).ok_or(found)
+        });
+
+        replica.sql(&format!("STOP REPLICA; RESET REPLICA ALL; {after}"));
+        replica.stop();
+        replica.port = self.port;
+        *self = replica;
+        self.run();
+    }
+
     fn client(&self) -> Command {
         let mut command = self.program("bin/mysql", "usr/bin/mariadb");
         command.arg("--socket").arg(self.directory.path().join("socket"));

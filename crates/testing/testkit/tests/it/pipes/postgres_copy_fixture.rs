@@ -171,14 +171,6 @@ impl Fixture {
         });
     }
 
-    /// Starts a second node that mirrors this one with its pipes, over the link `west`.
-    pub(super) fn standby(&self) -> TestNode {
-        let standby = node(self.root.path());
-        let words = ["link", "create", "west", "--from", &self.node.bootstrap(), "--pipes"];
-        keld(&standby, &words, "").unwrap_or_else(|error| panic!("{error}"));
-        standby
-    }
-
     pub(super) fn assert_no_dead_letters(&self) {
         let topics = self.keld(&["topic", "list"]);
         let errors = topics.split_whitespace().find(|topic| topic.ends_with("-errors"));

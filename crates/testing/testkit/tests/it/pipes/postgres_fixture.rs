@@ -114,6 +114,18 @@ impl Database {
         self.run();
     }
 
+    /// Becomes a promoted standby, which has a new timeline and no replication slots.
+    pub(super) fn fail_over(&mut self) {
+        self.stop();
+        let data = self.folder.join("data");
+        for slot in std::fs::read_dir(data.join("pg_replslot")).expect("a directory") {
+            std::fs::remove_dir_all(slot.expect("a slot").path()).expect("removed");
+        }
+        std::fs::write(data.join("standby.signal"), "").expect("written");
+        self.run();
+        self.sql("SELECT pg_promote()");
+    }
+
     /// Builds a command that runs the PostgreSQL program `name` on this database's data directory.
     /// PostgreSQL's programs refuse to run as root.
     fn program(&self, name: &str) -> Command {

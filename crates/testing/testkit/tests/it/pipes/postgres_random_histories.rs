@@ -1,8 +1,11 @@
 //! Copies tables with constraints through random transactions, migrations, kills and restores of
 //! either database, over topics of three partitions.
 //!
-//! `KELD_SEED` selects a history, and `KELD_TEST_ROUNDS` runs that many random ones.
+//! `KELD_SEED` selects a history, and `KELD_TEST_ROUNDS` runs that many random ones. With either,
+//! a history also has failovers of the source and of the cluster, and one of MySQL follows it.
 
+use super::link_failover::fail_over;
+use super::mysql_random_histories;
 use super::postgres_copy_fixture::Fixture;
 use super::postgres_fixture::Database;
 use super::postgres_table_generator::Random;
@@ -29,6 +32,8 @@ enum Event {
     Kill,
     RestoreSource,
     RestoreCopy,
+    SourceFailover,
+    ClusterFailover,
 }
 
 fn statement(random: &mut Random) -> String {
@@ -77,7 +82,7 @@ fn migration(random: &mut Random, number: usize) -> String {
     format!("ALTER TABLE {table} {action};")
 }
 
-fn run_history(random: &mut Random) {
+fn run_history(random: &mut Random, has_failovers: bool) {
     let data = tempfile::tempdir().expect("a directory");
     let mut test = Fixture::without_source(SCHEMA, ROWS, &TABLES);
     let target = Database::start(data.path());
@@ -89,7 +94,8 @@ fn run_history(random: &mut Random) {
     test.database.follow(&test.node, "db", &["source.transactions=true", &part_rows]);
     let settings = ["sink.transactions=true", "sink.snapshot.delete=true", "sink.auto.create=true"];
     test.copy("copy", &TABLES, &settings);
-    test.lake(&TABLES);
+    let is_ordered = has_failovers && random.below(2) == 0;
+    test.lake_with(&TABLES, if is_ordered { &["sink.transactions=true"] } else { &[] });
 
     let mut events = vec![
         Event::Migration,
@@ -98,6 +104,9 @@ fn run_history(random: &mut Random) {
         Event::RestoreSource,
         Event::RestoreCopy,
     ];
+    if has_failovers {
+        events.extend([Event::SourceFailover, Event::ClusterFailover]);
+    }
     while !events.is_empty() {
         let event = events.swap_remove(random.below(events.len()));
         println!("{event:?}");
@@ -115,6 +124,15 @@ fn run_history(random: &mut Random) {
                 test.await_copies(&TABLES);
                 test.database.restore();
                 test.restart("db");
+            }
+            Event::SourceFailover => {
+                test.database.fail_over();
+                test.restart("db");
+            }
+            Event::ClusterFailover => {
+                let changes = transactions(random);
+                let write = || test.database.script("postgres", &changes);
+                fail_over(&mut test.node, test.root.path(), write);
             }
             Event::RestoreCopy => {
                 test.target.iter_mut().for_each(Database::back_up);
@@ -134,9 +152,13 @@ fn run_history(random: &mut Random) {
 
 #[test]
 fn copies_equal_their_source_after_a_random_history() {
-    match std::env::var("KELD_TEST_ROUNDS") {
-        Ok(rounds) => (0..rounds.parse::<u32>().expect("a number"))
-            .for_each(|_| run_history(&mut Random::seeded())),
-        Err(_) => run_history(&mut Random::seeded_or(1)),
+    let rounds = std::env::var("KELD_TEST_ROUNDS").map(|it| it.parse().expect("a number")).ok();
+    let Some(rounds) = rounds.or(std::env::var_os("KELD_SEED").map(|_| 1_u32)) else {
+        return run_history(&mut Random::seeded_or(1), false);
+    };
+    for _ in 0..rounds {
+        let mut random = Random::seeded();
+        run_history(&mut random, true);
+        mysql_random_histories::run_history(&mut random);
     }
 }
