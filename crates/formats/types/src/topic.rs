@@ -81,6 +81,10 @@ impl TopicName {
     /// `name-partition.<uuid>-delete` fits the file name limit.
     pub const LENGTH_MAX: usize = 249;
 
+    /// A name that tools describe to learn whether ACLs hide topics from their user. Only a wildcard
+    /// ACL covers it, and a Keld broker also denies it if any existing topic is denied.
+    pub const ACCESS_PROBE: &str = "0-keld-checks-access-to-all-topics";
+
     /// Whether this is one of the internal topics `__consumer_offsets`, `__transaction_state` and
     /// `__share_group_state`.
     pub fn is_internal(&self) -> bool {

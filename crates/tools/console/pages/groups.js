@@ -9,11 +9,10 @@ const LIMIT = 50;
 const PARTITIONS_PER_PAGE = 100;
 const ALL_ROWS = 1_000_000;
 
-const GOOD = new Set(['Stable']);
-const QUIET = new Set(['Empty', 'Dead']);
+const state = (text) => badge({ Stable: 'good', Empty: 'quiet', Dead: 'quiet' }[text] ?? 'warning', text);
 
-const state = (text) => badge(GOOD.has(text) ? 'good' : QUIET.has(text) ? 'quiet' : 'warning', text);
-
+const id = (row) => `${row.topic}-${row.partition}`;
+const partial = (said) => !!said && h('p.problem', icon('warning'), ' Lag is unknown in topics that you may not describe.');
 const behind = (seconds, lag) => (lag === 0 ? '–' : duration(seconds));
 
 /** Lag trends. They are measured in the background, because that waits for the next commits. */
@@ -47,7 +46,7 @@ class Trends {
 export const groups = (visit) => {
   let [rows, total] = [[], 0];
   let lags = new Map();
-  let [lagError, measuring] = [null, null];
+  let [lagError, measuring, said] = [null, null, ''];
   const trends = new Trends();
   const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'group', skip: visit.skip });
   // Sorting by lag measures every group, not only those on the page.
@@ -56,6 +55,7 @@ export const groups = (visit) => {
     const names = rows.map((row) => row.group);
     if (names.length === 0) return;
     const found = await look('groups', { group: names, lag: true, watch: 0, limit: LIMIT }, signal);
+    said = found.said;
     lags = new Map(found.answer.map((row) => [row.group, row]));
     const measure = async (group) => (await look('groups', { group, lag: true, limit: LIMIT }, signal)).answer.map((row) => [row.group, row.trend]);
     trends.update(visit, names.filter((name) => lags.get(name)?.lag > 0), measure);
@@ -89,6 +89,7 @@ export const groups = (visit) => {
         title('Consumer groups'),
         h('div.tools', filter(match, (text) => change({ match: text }), 'Search groups'), quiet(counted(total, 'group'))),
         lagError && h('p.problem', icon('warning'), ` Cannot measure the consumer lag: ${lagError}`),
+        partial(said),
         table(
           [
             { name: 'Group', by: 'group', main: true, of: (row) => anchor('groups', row.group) },
@@ -118,11 +119,11 @@ const lagSummary = ({ partitions, lag, behind_s: seconds }, trend) => {
 
 export const group = (visit) => {
   const [, name] = visit.parts;
-  let [found, members, why] = [null, [], null];
+  let [found, members, why, said] = [null, [], null, ''];
   const trends = new Trends();
   const measure = async (signal) => {
     const { answer } = await look('group', { group: name, limit: ALL_ROWS }, signal);
-    return [['', answer.trend], ...answer.partitions.map((row) => [`${row.topic}-${row.partition}`, row.trend])];
+    return [['', answer.trend], ...answer.partitions.map((row) => [id(row), row.trend])];
   };
   const remove = () =>
     dialog({
@@ -144,39 +145,35 @@ export const group = (visit) => {
     async load(signal) {
       const told = await look('group', { group: name, watch: 0, limit: ALL_ROWS }, signal);
       const who = await look('members', { group: name, limit: ALL_ROWS }, signal).catch(() => ({ answer: [] }));
-      [found, members] = [told.answer, who.answer];
+      [found, members, said] = [told.answer, who.answer, told.said];
       this.command = told.command.replace(/ --watch=\d+/, '');
-      if (found.lag > 0) trends.update(visit, ['', ...found.partitions.map((row) => `${row.topic}-${row.partition}`)], () => measure(signal));
+      if (found.lag > 0) trends.update(visit, ['', ...found.partitions.map(id)], () => measure(signal));
       more(signal).catch(() => {});
     },
     view: () => {
       const total = found.partitions.length;
       const skip = Number(visit.given.skip) < total ? Number(visit.given.skip) : 0;
-      const client = new Map(members.map((member) => [member.member, member]));
-      const who = (id) => (client.has(id) ? `${client.get(id).client} ${client.get(id).host}` : id);
+      const client = new Map(members.map((row) => [row.member, `${row.client} ${row.host}`]));
       return [
         h('p.crumbs', h('a', { href: to('groups') }, 'Consumer groups')),
         title(name, state(found.state), button('Reset offsets…', () => resetOffsets(visit, found)), button('Delete', remove, { class: 'danger' })),
-        h(
-          'p.lead',
-          lagSummary(found, trends.of('')),
-          ` ${counted(found.members, 'member')}.`,
-        ),
+        h('p.lead', lagSummary(found, trends.of('')), ` ${counted(found.members, 'member')}.`),
+        partial(said),
         why && causes(why.causes),
         h('h2', 'Partitions'),
         table(
           [
-            mainColumn('Partition', (row) => h('a', { href: to('topics', row.topic, { partition: row.partition, from: 'offset', at: row.committed ?? 0 }) }, `${row.topic}-${row.partition}`)),
+            mainColumn('Partition', (row) => h('a', { href: to('topics', row.topic, { partition: row.partition, from: 'offset', at: row.committed ?? 0 }) }, id(row))),
             numeric('Committed offset', (row) => (row.committed === null ? quiet('none') : count(row.committed))),
             numeric('End offset', (row) => (row.end === null ? badge('warning', 'unavailable', 'The topic is deleted, offline or not visible to you') : count(row.end))),
             tally('Consumer lag', 'lag'),
             numeric('Time lag', (row) => behind(row.behind_s, row.lag)),
-            { name: 'Trend', of: (row) => trends.cell(`${row.topic}-${row.partition}`, row.lag) },
-            { name: 'Consumer', of: (row) => row.member && quiet(who(row.member)) },
-            { name: '', of: (row) => row.end !== null && button('Reset…', () => resetOffsets(visit, found, row), { class: 'small', 'aria-label': `Reset partition ${row.topic}-${row.partition}` }) },
+            { name: 'Trend', of: (row) => trends.cell(id(row), row.lag) },
+            { name: 'Consumer', of: (row) => row.member && quiet(client.get(row.member) ?? row.member) },
+            { name: '', of: (row) => row.end !== null && button('Reset…', () => resetOffsets(visit, found, row), { class: 'small', 'aria-label': `Reset partition ${id(row)}` }) },
           ],
           found.partitions.slice(skip, skip + PARTITIONS_PER_PAGE),
-          { label: 'Partitions', key: (row) => `${row.topic}-${row.partition}`, empty: 'This group has no committed offsets.' },
+          { label: 'Partitions', key: id, empty: 'This group has no committed offsets.' },
         ),
         pager({ total, skip, limit: PARTITIONS_PER_PAGE }, visit.turnPage),
         h('h2', 'Members'),

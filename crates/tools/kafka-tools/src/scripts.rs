@@ -21,6 +21,7 @@ mod get_offsets;
 mod group_options;
 mod group_protocol;
 mod groups;
+mod hidden_topics;
 mod jmx;
 mod leader_election;
 mod log_dirs;

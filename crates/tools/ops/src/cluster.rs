@@ -15,5 +15,4 @@ mod state_snapshot;
 use keld_balancer::{placement_plan, planned_change};
 
 pub use self::execute_reassignment::ExecutionReport;
-pub(crate) use self::hidden_topics::is_any_denied;
-pub use self::hidden_topics::may_miss_topics;
+pub use self::hidden_topics::{PARTIAL_LAG_WARNING, is_any_denied, may_miss_topics};

@@ -1,8 +1,8 @@
 //! Consumer lag, by partition and in total.
 
 use axum::response::Response;
-use keld_client::{GroupDescription, GroupMember, OffsetSpec};
-use keld_types::{ErrorCode, IsolationLevel, TopicPartition};
+use keld_client::{ApiError, GroupDescription, GroupMember, OffsetSpec};
+use keld_types::{ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::groups::{self, consumer_location, lag_location};
@@ -45,6 +45,17 @@ struct LagSummary<'a> {
     total_lag: i64,
     max_lag_consumer: Option<Link>,
     max_lag_partition: Option<Link>,
+}
+
+/// A response about all partitions of a group.
+#[derive(Serialize)]
+struct Checked<T> {
+    #[serde(flatten)]
+    response: T,
+    /// Whether ACLs may hide partitions, whose offsets brokers omit silently. Confluent's API has no
+    /// such field, so it appears only if it is true.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
 }
 
 impl<'a> Position<'a> {
@@ -97,15 +108,31 @@ async fn positions<'a>(
     Ok(positions)
 }
 
+/// The error with which the broker denies the user a description of `topic`.
+async fn denial(request: &Request, topic: TopicName) -> Result<Option<ApiError>> {
+    let described = request.admin().describe_topics(&[topic]).await?;
+    let mut errors = described.into_values().filter_map(|topic| topic.err());
+    Ok(errors.find(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
+}
+
+async fn is_partial(request: &Request) -> Result<bool> {
+    Ok(denial(request, TopicName::new(TopicName::ACCESS_PROBE)).await?.is_some())
+}
+
 pub(crate) async fn list(request: &Request) -> Result<Response> {
     let group = groups::describe(request).await?;
     let positions = positions(request, &group, None).await?;
+    let partial = is_partial(request).await?;
     let lags = positions.iter().map(|position| position.resource(request));
-    ok(Location::group(request, group.group.as_str()).path("lags").list("KafkaConsumerLag", lags))
+    let location = Location::group(request, group.group.as_str()).path("lags");
+    ok(Checked { response: location.list("KafkaConsumerLag", lags), partial })
 }
 
 pub(crate) async fn get(request: &Request) -> Result<Response> {
     let (group, partition) = (groups::describe(request).await?, request.partition()?);
+    if let Some(error) = denial(request, partition.topic.clone()).await? {
+        return Err(error.into());
+    }
     let position = positions(request, &group, Some(&partition)).await?.pop().ok_or_else(|| {
         let message = format!("group {} has no committed offset for {partition}", group.group);
         RestError::not_found(404, message)
@@ -116,6 +143,7 @@ pub(crate) async fn get(request: &Request) -> Result<Response> {
 pub(crate) async fn summary(request: &Request) -> Result<Response> {
     let group = groups::describe(request).await?;
     let positions = positions(request, &group, None).await?;
+    let partial = is_partial(request).await?;
     let max = positions.iter().max_by_key(|position| position.lag());
     let member = max.and_then(|position| position.member);
     let summary = LagSummary {
@@ -131,5 +159,5 @@ pub(crate) async fn summary(request: &Request) -> Result<Response> {
         max_lag_partition: max.map(|max| Location::partition(request, &max.partition).link()),
     };
     let location = Location::group(request, group.group.as_str()).singleton("lag-summary");
-    ok(location.resource("KafkaConsumerGroupLagSummary", summary))
+    ok(Checked { response: location.resource("KafkaConsumerGroupLagSummary", summary), partial })
 }

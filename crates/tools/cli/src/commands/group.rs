@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
-use keld_ops::cluster::may_miss_topics;
+use keld_ops::cluster::{PARTIAL_LAG_WARNING, may_miss_topics};
 use keld_ops::command_error::Outcome;
 use keld_ops::groups::{
     self, Diagnosis, GroupLag, LagOptions, OffsetLags, RESET_PREVIEW_NOTE, RedriveReport,
@@ -177,12 +177,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
     match verb {
         Group::List { groups, lag, lag_args, connect, shown } => {
             let options = lag.then(|| lag_args.options());
-            let listings = groups::list(&connect.admin(env)?, &groups, options.as_ref()).await?;
+            let admin = connect.admin(env)?;
+            let listings = groups::list(&admin, &groups, options.as_ref()).await?;
             let mut columns = vec!["group", "state", "type", "protocol"];
             if lag {
                 columns.extend(["lag", "behind_s", "trend"]);
             }
             print_with_trends(terminal, shown.form(), &columns, &listings);
+            warn_if_partial(terminal, lag && may_miss_topics(&admin).await?);
         }
         Group::Describe { group, lag_args, connect, shown } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
@@ -271,6 +273,7 @@ async fn reset(terminal: &mut Terminal, env: &Env, args: Reset) -> Outcome {
     let request = ResetRequest { group, topics, partitions: partition, to };
     let plan = groups::plan_reset(&admin, &request).await?;
     plan.notes.iter().for_each(|note| terminal.error(note));
+    warn_if_partial(terminal, request.topics.is_empty() && may_miss_topics(&admin).await?);
     if execute {
         connect.confirm(terminal, &action)?;
         plan.apply(&admin).await?;
@@ -285,10 +288,7 @@ async fn reset(terminal: &mut Terminal, env: &Env, args: Reset) -> Outcome {
 /// Brokers silently omit a group's offsets in the topics that the user may not describe.
 fn warn_if_partial(terminal: &mut Terminal, is_partial: bool) {
     if is_partial {
-        terminal.error(
-            "warning: only partly checked: this user may not describe all topics, and the group's \
-             offsets and lag in the others are not shown",
-        );
+        terminal.error(PARTIAL_LAG_WARNING);
     }
 }
 

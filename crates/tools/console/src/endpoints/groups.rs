@@ -1,9 +1,12 @@
 //! Endpoints for groups and transactions.
 
+use keld_client::Admin;
+use keld_ops::cluster::{PARTIAL_LAG_WARNING, may_miss_topics};
 use keld_ops::command_error::Failure;
 use keld_ops::groups::{self, LagOptions, RESET_PREVIEW_NOTE, ResetRequest};
 use keld_ops::{topics, transactions};
 use keld_types::GroupId;
+use serde::Serialize;
 
 use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, Params, flag, get, option, positional, post, reply,
@@ -42,17 +45,26 @@ fn lag_options(params: &Params) -> Result<LagOptions, Failure> {
     Ok(LagOptions::over(params.optional("watch")?.unwrap_or(LagOptions::DEFAULT_WATCH_SECONDS)))
 }
 
+/// Replies with a report of lag, and with a warning if ACLs may hide a part of it.
+async fn reply_with_lag(admin: &Admin, report: impl Serialize) -> Handled {
+    let warning = may_miss_topics(admin).await?.then(|| PARTIAL_LAG_WARNING.to_owned());
+    reply_with_notes(report, warning.into_iter().collect())
+}
+
 async fn list(Call { admin, params }: Call) -> Handled {
     let options = params.flag("lag")?.then_some(lag_options(&params)?);
-    reply(groups::list(&admin, params.texts("group"), options.as_ref()).await?)
+    let listings = groups::list(&admin, params.texts("group"), options.as_ref()).await?;
+    if options.is_some() { reply_with_lag(&admin, listings).await } else { reply(listings) }
 }
 
 async fn describe(Call { admin, params }: Call) -> Handled {
-    reply(groups::describe(&admin, &group(&params)?, &lag_options(&params)?).await?)
+    let report = groups::describe(&admin, &group(&params)?, &lag_options(&params)?).await?;
+    reply_with_lag(&admin, report).await
 }
 
 async fn explain(Call { admin, params }: Call) -> Handled {
-    reply(groups::explain(&admin, &group(&params)?, &lag_options(&params)?).await?)
+    let report = groups::explain(&admin, &group(&params)?, &lag_options(&params)?).await?;
+    reply_with_lag(&admin, report).await
 }
 
 async fn members(Call { admin, params }: Call) -> Handled {

@@ -13,6 +13,7 @@ use keld_env::Env;
 pub use self::users::CLIENT_QUOTAS as QUOTAS_OF_CLIENTS;
 use self::users::QuotaTarget;
 pub(super) use self::users::format_java_double;
+use super::hidden_topics;
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::{exception, kafka_message};
@@ -275,12 +276,16 @@ async fn describe(terminal: &mut Terminal, admin: &Admin, entity: &Entity, all: 
                     "The {} '{name}' doesn't exist and doesn't have dynamic config.",
                     entity.singular()
                 ));
-                return Ok(());
+                Vec::new()
+            } else {
+                vec![name.clone()]
             }
-            vec![name.clone()]
         }
         None => every_name(admin, entity).await?,
     };
+    if entity.kind == "topics" && (entity.name.is_none() || names.is_empty()) {
+        hidden_topics::warn(terminal, admin, entity.name.as_deref()).await?;
+    }
     for name in names {
         if name.is_empty() {
             terminal.line(format!("Default configs for {} in the cluster are:", entity.kind));

@@ -14,6 +14,7 @@ use super::group_options::{
     ALL_TOPICS, BY_DURATION, SHIFT_BY, TOPIC, all, check_description, check_dry_run,
     check_option_actions, with,
 };
+use super::hidden_topics;
 use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
 use crate::options::{OptionSpec, Options, maybe, value};
 use keld_ops::command_error::{Failure, Outcome};
@@ -243,6 +244,9 @@ impl Command<'_> {
             } else {
                 self.offsets(description, verbose).await?;
             }
+        }
+        if !self.options.has("members") && !self.options.has("state") {
+            hidden_topics::warn_about_offsets(self.terminal, self.admin).await?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use keld_env::Env;
 use keld_types::{IsolationLevel, TopicName, TopicPartition};
 use regex::Regex;
 
+use super::hidden_topics;
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
@@ -72,6 +73,7 @@ async fn offsets(
         .map(|topic| topic.name)
         .filter(|name| rules.iter().any(|rule| rule.topic.is_match(name.as_str())))
         .collect();
+    hidden_topics::warn(terminal, &admin, options.get("topic")).await?;
     let mut wanted = BTreeMap::new();
     for (topic, description) in admin.describe_topics(&topics).await? {
         let description = description.map_err(|error| Failure::failed(kafka_message(&error)))?;

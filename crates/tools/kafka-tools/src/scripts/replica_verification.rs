@@ -11,6 +11,7 @@ use keld_client::{Admin, OffsetSpec, ReplicaPart};
 use keld_env::Env;
 use keld_types::{BrokerId, IsolationLevel, Offset, TopicName, TopicPartition};
 
+use super::hidden_topics;
 use crate::options::{OptionSpec, Options, value};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
@@ -57,6 +58,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     let admin = admin(env, client_config(bootstrap, &file, "ReplicaVerification")?);
     let listed = admin.list_topics(true).await?.into_iter().map(|topic| topic.name);
     let topics: Vec<TopicName> = listed.filter(|name| pattern.is_match(name.as_str())).collect();
+    hidden_topics::warn(terminal, &admin, options.get("topics-include")).await?;
     let mut replicas: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
     let mut counts: BTreeMap<TopicPartition, usize> = BTreeMap::new();
     for (name, described) in admin.describe_topics(&topics).await? {

@@ -13,6 +13,7 @@ use keld_types::{
     GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
 };
 
+use super::hidden_topics;
 use crate::options::Options;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::input_files;
@@ -69,6 +70,10 @@ impl Resetter<'_> {
     pub(super) async fn plan(&mut self, group: &GroupId) -> Result<Plan, Failure> {
         let partitions = self.partitions(group).await?;
         let options = self.options;
+        if options.has(self.kind.scopes().0) {
+            hidden_topics::warn_about_offsets(self.terminal, self.admin).await?;
+        }
+
         if options.has("to-earliest") {
             self.at(&partitions, OffsetSpec::Earliest).await
         } else if options.has("to-latest") {

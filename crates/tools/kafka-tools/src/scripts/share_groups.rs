@@ -13,6 +13,7 @@ use super::group_options::{
     ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_option_actions, parse_states,
     with,
 };
+use super::hidden_topics;
 use super::reset_offsets::{Kind, Plan, Resetter, csv, table};
 use crate::options::{OptionSpec, Options};
 use keld_ops::command_error::{Failure, Outcome};
@@ -208,6 +209,9 @@ impl Command<'_> {
                     self.terminal.print(offset_table(group, &offsets, verbose));
                 }
             }
+        }
+        if !self.options.has("members") && !self.options.has("state") {
+            hidden_topics::warn_about_offsets(self.terminal, self.admin).await?;
         }
         Ok(())
     }

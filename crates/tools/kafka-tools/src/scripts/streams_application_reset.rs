@@ -9,6 +9,7 @@ use keld_env::Env;
 use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicName, TopicPartition};
 use regex::Regex;
 
+use super::hidden_topics;
 use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS};
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::command_error::{Failure, Outcome};
@@ -84,6 +85,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     remove_members(terminal, &admin, &group, options).await?;
     let listed = admin.list_topics(false).await?.into_iter().map(|topic| topic.name);
     let topics: BTreeSet<TopicName> = listed.collect();
+    hidden_topics::warn(terminal, &admin, None).await?;
     if options.has("dry-run") {
         terminal.line(
             "----Dry run displays the actions which will be performed when running Streams Reset \

@@ -9,6 +9,7 @@ use keld_client::{
 use keld_env::Env;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 
+use super::hidden_topics;
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
@@ -64,10 +65,10 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     let admin = admin(env, client_config(bootstrap, &file, "kafka-topics")?);
     let outcome = match action {
         "create" => create(terminal, &admin, options).await,
-        "alter" => alter(&admin, options).await,
+        "alter" => alter(terminal, &admin, options).await,
         "list" => list(terminal, &admin, options).await,
         "describe" => describe(terminal, &admin, options).await,
-        _ => delete(&admin, options).await,
+        _ => delete(terminal, &admin, options).await,
     };
     match outcome {
         // Kafka's tool parses numbers lazily, so this is an execution error.
@@ -270,8 +271,13 @@ async fn names(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Failu
 
 /// Returns the existing topics that the command-line options select. Fails if there are none,
 /// unless `--if-exists` is given.
-async fn existing(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Failure> {
+async fn existing(
+    terminal: &mut Terminal,
+    admin: &Admin,
+    options: &Options,
+) -> Result<Vec<TopicName>, Failure> {
     let found = names(admin, options).await?;
+    hidden_topics::warn(terminal, admin, options.get("topic")).await?;
     match options.get("topic") {
         Some(topic) if found.is_empty() && !topic.is_empty() && !options.has("if-exists") => {
             Err(Failure::failed(format!("Topic '{topic}' does not exist as expected")))
@@ -282,15 +288,18 @@ async fn existing(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Fa
 
 async fn list(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let names = names(admin, options).await?;
+    if options.has("topic") {
+        hidden_topics::warn(terminal, admin, options.get("topic")).await?;
+    }
     let names: Vec<&str> = names.iter().map(TopicName::as_str).collect();
     terminal.line(names.join("\n"));
     Ok(())
 }
 
-async fn alter(admin: &Admin, options: &Options) -> Outcome {
+async fn alter(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let total: i32 = options.number("partitions")?.unwrap_or_default();
     let assignment = options.get("replica-assignment").map(parse_assignment).transpose()?;
-    let topics = existing(admin, options).await?;
+    let topics = existing(terminal, admin, options).await?;
     let described = admin.describe_topics(&topics).await?;
     for topic in &topics {
         let have = match described.get(topic) {
@@ -305,8 +314,8 @@ async fn alter(admin: &Admin, options: &Options) -> Outcome {
     Ok(())
 }
 
-async fn delete(admin: &Admin, options: &Options) -> Outcome {
-    let topics = existing(admin, options).await?;
+async fn delete(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+    let topics = existing(terminal, admin, options).await?;
     for result in admin.delete_topics(&topics).await?.into_values() {
         result.map_err(|error| Failure::failed(kafka_message(&error)))?;
     }
@@ -322,12 +331,15 @@ async fn describe(terminal: &mut Terminal, admin: &Admin, options: &Options) -> 
                 .filter(|topic| topic.id.to_string() == id)
                 .map(|topic| topic.name)
                 .collect();
+            if found.is_empty() {
+                hidden_topics::warn(terminal, admin, None).await?;
+            }
             if found.is_empty() && !options.has("if-exists") {
                 return Err(Failure::failed(format!("TopicId '{id}' does not exist as expected")));
             }
             found
         }
-        None => existing(admin, options).await?,
+        None => existing(terminal, admin, options).await?,
     };
     if topics.is_empty() {
         return Ok(());

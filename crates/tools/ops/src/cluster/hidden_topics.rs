@@ -16,8 +16,9 @@ use crate::text_formatting::plural;
 /// The remedy for a partial view.
 pub(super) const GRANT_HINT: &str = "have a super user run `keld acl add NAME describe -t '*'`";
 
-/// A topic name that only a wildcard ACL covers.
-const PROBE: &str = "0-keld-checks-access-to-all-topics";
+/// The warning for a group's lag. Brokers silently omit its offsets in hidden topics.
+pub const PARTIAL_LAG_WARNING: &str = "warning: only partly checked: this user may not describe all \
+     topics, and offsets and lag in the others are not shown";
 
 /// The number of unlisted topics that are checked for a denial. Each denial is logged by a broker.
 const SAMPLES_MAX: usize = 3;
@@ -97,16 +98,14 @@ fn stored_topics(snapshot: &ClusterSnapshot, broker: BrokerId) -> Option<BTreeSe
     Some(directories.iter().flat_map(replicas).map(|(partition, _)| partition.topic).collect())
 }
 
-/// Whether a list of all topics may omit some, because the user has no wildcard ACL.
+/// Whether a list of all topics may omit some, because the user has no wildcard ACL or is denied
+/// a topic. Apache Kafka reveals only the former.
 pub async fn may_miss_topics(admin: &Admin) -> Result<bool, ClientError> {
-    is_any_denied(admin, &[TopicName::new(PROBE)]).await
+    is_any_denied(admin, &[TopicName::new(TopicName::ACCESS_PROBE)]).await
 }
 
 /// Whether the user may not describe one of `topics`, whether it exists or not.
-pub(crate) async fn is_any_denied(
-    admin: &Admin,
-    topics: &[TopicName],
-) -> Result<bool, ClientError> {
+pub async fn is_any_denied(admin: &Admin, topics: &[TopicName]) -> Result<bool, ClientError> {
     let described = admin.describe_topics(topics).await?;
     let mut errors = described.values().filter_map(|topic| topic.as_ref().err());
     Ok(errors.any(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))

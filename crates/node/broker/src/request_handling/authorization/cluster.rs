@@ -137,6 +137,16 @@ fn refused_topic(name: Option<Str>, topic_id: Uuid) -> MetadataResponseTopic {
     MetadataResponseTopic { error_code: DENIED, name, topic_id, ..MetadataResponseTopic::default() }
 }
 
+/// Whether `name` asks if the principal may describe all topics, and it may not. A wildcard ACL
+/// does not show that, because another ACL can deny a topic.
+fn is_failed_probe(permissions: &Permissions<'_>, name: &str) -> bool {
+    if name != TopicName::ACCESS_PROBE {
+        return false;
+    }
+    let response_filter = permissions.for_response();
+    !permissions.image().topic_ids.keys().all(|topic| response_filter.describes(topic.as_str()))
+}
+
 impl Authorize for DescribeTopicPartitionsRequest {
     fn authorize(&mut self, permissions: &Permissions<'_>) -> Decision {
         let from = self.cursor.as_ref().map(|cursor| cursor.topic_name.clone());
@@ -161,7 +171,9 @@ impl Authorize for DescribeTopicPartitionsRequest {
                 .collect();
         } else {
             self.topics.retain(|topic| topic.name >= from);
-            let names = remove_denied(&mut self.topics, |topic| permissions.has(&topic.name));
+            let names = remove_denied(&mut self.topics, |topic| {
+                permissions.has(&topic.name) && !is_failed_probe(permissions, &topic.name)
+            });
             let names: BTreeSet<Str> = names.into_iter().map(|topic| topic.name).collect();
             refused.extend(names.into_iter().map(|name| DescribeTopicPartitionsResponseTopic {
                 error_code: DENIED,

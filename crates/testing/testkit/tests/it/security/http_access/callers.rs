@@ -25,6 +25,7 @@ fn permissions_and_audit_events_follow_the_user() {
     wildcards_do_not_cover_protected_topics(&node);
     pipes_and_schemas_are_audited(&node);
     an_offset_reset_is_audited(&node);
+    a_denied_lag_is_not_shown_as_zero(&node);
     assert_eq!(["payroll", "report"].map(|name| may_drop_table(&node, name)), [false, true]);
 }
 
@@ -217,4 +218,32 @@ fn an_offset_reset_is_audited(node: &HttpNode) {
     let event = json!({ "event": "change", "principal": "User:anna", "api": "OffsetCommit",
         "resource": "billing", "changes": [{ "name": "offset of orders-0", "after": 0 }] });
     await_audit_event(node, &event);
+}
+
+/// The stranger has a wildcard ACL, so only the broker knows that a topic is hidden.
+fn a_denied_lag_is_not_shown_as_zero(node: &HttpNode) {
+    node.run(&["group", "reset", "billing", "payroll", "--to", "earliest", "--execute"]);
+    node.run(&["acl", "add", "stranger", "describe", "-g", "billing"]);
+    node.run(&["acl", "add", "stranger", "all", "-t", "payroll", "--deny"]);
+
+    let group = format!("/v3/clusters/{CLUSTER_ID}/consumer-groups/billing");
+    let get =
+        |user, path: &str| rest(node, ALLOWED, &node.login(user).expect("a login"), path, None);
+    for (path, mark) in [
+        (format!("{group}/lag-summary"), "\"partial\":true"),
+        (format!("{group}/lags"), "\"partial\":true"),
+        ("/console/api/group?group=billing&watch=0".to_owned(), "only partly checked"),
+        ("/console/api/groups?lag=true&watch=0".to_owned(), "only partly checked"),
+    ] {
+        for (user, is_partial) in [("stranger", true), ("admin", false)] {
+            let response = get(user, &path);
+            assert!(response.ends_with(" 200"), "{path} as {user}: {response}");
+            assert_eq!(response.contains(mark), is_partial, "{path} as {user}: {response}");
+        }
+    }
+    let denied = get("stranger", &format!("{group}/lags/payroll/partitions/0"));
+    assert!(denied.ends_with(" 403"), "{denied}");
+
+    let (_, listed) = run_as(node, "stranger", &["group", "list", "--lag", "--watch", "0"]);
+    assert!(listed.contains("only partly checked"), "{listed}");
 }
