@@ -92,7 +92,8 @@ impl SchemaProvider for LazyRegistry {
         let caller = self.security.kafka_client(Endpoint::Registry, principal, host);
         let mut request = ApiRequest { method: "GET".to_owned(), path, ..ApiRequest::default() };
         // A schema may reference a version that was soft-deleted since.
-        if request.path.last().is_some_and(|version| version != "latest") {
+        let is_list = matches!(&request.path[..], [first, _, _] if first == "subjects");
+        if !is_list && request.path.last().is_some_and(|version| version != "latest") {
             request.query.insert("deleted".to_owned(), "true".to_owned());
         }
         Box::pin(async move {

@@ -1,6 +1,8 @@
 //! Asks a broker for single schemas, on behalf of a user who may not read `_schemas`. The broker
 //! applies the ACLs of the schema's subject (`docs/design/registry.md`).
 
+use std::sync::Arc;
+
 use keld_config::SCHEMA_QUERY;
 use keld_env::BoxFuture;
 use keld_wire::Str;
@@ -14,9 +16,18 @@ use crate::external_registry::{ExternalRegistry, RegistryCallError, RegistryRequ
 /// The resource type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 
-/// The Schema Registry inside the brokers. It serves only lookups by ID, and by subject and version.
+/// The Schema Registry inside the brokers. It serves only lookups by ID and by subject.
 #[derive(Debug)]
 pub(crate) struct BrokerRegistry(pub(crate) Client);
+
+impl Client {
+    /// The Schema Registry inside Keld's brokers, for a user who may not read `_schemas`. It serves
+    /// `GET` requests for a schema by ID and for the versions of a subject, without query parameters,
+    /// and applies the subject's ACLs.
+    pub fn broker_schema_registry(&self) -> Arc<dyn ExternalRegistry> {
+        Arc::new(BrokerRegistry(self.clone()))
+    }
+}
 
 impl ExternalRegistry for BrokerRegistry {
     fn send(&self, request: RegistryRequest<'_>) -> BoxFuture<Result<Value, RegistryCallError>> {

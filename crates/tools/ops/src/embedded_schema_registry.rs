@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use keld_client::{Client, ExternalRegistry, RegistryCallError, RegistryRequest, Schemas};
 use keld_env::Env;
-use keld_registry::{ApiRequest, Registry, RegistryError, ResponseBody, ServerInfo};
+use keld_registry::{
+    ApiRequest, Registry, RegistryError, RegistryErrorKind, ResponseBody, ServerInfo,
+};
 use keld_schemas::{Direction, Level, Policy, check};
 use serde_json::Value;
 
@@ -16,6 +18,9 @@ use crate::command_error::Failure;
 
 /// The error code for an external registry that gave no usable response.
 const UNAVAILABLE: u32 = 503;
+
+/// The Schema Registry's error code for a missing version.
+const VERSION_NOT_FOUND: u32 = 40402;
 
 /// An error response from the Schema Registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,7 +58,7 @@ pub struct SchemaRegistry(Backend);
 
 #[derive(Clone)]
 enum Backend {
-    Embedded(Arc<Registry>),
+    Embedded(Arc<Registry>, Client),
     External(Arc<dyn ExternalRegistry>, Client),
 }
 
@@ -68,7 +73,10 @@ impl SchemaRegistry {
     pub fn open(env: &Env, client: Client) -> Self {
         Self(match client.schema_registry().cloned() {
             Some(registry) => Backend::External(registry, client),
-            None => Backend::Embedded(Registry::start(env, client, ServerInfo::default())),
+            None => {
+                let registry = Registry::start(env, client.clone(), ServerInfo::default());
+                Backend::Embedded(registry, client)
+            }
         })
     }
 
@@ -82,6 +90,28 @@ impl SchemaRegistry {
         Ok(Self::open(env, Client::connect(env.clone(), client.config().clone()).await?))
     }
 
+    /// Gets a schema or the versions of a subject. For a user who may not read `_schemas`, a broker
+    /// answers by the ACLs of the subject.
+    pub(crate) async fn look_up(&self, path: &[&str]) -> Result<Value, RegistryRefusal> {
+        let client = match (ask(self, "GET", path, &[], Value::Null).await, &self.0) {
+            (Err(refusal), Backend::Embedded(_, client))
+                if refusal.code == RegistryErrorKind::Forbidden.code() =>
+            {
+                client
+            }
+            (response, _) => return response,
+        };
+
+        let request = RegistryRequest { method: "GET", path, query: &[], body: &Value::Null };
+        let found = client.broker_schema_registry().send(request).await?;
+        // Brokers also return soft-deleted versions, which records may still refer to.
+        if found["deleted"] == true {
+            let message = format!("version {} is deleted", found["version"]);
+            return Err(RegistryRefusal { code: VERSION_NOT_FOUND, message });
+        }
+        Ok(found)
+    }
+
     /// Lists the incompatibilities between two versions of a subject.
     pub async fn compare(
         &self,
@@ -90,14 +120,19 @@ impl SchemaRegistry {
         to: &str,
     ) -> Result<Vec<String>, RegistryRefusal> {
         let client = match &self.0 {
-            Backend::Embedded(registry) => return Ok(registry.compare(subject, from, to).await?),
+            Backend::Embedded(registry, client) => {
+                match registry.compare(subject, from, to).await {
+                    Err(error) if error.reason == RegistryErrorKind::Forbidden => client,
+                    compared => return Ok(compared?),
+                }
+            }
             Backend::External(_, client) => client,
         };
         // The REST API checks only at the subject's own level, so compare the schemas here.
         let (mut cache, mut schemas) = (Schemas::new(client), Vec::new());
         for version in [from, to] {
             let path = ["subjects", subject, "versions", version];
-            let id = ask(self, "GET", &path, &[], Value::Null).await?["id"].as_i64();
+            let id = self.look_up(&path).await?["id"].as_i64();
             let schema = cache.schema(id.unwrap_or_default()).await;
             let unusable = |message| RegistryRefusal { code: UNAVAILABLE, message };
             schemas.push(schema.map_err(|fault| unusable(fault.to_string()))?);
@@ -124,7 +159,7 @@ pub async fn ask(
     body: Value,
 ) -> Result<Value, RegistryRefusal> {
     let registry = match &registry.0 {
-        Backend::Embedded(registry) => registry,
+        Backend::Embedded(registry, _) => registry,
         Backend::External(registry, _) => {
             return Ok(registry.send(RegistryRequest { method, path, query, body: &body }).await?);
         }

@@ -203,12 +203,11 @@ pub async fn versions(
     registry: &SchemaRegistry,
     subject: &str,
 ) -> Result<Vec<RegisteredSchema>, Failure> {
-    let numbers =
-        ask(registry, "GET", &["subjects", subject, "versions"], &[], Value::Null).await?;
+    let numbers = registry.look_up(&["subjects", subject, "versions"]).await?;
     let mut versions = Vec::new();
     for number in decode::<Vec<i64>>(numbers)? {
         let path = ["subjects", subject, "versions", &number.to_string()];
-        versions.push(decode(ask(registry, "GET", &path, &[], Value::Null).await?)?);
+        versions.push(decode(registry.look_up(&path).await?)?);
     }
     Ok(versions)
 }
@@ -224,7 +223,7 @@ pub async fn get(
         Ok(_) => vec!["schemas", "ids", subject],
         Err(_) => vec!["subjects", subject, "versions", version],
     };
-    decode(ask(registry, "GET", &path, &[], Value::Null).await?)
+    decode(registry.look_up(&path).await?)
 }
 
 /// Registers a schema under its subject. If the subject already has an equal schema, returns that

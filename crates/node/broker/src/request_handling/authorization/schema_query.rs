@@ -4,7 +4,7 @@
 use keld_config::SCHEMA_QUERY;
 use keld_wire::messages::DescribeConfigsRequest;
 
-/// A lookup of a schema by ID or GUID, or by subject and version.
+/// A lookup of a schema by ID or GUID, or of the versions of a subject.
 #[derive(Debug)]
 pub(crate) struct SchemaQuery {
     /// The config key that holds the query.
@@ -23,7 +23,9 @@ impl SchemaQuery {
         let segments: Vec<&str> = path.iter().map(String::as_str).collect();
         let is_lookup = matches!(
             segments[..],
-            ["schemas", "ids" | "guids", ..] | ["subjects", _, "versions", _]
+            ["schemas", "ids" | "guids", ..]
+                | ["subjects", _, "versions"]
+                | ["subjects", _, "versions", _]
         );
         is_lookup.then(|| Self { key: key.to_string(), path })
     }

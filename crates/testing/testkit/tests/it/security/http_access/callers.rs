@@ -115,6 +115,15 @@ fn a_tenant_gets_only_the_schemas_of_her_topics(node: &HttpNode) {
     let stored = node.run(&["consume", "orders", "-o", "beginning", "-e"]);
     assert!(stored.starts_with("\0\0\0\0\x02\x0e"), "{stored:?}");
 
+    for (line, expected) in [
+        ("schema get orders-value", "total"),
+        ("schema versions orders-value", "AVRO"),
+        ("schema diff orders-value 1 1", "fully compatible"),
+    ] {
+        let (is_good, output) = run_as(node, "anna", &line.split(' ').collect::<Vec<_>>());
+        assert!(is_good && output.contains(expected), "{line}: {output}");
+    }
+
     // A value that names the schema of `payroll` does not reveal its field names.
     let foreign = node.secured.file("foreign", "\0\0\0\0\x01\x02\n");
     node.run(&["produce", "orders", "--file", &foreign]);
