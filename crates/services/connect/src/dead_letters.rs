@@ -97,6 +97,14 @@ fn truncate(record: &mut ProducerRecord, own_headers: usize, bytes_max: usize) {
     shorten(&mut record.key, excess);
 }
 
+/// The warning for copies of database `tables` that have not applied every change.
+pub(crate) fn rejected_changes(tables: &str) -> String {
+    format!(
+        "the copy of {tables} lacks changes that were rejected: the dead-letter topic has the \
+         reasons; correct them, and run keld pipe resync"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

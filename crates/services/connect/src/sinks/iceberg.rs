@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_client::Client;
+use keld_pipes::change_event::SnapshotMark;
 use keld_tables::{Mode, Record, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
@@ -37,6 +38,7 @@ use super::schema_hints::SchemaHints;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
+use crate::dead_letters::rejected_changes;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, TopicOrigins, position_note};
 
@@ -89,6 +91,8 @@ struct BufferedTable {
     is_compaction_postponed: bool,
     /// The wait of the buffered rows for the other event of a key change, if there is one.
     wait: Option<KeyChangeWait>,
+    /// The ID of the source's snapshot during or after which an upsert was last rejected.
+    rejected_in: Option<i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -185,6 +189,7 @@ impl TableSink {
                 since: None,
                 is_compaction_postponed: false,
                 wait: None,
+                rejected_in: None,
             }),
         };
         let identity = PartitionIdentity::new(partition, topic_id, &self.origins);
@@ -292,6 +297,11 @@ impl TableSink {
                 Err(error) => refused.push((index, error.to_string())),
             }
         }
+        let snapshot = batch.items.last().map_or(0, |item| SnapshotMark::of(&item.headers).id);
+        table.rejected_in.take_if(|id| *id < snapshot);
+        if self.settings.rules.mode == Mode::Upsert && !refused.is_empty() {
+            table.rejected_in = Some(snapshot);
+        }
         (buffer.next, buffer.is_dirty) = (buffer.next.max(next), true);
         table.since.get_or_insert(self.settings.env.clock.monotonic());
         self.has_open_batch = true;
@@ -371,8 +381,9 @@ impl Sink for TableSink {
 
     fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
         let mut review = Review::default();
-        for table in self.tables.values_mut() {
-            review.warning = review.warning.or_else(|| table.writer.warning());
+        for (topic, table) in &mut self.tables {
+            let rejected = table.rejected_in.map(|_| rejected_changes(topic.as_str()));
+            review.warning = review.warning.or_else(|| table.writer.warning()).or(rejected);
             for (partition, buffer) in &mut table.partitions {
                 if std::mem::take(&mut buffer.must_rewind) {
                     self.durable.remove(partition);

@@ -160,6 +160,8 @@ struct PostgresSink {
     review_at: Monotonic,
     /// Why a copy differed from its source at the last review.
     difference: Option<String>,
+    /// The tables that lacked a rejected change at the last review.
+    incomplete_tables: Vec<String>,
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
@@ -198,6 +200,7 @@ impl PostgresSink {
             snapshot_ends: BTreeMap::new(),
             review_at: Monotonic::default(),
             difference: None,
+            incomplete_tables: Vec::new(),
         })
     }
 
@@ -459,6 +462,7 @@ impl PostgresSink {
                 // The snapshot cannot continue until the rows that it replaces are gone.
                 let collides =
                     blocked.as_ref().is_some_and(|(_, it)| sqlstate(it) == UNIQUE_VIOLATION);
+                copy.state.has_rejected |= !found.is_empty();
                 copy.state.is_blocked |= collides && deferral.deletes_stale_rows;
                 copy.state.is_complete |= copy.state.is_blocked;
                 copy.save(connection).await?;
@@ -542,11 +546,7 @@ impl Sink for PostgresSink {
             }
             if self.env.clock.monotonic() < self.review_at {
                 let difference = self.difference.clone();
-                return Ok(Review {
-                    difference,
-                    warning: self.narrow_columns(),
-                    rewinds: Vec::new(),
-                });
+                return Ok(Review { difference, warning: self.warning(), rewinds: Vec::new() });
             }
 
             let mut connection = self.connected().await?;

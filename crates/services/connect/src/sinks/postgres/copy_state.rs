@@ -30,6 +30,9 @@ pub(super) struct CopyState {
     pub(super) is_blocked: bool,
     /// Whether the copy has ever used `keld_stale_rows`.
     pub(super) has_marks: bool,
+    /// Whether a change has gone to the dead-letter topic since the newest snapshot began.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_rejected: bool,
 }
 
 /// A [`CopyState`] that the open transaction has locked.
@@ -115,6 +118,7 @@ impl LockedCopy {
         if is_new {
             (self.state.snapshot, self.state.is_complete) = (newest, false);
             self.state.is_blocked = false;
+            self.state.has_rejected = false;
         }
         let id = self.state.snapshot;
         self.state.is_complete |= id > 0 && marks.iter().any(|it| it.id == id && it.is_complete);

@@ -10,6 +10,7 @@ use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use super::PostgresSink;
 use super::copy_state::{CopyState, LockedCopy, foreign_keys};
 use crate::connector_traits::Review;
+use crate::dead_letters::rejected_changes;
 use crate::postgres::PgConnection;
 use crate::sink_progress::TopicEnds;
 
@@ -33,11 +34,17 @@ impl PostgresSink {
         let rows = connection.texts::<5>(&query).await?;
 
         let mut differences = Vec::new();
+        self.incomplete_tables.clear();
         self.review_at = self.env.clock.monotonic() + INTERVAL;
         for [topic, .., state] in &rows {
             let state: CopyState = serde_json::from_str(state).unwrap_or_default();
             let topic = TopicName::new(topic.as_str());
-            if state.has_marks && self.written.keys().any(|partition| partition.topic == topic) {
+            let is_assigned = self.written.keys().any(|partition| partition.topic == topic);
+            if state.has_rejected && is_assigned {
+                let table = self.table_of(&topic);
+                self.incomplete_tables.push(table);
+            }
+            if state.has_marks && is_assigned {
                 let ended = self.ended_snapshot(&topic, &state, &rows).await;
                 let ended = ended.map_err(|error| error.to_string())?;
                 let difference = self.sweep(connection, &topic, ended).await;
@@ -47,7 +54,7 @@ impl PostgresSink {
         let difference = Some(differences.join("; ")).filter(|text| !text.is_empty());
 
         // This comes last, because an error would lose the rewinds.
-        let mut review = Review { difference, warning: self.narrow_columns(), rewinds: Vec::new() };
+        let mut review = Review { difference, warning: self.warning(), rewinds: Vec::new() };
         for (partition, written) in &mut self.written {
             let id = self.topics.get(&partition.topic).map(|(id, _)| id);
             let index = partition.partition.to_string();
@@ -61,6 +68,13 @@ impl PostgresSink {
             }
         }
         Ok(review)
+    }
+
+    /// Names the columns that are too narrow, and the tables that lack a rejected change.
+    pub(super) fn warning(&self) -> Option<String> {
+        let tables = self.incomplete_tables.join(", ");
+        let rejected = (!tables.is_empty()).then(|| rejected_changes(&tables));
+        self.narrow_columns().into_iter().chain(rejected).reduce(|one, other| one + "; " + &other)
     }
 
     /// Returns the ID of the topic's newest snapshot, if the rows of all partitions are written.

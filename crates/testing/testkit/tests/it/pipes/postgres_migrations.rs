@@ -270,4 +270,8 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
     test.await_copies(&["shop_b"]);
     assert_eq!(test.database.ask_in("copy", "SELECT * FROM other"), Ok(String::new()));
     assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 2);
+
+    // Without `sink.truncate=true`, this change is rejected.
+    test.database.sql("TRUNCATE shop_b");
+    test.await_status("copy", "running", "the copy of shop_b lacks changes that were rejected");
 }
