@@ -145,7 +145,7 @@ class Statements(unittest.TestCase):
             ("select * from t tablesample (10 percent)", "not supported"),
             ("select * from t a natural join t b", "NATURAL JOIN"),
             ("begin isolation level serializable", "not supported"),
-            ("set timezone = 'Europe/Warsaw'", "can only be UTC"),
+            ("set timezone = 'Europe/Nowhere'", "unknown timezone"),
         ]:
             self.assertIn(cause, error(statement), statement)
         self.assertIn("read-only", error("create table t (n int)", "--read-only"))

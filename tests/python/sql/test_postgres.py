@@ -171,6 +171,12 @@ class Postgres(unittest.TestCase):
                 self.assertEqual(self.connection.execute("select id from sales where id = 1").fetchall(), [(1,)])
             self.assertEqual(self.connection.info.transaction_status, psycopg.pq.TransactionStatus.INTRANS)
 
+    def test_a_driver_learns_the_time_zone(self):
+        self.connection.execute("set time zone 'Asia/Tokyo'")
+        for binary in [False, True]:
+            (at,) = self.connection.execute("select at from sales where id = 1", binary=binary).fetchone()
+            self.assertEqual(at.isoformat(), "2026-01-01T21:00:00+09:00")
+
     def test_a_pool_resets_a_session(self):
         for reset in ["discard all", "select pg_advisory_unlock_all(); close all; unlisten *; reset all"]:
             self.connection.execute("set bad_records = 'skip'; set statement_timeout = '100s'")

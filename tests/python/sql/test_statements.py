@@ -6,6 +6,26 @@ from support import create, error, objects, output, rows, warnings
 
 
 class Statements(unittest.TestCase):
+    def test_the_sessions_time_zone_decides_local_times(self):
+        create("nights", [{"at": "2026-07-01T22:30:00Z", "stay": {"until": "2026-12-01T23:00:00Z"}}])
+        zone = "set timezone = 'Europe/Warsaw';"
+        expected = {
+            "at": "2026-07-02T00:30:00+02:00",
+            "stay.until": "2026-12-02T00:00:00+01:00",
+            "at::date": "2026-07-02",
+            "at::timestamp": "2026-07-02T00:30:00",
+            "date_trunc('day', at)": "2026-07-02T00:00:00+02:00",
+            "at::date + interval '1 hour'": "2026-07-02T01:00:00+02:00",
+            "to_char(at, 'HH24:MI')": "00:30",
+            "at = '2026-07-02 00:30' and at = timestamp '2026-07-02 00:30:00' and at > date '2026-07-02'": True,
+            "extract(hour from window_start)": 0,
+            "to_char(now(), '%z') in ('+0100', '+0200')": True,
+        }
+        columns = ", ".join(f"{expression} as c{number}" for number, expression in enumerate(expected))
+        (found,) = rows(f"{zone} select {columns} from tumble(nights, at, interval '1 hour')")
+        self.assertEqual(dict(zip(expected, found, strict=True)), expected)
+        self.assertEqual(rows(f"{zone} reset timezone; select at::date from nights"), [("2026-07-01",)])
+
     def test_a_plain_view_runs_inside_its_readers_query(self):
         create("trips", [{"cityId": 1, "km": 5}, {"cityId": 1, "km": 50}, {"cityId": 2, "km": 70}])
         output("create view Far as select * from trips where km > 10")

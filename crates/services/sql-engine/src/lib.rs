@@ -26,6 +26,7 @@ mod size_limit;
 pub mod statement;
 mod subscription;
 pub mod table;
+mod time_zone;
 pub mod truncation;
 pub mod types;
 pub mod windows;

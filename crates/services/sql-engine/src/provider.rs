@@ -3,13 +3,17 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::{Column, cast};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::projection::ProjectionExec;
 
 use crate::scan::TopicScan;
 use crate::table::{RowSource, TableSpec};
+use crate::time_zone::localized_field;
 use crate::{ErrorKind, StatementContext};
 
 /// The table provider of a topic.
@@ -22,8 +26,14 @@ pub struct TopicTable {
 }
 
 impl TopicTable {
-    pub(crate) fn new(spec: Arc<TableSpec>, context: Option<Arc<StatementContext>>) -> Self {
-        Self { schema: spec.schema(), spec, context }
+    pub(crate) fn new(
+        spec: Arc<TableSpec>,
+        context: Option<Arc<StatementContext>>,
+        zone: &str,
+    ) -> Self {
+        let fields: Vec<FieldRef> =
+            spec.schema().fields().iter().map(|it| localized_field(it, zone)).collect();
+        Self { schema: Arc::new(Schema::new(fields)), spec, context }
     }
 
     /// The description of the table.
@@ -66,10 +76,29 @@ impl TableProvider for TopicTable {
             ErrorKind::Unsupported.error("a query cannot read both topics and the system catalog")
         })?;
         let all = || (0..self.schema.fields().len()).collect();
-        let projection = projection.cloned().unwrap_or_else(all);
+        let projection: Vec<usize> = projection.cloned().unwrap_or_else(all);
         let threads = state.config().target_partitions();
-        Ok(Arc::new(
-            TopicScan::plan(context, &self.spec, projection, filters, limit, threads).await?,
-        ))
+        let wanted = self.schema.project(&projection)?;
+        let scan =
+            TopicScan::plan(context, &self.spec, projection, filters, limit, threads).await?;
+        with_types(Arc::new(scan), &wanted)
     }
+}
+
+/// Casts the timestamps of a scan, which are in UTC, to the session's time zone.
+fn with_types(
+    scan: Arc<dyn ExecutionPlan>,
+    wanted: &Schema,
+) -> datafusion::error::Result<Arc<dyn ExecutionPlan>> {
+    let schema = scan.schema();
+    if schema.fields() == wanted.fields() {
+        return Ok(scan);
+    }
+
+    let mut columns: Vec<(Arc<dyn PhysicalExpr>, String)> = Vec::new();
+    for (index, field) in wanted.fields().iter().enumerate() {
+        let column = Arc::new(Column::new(field.name(), index));
+        columns.push((cast(column, &schema, field.data_type().clone())?, field.name().clone()));
+    }
+    Ok(Arc::new(ProjectionExec::try_new(columns, scan)?))
 }

@@ -18,6 +18,9 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 
+use crate::time_zone::localized;
+use crate::types::{ColumnType, UTC};
+
 pub(crate) mod array_literals;
 pub(crate) mod calls;
 mod conditions;
@@ -76,7 +79,12 @@ pub(crate) fn install(mut state: SessionState) -> SessionState {
     // This optimization helps only file formats, and fails on the plans that `lateral` builds.
     state.config_mut().options_mut().optimizer.enable_leaf_expression_pushdown = false;
     let mut planners = state.expr_planners().to_vec();
-    planners.extend([Arc::new(intervals::Planner) as _, Arc::new(integers::Planner) as _]);
+    let zone = state.config().options().execution.time_zone.as_deref().unwrap_or(UTC);
+    let timestamp = localized(&ColumnType::Timestamp.arrow(), zone);
+    planners.extend([
+        Arc::new(intervals::Planner { timestamp }) as _,
+        Arc::new(integers::Planner) as _,
+    ]);
     // These rules match columns by name, and so can apply a condition to the wrong side of a join.
     // Conditions are already pushed down in the logical plan.
     let mut physical_rules = state.physical_optimizers().to_vec();
@@ -121,6 +129,12 @@ pub(crate) fn compare_json_columns(plan: LogicalPlan) -> Result<LogicalPlan> {
         }
     });
     Ok(corrected?.data)
+}
+
+/// Applies the rule that only a session with a time zone needs.
+pub(crate) fn cast_to_local_times(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let correct = |node| correct_expressions(node, &[timestamps::cast_to_local_time]);
+    Ok(plan.transform_up_with_subqueries(correct)?.data)
 }
 
 fn correct_expressions(

@@ -77,7 +77,7 @@ impl Engine {
 
     /// Starts a session that reads the cluster as `client` does. `user` is only displayed.
     pub fn session(&self, client: Client, user: &str, settings: Settings) -> Result<Session> {
-        let topics = SessionContext::new_with_state(semantics::install(self.context()?.state()));
+        let topics = SessionContext::new_with_state(semantics::install(self.context(UTC)?.state()));
         Ok(Session {
             settings,
             engine: self.clone(),
@@ -88,19 +88,19 @@ impl Engine {
         })
     }
 
-    fn context(&self) -> Result<SessionContext> {
+    fn context(&self, zone: &str) -> Result<SessionContext> {
         let mut config = SessionConfig::new()
             .with_default_catalog_and_schema(DATABASE, SCHEMA)
             // Scans are already parallel, and this keeps the order of a single partition.
             .with_round_robin_repartition(false);
         let options = config.options_mut();
-        options.execution.time_zone = Some(UTC.to_owned());
+        options.execution.time_zone = Some(zone.to_owned());
         options.sql_parser.map_string_types_to_utf8view = false;
         options.explain.physical_plan_only = true;
         let mut context = SessionContext::new_with_config_rt(config, Arc::clone(&self.runtime));
         datafusion_functions_json::register_all(&mut context)?;
-        windows::functions().into_iter().for_each(|function| context.register_udf(function));
-        windows::session_functions().into_iter().for_each(|it| context.register_udwf(it));
+        windows::functions(zone).into_iter().for_each(|function| context.register_udf(function));
+        windows::session_functions(zone).into_iter().for_each(|it| context.register_udwf(it));
         size_limit::install(&context, self.memory_bytes)?;
         Ok(context)
     }
@@ -121,6 +121,8 @@ impl Session {
     ) -> Result<Planned> {
         expansion::check_syntax(&query.syntax)?;
         let mut syntax = query.syntax.clone();
+        // Any server must compute the same rows for a view.
+        let zone = if query.is_view { UTC } else { context.settings().time_zone() };
         let (planner, tables) = if query.is_catalog {
             References::of(&mut syntax)?;
             (self.system_catalog()?, postgres_catalog::tables(context, &query.text).await?)
@@ -130,10 +132,15 @@ impl Session {
                 plain_views::expand(context, &mut syntax, None).await?;
             }
             let planner = match query.semantics {
-                Semantics::V1 => self.engine.context()?,
+                Semantics::V1 => self.engine.context(UTC)?,
                 Semantics::V2 | Semantics::V3 | Semantics::V4 => {
                     semantics::syntax::rewrite(&mut syntax, query.semantics);
-                    self.topics.clone()
+                    if zone == UTC {
+                        self.topics.clone()
+                    } else {
+                        let state = self.engine.context(zone)?.state();
+                        SessionContext::new_with_state(semantics::install(state))
+                    }
                 }
             };
             let references = References::of(&mut syntax)?;
@@ -148,7 +155,7 @@ impl Session {
             let reader = (!query.is_catalog).then(|| Arc::clone(context));
             schema.register_table(
                 name.clone(),
-                Arc::new(TopicTable::new(Arc::clone(spec), reader)),
+                Arc::new(TopicTable::new(Arc::clone(spec), reader, zone)),
             )?;
         }
         let database =
@@ -168,6 +175,9 @@ impl Session {
         if query.semantics == Semantics::V4 && !query.is_catalog {
             plan = semantics::compare_json_columns(plan)?;
             plan = semantics::correlation::join_outer_values(plan)?;
+        }
+        if zone != UTC {
+            plan = semantics::cast_to_local_times(plan)?;
         }
         numerals::warn(context, &plan, &tables)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
@@ -220,7 +230,7 @@ impl Session {
         let context = match self.system_catalog.take() {
             Some(context) => context,
             None => {
-                let context = self.engine.context()?;
+                let context = self.engine.context(UTC)?;
                 postgres_catalog::install(&context, &self.user)?;
                 context
             }

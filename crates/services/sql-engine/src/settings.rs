@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::{ErrorKind, Result};
+use crate::types::UTC;
+use crate::{ErrorKind, Result, time_zone};
 
 /// The PostgreSQL version that the server reports. Clients choose their catalog queries by it.
 pub const SERVER_VERSION: &str = "16.0";
@@ -22,7 +23,6 @@ const FIXED: &[(&str, &str, &[&str])] = &[
     ("server_version", SERVER_VERSION, &[]),
     ("server_version_num", "160000", &[]),
     ("standard_conforming_strings", "on", &[]),
-    ("timezone", "UTC", &["etc/utc", "gmt", "z", "+00:00"]),
     ("transaction_isolation", "read committed", &[]),
 ];
 
@@ -43,6 +43,8 @@ pub struct Settings {
     /// The longest run time of a statement. `SET statement_timeout` cannot exceed it.
     pub timeout_max: Option<Duration>,
     timeout: Option<Duration>,
+    /// `None` for UTC.
+    time_zone: Option<String>,
     informational: BTreeMap<String, String>,
 }
 
@@ -50,6 +52,11 @@ impl Settings {
     /// The run time after which a statement fails.
     pub fn timeout(&self) -> Option<Duration> {
         self.timeout.into_iter().chain(self.timeout_max).min()
+    }
+
+    /// The session's time zone, as Arrow names it.
+    pub fn time_zone(&self) -> &str {
+        self.time_zone.as_deref().unwrap_or(UTC)
     }
 
     /// Applies `SET name = value`. `None` restores the default, also of `all`.
@@ -66,6 +73,7 @@ impl Settings {
             ("source_types", None | Some("on" | "true")) => self.disable_source_types = false,
             ("source_types", Some("off" | "false")) => self.disable_source_types = true,
             ("pushdown" | "source_types", _) => return Err(expected("on or off")),
+            ("timezone", _) => self.time_zone = time_zone::parse(value.unwrap_or("UTC"))?,
             ("statement_timeout", None | Some("0")) => self.timeout = None,
             ("statement_timeout", Some(text)) => {
                 let millis = text.parse().ok().or_else(|| crate::windows::interval_ms(text).ok());
@@ -99,6 +107,7 @@ impl Settings {
             "pushdown" => if self.disable_pushdown { "off" } else { "on" }.to_owned(),
             "source_types" => if self.disable_source_types { "off" } else { "on" }.to_owned(),
             "statement_timeout" => self.timeout().unwrap_or_default().as_millis().to_string(),
+            "timezone" => self.time_zone.as_deref().unwrap_or("UTC").to_owned(),
             _ if INFORMATIONAL.contains(&name) => {
                 self.informational.get(name).cloned().unwrap_or_default()
             }
@@ -111,9 +120,9 @@ impl Settings {
 }
 
 fn unknown(name: &str) -> crate::SqlError {
-    ErrorKind::Invalid
-        .error(format!("unknown setting {name}"))
-        .with_hint("the settings are bad_records, pushdown, source_types and statement_timeout")
+    ErrorKind::Invalid.error(format!("unknown setting {name}")).with_hint(
+        "the settings are bad_records, pushdown, source_types, statement_timeout and timezone",
+    )
 }
 
 #[cfg(test)]
@@ -128,7 +137,8 @@ mod tests {
         settings.set("statement_timeout", Some("5s")).unwrap();
         assert_eq!(settings.show("statement_timeout").unwrap(), "5000");
         for (name, value) in [
-            ("timezone", "Europe/Warsaw"),
+            ("timezone", "Europe/Nowhere"),
+            ("timezone", "+02:00"),
             ("statement_timeout", "2 hours"),
             ("statement_timeout", "-1"),
             ("bad_records", "ignore"),

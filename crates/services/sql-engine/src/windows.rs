@@ -10,6 +10,7 @@ use datafusion::arrow::datatypes::{DataType, TimestampMicrosecondType};
 use datafusion::common::{ScalarValue, exec_err};
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
 
+use crate::time_zone::localized;
 use crate::types::{ColumnType, UTC};
 use crate::{ErrorKind, Result};
 
@@ -59,20 +60,21 @@ pub fn interval_ms(text: &str) -> Result<i64> {
     Ok(millis)
 }
 
-pub(crate) fn functions() -> [ScalarUDF; 3] {
+/// The functions for a session in the time zone `zone`.
+pub(crate) fn functions(zone: &str) -> [ScalarUDF; 3] {
+    type Bounds = fn(&[ColumnarValue]) -> datafusion::error::Result<ColumnarValue>;
     let time = ColumnType::Timestamp;
-    let list = ColumnType::List(Box::new(time.clone())).arrow();
-    let (tumble, hop) =
-        (vec![time.arrow(), DataType::Int64], vec![time.arrow(), DataType::Int64, DataType::Int64]);
+    let bounds = |name: &str, arguments: Vec<DataType>, result: ColumnType, function: Bounds| {
+        let result = localized(&result.arrow(), zone);
+        let local = result.clone();
+        let call = move |arguments: &[ColumnarValue]| function(arguments)?.cast_to(&local, None);
+        create_udf(name, arguments, result, Volatility::Immutable, Arc::new(call))
+    };
+
+    let list = ColumnType::List(Box::new(time.clone()));
     [
-        create_udf(
-            TUMBLE_START,
-            tumble,
-            time.arrow(),
-            Volatility::Immutable,
-            Arc::new(tumble_start),
-        ),
-        create_udf(HOP_STARTS, hop, list, Volatility::Immutable, Arc::new(hop_starts)),
+        bounds(TUMBLE_START, vec![time.arrow(), DataType::Int64], time.clone(), tumble_start),
+        bounds(HOP_STARTS, vec![time.arrow(), DataType::Int64, DataType::Int64], list, hop_starts),
         create_udf(
             VALID_AT,
             vec![time.arrow(); 3],

@@ -19,7 +19,6 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast,
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use super::{constant_text, convert_compared, type_of};
-use crate::types::ColumnType;
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 const DAY_NANOS: i64 = 86_400_000_000_000;
@@ -57,7 +56,10 @@ static SCALED: LazyLock<ScalarUDF> = LazyLock::new(|| {
 /// Plans the product and the quotient of an interval and a number, and keeps the time of day in the
 /// sum of a date and an interval.
 #[derive(Debug)]
-pub(super) struct Planner;
+pub(super) struct Planner {
+    /// The type of a timestamp in the session's time zone.
+    pub(super) timestamp: DataType,
+}
 
 impl ExprPlanner for Planner {
     fn plan_binary_op(
@@ -90,10 +92,10 @@ impl ExprPlanner for Planner {
                 return product(expr.left, lit(1.0) / float(expr.right));
             }
             Plus | Minus if left == DataType::Date32 && has_time(&expr.right, &right) => {
-                expr.left = cast(expr.left, ColumnType::Timestamp.arrow());
+                expr.left = cast(expr.left, self.timestamp.clone());
             }
             Plus if right == DataType::Date32 && has_time(&expr.left, &left) => {
-                expr.right = cast(expr.right, ColumnType::Timestamp.arrow());
+                expr.right = cast(expr.right, self.timestamp.clone());
             }
             _ => {}
         }

@@ -13,19 +13,21 @@ use datafusion::logical_expr::{
 };
 
 use super::{SESSION_END, SESSION_START};
-use crate::types::{ColumnType, UTC};
+use crate::time_zone::localized;
+use crate::types::ColumnType;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct SessionBound {
     is_end: bool,
     signature: Signature,
+    zone: String,
 }
 
-pub(crate) fn session_functions() -> [WindowUDF; 2] {
+pub(crate) fn session_functions(zone: &str) -> [WindowUDF; 2] {
     [false, true].map(|is_end| {
         let arguments = vec![ColumnType::Timestamp.arrow(), DataType::Int64];
         let signature = Signature::exact(arguments, Volatility::Immutable);
-        WindowUDF::new_from_impl(SessionBound { is_end, signature })
+        WindowUDF::new_from_impl(SessionBound { is_end, signature, zone: zone.to_owned() })
     })
 }
 
@@ -46,7 +48,8 @@ impl WindowUDFImpl for SessionBound {
     }
 
     fn field(&self, arguments: WindowUDFFieldArgs) -> Result<FieldRef> {
-        Ok(Arc::new(Field::new(arguments.name(), ColumnType::Timestamp.arrow(), true)))
+        let bound = localized(&ColumnType::Timestamp.arrow(), &self.zone);
+        Ok(Arc::new(Field::new(arguments.name(), bound, true)))
     }
 }
 
@@ -68,6 +71,6 @@ impl PartitionEvaluator for SessionBound {
             bounds
                 .extend(std::iter::repeat_n(if self.is_end { end } else { start }, session.len()));
         }
-        Ok(Arc::new(TimestampMicrosecondArray::from(bounds).with_timezone(UTC)))
+        Ok(Arc::new(TimestampMicrosecondArray::from(bounds).with_timezone(self.zone.as_str())))
     }
 }

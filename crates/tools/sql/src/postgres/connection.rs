@@ -14,6 +14,7 @@ use pgwire::messages::extendedquery::{
 use pgwire::messages::response::{
     CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus,
 };
+use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -37,6 +38,8 @@ pub(super) struct Connection {
     /// Whether the client has sent `BEGIN`. That only keeps portals open: each statement has its
     /// own snapshot, and an error does not abort the block.
     is_in_transaction: bool,
+    /// The time zone that the client has been told.
+    reported_zone: String,
 }
 
 fn missing(what: &str, name: &str) -> Failed {
@@ -63,6 +66,7 @@ fn check_room<T>(
 impl Connection {
     pub(super) fn new(socket: Socket, executor: Executor) -> Self {
         Self {
+            reported_zone: executor.session.settings.show("timezone").unwrap_or_default(),
             socket,
             executor,
             prepared: HashMap::new(),
@@ -118,6 +122,15 @@ impl Connection {
         if !self.is_in_transaction {
             self.portals.clear();
         }
+
+        // Drivers convert binary timestamps to this zone.
+        let zone = self.executor.session.settings.show("timezone").unwrap_or_default();
+        if zone != self.reported_zone {
+            let status = ParameterStatus::new("TimeZone".to_owned(), zone.clone());
+            self.socket.send(Backend::ParameterStatus(status)).await?;
+            self.reported_zone = zone;
+        }
+
         let status = if self.is_in_transaction {
             TransactionStatus::Transaction
         } else {
