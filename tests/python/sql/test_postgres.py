@@ -15,7 +15,19 @@ from pathlib import Path
 
 import psycopg
 from psycopg.types import TypeInfo
-from support import KELD, TIMEOUT_S, Server, create, error, eventually, run
+from support import (
+    KELD,
+    TIMEOUT_S,
+    Server,
+    admin,
+    create,
+    error,
+    eventually,
+    flush,
+    run,
+    send,
+)
+from test_dialect import start_postgres
 
 NEW_YEAR = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 ENDLESS = "select count(*) from generate_series(1, 1000000000000) where value % 2 = 3"
@@ -170,6 +182,38 @@ class Postgres(unittest.TestCase):
             with self.connection.transaction(force_rollback=True):
                 self.assertEqual(self.connection.execute("select id from sales where id = 1").fetchall(), [(1,)])
             self.assertEqual(self.connection.info.transaction_status, psycopg.pq.TransactionStatus.INTRANS)
+
+    def test_a_repeatable_block_keeps_its_snapshot_and_its_cursors(self):
+        create("growing", [{"n": 1}, {"n": 2}, {"n": 3}])
+        self.addCleanup(lambda: admin.delete_topics(["growing"])["growing"].result())
+        self.connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+        count = "select count(*) from growing"
+        with self.connection.transaction():
+            for binary in [False, True]:
+                with self.connection.cursor("numbers", binary=binary) as cursor:
+                    cursor.execute("select n from growing where n > %s and n < 9 order by n", [1])
+                    self.assertEqual([cursor.fetchone(), cursor.fetchall(), cursor.fetchall()], [(2,), [(3,)], []])
+                send("growing", {"n": 4})
+                flush()
+            self.assertEqual(self.connection.execute(count).fetchone(), (3,))
+        self.assertEqual(self.connection.execute(count).fetchone(), (5,))
+        with self.assertRaises(psycopg.errors.FeatureNotSupported):
+            self.connection.execute("declare kept cursor with hold for select 1")
+
+    def test_postgres_fdw_imports_and_joins_a_topic(self):
+        local = start_postgres(type(self))
+        local.execute(f"""create extension postgres_fdw;
+            create server keld foreign data wrapper postgres_fdw
+                options (host '127.0.0.1', port '{self.server.port}', dbname 'keld', fetch_size '3');
+            create user mapping for current_user server keld options (user 'anna');
+            import foreign schema public limit to (sales) from server keld into public""")
+        for query, expected in {
+            "select id from sales order by id": [(n,) for n in range(1, 9)],
+            "select count(*), max(amount) from sales where name like 'n%' and at > '2026-01-03'": [(6, 8.5)],
+            "select (select name from sales where id = n) from generate_series(1, 2) n": [("n1",), ("n2",)],
+            "select tags, at from sales where id = 1": [(["a"], NEW_YEAR + datetime.timedelta(hours=12))],
+        }.items():
+            self.assertEqual(local.execute(query).fetchall(), expected, query)
 
     def test_a_driver_learns_the_time_zone(self):
         self.connection.execute("set time zone 'Asia/Tokyo'")

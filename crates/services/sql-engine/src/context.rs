@@ -18,6 +18,9 @@ use crate::{ErrorKind, Result, Settings, SqlError};
 
 const TRANSACTION_POLL: Duration = Duration::from_millis(25);
 
+/// The snapshot of each topic that a statement, or a `REPEATABLE READ` block, has named.
+pub(crate) type Snapshots = Arc<Mutex<BTreeMap<String, Arc<OnceCell<Arc<TopicSnapshot>>>>>>;
+
 /// The connections, the snapshot and the progress of one statement. Dropping it closes the
 /// connections.
 #[derive(Debug)]
@@ -27,7 +30,7 @@ pub struct StatementContext {
     started: keld_env::Monotonic,
     schemas: Arc<SchemaCache>,
     definitions: OnceCell<Entries<Definition>>,
-    snapshots: Mutex<BTreeMap<String, Arc<OnceCell<Arc<TopicSnapshot>>>>>,
+    snapshots: Snapshots,
     progress: Arc<Progress>,
 }
 
@@ -96,6 +99,14 @@ impl Progress {
 impl StatementContext {
     /// Creates a context with its own connections, configured like those of `template`.
     pub fn new(template: &Client, settings: Settings) -> Arc<Self> {
+        Self::with_snapshots(template, settings, Snapshots::default())
+    }
+
+    pub(crate) fn with_snapshots(
+        template: &Client,
+        settings: Settings,
+        snapshots: Snapshots,
+    ) -> Arc<Self> {
         let client = Client::lazy(template.env().clone(), template.config().clone())
             .with_schema_registry(template.schema_registry().cloned());
         Arc::new(Self {
@@ -104,7 +115,7 @@ impl StatementContext {
             client,
             settings,
             definitions: OnceCell::new(),
-            snapshots: Mutex::default(),
+            snapshots,
             progress: Arc::default(),
         })
     }

@@ -18,10 +18,11 @@ use futures_util::future::try_join_all;
 use futures_util::{TryStreamExt as _, stream};
 use keld_client::Client;
 
+use crate::context::Snapshots;
 use crate::name::{DATABASE, SCHEMA};
 use crate::provider::TopicTable;
 use crate::rewrite::{References, TableReference};
-use crate::statement::{CreateTable, Name, Query};
+use crate::statement::{CreateTable, Name, Query, TransactionCommand};
 use crate::table::Tables;
 use crate::types::UTC;
 use crate::{
@@ -47,6 +48,8 @@ pub struct Session {
     topics: SessionContext,
     /// The context for the system catalog, which is built on first use. It assigns the object IDs.
     system_catalog: Option<SessionContext>,
+    /// The snapshots that the statements of a `REPEATABLE READ` block share.
+    snapshots: Option<Snapshots>,
 }
 
 /// A query's logical plan.
@@ -85,6 +88,7 @@ impl Engine {
             user: user.to_owned(),
             topics,
             system_catalog: None,
+            snapshots: None,
         })
     }
 
@@ -109,7 +113,20 @@ impl Engine {
 impl Session {
     /// Starts a statement.
     pub fn begin(&self) -> Arc<StatementContext> {
-        StatementContext::new(&self.client, self.settings.clone())
+        let snapshots = self.snapshots.clone().unwrap_or_default();
+        StatementContext::with_snapshots(&self.client, self.settings.clone(), snapshots)
+    }
+
+    /// Starts or ends a transaction block.
+    pub fn transaction(&mut self, command: TransactionCommand) {
+        match command {
+            TransactionCommand::Begin => {}
+            TransactionCommand::BeginRepeatable => {
+                self.snapshots.get_or_insert_default();
+            }
+            TransactionCommand::Commit | TransactionCommand::Rollback => self.snapshots = None,
+        }
+        self.settings.is_repeatable = self.snapshots.is_some();
     }
 
     /// Plans a query. Tables in `known` keep the types that they have there.

@@ -18,7 +18,7 @@ const FIXED: &[(&str, &str, &[&str])] = &[
     ("integer_datetimes", "on", &[]),
     ("intervalstyle", "postgres", &[]),
     ("max_identifier_length", "249", &[]),
-    ("search_path", "public", &["$user, public"]),
+    ("search_path", "public", &["$user, public", "pg_catalog"]),
     ("server_encoding", "UTF8", &[]),
     ("server_version", SERVER_VERSION, &[]),
     ("server_version_num", "160000", &[]),
@@ -42,6 +42,8 @@ pub struct Settings {
     pub disable_source_types: bool,
     /// The longest run time of a statement. `SET statement_timeout` cannot exceed it.
     pub timeout_max: Option<Duration>,
+    /// Whether a `REPEATABLE READ` transaction block is open.
+    pub(crate) is_repeatable: bool,
     timeout: Option<Duration>,
     /// `None` for UTC.
     time_zone: Option<String>,
@@ -64,7 +66,10 @@ impl Settings {
         let lowercase = value.map(str::to_lowercase);
         let expected = |what: &str| ErrorKind::Invalid.error(format!("{name} must be {what}"));
         match (name, lowercase.as_deref()) {
-            ("all", None) => *self = Self { timeout_max: self.timeout_max, ..Self::default() },
+            ("all", None) => {
+                let Self { timeout_max, is_repeatable, .. } = *self;
+                *self = Self { timeout_max, is_repeatable, ..Self::default() };
+            }
             ("bad_records", None | Some("fail")) => self.skip_bad_records = false,
             ("bad_records", Some("skip")) => self.skip_bad_records = true,
             ("bad_records", _) => return Err(expected("'fail' or 'skip'")),
@@ -107,6 +112,7 @@ impl Settings {
             "pushdown" => if self.disable_pushdown { "off" } else { "on" }.to_owned(),
             "source_types" => if self.disable_source_types { "off" } else { "on" }.to_owned(),
             "statement_timeout" => self.timeout().unwrap_or_default().as_millis().to_string(),
+            "transaction_isolation" if self.is_repeatable => "repeatable read".to_owned(),
             "timezone" => self.time_zone.as_deref().unwrap_or("UTC").to_owned(),
             _ if INFORMATIONAL.contains(&name) => {
                 self.informational.get(name).cloned().unwrap_or_default()

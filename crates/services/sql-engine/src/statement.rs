@@ -12,6 +12,7 @@ use script::Source;
 
 mod catalog_query;
 mod copy;
+mod cursors;
 mod declare;
 mod dialect;
 mod script;
@@ -57,6 +58,8 @@ pub enum Statement {
     /// The command tag of `SAVEPOINT`, `RELEASE`, `ROLLBACK TO` or `UNLISTEN`. A transaction block
     /// cannot write, and there is no `LISTEN`.
     NoEffect(&'static str),
+    /// `DECLARE`, `FETCH` or `CLOSE` of one cursor.
+    Cursor(CursorCommand),
     /// `CLOSE ALL`.
     CloseAll,
     /// `DISCARD ALL`, with which a connection pool resets a session.
@@ -89,10 +92,23 @@ pub enum Statement {
 pub enum TransactionCommand {
     /// `BEGIN` or `START TRANSACTION`.
     Begin,
+    /// The same with `ISOLATION LEVEL REPEATABLE READ`.
+    BeginRepeatable,
     /// `COMMIT` or `END`.
     Commit,
     /// `ROLLBACK`.
     Rollback,
+}
+
+/// A statement on the cursor with the given name.
+#[derive(Clone, Debug)]
+pub enum CursorCommand {
+    /// `DECLARE`, with the cursor's query.
+    Declare(String, Query),
+    /// `FETCH`, with the most rows to return.
+    Fetch(String, usize),
+    /// `CLOSE`.
+    Close(String),
 }
 
 /// A query, or `EXPLAIN` of one.
@@ -224,6 +240,8 @@ fn parse_statement(source: &Source<'_>) -> Result<Statement> {
             parser.prev_token();
             copy::parse(&mut parser, source)?
         }
+        "declare" => return cursors::parse_declare(&mut parser, source),
+        "fetch" => cursors::parse_fetch(&mut parser)?,
         "create" => declare::parse_create(&mut parser, source)?,
         "drop" => declare::parse_drop(&mut parser, source)?,
         "wait" if eat_word(&mut parser, "for") => Statement::WaitFor(parse_name(&mut parser)?),
@@ -241,7 +259,7 @@ fn parse_statement(source: &Source<'_>) -> Result<Statement> {
             }
             Statement::Describe { name, is_latest }
         }
-        "show" | "set" | "reset" | "begin" | "start" | "commit" | "end" | "rollback"
+        "show" | "set" | "reset" | "begin" | "start" | "commit" | "end" | "rollback" | "abort"
         | "deallocate" | "savepoint" | "release" | "unlisten" | "close" | "discard" => {
             return session_command(source);
         }
@@ -290,10 +308,15 @@ fn session_command(source: &Source<'_>) -> Result<Statement> {
         ["begin", ref modes @ ..] | ["start", "transaction", ref modes @ ..] if is_weak(modes) => {
             Statement::Transaction(TransactionCommand::Begin)
         }
+        ["begin", ref modes @ ..] | ["start", "transaction", ref modes @ ..]
+            if modes.contains(&"repeatable") =>
+        {
+            Statement::Transaction(TransactionCommand::BeginRepeatable)
+        }
         ["commit" | "end"] | ["commit" | "end", "work" | "transaction"] => {
             Statement::Transaction(TransactionCommand::Commit)
         }
-        ["rollback"] | ["rollback", "work" | "transaction"] => {
+        ["rollback" | "abort"] | ["rollback" | "abort", "work" | "transaction"] => {
             Statement::Transaction(TransactionCommand::Rollback)
         }
         ["savepoint", _] => Statement::NoEffect("SAVEPOINT"),
@@ -303,6 +326,7 @@ fn session_command(source: &Source<'_>) -> Result<Statement> {
         }
         ["unlisten", _] => Statement::NoEffect("UNLISTEN"),
         ["close", "all"] => Statement::CloseAll,
+        ["close", name] => Statement::Cursor(CursorCommand::Close(name.to_owned())),
         ["discard", "all"] => Statement::DiscardAll,
         ["deallocate", name] | ["deallocate", "prepare", name] => {
             Statement::Deallocate(Some(name.to_owned()).filter(|_| name != "all"))

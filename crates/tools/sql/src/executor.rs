@@ -100,9 +100,19 @@ impl Executor {
             Statement::Set(name, value) => {
                 session.settings.set(name, value.as_deref()).map(|()| done("set"))?
             }
-            Statement::Transaction(TransactionCommand::Begin) => done("begin"),
-            Statement::Transaction(TransactionCommand::Commit) => done("commit"),
-            Statement::Transaction(TransactionCommand::Rollback) => done("rollback"),
+            Statement::Transaction(command) => {
+                session.transaction(*command);
+                done(match command {
+                    TransactionCommand::Begin | TransactionCommand::BeginRepeatable => "begin",
+                    TransactionCommand::Commit => "commit",
+                    TransactionCommand::Rollback => "rollback",
+                })
+            }
+            Statement::Cursor(_) => {
+                return Err(ErrorKind::Unsupported
+                    .error("cursors work only for PostgreSQL clients")
+                    .with_hint("run the query itself, whose rows are printed as they arrive"));
+            }
             Statement::NoEffect(tag) => done(tag),
             Statement::CloseAll => done("close cursor all"),
             Statement::DiscardAll => {

@@ -39,7 +39,7 @@ pub(super) async fn newest_records(
     let order = |record: &Record| (record.timestamp, lsn(&scan.table, record));
     // The last `TRUNCATE` of each partition.
     let mut truncations = vec![None; ranges.len()];
-    for _ in 0..PASSES_MAX {
+    for number in 0..PASSES_MAX {
         let slow_at = clock.monotonic() + SLOW_PASS;
         for ((range, newest), truncation) in pass.iter().zip(&mut partitions).zip(&mut truncations)
         {
@@ -72,12 +72,21 @@ pub(super) async fn newest_records(
                 memory.try_resize(memory.size() + added - freed)?;
             }
         }
-        if clock.monotonic() < slow_at {
+        // The snapshot of a transaction block can have any age.
+        let may_be_old = number == 0 && scan.context.settings().is_repeatable;
+        if clock.monotonic() < slow_at && !may_be_old {
             break;
         }
         let now = scan.context.offsets_now(&scan.table.topic).await?;
         for (range, now) in pass.iter_mut().zip(now.ranges) {
             (range.start, range.end) = (range.end, range.end.max(now.end));
+        }
+        if may_be_old && pass.iter().any(|range| range.offsets() > 0) {
+            scan.context.progress().notice(format!(
+                "the rows of {} are newer than the transaction's snapshot, because compaction may \
+                 have removed the older ones",
+                scan.table.name
+            ));
         }
     }
     let mut newest: HashMap<String, (usize, Record)> = HashMap::new();

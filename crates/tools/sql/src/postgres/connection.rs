@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use keld_sql_engine::ErrorKind;
-use keld_sql_engine::statement::{self, Statement, TransactionCommand};
+use keld_sql_engine::statement::{self, CursorCommand, Statement, TransactionCommand};
 use pgwire::api::results::FieldInfo;
 use pgwire::messages::data::{NoData, ParameterDescription, RowDescription};
 use pgwire::messages::extendedquery::{
@@ -35,8 +35,8 @@ pub(super) struct Connection {
     /// By name. The unnamed statement and portal have the empty name.
     prepared: HashMap<String, Arc<Prepared>>,
     portals: HashMap<String, Portal>,
-    /// Whether the client has sent `BEGIN`. That only keeps portals open: each statement has its
-    /// own snapshot, and an error does not abort the block.
+    /// Whether the client has sent `BEGIN`. That keeps portals and cursors open. An error does
+    /// not abort the block.
     is_in_transaction: bool,
     /// The time zone that the client has been told.
     reported_zone: String,
@@ -186,7 +186,7 @@ impl Connection {
         for statement in statements {
             let bind = Bind::new(None, None, Vec::new(), Vec::new(), Vec::new());
             let mut portal = Portal::new(Prepared::new(Some(statement), Vec::new()), bind);
-            if let Some(fields) = portal.start(&mut self.executor).await? {
+            if let Some(fields) = self.start(&mut portal).await? {
                 self.socket.send(row_description(Some(&fields))).await?;
             }
             self.execute(&mut portal, usize::MAX).await?;
@@ -233,20 +233,66 @@ impl Connection {
                 .await?;
             schema.map(|schema| encoding::fields(&schema, &[])).transpose()?
         } else {
-            self.portals
-                .get_mut(&name)
-                .ok_or_else(|| missing("portal", &name))?
-                .start(&mut self.executor)
-                .await?
+            let mut portal = self.portals.remove(&name).ok_or_else(|| missing("portal", &name))?;
+            let fields = self.start(&mut portal).await?;
+            self.portals.insert(name, portal);
+            fields
         };
         Ok(self.socket.send(row_description(fields.as_deref())).await?)
     }
 
+    /// Starts a statement that returns rows, and returns its columns. `FETCH` has its cursor's.
+    async fn start(&mut self, portal: &mut Portal) -> Result<Option<Arc<Vec<FieldInfo>>>, Failed> {
+        if let Some(Statement::Cursor(CursorCommand::Fetch(name, _))) = &portal.prepared.statement {
+            let cursor = self.portals.get_mut(name).ok_or_else(|| missing("portal", name))?;
+            return cursor.set_formats(portal.formats());
+        }
+        portal.start(&mut self.executor).await
+    }
+
+    /// Runs the statement of `portal` on a cursor, which is a portal too. Returns the command tag.
+    async fn use_cursor(
+        &mut self,
+        portal: &mut Portal,
+        command: &CursorCommand,
+    ) -> Result<String, Failed> {
+        match command {
+            CursorCommand::Declare(name, query) => {
+                if !self.is_in_transaction {
+                    return Err(Failed::new("25P01", "a cursor needs a transaction block"));
+                }
+                if self.portals.contains_key(name) {
+                    return Err(Failed::new("42P03", format!("cursor \"{name}\" already exists")));
+                }
+                check_room(&self.portals, name, PORTALS_MAX, "open cursors")?;
+
+                let mut cursor = portal.cursor(query);
+                cursor.start(&mut self.executor).await?;
+                self.portals.insert(name.clone(), cursor);
+                Ok("DECLARE CURSOR".to_owned())
+            }
+            CursorCommand::Fetch(name, count) => {
+                let mut cursor =
+                    self.portals.remove(name).ok_or_else(|| missing("portal", name))?;
+                cursor.start(&mut self.executor).await?;
+                cursor.set_formats(portal.formats())?;
+                let sent = cursor.send_rows(&mut self.socket, *count).await?;
+                self.portals.insert(name.clone(), cursor);
+                Ok(format!("FETCH {sent}"))
+            }
+            CursorCommand::Close(name) => {
+                self.portals.remove(name).ok_or_else(|| missing("portal", name))?;
+                Ok("CLOSE CURSOR".to_owned())
+            }
+        }
+    }
+
     async fn execute(&mut self, portal: &mut Portal, limit: usize) -> Result<(), Failed> {
         if portal.start(&mut self.executor).await?.is_some() {
-            return portal.send_rows(&mut self.socket, limit).await;
+            return portal.execute(&mut self.socket, limit).await;
         }
-        let Some(statement) = &portal.prepared.statement else {
+        let prepared = Arc::clone(&portal.prepared);
+        let Some(statement) = &prepared.statement else {
             return Ok(self
                 .socket
                 .send(Backend::EmptyQueryResponse(EmptyQueryResponse::new()))
@@ -256,8 +302,14 @@ impl Connection {
             Statement::CopyOut(out) => {
                 return copy::send(&mut self.socket, &mut self.executor, out).await;
             }
+            Statement::Cursor(command) => {
+                let tag = self.use_cursor(portal, command).await?;
+                let complete = Backend::CommandComplete(CommandComplete::new(tag));
+                return Ok(self.socket.send(complete).await?);
+            }
             Statement::Transaction(command) => {
-                self.is_in_transaction = *command == TransactionCommand::Begin
+                self.is_in_transaction =
+                    !matches!(command, TransactionCommand::Commit | TransactionCommand::Rollback);
             }
             Statement::Deallocate(Some(name)) => drop(self.prepared.remove(name)),
             Statement::Deallocate(None) => self.prepared.clear(),

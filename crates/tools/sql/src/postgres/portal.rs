@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use arrow_pg::datatypes::encode_recordbatch;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
-use keld_sql_engine::statement::{Query, Statement};
+use keld_sql_engine::statement::{CursorCommand, Query, Statement};
 use keld_sql_engine::table::Tables;
 use keld_sql_engine::{Planned, Rows, SqlError, StatementContext};
 use pgwire::api::results::FieldInfo;
@@ -39,6 +39,7 @@ struct Running {
     fields: Arc<Vec<FieldInfo>>,
     /// The rows that the last row limit left over.
     rest: Option<RecordBatch>,
+    is_complete: bool,
 }
 
 impl Prepared {
@@ -68,6 +69,9 @@ impl Prepared {
         executor: &mut Executor,
     ) -> Result<(Vec<Parameter>, Option<SchemaRef>), Failed> {
         let context = executor.session.begin();
+        if let Some(Statement::Cursor(CursorCommand::Declare(_, query))) = &self.statement {
+            return Ok((self.plan(executor, &context, query).await?.1, None));
+        }
         Ok(match self.statement.as_ref().filter(|it| returns_rows(it)) {
             Some(Statement::Query(query)) => {
                 let (planned, parameters) = self.plan(executor, &context, query).await?;
@@ -85,6 +89,29 @@ impl Prepared {
 impl Portal {
     pub(super) fn new(prepared: Arc<Prepared>, bind: Bind) -> Self {
         Self { prepared, bind, running: None }
+    }
+
+    /// The cursor for `query`, which this portal's `DECLARE` names, with the same parameters.
+    pub(super) fn cursor(&self, query: &Query) -> Self {
+        let statement = Some(Statement::Query(query.clone()));
+        let codes = self.bind.parameter_format_codes.clone();
+        let bind = Bind::new(None, None, codes, self.bind.parameters.clone(), Vec::new());
+        Self::new(Prepared::new(statement, self.prepared.declared_types.clone()), bind)
+    }
+
+    /// The formats in which the client wants the columns.
+    pub(super) fn formats(&self) -> &[i16] {
+        &self.bind.result_column_format_codes
+    }
+
+    /// Changes the formats of a started statement's columns, and returns them.
+    pub(super) fn set_formats(
+        &mut self,
+        codes: &[i16],
+    ) -> Result<Option<Arc<Vec<FieldInfo>>>, Failed> {
+        let Some(running) = &mut self.running else { return Ok(None) };
+        running.fields = encoding::fields(&running.rows.schema(), codes)?;
+        Ok(Some(Arc::clone(&running.fields)))
     }
 
     /// Starts the statement if it returns rows, and returns its columns.
@@ -114,31 +141,42 @@ impl Portal {
                 },
             };
             let fields = encoding::fields(&rows.schema(), &self.bind.result_column_format_codes)?;
-            self.running = Some(Running { rows, fields, rest: None });
+            self.running = Some(Running { rows, fields, rest: None, is_complete: false });
         }
         Ok(self.running.as_ref().map(|running| Arc::clone(&running.fields)))
     }
 
-    /// Sends up to `limit` rows of a started statement.
-    pub(super) async fn send_rows(
+    /// Runs an Execute message: sends up to `limit` rows of a started statement.
+    pub(super) async fn execute(
         &mut self,
         socket: &mut Socket,
         limit: usize,
     ) -> Result<(), Failed> {
-        let Some(Running { rows, fields, rest }) = &mut self.running else { return Ok(()) };
+        let end = match self.send_rows(socket, limit).await? {
+            sent if sent == limit => Backend::PortalSuspended(PortalSuspended::new()),
+            sent => Backend::CommandComplete(CommandComplete::new(format!("SELECT {sent}"))),
+        };
+        Ok(socket.send(end).await?)
+    }
+
+    /// Sends up to `limit` rows of a started statement, and its warnings. Returns the number of rows.
+    pub(super) async fn send_rows(
+        &mut self,
+        socket: &mut Socket,
+        limit: usize,
+    ) -> Result<usize, Failed> {
+        let Some(Running { rows, fields, rest, is_complete }) = &mut self.running else {
+            return Ok(0);
+        };
         let mut sent = 0;
-        while sent < limit {
+        while sent < limit && !*is_complete {
             let batch = match rest.take() {
                 Some(batch) => batch,
                 None => match rows.next().await? {
                     Some(batch) => encoding::sendable(&batch)?,
                     None => {
-                        socket.warn(rows.progress().notices()).await?;
-                        return Ok(socket
-                            .send(Backend::CommandComplete(CommandComplete::new(format!(
-                                "SELECT {sent}"
-                            ))))
-                            .await?);
+                        *is_complete = true;
+                        break;
                     }
                 },
             };
@@ -155,6 +193,6 @@ impl Portal {
         }
         // A client with a row limit may never fetch the rest.
         socket.warn(rows.progress().notices()).await?;
-        Ok(socket.send(Backend::PortalSuspended(PortalSuspended::new())).await?)
+        Ok(sent)
     }
 }
