@@ -1,5 +1,6 @@
 import java.math.BigDecimal;
 import java.sql.Connection;
+import java.sql.DatabaseMetaData;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -40,6 +41,24 @@ public final class SqlJdbc {
                 print(statement.executeQuery(), "id");
             }
             connection.commit();
+            connection.setAutoCommit(true);
+
+            DatabaseMetaData catalog = connection.getMetaData();
+            print(catalog.getSchemas(null, "public"), "TABLE_SCHEM");
+            try (ResultSet types = catalog.getTypeInfo()) {
+                System.out.println(types.next() + " " + catalog.getDefaultTransactionIsolation());
+            }
+            for (ResultSet absent : List.of(
+                    catalog.getPrimaryKeys(null, "public", "sales"),
+                    catalog.getImportedKeys(null, "public", "sales"),
+                    catalog.getExportedKeys(null, "public", "sales"),
+                    catalog.getIndexInfo(null, "public", "sales", false, true),
+                    catalog.getBestRowIdentifier(null, "public", "sales", 0, true),
+                    catalog.getFunctions(null, "public", "%"),
+                    catalog.getProcedures(null, "public", "%"),
+                    catalog.getUDTs(null, "public", "%", null))) {
+                System.out.println(absent.getMetaData().getColumnLabel(1) + " " + absent.next());
+            }
         }
     }
 

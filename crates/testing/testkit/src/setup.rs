@@ -86,6 +86,7 @@ pub fn extended_tier() -> Result<()> {
     fixture_class_path()?;
     java_events()?;
     sql_jdbc()?;
+    dataframes_python()?;
     events_python()?;
     duckdb_python()?;
     chart_python()?;
@@ -354,6 +355,11 @@ pub fn sql_python() -> Result<PathBuf> {
 /// A Python interpreter with SQLAlchemy and pandas.
 pub fn sqlalchemy_python() -> Result<PathBuf> {
     python_with("sqlalchemy-python", "requirements-sqlalchemy.txt")
+}
+
+/// A Python interpreter with Polars, ADBC and DuckDB's PostgreSQL extension installed.
+pub fn dataframes_python() -> Result<PathBuf> {
+    python_with("dataframes-python", "requirements-dataframes.txt")
 }
 
 /// The classes of the SQL tests' JDBC program. Debezium's jars include PostgreSQL's driver.

@@ -33,6 +33,31 @@ const UNKNOWN_FUNCTIONS: &[&str] = &[
 /// The condition of psql's `\dm`.
 pub(crate) const LISTS_MATERIALIZED_VIEWS: &str = "c.relkind IN ('m','')";
 
+/// Parts of the queries of ADBC and JDBC that the catalog cannot evaluate, with their equivalents.
+/// It has the names of functions instead of their IDs, no composite types and few settings.
+const EQUIVALENTS: &[(&str, &str)] = &[
+    ("(typreceive != 0 OR typsend != 0)", "(typreceive != '-' OR typsend != '-')"),
+    ("typinput='pg_catalog.array_in'::regproc", "typinput='array_in'"),
+    ("(SELECT c.relkind = 'c' FROM pg_catalog.pg_class c WHERE c.oid = t.typrelid)", "false"),
+    ("pg_catalog.pg_settings WHERE name='max_index_keys'", "(SELECT '32' AS setting) s"),
+    (
+        "pg_catalog.pg_settings WHERE name='default_transaction_isolation'",
+        "(SELECT 'read committed' AS setting) s",
+    ),
+];
+
+/// Identifies the queries of SQLAlchemy, JDBC and DuckDB for indexes, keys, storage options, stored
+/// functions and user-defined types. Topics have none, and DataFusion cannot plan these queries.
+const ABSENT_OBJECTS: &[&str] = &[
+    "AS access_method_name",
+    "generate_subscripts(pg_catalog.pg_index.indkey",
+    "information_schema._pg_expandarray(",
+    "AS \"PKTABLE_CAT\"",
+    "AS \"SPECIFIC_NAME\"",
+    "as \"CLASS_NAME\"",
+    "indexname\nFROM pg_indexes",
+];
+
 static PARSER: LazyLock<PostgresCompatibilityParser> =
     LazyLock::new(PostgresCompatibilityParser::new);
 
@@ -58,8 +83,11 @@ pub(super) fn parse(source: &Source<'_>) -> Result<ast::Statement> {
         text = text.replace(LISTS_MATERIALIZED_VIEWS, "c.relkind = 'r'");
         text = text.replace("'r' THEN 'table'", "'r' THEN 'materialized view'");
     }
-    if lists_absent_objects(&text) {
-        text = "SELECT 1 AS nothing WHERE false".to_owned();
+    for (part, equivalent) in EQUIVALENTS {
+        text = text.replace(part, equivalent);
+    }
+    if ABSENT_OBJECTS.iter().any(|part| text.contains(part)) {
+        text = without_rows(source);
     }
     let statement = PARSER.parse(&text)?.pop();
     let mut statement = statement.ok_or_else(|| ErrorKind::Syntax.error("expected one query"))?;
@@ -71,11 +99,23 @@ pub(super) fn parse(source: &Source<'_>) -> Result<ast::Statement> {
     replaced.break_value().map_or(Ok(statement), Err)
 }
 
-/// Whether `text` is SQLAlchemy's query for indexes, keys or storage options. Topics have none, and
-/// DataFusion cannot plan these queries.
-fn lists_absent_objects(text: &str) -> bool {
-    text.contains("AS access_method_name")
-        || text.contains("generate_subscripts(pg_catalog.pg_index.indkey")
+/// A query without rows, with the column names of `source` if that can be parsed.
+fn without_rows(source: &Source<'_>) -> String {
+    let mut columns = Vec::new();
+    if let Ok(query) = source.parser(&source.dialect()).parse_query()
+        && let ast::SetExpr::Select(select) = *query.body
+    {
+        for (index, item) in select.projection.iter().enumerate() {
+            let value = null_text(&index.to_string());
+            columns.push(match item {
+                ast::SelectItem::ExprWithAlias { alias, .. } => format!("{value} AS {alias}"),
+                _ => format!("{value} AS column{index}"),
+            });
+        }
+    }
+
+    let columns = if columns.is_empty() { "1 AS nothing".to_owned() } else { columns.join(", ") };
+    format!("SELECT {columns} WHERE false")
 }
 
 /// Replaces the subqueries for defaults, sequences and collations in SQLAlchemy's query for columns.

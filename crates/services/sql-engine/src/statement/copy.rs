@@ -1,5 +1,8 @@
 //! Parses `COPY … TO STDOUT`. No other target is accepted, so the statement cannot name a file.
 
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+
 use datafusion::sql::sqlparser::ast::{
     self, CopyLegacyCsvOption, CopyLegacyOption, CopyOption, CopySource, CopyTarget,
 };
@@ -8,6 +11,9 @@ use datafusion::sql::sqlparser::parser::Parser;
 use super::script::{Source, parse_generated};
 use super::{Query, Statement};
 use crate::{ErrorKind, Result, SqlError};
+
+/// The condition with which DuckDB's extension asks for all pages of a table.
+const ALL_PAGES: &str = "ctid BETWEEN '(0,0)'::tid AND '(4294967295,0)'::tid";
 
 /// A query whose rows a PostgreSQL client receives as one stream.
 #[derive(Clone, Debug)]
@@ -79,7 +85,7 @@ pub(super) fn parse(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Stat
         return Err(ErrorKind::Invalid.error("the binary format of COPY takes no other option"));
     }
 
-    let query = match rows {
+    let mut query = match rows {
         CopySource::Query(query) => query,
         CopySource::Table { table_name, columns } => {
             let names: Vec<String> = columns.iter().map(ToString::to_string).collect();
@@ -87,6 +93,11 @@ pub(super) fn parse(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Stat
             parse_generated(&format!("SELECT {names} FROM {table_name}"))?
         }
     };
+    let ControlFlow::<Infallible>::Continue(()) = ast::visit_expressions_mut(&mut query, |expr| {
+        remove_no_op(expr);
+        ControlFlow::Continue(())
+    });
+
     let is_csv = format == CopyFormat::Csv;
     Ok(Statement::CopyOut(CopyOut {
         query: Query::new(source.text.to_owned(), ast::Statement::Query(query))?,
@@ -95,6 +106,20 @@ pub(super) fn parse(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Stat
         null: null.unwrap_or_else(|| if is_csv { "" } else { "\\N" }.to_owned()),
         has_header,
     }))
+}
+
+/// Removes the clauses of DuckDB's extension that DataFusion refuses and that change nothing.
+fn remove_no_op(expr: &mut ast::Expr) {
+    let equivalent = match &*expr {
+        ast::Expr::Between { .. } if expr.to_string().eq_ignore_ascii_case(ALL_PAGES) => {
+            ast::Expr::value(ast::Value::Boolean(true))
+        }
+        ast::Expr::Collate { expr: text, collation } if collation.to_string() == "\"C\"" => {
+            (**text).clone()
+        }
+        _ => return,
+    };
+    *expr = equivalent;
 }
 
 /// Translates an option that is written without parentheses.

@@ -96,6 +96,12 @@ fn sqlalchemy_and_pandas_reflect_a_table() {
 }
 
 #[test]
+fn polars_adbc_and_duckdb_read_a_table() {
+    let python = setup::dataframes_python().expect("Python").display().to_string();
+    run(&keld(), &["test_dataframes"], &[("DATAFRAMES_PYTHON", python)]);
+}
+
+#[test]
 fn postgresql_clients_act_as_cluster_users() {
     let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
     let secured = format!("127.0.0.1:{}", free_port().expect("a port"));
