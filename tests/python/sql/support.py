@@ -115,14 +115,16 @@ def error(statements, *arguments):
 class Server:
     """A `keld-sql --serve` process."""
 
-    def __init__(self, *arguments, bootstrap=BOOTSTRAP):
+    def __init__(self, *arguments, bootstrap=BOOTSTRAP, stderr=None):
+        self.stderr = stderr
         self.directory = tempfile.TemporaryDirectory()
         self.command = [KELD_SQL, "-b", bootstrap, "--serve", "--listen", "127.0.0.1:0", "--exit-with-parent"]
         self.command += ["--state-dir", self.directory.name, *arguments]
         self.start()
 
     def start(self):
-        self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": self.stderr}
+        self.process = subprocess.Popen(self.command, text=True, **pipes)
         self.port = int(self.process.stdout.readline().rpartition(":")[2])
 
     def connect(self, **options):

@@ -25,6 +25,11 @@ const LONG_POLL: Duration = Duration::from_secs(5);
 /// The time between attempts while the definitions topic does not exist or cannot be read.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
+/// A stopping runner gives up when this many requests in a row have no response within
+/// [`PROBE_TIMEOUT`]. One would also time out after a stall of its own machine.
+const PROBES_MAX: u32 = 2;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The configuration of a [`Runner`].
 #[derive(Clone, Debug)]
 pub struct RunnerSettings {
@@ -71,7 +76,29 @@ impl Runner {
             () = self.follow(&mut running) => {}
             () = shutdown => {}
         }
-        stop(running, StopReason::Shutdown).await;
+        tokio::select! {
+            biased;
+            () = stop(running, StopReason::Shutdown) => {}
+            () = self.await_outage() => {
+                tracing::warn!("stopping without handing over the views: no broker responds");
+            }
+        }
+    }
+
+    /// Returns once the cluster is unreachable. A view would then wait for one timeout after another.
+    async fn await_outage(&self) {
+        let clock = &*self.client.env().clock;
+        let mut failures = 0;
+        while failures < PROBES_MAX {
+            let deadline = clock.monotonic() + PROBE_TIMEOUT;
+            match timer::until(clock, deadline, self.client.refresh_topics([], false)).await {
+                Ok(Ok(_)) => {
+                    failures = 0;
+                    timer::sleep(clock, RETRY_BACKOFF).await;
+                }
+                _ => failures += 1,
+            }
+        }
     }
 
     async fn follow(self: &Arc<Self>, running: &mut Running) {

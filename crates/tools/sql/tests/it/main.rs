@@ -138,7 +138,7 @@ fn views_write_their_topics() {
 
 #[test]
 fn views_continue_after_later_events() {
-    run(&keld(), &["test_view_lifecycle"], &[]);
+    run(&keld(), &["test_view_lifecycle", "test_shutdown"], &[]);
 }
 
 #[test]
