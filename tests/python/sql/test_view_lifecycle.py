@@ -223,6 +223,28 @@ class ViewLifecycle(unittest.TestCase):
         self.assertNotIn("incomplete", warnings("select * from in_stock, found"))
         output("drop materialized view in_stock; drop stream found")
 
+    def test_rows_expire_from_a_view_with_keep(self):
+        now_ms = int(time.time() * 1000)
+        create("hits", partitions=2)
+        send("hits", {"page": "home", "ms": 5})
+        send("hits", {"page": "home", "ms": 90}, timestamp=now_ms - 700_000)
+        flush()
+        query = "select page, count(*) n, max(ms) slowest from hits group by 1"
+        output(f"create materialized view recent with (keep = '10 minutes') as {query}; wait for recent")
+        self.assertEqual(rows("select * from recent"), [("home", 1, 5)])
+
+        def counts_rows_that_expire_soon() -> bool:
+            for page in ["home", "help"]:
+                send("hits", {"page": page, "ms": 70}, timestamp=int(time.time() * 1000) - 598_000)
+            flush()
+            return len(rows("wait for recent; select * from recent")) == 2
+
+        eventually("the new rows", counts_rows_that_expire_soon)
+        eventually("their expiry", lambda: rows("select * from recent") == [("home", 1, 5)])
+        refused = "create materialized view no with (keep = '1 day') as select * from recent"
+        self.assertIn("keep has no effect", error(refused))
+        output("drop materialized view recent")
+
     def test_a_view_can_read_whole_numbers_as_doubles(self):
         create("priced", [{"total": 10}])
         query = "select sum(total) total from priced"

@@ -75,7 +75,8 @@ pub struct View {
     /// The field that replaces the record timestamp as a stream's event time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_field: Option<String>,
-    /// How long a stream's window functions remember a group that has no new rows.
+    /// How long a stream's window functions remember a group that has no new rows, or how long a
+    /// materialized view counts a topic's record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_ms: Option<i64>,
 }

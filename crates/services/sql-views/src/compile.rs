@@ -30,6 +30,7 @@ use time_roles::{TimeRole, role_of};
 
 mod aggregates;
 mod events;
+mod expiry;
 mod flow;
 mod interval_joins;
 mod joins;
@@ -134,9 +135,11 @@ pub(crate) fn compile(
     }
     let flow = compiler.flow(&prepare::optimized(plan, &planned.state)?)?;
     if view.keep_ms.is_some() && !compiler.uses_keep {
-        return Err(ErrorKind::Invalid.error(
-            "the option keep has no effect on a stream without OVER (… ORDER BY its time)",
-        ));
+        return Err(ErrorKind::Invalid.error(if view.is_materialized {
+            "the option keep has no effect on a view that reads only latest() and materialized views"
+        } else {
+            "the option keep has no effect on a stream without OVER (… ORDER BY its time)"
+        }));
     }
     let sink = Sink::new(&schema_of(planned.plan.schema()), view.is_materialized)?;
     let now = [context.client().env().clock.wall_ms()];
@@ -272,7 +275,7 @@ impl<'t> Compiler<'t, '_> {
                 .map(|it| if is_time(it) { TimeRole::RecordTime } else { TimeRole::None })
                 .collect();
             let upstream = Upstream::Topic(stream, source);
-            return Ok(Flow {
+            return self.expiring(Flow {
                 upstream,
                 steps: Vec::new(),
                 schema,

@@ -2,6 +2,7 @@
 
 pub(crate) mod accumulator;
 pub(crate) mod aggregate;
+pub(crate) mod expiry;
 pub(crate) mod interval_join;
 pub(crate) mod join;
 pub(crate) mod latest;

@@ -73,7 +73,7 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
     }
     let is_materialized = kind != "stream";
     let known: &[&str] = match is_materialized {
-        true => &["partitions", "numbers", TOPIC_CONFIGS],
+        true => &["partitions", "numbers", "keep", TOPIC_CONFIGS],
         false => &["partitions", "numbers", "grace", "idle_timeout", "time", "keep", TOPIC_CONFIGS],
     };
     let options = parse_options(parser, known)?;

@@ -101,7 +101,7 @@ impl<'t> Compiler<'t, '_> {
         if !left_flow.is_updating || !right_flow.is_updating {
             self.notices.push(
                 "the join stores every record of its input, so its state grows without a bound. \
-                 Aggregate before the join, or join in a stream"
+                 Set the option keep, aggregate before the join, or join in a stream"
                     .to_owned(),
             );
         }

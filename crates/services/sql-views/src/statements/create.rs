@@ -80,7 +80,9 @@ pub async fn create(
     let is_for_windows = |option: &&String| {
         !["partitions", "numbers"].contains(&option.as_str()) && !is_topic_config(option)
     };
-    if let Some(option) = options.keys().find(is_for_windows).filter(|_| !has_windows) {
+    if let Some(option) =
+        options.keys().find(is_for_windows).filter(|_| !has_windows && !view.is_materialized)
+    {
         return Err(ErrorKind::Invalid.error(format!(
             "the option {option} has no effect on a stream that does not aggregate windows"
         )));
