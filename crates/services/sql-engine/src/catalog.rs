@@ -91,6 +91,7 @@ pub(crate) async fn resolve(
                     (false, false) => RowSource::Records,
                 },
                 is_declared: true,
+                has_registry_values: view.output.is_some(),
                 ..TableSpec::default()
             })
         }

@@ -79,6 +79,28 @@ pub struct View {
     /// materialized view counts a topic's record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_ms: Option<i64>,
+    /// The schema of the record values, unless they are plain JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output: Option<OutputSchema>,
+}
+
+/// The registered schema with which a view writes its values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct OutputSchema {
+    /// The format of the schema.
+    pub format: OutputFormat,
+    /// Its ID in the Schema Registry.
+    pub id: i32,
+}
+
+/// A value of the option `format` that needs a schema.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OutputFormat {
+    /// Apache Avro.
+    Avro,
+    /// Protocol Buffers.
+    Protobuf,
 }
 
 /// The user who wrote a definition, from the headers that a Keld broker with an authorizer adds.

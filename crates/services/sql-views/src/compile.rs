@@ -141,7 +141,7 @@ pub(crate) fn compile(
             "the option keep has no effect on a stream without OVER (… ORDER BY its time)"
         }));
     }
-    let sink = Sink::new(&schema_of(planned.plan.schema()), view.is_materialized)?;
+    let sink = Sink::new(&schema_of(planned.plan.schema()), view)?;
     let now = [context.client().env().clock.wall_ms()];
     let initial =
         flow.initial_rows()?.map(|rows| sink.records(&rows, &now)).transpose()?.unwrap_or_default();

@@ -7,6 +7,7 @@
 mod changes;
 mod compile;
 mod operators;
+mod output_formats;
 mod runner;
 mod statements;
 mod status;

@@ -8,8 +8,10 @@ use keld_sql_engine::{ErrorKind, SqlError, StatementContext};
 use keld_transport::timer;
 
 mod create;
+mod draft;
 mod drop;
 mod drop_permissions;
+mod output_schema;
 mod progress;
 mod topic_configs;
 mod warnings;

@@ -73,8 +73,17 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
     }
     let is_materialized = kind != "stream";
     let known: &[&str] = match is_materialized {
-        true => &["partitions", "numbers", "keep", TOPIC_CONFIGS],
-        false => &["partitions", "numbers", "grace", "idle_timeout", "time", "keep", TOPIC_CONFIGS],
+        true => &["partitions", "numbers", "format", "keep", TOPIC_CONFIGS],
+        false => &[
+            "partitions",
+            "numbers",
+            "format",
+            "grace",
+            "idle_timeout",
+            "time",
+            "keep",
+            TOPIC_CONFIGS,
+        ],
     };
     let options = parse_options(parser, known)?;
     let query = Query { is_view: true, ..parse_query(parser, source)? };

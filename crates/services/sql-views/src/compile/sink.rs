@@ -7,6 +7,7 @@ use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, AsArray as _};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, SchemaRef, TimestampMicrosecondType};
+use keld_sql_engine::definitions::{OutputSchema, View};
 use keld_sql_engine::json_rows::unique_names;
 use keld_sql_engine::table::Metadata;
 use keld_sql_engine::types::{Column, ColumnType};
@@ -14,6 +15,7 @@ use keld_sql_engine::{ErrorKind, Result};
 use keld_streams::BatchOutput;
 
 use crate::changes::{Changes, RowCodec};
+use crate::output_formats;
 
 pub(crate) type OutputRecord = BatchOutput<Option<Bytes>, Option<Bytes>>;
 
@@ -22,13 +24,15 @@ pub(super) struct Sink {
     /// The columns that are fields of the record value.
     fields: Vec<usize>,
     codec: RowCodec,
+    output: Option<OutputSchema>,
     /// The columns `_key` and `_time` of a stream, which set the record's key and timestamp.
     key: Option<usize>,
     time: Option<usize>,
 }
 
 impl Sink {
-    pub(super) fn new(schema: &SchemaRef, is_materialized: bool) -> Result<Self> {
+    pub(super) fn new(schema: &SchemaRef, view: &View) -> Result<Self> {
+        let is_materialized = view.is_materialized;
         let (mut fields, mut key, mut time) = (Vec::new(), None, None);
         let names = unique_names(schema);
         for (index, (name, field)) in names.iter().zip(schema.fields()).enumerate() {
@@ -49,7 +53,7 @@ impl Sink {
             &Arc::new(schema.project(&fields)?),
             fields.iter().map(|it| names[*it].clone()),
         )?;
-        Ok(Self { is_materialized, fields, codec, key, time })
+        Ok(Self { is_materialized, fields, codec, output: view.output, key, time })
     }
 
     pub(super) fn columns(&self) -> Vec<Column> {
@@ -61,7 +65,13 @@ impl Sink {
         changes: &Changes,
         timestamps: &[i64],
     ) -> Result<Vec<OutputRecord>> {
-        let values = self.codec.encode(&changes.rows.project(&self.fields)?)?;
+        let rows = changes.rows.project(&self.fields)?;
+        let values = match self.output {
+            Some(schema) => {
+                output_formats::encode(schema, &self.codec.columns, &self.codec.stored(&rows)?)?
+            }
+            None => self.codec.encode(&rows)?,
+        };
         let mut records: Vec<OutputRecord> = Vec::with_capacity(values.len());
         for (origin, value) in changes.origins.iter().zip(values) {
             let key = if self.is_materialized {

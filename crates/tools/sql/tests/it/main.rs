@@ -46,7 +46,7 @@ fn types_come_from_the_schema_registry() {
     let url = format!("http://127.0.0.1:{}", free_port().expect("a port"));
     let options = NodeOptions::default().with("keld.registry.listeners", &url);
     let node = TestNode::started(Broker::Keld, options).expect("a node");
-    run(&node, &["test_registry"], &[("REGISTRY", url)]);
+    run(&node, &["test_registry", "test_output_formats"], &[("REGISTRY", url)]);
 }
 
 #[test]
