@@ -136,10 +136,17 @@ class Access(unittest.TestCase):
         own = stored("mine2")
         other = stored("salaries")
         denied = "TOPIC_AUTHORIZATION_FAILED"
+
+        def replaced_by(next_view):
+            replacement = {"columns": [], "view": next_view, "is_publishing": False}
+            return own | {"view": own["view"] | {"replacement": replacement}}
+
         for name, definition, expected in [
             ("mine2", own | {"view": own["view"] | {"tables": other["view"]["tables"]}}, denied),
             ("mine2", own | {"view": own["view"] | {"application": other["view"]["application"]}}, "INVALID_RECORD"),
             ("salaries", other | {"view": other["view"] | {"is_dropped": True}}, denied),
+            ("mine2", replaced_by(own["view"] | {"tables": other["view"]["tables"]}), denied),
+            ("mine2", replaced_by(other["view"]), "INVALID_RECORD"),
             ("salaries", None, denied),
             ("payroll", {"topic": "open", "columns": [], "view": None}, denied),
         ]:

@@ -29,6 +29,22 @@ pub struct ViewResources {
     pub application: String,
     /// Whether `DROP` has started.
     pub is_dropped: bool,
+    /// The next query, which servers run too while `CREATE OR REPLACE` prepares it.
+    pub replacement: Option<Box<ReplacementResources>>,
+}
+
+/// The resources of a materialized view's next query.
+#[derive(Debug, Deserialize)]
+pub struct ReplacementResources {
+    /// Its inputs and its application. Servers ignore a further replacement in it.
+    pub view: ViewResources,
+}
+
+impl ViewResources {
+    /// The current query, and the next one if there is one.
+    pub fn queries(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.replacement.as_ref().map(|next| &next.view))
+    }
 }
 
 /// A table that a view reads.

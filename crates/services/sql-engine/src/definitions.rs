@@ -82,6 +82,30 @@ pub struct View {
     /// The schema of the record values, unless they are plain JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<OutputSchema>,
+    /// How often `CREATE OR REPLACE` has changed the query of a stream's application.
+    #[serde(default)]
+    pub revision: u32,
+    /// The query that `CREATE OR REPLACE` is preparing for a materialized view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replacement: Option<Box<Replacement>>,
+}
+
+/// The next query of a materialized view. It runs beside the current one until it has caught up.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Replacement {
+    /// The fields of its record values.
+    pub columns: Vec<Column>,
+    /// The query, with its own application.
+    pub view: View,
+    /// Whether both queries are stopped, so that the new rows can be copied to the view's topic.
+    pub is_publishing: bool,
+}
+
+impl Replacement {
+    /// The topic that the query writes until it replaces the current one.
+    pub fn staging_topic(&self) -> String {
+        format!("{}-staging", self.view.application)
+    }
 }
 
 /// The registered schema with which a view writes its values.

@@ -6,7 +6,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{MemorySchemaProvider, SchemaProvider as _};
 use datafusion::execution::context::SQLOptions;
-use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::LogicalPlan;
@@ -233,9 +233,14 @@ impl Session {
         name: &Name,
     ) -> Result<Rows> {
         let table = catalog::resolve(context, name, false).await?;
-        let memory = MemoryConsumer::new("SUBSCRIBE").register(&self.engine.runtime.memory_pool);
+        let memory = self.memory("SUBSCRIBE");
         let batches = subscription::start(context, table, memory).await?;
         Ok(Rows { batches, context: Arc::clone(context), is_endless: true })
+    }
+
+    /// An empty share of the memory limit, for the statement `purpose`.
+    pub fn memory(&self, purpose: &str) -> MemoryReservation {
+        MemoryConsumer::new(purpose).register(&self.engine.runtime.memory_pool)
     }
 
     /// Runs `CREATE TABLE`.

@@ -143,6 +143,8 @@ pub struct CreateView {
     pub is_materialized: bool,
     /// Whether an existing view with that name is accepted.
     pub if_not_exists: bool,
+    /// Whether an existing view with that name is replaced.
+    pub or_replace: bool,
     /// The options of the `WITH` clause, by lowercase name.
     pub options: BTreeMap<String, String>,
     /// The query.

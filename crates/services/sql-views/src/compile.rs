@@ -67,6 +67,8 @@ pub(crate) struct Compiled {
     /// The names of the stateful operators, each after the ones that feed it.
     pub(crate) stages: Vec<String>,
     pub(crate) layout: String,
+    /// The expressions that give the state its meaning, of which the layout has only the types.
+    pub(crate) state_expressions: Vec<String>,
     pub(crate) has_windows: bool,
     /// The records that the view has before any input.
     pub(crate) initial: Vec<OutputRecord>,
@@ -133,7 +135,8 @@ pub(crate) fn compile(
         // Only the fields of the condition are decoded, so the others can have any type.
         plan = LogicalPlanBuilder::from(plan).project([lit(true)])?.build()?;
     }
-    let flow = compiler.flow(&prepare::optimized(plan, &planned.state)?)?;
+    let plan = prepare::optimized(plan, &planned.state)?;
+    let flow = compiler.flow(&plan)?;
     if view.keep_ms.is_some() && !compiler.uses_keep {
         return Err(ErrorKind::Invalid.error(if view.is_materialized {
             "the option keep has no effect on a view that reads only latest() and materialized views"
@@ -164,6 +167,7 @@ pub(crate) fn compile(
         columns,
         stages,
         layout,
+        state_expressions: prepare::state_expressions(&plan, false),
         has_windows,
         initial,
         lookup_metrics,

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use crate::statements::APPLICATION_PREFIX;
 use owner_acls::OwnerAcls;
-use view_task::{StopReason, ViewTask};
+use view_task::{Job, StopReason, ViewTask};
 
 mod owner_acls;
 mod view_task;
@@ -44,7 +44,6 @@ pub struct RunnerSettings {
 /// Runs all views of a cluster with the credentials of its client.
 #[derive(Debug)]
 pub struct Runner {
-    id: String,
     engine: Engine,
     client: Client,
     settings: RunnerSettings,
@@ -54,13 +53,12 @@ pub struct Runner {
 }
 
 /// The running views by application ID. Sending or dropping the sender stops a view.
-type Running = BTreeMap<String, (watch::Sender<StopReason>, JoinHandle<()>)>;
+type Running = BTreeMap<String, (Job, watch::Sender<StopReason>, JoinHandle<()>)>;
 
 impl Runner {
     /// Creates a runner.
     pub fn new(engine: Engine, client: Client, settings: RunnerSettings) -> Arc<Self> {
         Arc::new(Self {
-            id: format!("{:016x}", client.env().random.next_u64()),
             monitoring: StatementContext::new(&client, Settings::default()),
             owner_acls: OwnerAcls::default(),
             engine,
@@ -144,12 +142,21 @@ impl Runner {
 
     async fn apply(self: &Arc<Self>, definitions: Entries<Definition>, running: &mut Running) {
         let Entries { valid, invalid, mut owners } = definitions;
-        let views =
-            valid.into_iter().filter_map(|(name, Definition { view, .. })| Some((name, view?)));
-        let wanted: BTreeMap<_, _> = views
-            .filter(|(_, it)| !it.is_dropped)
-            .map(|it| (it.1.application.clone(), it))
-            .collect();
+        // By application ID. A paused one has no job, but keeps its state.
+        let mut wanted: BTreeMap<String, Option<Job>> = BTreeMap::new();
+        for (name, definition) in valid {
+            let Some(mut view) = definition.view.filter(|it| !it.is_dropped) else { continue };
+            let owner = owners.remove(&name).filter(|owner| !owner.is_admin);
+            let replacement = view.replacement.take();
+            let is_paused = replacement.as_ref().is_some_and(|it| it.is_publishing);
+
+            let staged = replacement.map(|it| (it.staging_topic(), it.view));
+            for (topic, view) in [(name.clone(), view)].into_iter().chain(staged) {
+                let application = view.application.clone();
+                let job = Job { name: name.clone(), topic, view, owner: owner.clone() };
+                wanted.insert(application, (!is_paused).then_some(job));
+            }
+        }
 
         // A newer version may have written an invalid definition, so its view and state stay.
         let is_dropped = |application: &str| {
@@ -164,12 +171,18 @@ impl Runner {
         stop(dropped, StopReason::Dropped).await;
         self.remove_state(is_dropped);
 
-        for (application, (name, view)) in wanted {
-            running.entry(application).or_insert_with(|| {
+        let (changed, kept): (Running, Running) =
+            std::mem::take(running).into_iter().partition(|(application, (job, ..))| {
+                wanted.get(application).is_some_and(|now| now.as_ref() != Some(job))
+            });
+        *running = kept;
+        stop(changed, StopReason::Shutdown).await;
+
+        for job in wanted.into_values().flatten() {
+            running.entry(job.view.application.clone()).or_insert_with(|| {
                 let (sender, stop) = watch::channel(StopReason::Shutdown);
-                let owner = owners.remove(&name).filter(|owner| !owner.is_admin);
-                let task = ViewTask { runner: Arc::clone(self), name, view, owner, stop };
-                (sender, tokio::spawn(task.run()))
+                let task = ViewTask::new(Arc::clone(self), job.clone(), stop);
+                (job, sender, tokio::spawn(task.run()))
             });
         }
     }
@@ -192,10 +205,10 @@ impl Runner {
 }
 
 async fn stop(running: Running, reason: StopReason) {
-    for (sender, _) in running.values() {
+    for (_, sender, _) in running.values() {
         sender.send_replace(reason);
     }
-    let tasks: Vec<JoinHandle<()>> = running.into_values().map(|(_, task)| task).collect();
+    let tasks: Vec<JoinHandle<()>> = running.into_values().map(|(.., task)| task).collect();
     for task in tasks {
         if let Err(error) = task.await {
             tracing::error!(%error, "the task of a view panicked");

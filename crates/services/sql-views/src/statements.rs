@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use keld_sql_engine::definitions::{Definition, Definitions};
+use keld_client::{ClientError, ErrorCode, GroupId};
+use keld_sql_engine::definitions::{Definition, Definitions, View};
 use keld_sql_engine::statement::Name;
-use keld_sql_engine::{ErrorKind, SqlError, StatementContext};
+use keld_sql_engine::{ErrorKind, Result, SqlError, StatementContext};
 use keld_transport::timer;
 
 mod create;
@@ -13,6 +14,7 @@ mod drop;
 mod drop_permissions;
 mod output_schema;
 mod progress;
+mod replace;
 mod topic_configs;
 mod warnings;
 
@@ -35,6 +37,18 @@ fn unknown(kind: &str, name: &Name) -> SqlError {
     ErrorKind::UnknownTable
         .error(format!("{kind} {name} does not exist"))
         .with_hint("SHOW TABLES lists the tables and views")
+}
+
+/// Whether a server is running `view`.
+pub(crate) async fn has_members(context: &StatementContext, view: &View) -> Result<bool> {
+    let group = GroupId::new(view.application.as_str());
+    match context.admin().describe_groups(std::slice::from_ref(&group)).await?.remove(&group) {
+        Some(Ok(described)) => Ok(!described.members.is_empty()),
+        Some(Err(error)) if error.code != ErrorCode::GROUP_ID_NOT_FOUND => {
+            Err(ClientError::Api { what: format!("describing group {group}"), error }.into())
+        }
+        _ => Ok(false),
+    }
 }
 
 async fn pause(context: &StatementContext) {

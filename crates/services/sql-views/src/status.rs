@@ -7,7 +7,7 @@ use keld_sql_engine::definitions::{read_keys, write_entry};
 use keld_sql_engine::{Result, StatementContext};
 use serde::{Deserialize, Serialize};
 
-/// The topic's keys are `<application>/<runner>`.
+/// The topic's keys are `<application>/<runner>`. A runner takes a new ID when a definition changes.
 pub(crate) const TOPIC: &str = "_keld_sql_status";
 
 /// How often a runner repeats an unchanged status.
@@ -30,6 +30,8 @@ pub(crate) struct Status {
     pub(crate) bad_lookup_records: u64,
     /// Whether a stream waits for the views that it reads to catch up.
     pub(crate) is_waiting: bool,
+    /// The revision of the query that the runner has.
+    pub(crate) revision: u32,
 }
 
 /// All stored statuses by key.

@@ -66,10 +66,8 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
             if_not_exists,
         }));
     }
-    if or_replace {
-        return Err(ErrorKind::Unsupported
-            .error(format!("a {kind} cannot be replaced"))
-            .with_hint("create one with another name, move its readers, and drop the old one"));
+    if or_replace && if_not_exists {
+        return Err(ErrorKind::Syntax.error("write either OR REPLACE or IF NOT EXISTS"));
     }
     let is_materialized = kind != "stream";
     let known: &[&str] = match is_materialized {
@@ -87,7 +85,14 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
     };
     let options = parse_options(parser, known)?;
     let query = Query { is_view: true, ..parse_query(parser, source)? };
-    Ok(Statement::CreateView(CreateView { name, is_materialized, if_not_exists, options, query }))
+    Ok(Statement::CreateView(CreateView {
+        name,
+        is_materialized,
+        if_not_exists,
+        or_replace,
+        options,
+        query,
+    }))
 }
 
 /// Parses `AS` and the query that ends the statement.

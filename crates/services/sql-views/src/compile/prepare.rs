@@ -43,6 +43,26 @@ pub(super) fn optimized(plan: LogicalPlan, state: &SessionState) -> Result<Logic
     Ok(optimizer.optimize(analyzed, state, |_, _| {})?)
 }
 
+/// The stateful operators of an optimized plan, and the computed columns and tables below them.
+/// Filters are left out, because they only decide which rows reach the state.
+pub(super) fn state_expressions(node: &LogicalPlan, is_below_state: bool) -> Vec<String> {
+    let is_stateful =
+        matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Join(_) | LogicalPlan::Window(_));
+    let mut found = match node {
+        _ if is_stateful => vec![node.display().to_string()],
+        LogicalPlan::Projection(projection) if is_below_state => {
+            let computed = projection.expr.iter().filter(|expr| !matches!(expr, Expr::Column(_)));
+            computed.map(ToString::to_string).collect()
+        }
+        LogicalPlan::TableScan(scan) if is_below_state => vec![scan.table_name.to_string()],
+        _ => Vec::new(),
+    };
+    for input in node.inputs() {
+        found.extend(state_expressions(input, is_below_state || is_stateful));
+    }
+    found
+}
+
 fn check_operator(node: &LogicalPlan) -> Result<()> {
     Err(unsupported(match node {
         LogicalPlan::Sort(_) => "ORDER BY",

@@ -45,15 +45,28 @@ enum RunEnd {
     InputGrew,
 }
 
-pub(super) struct ViewTask {
-    pub(super) runner: Arc<Runner>,
-    /// The name of the view and of its topic.
+/// One query of a view. Its task is restarted when any of this changes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Job {
+    /// The name of the view.
     pub(super) name: String,
+    /// The topic that the query writes: the view's, or the staging topic of a replacement.
+    pub(super) topic: String,
     pub(super) view: View,
     /// The user whose ACLs limit the view.
     pub(super) owner: Option<Owner>,
+}
+
+pub(super) struct ViewTask {
+    runner: Arc<Runner>,
+    name: String,
+    topic: String,
+    view: View,
+    owner: Option<Owner>,
+    /// Unique to the task, so that it does not overwrite the counts of an earlier one.
+    status_key: String,
     /// Changes or closes when the view must stop.
-    pub(super) stop: watch::Receiver<StopReason>,
+    stop: watch::Receiver<StopReason>,
 }
 
 fn application_error(error: ApplicationError) -> SqlError {
@@ -61,6 +74,13 @@ fn application_error(error: ApplicationError) -> SqlError {
 }
 
 impl ViewTask {
+    pub(super) fn new(runner: Arc<Runner>, job: Job, stop: watch::Receiver<StopReason>) -> Self {
+        let Job { name, topic, view, owner } = job;
+        let id = format!("{:016x}", runner.client.env().random.next_u64());
+        let status_key = status::key(&view.application, &id);
+        Self { runner, name, topic, view, owner, status_key, stop }
+    }
+
     pub(super) async fn run(self) {
         let context = StatementContext::new(&self.runner.client, SessionSettings::default());
         let mut stop = self.stop.clone();
@@ -127,7 +147,7 @@ impl ViewTask {
 
         let (starting, lookups) = {
             let Compiled { topology, layout, has_windows, lookup_metrics, .. } =
-                compile(&planned, &self.view, &self.name, context)?;
+                compile(&planned, &self.view, &self.topic, context)?;
             if layout != self.view.layout {
                 return Err(ErrorKind::Unsupported.error(
                     "this version of keld-sql would lay out the view's state differently: run the version \
@@ -250,12 +270,12 @@ impl ViewTask {
 
     async fn report(&self, context: &StatementContext, status: &Status) {
         let written_ms = context.client().env().clock.wall_ms();
-        self.write_status(context, Some(&Status { written_ms, ..status.clone() })).await;
+        let status = Status { written_ms, revision: self.view.revision, ..status.clone() };
+        self.write_status(context, Some(&status)).await;
     }
 
     async fn write_status(&self, context: &StatementContext, status: Option<&Status>) {
-        let key = status::key(&self.view.application, &self.runner.id);
-        if let Err(error) = status::write(context, &key, status).await {
+        if let Err(error) = status::write(context, &self.status_key, status).await {
             tracing::warn!(view = self.name, %error, "cannot write the status of the view");
         }
     }

@@ -8,7 +8,7 @@ use keld_sql_engine::statement::CreateView;
 use keld_sql_engine::{ErrorKind, Result, Session, StatementContext};
 
 use super::draft::{Draft, new_application};
-use super::topic_configs;
+use super::{replace, topic_configs};
 
 /// Leaves room for the prefix and the suffixes of the internal topics.
 const NAME_BYTES_MAX: usize = 200;
@@ -21,6 +21,12 @@ pub async fn create(
 ) -> Result<()> {
     let (name, options) = (&create.name.text, &create.options);
     if let Some(existing) = context.definitions().await?.get(name) {
+        if create.or_replace
+            && let Some(view) = &existing.view
+            && view.is_materialized == create.is_materialized
+        {
+            return replace::replace(session, context, create, &existing.columns, view).await;
+        }
         let error =
             ErrorKind::AlreadyExists.error(format!("{} {name} already exists", existing.kind()));
         return if create.if_not_exists { Ok(()) } else { Err(error) };

@@ -26,6 +26,7 @@ pub(super) struct Draft {
     /// It lacks the ID of its own topic, and that of its schema until that is registered.
     pub(super) view: View,
     pub(super) columns: Vec<Column>,
+    pub(super) state_expressions: Vec<String>,
     /// The largest number of partitions of an input.
     pub(super) widest_input: i32,
     /// The warnings for the user, once the view exists.
@@ -59,8 +60,9 @@ impl Draft {
         }
 
         let mut view = view_of(create, &planned, application)?;
-        let Compiled { columns, stages, layout, has_windows, mut notices, .. } =
-            compile(&planned, &view, name, context)?;
+        let Compiled {
+            columns, stages, layout, state_expressions, has_windows, mut notices, ..
+        } = compile(&planned, &view, name, context)?;
         let is_for_windows = |option: &&String| {
             !["partitions", "numbers", "format"].contains(&option.as_str())
                 && !is_topic_config(option)
@@ -85,7 +87,15 @@ impl Draft {
         view.repartition_topics =
             stages.iter().map(|stage| repartition_topic(&view.application, stage)).collect();
         let widest_input = check_inputs(context, &mut view).await?;
-        Ok(Self { name: name.clone(), planned, view, columns, widest_input, notices })
+        Ok(Self {
+            name: name.clone(),
+            planned,
+            view,
+            columns,
+            state_expressions,
+            widest_input,
+            notices,
+        })
     }
 
     /// Registers the schema of the view's values, if they have one.
@@ -148,6 +158,8 @@ fn view_of(create: &CreateView, planned: &Planned, application: String) -> Resul
         time_field: options.get("time").filter(|it| *it != "_time").cloned(),
         keep_ms: options.get("keep").map(|it| interval_ms(it)).transpose()?,
         output: format.map(|format| OutputSchema { format, id: 0 }),
+        revision: 0,
+        replacement: None,
     })
 }
 

@@ -28,8 +28,10 @@ pub async fn drop(
             .with_hint(format!("use DROP {}", actual.to_uppercase())));
     }
     if let Some(view) = &definition.view {
-        let reads =
-            |other: &View| other.tables.values().any(|table| table.topic == definition.topic);
+        let reads = |other: &View| {
+            let next = other.replacement.iter().flat_map(|it| it.view.tables.values());
+            other.tables.values().chain(next).any(|table| table.topic == definition.topic)
+        };
         if let Some((reader, other)) =
             definitions.iter().find(|(_, it)| it.view.as_ref().is_some_and(reads))
         {
@@ -50,12 +52,27 @@ pub async fn drop(
             }
             return Err(error);
         }
-        delete_topics(context, &definition.topic, view).await?;
-        for (key, _) in Statuses::read(context).await?.of(&view.application).collect::<Vec<_>>() {
-            status::write(context, key, None).await?;
+        if let Some(replacement) = &view.replacement {
+            delete_application(context, &replacement.view).await?;
         }
+        delete_topics(context, Some(definition.topic.as_str()), view).await?;
+        delete_statuses(context, view).await?;
     }
     definitions::write(context, name, None).await
+}
+
+/// Deletes all that belongs to one query of a view, but not the view's topic.
+pub(super) async fn delete_application(context: &StatementContext, view: &View) -> Result<()> {
+    delete_group(context, view).await?;
+    delete_topics(context, None, view).await?;
+    delete_statuses(context, view).await
+}
+
+async fn delete_statuses(context: &StatementContext, view: &View) -> Result<()> {
+    for (key, _) in Statuses::read(context).await?.of(&view.application).collect::<Vec<_>>() {
+        status::write(context, key, None).await?;
+    }
+    Ok(())
 }
 
 /// Deletes the group once the runners have left it.
@@ -74,12 +91,16 @@ async fn delete_group(context: &StatementContext, view: &View) -> Result<()> {
     }
 }
 
-async fn delete_topics(context: &StatementContext, output: &str, view: &View) -> Result<()> {
+async fn delete_topics(
+    context: &StatementContext,
+    output: Option<&str>,
+    view: &View,
+) -> Result<()> {
     let prefix = format!("{}-", view.application);
     let topics = context.admin().list_topics(false).await?.into_iter().filter(|topic| {
         // A topic that was recreated under the view's name is not the view's.
-        let is_output = topic.name.as_str() == output
-            && view.topic_ids.get(output) == Some(&topic.id.to_string());
+        let is_output = Some(topic.name.as_str()) == output
+            && view.topic_ids.get(topic.name.as_str()) == Some(&topic.id.to_string());
         is_output || topic.name.as_str().starts_with(&prefix)
     });
     let topics: Vec<TopicName> = topics.map(|topic| topic.name).collect();

@@ -26,7 +26,7 @@ impl Operation {
 
     fn denied(self, resource: &str) -> SqlError {
         ErrorKind::Denied
-            .error(format!("dropping the view needs {self:?} on {resource}"))
+            .error(format!("dropping or replacing the view needs {self:?} on {resource}"))
             .with_hint("the view has not been changed")
     }
 }

@@ -27,11 +27,16 @@ const START_TIMEOUT_MS: i64 = 30_000;
 
 /// The topics that a view consumes with its group, each after the ones that feed it.
 fn consumed_topics(view: &View) -> Vec<&str> {
+    let repartition_topics = view.repartition_topics.iter().map(String::as_str);
+    consumed_inputs(view).into_iter().chain(repartition_topics).collect()
+}
+
+/// The input topics that a view consumes with its group.
+pub(crate) fn consumed_inputs(view: &View) -> BTreeSet<&str> {
     // A stream reads its lookup tables without a group.
     let inputs =
         view.tables.values().filter(|it| view.is_materialized || it.rows == RowSource::Records);
-    let inputs: BTreeSet<&str> = inputs.map(|table| table.topic.as_str()).collect();
-    inputs.into_iter().chain(view.repartition_topics.iter().map(String::as_str)).collect()
+    inputs.map(|table| table.topic.as_str()).collect()
 }
 
 /// The parts of `ranges` that the view has not committed.
@@ -152,11 +157,13 @@ impl ViewRow<'_> {
     fn state(&self) -> &'static str {
         match &self.runners[..] {
             _ if self.view.is_dropped => "dropping",
+            _ if self.view.replacement.as_ref().is_some_and(|it| it.is_publishing) => "replacing",
             [] => "no server",
             runners if runners.iter().any(|it| it.error.is_some()) => "failed",
             runners if runners.iter().all(|it| it.is_waiting) => "waiting",
             _ if self.late.max(self.bad_records) > Some(0) => "incomplete",
             _ if self.lag >= Some(LAG_MAX) => "lagging",
+            _ if self.view.replacement.is_some() => "replacing",
             _ => "running",
         }
     }
@@ -198,6 +205,15 @@ pub(crate) async fn wait_for_inputs(
         add_with_inputs(definitions, &table.topic, &mut seen, &mut order);
     }
     wait_in_order(context, order).await
+}
+
+/// Like [`wait_for`], for only `view`, which need not be the current query of `name`.
+pub(crate) async fn wait_until_caught_up(
+    context: &StatementContext,
+    name: &str,
+    view: &View,
+) -> Result<()> {
+    wait_in_order(context, vec![(name, view)]).await
 }
 
 async fn wait_in_order(context: &StatementContext, order: Vec<(&str, &View)>) -> Result<()> {

@@ -47,7 +47,12 @@ async fn problems(context: &StatementContext, view: &View, statuses: &Statuses) 
     let runners = statuses.live(application, now_ms);
     let mut problems = Vec::new();
 
-    if let Some(error) = runners.iter().find_map(|status| status.error.as_ref()) {
+    if view.replacement.as_ref().is_some_and(|it| it.is_publishing) {
+        problems.push(
+            "is paused until CREATE OR REPLACE ends: run that again if it was interrupted"
+                .to_owned(),
+        );
+    } else if let Some(error) = runners.iter().find_map(|status| status.error.as_ref()) {
         problems.push(format!("has failed, so its rows are out of date: {error}"));
     } else if runners.is_empty() {
         problems.push("may be out of date: no `keld sql --serve` process runs it".to_owned());

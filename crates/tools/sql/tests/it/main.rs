@@ -142,6 +142,11 @@ fn views_continue_after_later_events() {
 }
 
 #[test]
+fn views_are_replaced_without_a_gap() {
+    run(&keld(), &["test_replace"], &[]);
+}
+
+#[test]
 fn top_rows_aggregates_and_joins_equal_their_queries() {
     run(&keld(), &["test_view_operators"], &[]);
 }

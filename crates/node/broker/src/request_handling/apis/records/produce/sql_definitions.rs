@@ -28,14 +28,16 @@ pub(super) fn authorize(
 
     if let Some(Resources { topic, view: Some(view) }) = &resources {
         // With another view's application ID, it would use and delete that view's state.
-        if *topic != name || !sql::is_application_of(&view.application, &name) {
+        let is_own = view.queries().all(|it| sql::is_application_of(&it.application, &name));
+        if *topic != name || !is_own {
             return Err(ErrorCode::INVALID_RECORD);
         }
         if view.is_dropped {
             return require(AclOperation::Delete, &name);
         }
         require(AclOperation::Write, &name)?;
-        return view.tables.values().try_for_each(|it| require(AclOperation::Read, &it.topic));
+        let mut inputs = view.queries().flat_map(|it| it.tables.values());
+        return inputs.try_for_each(|it| require(AclOperation::Read, &it.topic));
     }
 
     // Any other record would stop the view that has its name.
