@@ -70,6 +70,8 @@ pub(crate) struct Compiled {
     /// The expressions that give the state its meaning, of which the layout has only the types.
     pub(crate) state_expressions: Vec<String>,
     pub(crate) has_windows: bool,
+    /// The most event time for which windows and joins hold a row, besides the grace period.
+    pub(crate) hold_ms: i64,
     /// The records that the view has before any input.
     pub(crate) initial: Vec<OutputRecord>,
     pub(crate) lookup_metrics: Arc<LookupMetrics>,
@@ -95,6 +97,7 @@ struct Compiler<'t, 's> {
     stages: Vec<String>,
     layout: String,
     has_windows: bool,
+    hold_ms: i64,
     lookup_metrics: Arc<LookupMetrics>,
     notices: Vec<String>,
 }
@@ -127,6 +130,7 @@ pub(crate) fn compile(
         stages: Vec::new(),
         layout: version(view).0.to_owned(),
         has_windows: false,
+        hold_ms: 0,
         lookup_metrics: Arc::default(),
         notices: Vec::new(),
     };
@@ -156,7 +160,8 @@ pub(crate) fn compile(
         }
     };
     records.to(topic);
-    let Compiler { stages, layout, has_windows, lookup_metrics, notices, topics, .. } = compiler;
+    let Compiler { stages, layout, has_windows, hold_ms, lookup_metrics, notices, topics, .. } =
+        compiler;
     drop(topics);
     if has_windows {
         topology.chain_windows();
@@ -169,6 +174,7 @@ pub(crate) fn compile(
         layout,
         state_expressions: prepare::state_expressions(&plan, false),
         has_windows,
+        hold_ms,
         initial,
         lookup_metrics,
         notices,

@@ -14,9 +14,11 @@ use tokio::task::JoinHandle;
 
 use crate::statements::APPLICATION_PREFIX;
 use owner_acls::OwnerAcls;
+use suspension::InputWatcher;
 use view_task::{Job, StopReason, ViewTask};
 
 mod owner_acls;
+mod suspension;
 mod view_task;
 
 /// How long one Fetch request waits for a new definition.
@@ -39,6 +41,8 @@ pub struct RunnerSettings {
     pub threads: usize,
     /// The time after which other runners take over the tasks of an unresponsive one.
     pub failover_timeout: Duration,
+    /// The time without input after which a view is stopped until its next record, if at all.
+    pub suspend_after: Option<Duration>,
 }
 
 /// Runs all views of a cluster with the credentials of its client.
@@ -50,6 +54,7 @@ pub struct Runner {
     /// The connections on which all views check their topics and write their status.
     monitoring: Arc<StatementContext>,
     owner_acls: OwnerAcls,
+    inputs: InputWatcher,
 }
 
 /// The running views by application ID. Sending or dropping the sender stops a view.
@@ -61,6 +66,7 @@ impl Runner {
         Arc::new(Self {
             monitoring: StatementContext::new(&client, Settings::default()),
             owner_acls: OwnerAcls::default(),
+            inputs: InputWatcher::default(),
             engine,
             client,
             settings,
@@ -72,6 +78,7 @@ impl Runner {
         let mut running = Running::new();
         tokio::select! {
             () = self.follow(&mut running) => {}
+            () = self.inputs.run(&self.monitoring) => {}
             () = shutdown => {}
         }
         tokio::select! {

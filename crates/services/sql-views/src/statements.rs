@@ -20,7 +20,7 @@ mod warnings;
 
 pub use create::create;
 pub use drop::drop;
-pub(crate) use progress::wait_for_inputs;
+pub(crate) use progress::{consumed_inputs, unprocessed, wait_for_inputs, wait_until_caught_up};
 pub use progress::{show_views, wait_for};
 pub use warnings::warn_about_views;
 

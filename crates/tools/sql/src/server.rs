@@ -70,6 +70,8 @@ pub(crate) async fn run(
         state_directory,
         threads: options.threads.into(),
         failover_timeout: Duration::from_secs(options.failover_timeout.into()),
+        suspend_after: Some(Duration::from_secs(options.suspend_after.into()))
+            .filter(|it| !it.is_zero()),
     };
     Runner::new(engine, client, settings).run(shutdown).await;
     Ok(())

@@ -80,6 +80,9 @@ pub struct ServeArgs {
     /// Seconds after which other servers take over the views of an unresponsive one.
     #[arg(long, value_name = "SECONDS", default_value_t = 15, requires = "serve", value_parser = clap::value_parser!(u16).range(1..))]
     pub failover_timeout: u16,
+    /// Seconds without input after which a view is stopped until its next record; 0 means never.
+    #[arg(long, value_name = "SECONDS", default_value_t = 0, requires = "serve")]
+    pub suspend_after: u32,
 }
 
 /// The format of query results.

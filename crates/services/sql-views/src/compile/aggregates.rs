@@ -92,6 +92,7 @@ impl<'t> Compiler<'t, '_> {
             state.clone().map(|state| ((), calls.close(&window.key, state)))
         });
         self.has_windows = true;
+        self.hold_ms += size_ms;
 
         let mut flow = Flow::of_changes(rows, codec, schema, false);
         flow.delay_ms = delay_ms + size_ms;

@@ -113,6 +113,7 @@ impl<'t> Compiler<'t, '_> {
 
         let mut flow = Flow::of_changes(rows, codec, schema, false);
         flow.delay_ms = delay_ms + distance_ms + 1;
+        self.hold_ms += flow.delay_ms;
         flow.roles[left_time] = TimeRole::RecordTime;
         if !is_outer {
             flow.roles[columns + right_time] = TimeRole::RecordTime;

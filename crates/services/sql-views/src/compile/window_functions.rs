@@ -152,6 +152,7 @@ impl<'t> Compiler<'t, '_> {
         let delay_ms = input.delay_ms + 1;
         let events = encoder.attach(input).repartition(&name);
         self.has_windows = true;
+        self.hold_ms += gap_ms.unwrap_or(0);
 
         let mut roles = vec![TimeRole::None; codec.columns.len()];
         let rows = if let Some(gap_ms) = gap_ms {

@@ -12,6 +12,7 @@ use keld_transport::timer;
 use tokio::sync::watch;
 
 use super::Runner;
+use super::suspension::{Activity, IdleCheck, InputEnds, SUSPENSION_MAX, skip_watermarks};
 use crate::compile::{Compiled, compile, version};
 use crate::operators::lookup::LookupMetrics;
 use crate::statements::wait_for_inputs;
@@ -30,6 +31,9 @@ const NO_TIMESTAMP_LIMIT: Duration = Duration::from_secs(10_000 * 365 * 86_400);
 /// The time in a field becomes a record timestamp, which brokers reject from one hour ahead.
 const FIELD_AHEAD_MAX: Duration = Duration::from_secs(50 * 60);
 
+/// A view with more state is not suspended, because loading it again would delay its next record.
+const SUSPENDED_BYTES_MAX: u64 = 64 << 20;
+
 /// Why a runner stops a view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StopReason {
@@ -38,11 +42,13 @@ pub(super) enum StopReason {
 }
 
 /// How a run of the view ended, if it did not fail.
-#[derive(Clone, Copy)]
 enum RunEnd {
     Stopped,
     /// An input has more partitions, which the next run reads.
     InputGrew,
+    /// The view has nothing to do while its inputs end here. The number is that of the bad
+    /// records in its lookup tables.
+    Idle(InputEnds, u64),
 }
 
 /// One query of a view. Its task is restarted when any of this changes.
@@ -73,6 +79,10 @@ fn application_error(error: ApplicationError) -> SqlError {
     ErrorKind::Cluster.error(error.to_string())
 }
 
+fn state_bytes(application: &Application, lookups: &LookupMetrics) -> u64 {
+    application.state_bytes() as u64 + lookups.bytes.load(Ordering::Relaxed)
+}
+
 impl ViewTask {
     pub(super) fn new(runner: Arc<Runner>, job: Job, stop: watch::Receiver<StopReason>) -> Self {
         let Job { name, topic, view, owner } = job;
@@ -82,14 +92,22 @@ impl ViewTask {
     }
 
     pub(super) async fn run(self) {
-        let context = StatementContext::new(&self.runner.client, SessionSettings::default());
         let mut stop = self.stop.clone();
         // The counts of this runner's earlier runs.
         let mut counted = Status::default();
+        let mut activity = Activity::default();
         loop {
-            let error = match self.run_once(&context, &mut counted).await {
+            let error = match self.run_once(&mut counted, &mut activity).await {
                 Ok(RunEnd::Stopped) => break,
                 Ok(RunEnd::InputGrew) => continue,
+                Ok(RunEnd::Idle(ends, bad_lookup_records)) => {
+                    let status = Status { bad_lookup_records, ..counted.clone() };
+                    tokio::select! {
+                        biased;
+                        _ = stop.changed() => break,
+                        () = self.suspend(ends, &status) => continue,
+                    }
+                }
                 Err(error) => error,
             };
             tracing::warn!(view = self.name, %error, "the view has failed and will be restarted");
@@ -99,7 +117,7 @@ impl ViewTask {
             )
             .await;
             tokio::select! {
-                () = timer::sleep(&*context.client().env().clock, RESTART_BACKOFF) => {}
+                () = timer::sleep(&*self.runner.client.env().clock, RESTART_BACKOFF) => {}
                 _ = stop.changed() => break,
             }
         }
@@ -109,11 +127,9 @@ impl ViewTask {
         self.write_status(&self.runner.monitoring, is_kept.then_some(&counted)).await;
     }
 
-    async fn run_once(
-        &self,
-        context: &Arc<StatementContext>,
-        counted: &mut Status,
-    ) -> Result<RunEnd> {
+    async fn run_once(&self, counted: &mut Status, activity: &mut Activity) -> Result<RunEnd> {
+        // Its connections close with the run.
+        let context = &StatementContext::new(&self.runner.client, SessionSettings::default());
         let mut stop = self.stop.clone();
         self.check_topics(&self.runner.monitoring).await?;
         self.check_owner().await?;
@@ -145,8 +161,8 @@ impl ViewTask {
             ));
         }
 
-        let (starting, lookups) = {
-            let Compiled { topology, layout, has_windows, lookup_metrics, .. } =
+        let (starting, lookups, hold_ms) = {
+            let Compiled { topology, layout, has_windows, hold_ms, lookup_metrics, .. } =
                 compile(&planned, &self.view, &self.topic, context)?;
             if layout != self.view.layout {
                 return Err(ErrorKind::Unsupported.error(
@@ -154,7 +170,8 @@ impl ViewTask {
                      that created the view, or drop it and create it again",
                 ));
             }
-            (Application::start_async(topology, self.settings(has_windows)?), lookup_metrics)
+            let starting = Application::start_async(topology, self.settings(has_windows)?);
+            (starting, lookup_metrics, has_windows.then_some(hold_ms))
         };
         let application = starting.await.map_err(application_error)?;
         tracing::info!(view = self.name, "started a view");
@@ -167,6 +184,9 @@ impl ViewTask {
                 ended => ended.map(|()| RunEnd::Stopped).map_err(application_error),
             },
             error = self.monitor(&self.runner.monitoring, &application, &lookups, counted) => Err(error),
+            ends = self.await_idle(&application, &lookups, hold_ms, activity) => {
+                Ok(RunEnd::Idle(ends, lookups.bad_records.load(Ordering::Relaxed)))
+            }
             _ = stop.changed() => Ok(RunEnd::Stopped),
         };
 
@@ -179,6 +199,59 @@ impl ViewTask {
             tracing::warn!(view = self.name, %error, "the view did not stop cleanly");
         }
         ended
+    }
+
+    /// Returns the ends of the inputs when the view can be suspended, which may be never.
+    async fn await_idle(
+        &self,
+        application: &Application,
+        lookups: &LookupMetrics,
+        hold_ms: Option<i64>,
+        activity: &mut Activity,
+    ) -> InputEnds {
+        // Rows that expire change the view without any input.
+        let expires = self.view.is_materialized && self.view.keep_ms.is_some();
+        let Some(quiet_min) = self.runner.settings.suspend_after.filter(|_| !expires) else {
+            return std::future::pending().await;
+        };
+
+        let check = IdleCheck {
+            context: &self.runner.monitoring,
+            name: &self.name,
+            view: &self.view,
+            quiet_min,
+            hold_ms,
+            field_ahead_max: FIELD_AHEAD_MAX,
+        };
+        loop {
+            let ends = check.wait(application, activity).await;
+            if state_bytes(application, lookups) <= SUSPENDED_BYTES_MAX {
+                return ends;
+            }
+        }
+    }
+
+    /// Keeps the status of the stopped view alive, and returns when the view must run again.
+    async fn suspend(&self, ends: InputEnds, status: &Status) {
+        let context = &self.runner.monitoring;
+        if let Err(error) = skip_watermarks(context, &self.view).await {
+            tracing::info!(view = self.name, %error, "cannot suspend an idle view");
+            return;
+        }
+        tracing::info!(view = self.name, "suspended an idle view");
+
+        let clock = &*context.client().env().clock;
+        let deadline = clock.monotonic() + SUSPENSION_MAX;
+        let mut changed = self.runner.inputs.changed(ends);
+        while clock.monotonic() < deadline && self.check_owner().await.is_ok() {
+            self.report(context, status).await;
+            if timer::until(clock, clock.monotonic() + HEARTBEAT_INTERVAL, &mut changed)
+                .await
+                .is_ok()
+            {
+                return;
+            }
+        }
     }
 
     fn settings(&self, has_windows: bool) -> Result<Settings> {
@@ -216,8 +289,7 @@ impl ViewTask {
             let counts = application.counts();
             let status = Status {
                 watermark_ms: application.watermark(),
-                state_bytes: application.state_bytes() as u64
-                    + lookups.bytes.load(Ordering::Relaxed),
+                state_bytes: state_bytes(application, lookups),
                 late: counted.late + counts.late,
                 bad_records: counted.bad_records + counts.dead,
                 bad_lookup_records: lookups.bad_records.load(Ordering::Relaxed),

@@ -55,9 +55,9 @@ pub(super) async fn check(context: &StatementContext, output: &str, view: &View)
     };
     let version = DescribeGroupsRequest::LATEST_STABLE_VERSION;
     for found in client.call_broker(coordinator, request, version, timeout).await?.groups {
-        let has_members = found.error_code == ErrorCode::NONE && !found.members.is_empty();
+        let exists = found.error_code == ErrorCode::NONE && found.group_state.as_str() != "Dead";
         if found.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED
-            || has_members && !Operation::Delete.is_in(found.authorized_operations)
+            || exists && !Operation::Delete.is_in(found.authorized_operations)
         {
             return Err(Operation::Delete.denied(&format!("group {group}")));
         }

@@ -40,7 +40,7 @@ pub(crate) fn consumed_inputs(view: &View) -> BTreeSet<&str> {
 }
 
 /// The parts of `ranges` that the view has not committed.
-async fn unprocessed(
+pub(crate) async fn unprocessed(
     context: &StatementContext,
     view: &View,
     ranges: &[OffsetRange],

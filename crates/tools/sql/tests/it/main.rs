@@ -147,6 +147,11 @@ fn views_are_replaced_without_a_gap() {
 }
 
 #[test]
+fn idle_views_are_suspended_and_resume() {
+    run(&keld(), &["test_idle_views"], &[]);
+}
+
+#[test]
 fn top_rows_aggregates_and_joins_equal_their_queries() {
     run(&keld(), &["test_view_operators"], &[]);
 }
