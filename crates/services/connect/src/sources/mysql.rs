@@ -13,6 +13,7 @@ mod catalog;
 mod checkpoint;
 mod connection;
 mod handshake;
+mod key_ranges;
 mod packets;
 pub(crate) mod preflight;
 mod snapshot;
@@ -79,6 +80,12 @@ const KIND: Kind = Kind {
             about: "the prefix of the topics, which are named PREFIX.DATABASE.TABLE; if empty, the pipe's name",
         },
         commit_order::TRANSACTIONS,
+        Setting {
+            name: "snapshot.rows",
+            default: Some("0"),
+            form: SettingType::Number(0, 1_000_000_000),
+            about: "how many rows of a table whose key is one integer column a snapshot reads before it stores its progress and streams changes; 0 reads each table whole",
+        },
         Setting {
             name: "server.id",
             default: Some("0"),
@@ -271,6 +278,9 @@ impl<'a> Session<'a> {
         warnings.extend(self.server_warnings.iter().cloned());
         for (table, reason) in &capture.tables.pending {
             match capture.catalog.get(table) {
+                Some(Ok(_)) if capture.tables.cursors.contains_key(table) => {
+                    warnings.push(format!("{} is being read in parts", name(table)));
+                }
                 Some(Ok(_)) => {
                     warnings.push(format!("{} is being read again: {reason}", name(table)))
                 }

@@ -85,11 +85,15 @@ pub struct TableStates {
     pub pending: BTreeMap<String, String>,
     /// A column in which an invalid date was replaced since the table's last snapshot.
     pub invalid_dates: BTreeMap<String, String>,
+    /// The first unread key of each pending table whose snapshot is read in parts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cursors: BTreeMap<String, String>,
 }
 
 impl TableStates {
     /// Asks for a new snapshot of `table`, unless it has yet to get its first.
     pub fn request_snapshot(&mut self, table: &str, reason: &str) {
+        self.cursors.remove(table);
         if self.topics.contains_key(table) && !self.pending.contains_key(table) {
             self.pending.insert(table.to_owned(), reason.to_owned());
         }
@@ -97,6 +101,7 @@ impl TableStates {
 
     /// Asks for a new snapshot of every table.
     pub fn request_all(&mut self, reason: &str) {
+        self.cursors.clear();
         self.pending = self.topics.keys().map(|table| (table.clone(), reason.to_owned())).collect();
     }
 

@@ -194,10 +194,16 @@ impl<'a> Checkpoint<'a> {
         is_repeated
     }
 
+    /// Whether a repeated snapshot of `topic` has begun and not ended.
+    pub(super) fn is_snapshot_open(&self, topic: &str) -> bool {
+        self.descriptions.get(topic).is_some_and(|description| description.is_snapshot_open)
+    }
+
     /// Marks the next record of `topic` as the last of its snapshot.
     pub(super) fn end_snapshot(&mut self, (table, topic): (&str, &str)) {
         self.update(topic, |description| description.is_snapshot_open = false);
         self.capture.tables.pending.remove(table);
+        self.capture.tables.cursors.remove(table);
     }
 
     /// Responds to the request `id` of `keld pipe resync`, unless it has a response.

@@ -2,13 +2,15 @@
 //!
 //! The tables are locked only while a consistent read begins and the position is read. The source
 //! streams up to that position, and then reads the rows, so each change is either in the snapshot
-//! or after it.
+//! or after it. With `source.snapshot.rows`, each consistent read takes one range of a table's keys.
+//! Changes of unread rows are streamed too, which is harmless because they have whole rows.
 
 use std::time::Duration;
 
 use keld_pipes::mysql::{ColumnDefinition, GtidSet, SnapshotRows, quoted_name};
 
 use super::connection::MySqlConnection;
+use super::key_ranges::next_range;
 use super::packets::MySqlError;
 use super::{BYTES_MAX, Session};
 
@@ -137,14 +139,21 @@ impl Session<'_> {
             return Ok(());
         };
         let list: Vec<String> = columns.iter().map(ColumnDefinition::select_expression).collect();
-        reader.query(&format!("SELECT {} FROM {name}", list.join(", "))).await?;
+        let cursor =
+            self.checkpoint.capture.tables.cursors.get(table).and_then(|it| it.parse().ok());
+        let rows_max = self.checkpoint.ctx.options.number("snapshot.rows");
+        let range = next_range(reader, (name.as_str(), &columns[..]), cursor, rows_max).await?;
+        reader.query(&format!("SELECT {} FROM {name} {}", list.join(", "), range.clause)).await?;
 
         let checkpoint = &mut self.checkpoint;
         let topic = checkpoint.topic(table);
         let names = (table, topic.as_str());
         let now_ms = checkpoint.capture.later_time_ms(checkpoint.ctx.place.env.clock.wall_ms());
         let portable = columns.iter().map(ColumnDefinition::portable).collect();
-        let is_repeated = checkpoint.begin_snapshot(names, portable, now_ms);
+        let is_repeated = match range.is_continued {
+            true => checkpoint.is_snapshot_open(&topic),
+            false => checkpoint.begin_snapshot(names, portable, now_ms),
+        };
         let mut rows = SnapshotRows::new(&checkpoint.capture.envelope, names, &columns, now_ms);
 
         let mut items = Vec::new();
@@ -160,14 +169,20 @@ impl Session<'_> {
         }
 
         // Only the last record of a repeated snapshot says that it is complete.
-        if is_repeated {
+        if is_repeated && range.next.is_none() {
             let last = items.pop().unwrap_or_else(|| rows.empty());
             checkpoint.write_rows(std::mem::replace(&mut items, vec![last])).await?;
         }
         let invalid_dates = &mut checkpoint.capture.tables.invalid_dates;
-        invalid_dates.remove(table);
+        if !range.is_continued {
+            invalid_dates.remove(table);
+        }
         invalid_dates.extend(rows.invalid_date.map(|column| (table.to_owned(), column)));
-        checkpoint.end_snapshot(names);
+        if let Some(next) = range.next {
+            checkpoint.capture.tables.cursors.insert(table.to_owned(), next);
+        } else {
+            checkpoint.end_snapshot(names);
+        }
         checkpoint.capture.later_time_ms(now_ms);
         checkpoint.write_rows(items).await
     }

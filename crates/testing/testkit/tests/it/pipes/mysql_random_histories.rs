@@ -116,7 +116,8 @@ pub(super) fn run_history(random: &mut Random) {
     for table in TABLES {
         test.keld(&["topic", "create", &format!("db.shop.{table}"), "--partitions", "3"]);
     }
-    test.follow(&["source.transactions=true"]);
+    let part_rows = format!("source.snapshot.rows={}", [0, 5][random.below(2)]);
+    test.follow(&["source.transactions=true", &part_rows]);
     for table in TABLES {
         test.await_changes(table, 1);
     }

@@ -1,7 +1,7 @@
 //! Every column type has the same value in a snapshot and in the binlog, and reaches the sinks.
 
 use super::create;
-use super::mysql_fixture::{Fixture, Flavor, eventually};
+use super::mysql_fixture::{Change, Fixture, Flavor, eventually};
 use super::postgres_fixture::Database;
 use super::postgres_to_iceberg::read_tables;
 use serde_json::Value;
@@ -171,8 +171,10 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
          SELECT n, concat(IF(n % 2, 'a', 'B'), n % 7), unhex(hex(n + 4096)) FROM s",
     );
     test.keld(&["topic", "create", "db.shop.orders", "--partitions", "3"]);
-    test.follow(&["source.transactions=true"]);
-    test.await_changes("orders", 3);
+    test.follow(&["source.transactions=true", "source.snapshot.rows=2"]);
+    let rows = test.await_changes("orders", 3);
+    let read_at = |row: &Change| row.value["ts_ms"].as_i64();
+    assert_ne!(rows.iter().map(read_at).min(), rows.iter().map(read_at).max(), "two parts");
     test.await_changes("names", 600);
 
     let sink = copy.sink_settings("postgres");
@@ -205,6 +207,13 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
     await_copy("id, total, big, at, took, raw", &format!("4|4.50|{same}\n5|3.50|{same}\n"));
     test.server.sql("ALTER TABLE orders ADD n int DEFAULT 7; DELETE FROM orders WHERE id = 4");
     await_copy("id, n", "5|7\n");
+
+    // A repeated snapshot of two parts keeps the rows of both.
+    test.server.sql("SET sql_log_bin = 0; INSERT INTO orders (id) VALUES (6), (7)");
+    test.keld(&["pipe", "resync", "orders"]);
+    await_copy("id", "5\n6\n7\n");
+    test.server.sql("DELETE FROM orders WHERE id > 5");
+    await_copy("id", "5\n");
     check_verify(&test, &copy);
 
     eventually("Iceberg has the rows", || {
