@@ -1,6 +1,7 @@
 """Compares results with PostgreSQL's on the same rows."""
 
 import os
+import signal
 import subprocess
 import tempfile
 import unittest
@@ -37,21 +38,23 @@ ORDERS = [
 ]
 
 
-def start_postgres(test_class):
-    """Starts PostgreSQL on a Unix socket, and returns a connection. It refuses to run as root."""
+def start_postgres(test_class, host="", port="5432"):
+    """Starts PostgreSQL on a Unix socket and `host`, and returns a connection. It refuses to run as root."""
     directory = test_class.enterClassContext(tempfile.TemporaryDirectory())
     os.chmod(directory, 0o777)
     options = {"user": "postgres" if os.geteuid() == 0 else None, "cwd": directory}
     programs = Path(os.environ["PSQL"]).parent
     initdb = [programs / "initdb", "-D", "data", "-U", "oracle", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync"]
     subprocess.run(initdb, check=True, capture_output=True, timeout=TIMEOUT_S, **options)
-    postgres = [programs / "postgres", "-D", "data", "-k", directory, "-h", "", "-c", "timezone=UTC", "-c", "jit=off"]
+    postgres = [programs / "postgres", "-D", "data", "-k", directory, "-h", host, "-p", port]
+    postgres += ["-c", "timezone=UTC", "-c", "jit=off"]
     process = test_class.enterClassContext(subprocess.Popen(postgres, stderr=subprocess.DEVNULL, **options))
-    test_class.addClassCleanup(process.terminate)
-    is_ready = [programs / "pg_isready", "-q", "-h", directory]
+    # SIGTERM would wait for the connections of pipes.
+    test_class.addClassCleanup(process.send_signal, signal.SIGINT)
+    is_ready = [programs / "pg_isready", "-q", "-h", directory, "-p", port]
     eventually("PostgreSQL", lambda: subprocess.run(is_ready, check=False).returncode == 0)
     return test_class.enterClassContext(
-        psycopg.connect(host=directory, user="oracle", dbname="postgres", autocommit=True)
+        psycopg.connect(host=directory, port=port, user="oracle", dbname="postgres", autocommit=True)
     )
 
 

@@ -70,7 +70,8 @@ def run_keld(*arguments, text=""):
 def keld(*arguments, text=""):
     done = run_keld(*arguments, text=text)
     assert done.returncode == 0, done.stderr
-    return done.stdout.splitlines()
+    # `splitlines` would also split at U+0085, which stands for a byte in Avro.
+    return [line for line in done.stdout.split("\n") if line]
 
 
 def printed(topic, *arguments):
@@ -298,6 +299,12 @@ class Readers(unittest.TestCase):
         expected = [{"n": 7}] * 4
         self.assertEqual(objects("select * from stale"), expected)
         self.assertEqual([record["value"] for record in fetch("stale", "avro")[1]], expected)
+        self.assertEqual([json.loads(line) for line in printed("stale", "--value-format", "auto")], expected)
+        self.assertEqual([json.loads(line) for line in printed("stale", "--where", ".n = 7")], expected)
+
+        keld("pipe", "create", "stale_piped", "-cfrom=stale", "-cto=stale_piped", "-cstep.1=compute .n = .n")
+        eventually("the pipe's topic", lambda: "stale_piped" in topics())
+        self.assertEqual([json.loads(record.value()) for record in consume("stale_piped", 4)], expected)
 
     def test_formats_can_be_annotations_for_the_broker_and_for_clients(self):
         schema = {"type": "object", "properties": {"day": {"type": "string", "format": "date"}}}

@@ -145,3 +145,25 @@ fn deep_nesting_is_an_error_and_not_a_stack_overflow() {
     assert!(nested.descriptor().is_err());
     assert_eq!(nested.read(&[0], &[]).unwrap().to_text(), "{}");
 }
+
+#[test]
+fn typed_values_print_as_the_standard_mapping_does() {
+    let schema = parse(
+        r#"syntax = "proto3"; import "google/protobuf/timestamp.proto";
+        import "google/protobuf/duration.proto"; import "google/protobuf/wrappers.proto";
+        message M { enum E { A = 0; B = 1; }
+            int64 wide = 1; uint64 unsigned = 2; float single = 3; double infinite = 4; int32 zero = 5;
+            optional int32 unset = 6; repeated E symbols = 7; map<int32, sint64> counts = 8; M inner = 9;
+            google.protobuf.Timestamp at = 10; google.protobuf.Duration took = 11;
+            google.protobuf.Int64Value wrapped = 12; }"#,
+    );
+    let value = r#"{"wide":-1,"unsigned":18446744073709551615,"single":0.1,"infinite":"-Infinity",
+        "symbols":["B",7],"counts":{"9":1,"10":2},"inner":{"unset":0},
+        "at":"1969-12-31T23:59:59.120Z","took":"1.5s","wrapped":"0"}"#;
+    let bytes = schema.write(&Json::parse(value).unwrap()).unwrap();
+
+    let typed = schema.decode(&[0], &bytes).unwrap().to_json(|_| None);
+    assert_eq!(typed.sorted().to_text(), schema.read_standard(&[0], &bytes).unwrap().to_text());
+    assert_eq!(typed.get("counts").unwrap().to_text(), r#"{"10":"2","9":"1"}"#);
+    assert_eq!((typed.get("zero"), typed.get("unset")), (Some(&Json::from(0_i64)), None));
+}

@@ -66,6 +66,35 @@ fn every_reader_agrees_with_the_stock_deserializers() {
 }
 
 #[test]
+fn every_type_reaches_every_reader_and_sink() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let directory = directory.path().display().to_string();
+    let registry = format!("http://127.0.0.1:{}", free_port().expect("a port"));
+    let http = format!("127.0.0.1:{}", free_port().expect("a port"));
+    let options = NodeOptions::default()
+        .with("keld.registry.listeners", &registry)
+        .with("keld.pipes.enable", "true")
+        .with("keld.pipes.folders", &directory)
+        .with("keld.http.listeners", &http);
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+
+    let class_path = [
+        setup::java_schemas_driver().expect("classes"),
+        setup::avro_jars().expect("jars").join("*"),
+    ];
+    let class_path = std::env::join_paths(class_path).expect("a class path");
+    let variables = [
+        ("REGISTRY", registry),
+        ("REST_PROXY", format!("http://{http}")),
+        ("PIPES_DIRECTORY", directory),
+        ("SCHEMAS_CLASS_PATH", class_path.display().to_string()),
+        ("POSTGRES_PORT", free_port().expect("a port").to_string()),
+        psql(),
+    ];
+    run(&node, &["test_every_type"], &variables);
+}
+
+#[test]
 fn random_queries_and_tpch_give_duckdbs_results() {
     run(&keld(), &["test_duckdb"], &[]);
 }

@@ -1,0 +1,283 @@
+"""Writes every type in every format with stock serializers, and compares each reader with the stock deserializer."""
+
+import base64
+import datetime
+import decimal
+import http.server
+import json
+import os
+import subprocess
+import tempfile
+import threading
+import unittest
+import urllib.request
+import uuid
+from pathlib import Path
+
+import duckdb
+from confluent_kafka.serialization import MessageField, SerializationContext
+from every_type import EPOCH, Avro, JsonSchema, Protobuf
+from support import (
+    TIMEOUT_S,
+    Server,
+    consume,
+    create,
+    eventually,
+    flush,
+    output,
+    seeded,
+    send,
+    topics,
+)
+from test_dialect import start_postgres
+from test_readers import (
+    IN_HEADER,
+    REGISTRY,
+    REST_PROXY,
+    keld,
+    latin_1,
+    printed,
+    registry,
+)
+
+# The schema version of each record, and how it is written. Java writes Avro, with Apache Avro.
+WRITERS = [(1, "prefix"), (1, "java"), (1, "header"), (2, "header"), (2, "java"), (2, "prefix")]
+
+# All transforms but `convert`. The others may change only `spare`, `copy` and the key.
+STEPS = [
+    "filter .ok == true",
+    "compute .spare = 'secret'",
+    "mask .spare",
+    "rename .spare .gone",
+    "remove .gone",
+    "enrich {topic} by .id as .copy or fail",
+    "key .id",
+    "route {topic}_routed",
+]
+
+
+def parse(text):
+    return json.loads(text, parse_float=decimal.Decimal)
+
+
+def converted(stock, value, name, to_bytes):
+    """Converts a reader's `value` of the field `name` to the type of the stock deserializer's."""
+    unit = datetime.timedelta(milliseconds=1) if name.endswith("_ms") else datetime.timedelta(microseconds=1)
+    match stock, value:
+        case _, {"string": branch} if name == "union_set":
+            return branch
+        case dict() | list(), str():
+            return converted(stock, parse(value), name, to_bytes)
+        case dict(), dict():
+            return {key: converted(stock.get(key), item, key, to_bytes) for key, item in value.items()}
+        case datetime.datetime(), {"seconds": seconds, "nanos": nanos}:
+            return EPOCH + datetime.timedelta(seconds=seconds, microseconds=nanos // 1000)
+        case datetime.datetime(), int():
+            return (EPOCH + value * unit).replace(tzinfo=stock.tzinfo)
+        case datetime.datetime(), str():
+            return converted(stock, datetime.datetime.fromisoformat(value), name, to_bytes)
+        case datetime.datetime(), datetime.datetime() if not value.utcoffset():
+            return value.replace(tzinfo=stock.tzinfo)
+        case datetime.time(), int():
+            return (EPOCH + value * unit).time()
+        case datetime.date(), int():
+            return EPOCH.date() + datetime.timedelta(days=value)
+        case datetime.date(), str():
+            return datetime.date.fromisoformat(value)
+        case decimal.Decimal(), str():
+            return decimal.Decimal(int.from_bytes(to_bytes(value), signed=True)).scaleb(-2)
+        case bytes(), str():
+            return to_bytes(value)
+        case (int(), str()) | (float(), decimal.Decimal()) | (uuid.UUID(), str()):
+            return type(stock)(value)
+    return value
+
+
+class Receiver(http.server.BaseHTTPRequestHandler):
+    """Stands for a webhook and for OpenSearch, and keeps the documents in `server.received`."""
+
+    def do_POST(self):
+        lines = self.rfile.read(int(self.headers["content-length"])).splitlines()
+        is_bulk = "_bulk" in self.path
+        documents = [parse(line) for line in (lines[1::2] if is_bulk else lines)]
+        self.server.received.setdefault(self.path.split("/")[1], []).extend(documents)
+
+        body = json.dumps({"errors": False, "items": [{"index": {"status": 201}} for _ in documents]}).encode()
+        self.send_response(200)
+        self.send_header("content-length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
+
+
+def get(path, headers):
+    request = urllib.request.Request(REST_PROXY + path, headers=headers)
+    with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
+        return response.read()
+
+
+def finished_files(directory, pattern):
+    return [path for path in directory.rglob(pattern) if "_keld" not in path.parts]
+
+
+def json_lines(directory):
+    return [parse(line) for path in finished_files(directory, "*.jsonl") for line in path.read_bytes().split(b"\n")[:-1]]
+
+
+def parquet_rows(directory):
+    # A file that is still being written lacks the magic number at its end.
+    files = [str(path) for path in finished_files(directory, "*.parquet") if path.read_bytes()[4:].endswith(b"PAR1")]
+    if not files:
+        return []
+    table = duckdb.read_parquet(files, union_by_name=True)
+    # DuckDB needs another package to return a time zone.
+    columns = [
+        f'make_timestamp(epoch_us("{name}")) as "{name}"' if "TIME ZONE" in str(kind) else f'"{name}"'
+        for name, kind in zip(table.columns, table.types, strict=True)
+    ]
+    return [dict(zip(table.columns, row, strict=True)) for row in table.project(", ".join(columns)).fetchall()]
+
+
+class EveryType(unittest.TestCase):
+    maxDiff = None
+
+    @classmethod
+    def setUpClass(cls):
+        cls.postgres = start_postgres(cls, "127.0.0.1", os.environ["POSTGRES_PORT"])
+        cls.directory = Path(cls.enterClassContext(tempfile.TemporaryDirectory(dir=os.environ["PIPES_DIRECTORY"])))
+        cls.addClassCleanup(Server().close)
+
+        cls.receiver = cls.enterClassContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Receiver))
+        cls.receiver.received = {}
+        threading.Thread(target=cls.receiver.serve_forever, daemon=True).start()
+        cls.addClassCleanup(cls.receiver.shutdown)
+
+        command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", os.environ["SCHEMAS_CLASS_PATH"]]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        cls.java = cls.enterClassContext(subprocess.Popen([*command, "SchemasDriver", "plain"], text=True, **pipes))
+        cls.call_java(op="connect", registry=REGISTRY)
+
+    @classmethod
+    def call_java(cls, **command):
+        print(json.dumps(command), file=cls.java.stdin, flush=True)
+        answer = json.loads(cls.java.stdout.readline())
+        assert "error" not in answer, answer
+        return answer["ok"]
+
+    def test_every_reader_gives_the_stock_values(self):
+        random = seeded()
+        for form in (Avro, Protobuf, JsonSchema):
+            topic = f"every_{form.kind}"
+            stock, resolved = self.write(form, topic, random)
+            self.start_pipes(topic)
+            to_bytes = latin_1 if form is Avro else base64.b64decode
+            for reader, read in self.readers(form, topic).items():
+                with self.subTest(format=form.kind, reader=reader):
+                    is_sql = reader in ("query", "view")
+                    self.compare(read, resolved if is_sql else stock, base64.b64decode if is_sql else to_bytes)
+
+    def compare(self, read, expected, to_bytes):
+        def read_all():
+            # A table's directory keeps the files that compaction has replaced, so a row may come twice.
+            found = {int(value["id"]): value for value in read()}
+            return len(found) >= len(expected) and found
+
+        by_id = eventually("all records", read_all)
+        for stock in expected:
+            value = by_id[stock["id"]]
+            self.assertEqual({name: converted(stock[name], value.get(name), name, to_bytes) for name in stock}, stock)
+
+    def write(self, form, topic, random):
+        """Returns the records as their own schema version reads them, and as the last version does."""
+        create(topic)
+        stock = []
+        resolved = []
+        for version, writer in WRITERS:
+            schema = form(version)
+            value = schema.value(random)
+            headers = []
+            context = SerializationContext(topic, MessageField.VALUE, headers)
+            if writer == "java" and form is Avro:
+                command = {"format": "avro", "schema": schema.schema, "value": schema.for_java(value)}
+                data = bytes.fromhex(self.call_java(op="write", topic=topic, **command))
+            else:
+                data = schema.write(registry, value, IN_HEADER if writer == "header" else None, context)
+            send(topic, data, str(value["id"]), headers=headers)
+            stock.append(schema.read(registry, data, context))
+            resolved.append(form(2).read(registry, data, context))
+        flush()
+        return stock, resolved
+
+    def start_pipes(self, topic):
+        url = f"http://127.0.0.1:{self.receiver.server_port}"
+        folder = self.directory / topic
+        for name in ("file", "jsonl", "parquet", "table"):
+            (folder / name).mkdir(parents=True)
+        database = [f"sink.port={self.postgres.info.port}", "sink.user=oracle", "sink.database=postgres"]
+        objects = ["sink=objects", "sink.interval.ms=100"]
+        steps = [f"step.{number}={step.format(topic=topic)}" for number, step in enumerate(STEPS, 1)]
+        pipes = {
+            "steps": [f"to={topic}_unrouted", *steps],
+            "convert": [f"to={topic}_converted", f"step.1=convert {topic}-value"],
+            "file": ["sink=file", f"sink.folder={folder}/file"],
+            "http": ["sink=http", f"sink.url={url}/{topic}_http", "sink.format=ndjson"],
+            "opensearch": ["sink=opensearch", f"sink.url={url}/{topic}_opensearch"],
+            "jsonl": [*objects, f"sink.location={folder}/jsonl"],
+            "parquet": [*objects, f"sink.location={folder}/parquet", "sink.format=parquet"],
+            "table": ["sink=table", "sink.interval.ms=100", f"sink.location={folder}/table"],
+            "postgres": ["sink=postgres", *database, "sink.auto.create=true"],
+        }
+        for name, settings in pipes.items():
+            keld("pipe", "create", f"{topic}_{name}", *(f"-c{setting}" for setting in [f"from={topic}", *settings]))
+
+    def readers(self, form, topic):
+        """For each reader, a function that returns the records that it has read so far."""
+        folder = self.directory / topic
+
+        def written_to(name):
+            return [record.value() for record in consume(name, len(WRITERS))] if name in topics() else []
+
+        def converted_by_pipe():
+            context = SerializationContext(topic, MessageField.VALUE)
+            return [form(2).read(registry, data, context) for data in written_to(f"{topic}_converted")]
+
+        def in_postgres():
+            if self.postgres.execute("select to_regclass(%s)", [topic]).fetchone() == (None,):
+                return []
+            cursor = self.postgres.execute(f"table {topic}")
+            return [dict(zip((column.name for column in cursor.description), row, strict=True)) for row in cursor]
+
+        def query(statements):
+            return [parse(line) for line in output(statements, "--json").splitlines()]
+
+        def proxied():
+            path = f"/topics/{topic}/partitions/0/records?offset=0&timeout=30000"
+            return [record["value"] for record in parse(get(path, {"accept": f"application/vnd.kafka.{form.kind}.v2+json"}))]
+
+        def in_console():
+            token = parse(get("/console/api/session", {}))["token"]
+            stream = get(f"/console/api/records?topic={topic}&from=beginning", {"x-keld-token": token})
+            events = [parse(line.removeprefix(b"data:")) for line in stream.splitlines() if line.startswith(b"data:")]
+            return [parse(record["value"]) for event in events for record in event.get("records", [])]
+
+        output(f"create stream {topic}_view as select * from {topic}")
+        return {
+            "consume": lambda: [parse(line) for line in printed(topic, "--value-format", "auto")],
+            "search": lambda: [parse(line) for line in printed(topic, "--where", ".nested.n != 0")],
+            "console": in_console,
+            "REST proxy": proxied,
+            "query": lambda: query(f"select * from {topic}"),
+            "view": lambda: query(f"wait for {topic}_view; select * from {topic}_view"),
+            "transforms": lambda: [parse(data) for data in written_to(f"{topic}_routed")],
+            "enrich": lambda: [parse(data)["copy"] for data in written_to(f"{topic}_routed")],
+            "convert": converted_by_pipe,
+            "file sink": lambda: json_lines(folder / "file"),
+            "http sink": lambda: list(self.receiver.received.get(f"{topic}_http", [])),
+            "opensearch sink": lambda: list(self.receiver.received.get(f"{topic}_opensearch", [])),
+            "objects sink": lambda: json_lines(folder / "jsonl"),
+            "Parquet objects": lambda: parquet_rows(folder / "parquet"),
+            "table sink": lambda: parquet_rows(folder / "table"),
+            "postgres sink": in_postgres,
+        }
