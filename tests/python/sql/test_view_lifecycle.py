@@ -42,6 +42,11 @@ def health() -> str:
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=TIMEOUT_S).stdout
 
 
+def why(topic: str) -> str:
+    command = [KELD, "why", topic, "--watch", "0", "-b", BOOTSTRAP]
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=TIMEOUT_S).stdout
+
+
 def config(topic: str, name: str) -> str:
     (described,) = admin.describe_configs([ConfigResource("topic", topic)]).values()
     return str(described.result()[name].value)
@@ -142,6 +147,7 @@ class ViewLifecycle(unittest.TestCase):
         self.server.process.communicate()
         self.assertIn("no `keld sql --serve` process runs it", warnings("select * from revenue"))
         self.assertIn("SQL view revenue is out of date", health())
+        eventually("the diagnosis", lambda: "SQL view revenue is out of date" in why("revenue"))
         self.server.start()
         self.assertEqual(
             eventually("the view", lambda: status("revenue")["servers"] and status("revenue"))["bad_records"], 1

@@ -27,6 +27,7 @@ pub use self::cause::Cause;
 use self::live_sampling::{Samples, topic_partition};
 use self::metric_history::Histories;
 pub use self::metric_history::MetricHistory;
+use crate::cluster::health::view_problem;
 use crate::cluster::{is_any_denied, may_miss_topics};
 use crate::command_error::Failure;
 use crate::groups::{self, LagOptions};
@@ -214,6 +215,13 @@ async fn of_topic(
         Some(hot) => hot_keys::most(admin, &topic_partition(&topic, hot)).await?,
         None => None,
     };
+    // An unresponsive leader of the views' topics must not hide the other causes.
+    let view = view_problem(admin, name).await.ok().flatten().map(|problem| Cause {
+        kind: "sql-view",
+        what: problem.what,
+        next: problem.remedy.to_owned(),
+        since_ms: None,
+    });
     let evidence = diagnose::TopicEvidence {
         topic: &described,
         samples,
@@ -222,7 +230,7 @@ async fn of_topic(
         wall_ms: admin.client().env().clock.wall_ms(),
         cluster,
     };
-    Ok((diagnose::topic(&evidence), diagnose::writing(samples)))
+    Ok((view.into_iter().chain(diagnose::topic(&evidence)).collect(), diagnose::writing(samples)))
 }
 
 async fn of_group(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use keld_client::{Admin, ClientError, SharedLog};
-use keld_types::{PartitionIndex, TopicName, TopicPartition};
+use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -29,6 +29,12 @@ struct Definition {
 struct View {
     application: String,
     is_dropped: bool,
+    replacement: Option<Replacement>,
+}
+
+#[derive(Deserialize)]
+struct Replacement {
+    is_publishing: bool,
 }
 
 /// One server's part of a view.
@@ -41,31 +47,83 @@ struct Status {
     bad_records: u64,
 }
 
+/// What is wrong with a view.
+pub(crate) struct ViewProblem {
+    pub(crate) what: String,
+    pub(crate) remedy: &'static str,
+}
+
 /// Reports at most one finding for each view. The check of consumer lag covers a slow view.
 pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
-    let read = async {
-        let definitions = latest::<Definition>(admin, snapshot, DEFINITIONS_TOPIC).await?;
-        Ok::<_, ClientError>((definitions, latest::<Status>(admin, snapshot, STATUS_TOPIC).await?))
-    };
-    let (definitions, statuses) = match read.await {
-        Ok(both) => both,
+    let existing: Vec<TopicName> =
+        state_topics().into_iter().filter(|topic| snapshot.topics.contains_key(topic)).collect();
+    match problems(admin, &existing).await {
+        Ok(problems) => problems
+            .into_values()
+            .map(|it| Finding::new(Level::Warning, it.what, it.remedy))
+            .collect(),
         Err(error) => {
             let remedy =
                 format!("run the check with Read on {DEFINITIONS_TOPIC} and {STATUS_TOPIC}");
             let what = format!("cannot check the SQL views: {error}");
-            return vec![Finding::new(Level::Note, what, remedy)];
+            vec![Finding::new(Level::Note, what, remedy)]
         }
-    };
+    }
+}
+
+/// The problem of the view that writes `topic`. For a user who may not read the definitions and the
+/// statuses, it is an ordinary topic.
+pub(crate) async fn view_problem(
+    admin: &Admin,
+    topic: &str,
+) -> Result<Option<ViewProblem>, ClientError> {
+    // Asking for a hidden topic by name would be audited as a denied request.
+    if !admin.list_topics(true).await?.iter().any(|it| it.name.as_str() == DEFINITIONS_TOPIC) {
+        return Ok(None);
+    }
+
+    let mut existing = Vec::new();
+    for (name, described) in admin.describe_topics(&state_topics()).await? {
+        match described {
+            Ok(_) => existing.push(name),
+            Err(error) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {}
+            Err(_) => return Ok(None),
+        }
+    }
+
+    match problems(admin, &existing).await {
+        Err(error) if error.is_topic_denied() => Ok(None),
+        problems => Ok(problems?.remove(topic)),
+    }
+}
+
+fn state_topics() -> [TopicName; 2] {
+    [TopicName::new(DEFINITIONS_TOPIC), TopicName::new(STATUS_TOPIC)]
+}
+
+/// The problems by view. `existing` has those of the two state topics that exist.
+async fn problems(
+    admin: &Admin,
+    existing: &[TopicName],
+) -> Result<BTreeMap<String, ViewProblem>, ClientError> {
+    let definitions = latest::<Definition>(admin, existing, DEFINITIONS_TOPIC).await?;
+    let statuses = latest::<Status>(admin, existing, STATUS_TOPIC).await?;
 
     let now_ms = admin.client().env().clock.wall_ms();
-    let findings = definitions.into_iter().filter_map(|(name, definition)| {
-        let prefix = format!("{}/", definition.view.filter(|it| !it.is_dropped)?.application);
+    let problems = definitions.into_iter().filter_map(|(name, definition)| {
+        let view = definition.view.filter(|it| !it.is_dropped)?;
+        let prefix = format!("{}/", view.application);
         let own = statuses.iter().filter(|(key, _)| key.starts_with(&prefix));
         let own: Vec<&Status> = own.map(|(_, status)| status).collect();
-        let (problem, remedy) = diagnose(&own, now_ms)?;
-        Some(Finding::new(Level::Warning, printable(&format!("SQL view {name} {problem}")), remedy))
+        let (problem, remedy) = if view.replacement.is_some_and(|it| it.is_publishing) {
+            ("is paused by CREATE OR REPLACE".to_owned(), "run that again if it was interrupted")
+        } else {
+            diagnose(&own, now_ms)?
+        };
+        let what = printable(&format!("SQL view {name} {problem}"));
+        Some((name, ViewProblem { what, remedy }))
     });
-    findings.collect()
+    Ok(problems.collect())
 }
 
 /// The problem of a view with these statuses, and its remedy.
@@ -90,12 +148,12 @@ fn diagnose(statuses: &[&Status], now_ms: i64) -> Option<(String, &'static str)>
 /// The latest valid value of each key in a compacted topic of one partition, which need not exist.
 async fn latest<T: DeserializeOwned>(
     admin: &Admin,
-    snapshot: &ClusterSnapshot,
+    existing: &[TopicName],
     topic: &str,
 ) -> Result<BTreeMap<String, T>, ClientError> {
     let mut values = BTreeMap::new();
     let topic = TopicName::new(topic);
-    if !snapshot.topics.contains_key(&topic) {
+    if !existing.contains(&topic) {
         return Ok(values);
     }
 
