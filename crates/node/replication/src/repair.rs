@@ -15,6 +15,13 @@ impl Partition {
         self.try_peek(|state| state.log.as_ref().is_some_and(is_damaged)).unwrap_or(false)
     }
 
+    /// The base offset of a segment that was removed from the middle of the log, and that another
+    /// replica could supply. Never waits: a partition that is locked has none.
+    pub fn removed_segment(&self) -> Option<Offset> {
+        let range = self.try_peek(|state| state.log.as_ref()?.removed_segment());
+        range.flatten().map(|range| range.from)
+    }
+
     /// Whether [`truncate_damage`](Self::truncate_damage) would also remove intact records.
     pub fn refetch_drops_intact_records(&self) -> bool {
         let drops = |log: &PartitionLog| log.refetch_offset() != log.lost_tail();

@@ -40,6 +40,8 @@ impl UnusableFile {
 #[derive(Debug)]
 pub(super) struct LostRange {
     pub(super) range: DamagedRange,
+    /// The base offset of the segment that held the records.
+    base: Offset,
     /// A message that names the segment file whose records were lost and says what happened to it.
     cause: String,
     /// The log keeps reporting this range of lost records as a health problem until its log start
@@ -55,6 +57,34 @@ impl PartitionLog {
             [range] if range.to >= self.log_end => Some(range.from),
             _ => None,
         }
+    }
+
+    /// The offsets of the first durable segment that was removed from the middle of an undamaged log.
+    /// A compacted log has none, because another replica's offsets need not match.
+    pub fn removed_segment(&self) -> Option<DamagedRange> {
+        if self.failed || self.config.compact || !self.damaged.is_empty() {
+            return None;
+        }
+        let is_removed = |lost: &&LostRange| {
+            lost.range.from == lost.base
+                && lost.base > self.local_start
+                && lost.range.to <= self.durable
+                && !self.segments.contains_key(&lost.base)
+        };
+        self.lost.iter().filter(is_removed).map(|lost| lost.range).min_by_key(|range| range.from)
+    }
+
+    /// Turns the [`removed_segment`](Self::removed_segment) into damage, as recovery would. The log
+    /// then rejects appends until another replica has supplied the records. Blocks on I/O.
+    pub fn mark_removed_segment_damaged(&mut self) -> Result<(), LogError> {
+        self.check_usable()?;
+        let Some(range) = self.removed_segment() else { return Ok(()) };
+        self.lost.retain(|lost| lost.range != range);
+        self.damaged.push(range);
+        self.origin.is_unchanged = false;
+
+        let result = self.write_damage_mark();
+        self.note(result)
     }
 
     /// Logs and remembers that the offsets from `from` to the end of the segment at `base` are
@@ -76,7 +106,7 @@ impl PartitionLog {
         // The loss of the oldest records may itself move the log start offset to `to`.
         let reported_below = if from <= self.local_start { to.next() } else { to };
         if to > self.local_start {
-            self.lost.push(LostRange { range, cause, reported_below });
+            self.lost.push(LostRange { range, base, cause, reported_below });
         }
     }
 

@@ -81,6 +81,8 @@ impl Fetchers {
     pub(crate) fn follow(&self, partition: &Arc<Partition>, applied: Applied) {
         let leader = match applied {
             Applied::Follower { leader, is_new_epoch: true } => leader,
+            // The fetcher of an idle partition would not notice damage that made the replica step aside.
+            Applied::Follower { leader, .. } if partition.is_damaged() => leader,
             Applied::Follower { is_new_epoch: false, .. } | Applied::Stale => return,
             Applied::Leader { is_new_epoch } => {
                 if is_new_epoch {

@@ -7,13 +7,18 @@
 //! A damaged replica that this cannot repair steps aside if another one is in sync: it is assigned
 //! to the lost directory, which removes it from the ISR, the ELR and the leadership. `Assignments`
 //! reports its real directory again at once, but it rejoins only after its fetcher has repaired it.
+//!
+//! A replica that lacks a segment file in the middle of its log goes the same way, once an in-sync
+//! replica is known to have those records. Until then it keeps accepting writes.
 
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::directory_assignments::Assignments;
+use crate::data_plane::replicas::peer_damage;
 use bytes::Bytes;
 use keld_controller::controllers_support_reports;
 use keld_env::Address;
-use keld_log::Patch;
+use keld_log::{PartitionLog, Patch};
+use keld_record::BatchHeader;
 use keld_replication::Partition;
 use keld_transport::Peer;
 use keld_types::{BrokerId, DirectoryId, Offset};
@@ -24,6 +29,8 @@ use std::time::Duration;
 
 /// The interval between searches for corrupt replicas, and between attempts to repair one.
 const TICK: Duration = Duration::from_secs(2);
+/// The backoff after a search for the records of a removed segment that found no intact replica.
+const SEARCH_BACKOFF: Duration = Duration::from_secs(60);
 /// How long a replica that does not respond delays the next one.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The bytes to fetch at a time. A larger batch is still returned whole.
@@ -32,8 +39,18 @@ const FETCH_BYTES: i32 = 256 << 10;
 /// Repairs the node's corrupt replicas until it stops.
 pub(crate) async fn run(assignments: Arc<Assignments>) {
     let node_context = &assignments.node_context;
+    let clock = &node_context.env.clock;
+    let mut next_search = clock.monotonic();
     while node_context.sleep_unless_stopped(TICK).await {
+        let may_search = clock.monotonic() >= next_search;
         for partition in assignments.partitions.partitions() {
+            if may_search && let Some(from) = partition.removed_segment() {
+                match has_intact_peer(node_context, &partition, from).await {
+                    true => mark_damaged(node_context, &partition).await,
+                    false => next_search = clock.monotonic() + SEARCH_BACKOFF,
+                }
+            }
+
             while !node_context.is_stopping() && repair_some(node_context, &partition).await {}
             if must_step_aside(&assignments, &partition) {
                 let name = partition.topic_partition();
@@ -60,6 +77,39 @@ fn must_step_aside(assignments: &Assignments, partition: &Partition) -> bool {
         let is_electable = known.isr.contains(&local) || known.elr.contains(&local);
         is_electable && known.isr.iter().any(|id| *id != local)
     })
+}
+
+/// Whether this replica can step aside for an in-sync one that serves the offset `from` and reports
+/// no damage.
+async fn has_intact_peer(
+    node_context: &Arc<NodeContext>,
+    partition: &Partition,
+    from: Offset,
+) -> bool {
+    let mut peers = sources(node_context, partition);
+    peers.retain(|id| {
+        let image = node_context.image();
+        controllers_support_reports(&image)
+            && image.partition(partition.id()).is_some_and(|known| known.isr.contains(id))
+    });
+
+    for peer in peers {
+        let records = fetch(node_context, peer, partition, from).await.unwrap_or_default();
+        let has_offset = BatchHeader::parse_stored(&records).is_ok_and(|it| it.base_offset == from);
+        if has_offset && peer_damage::is_intact(node_context, partition, peer).await {
+            return true;
+        }
+    }
+    false
+}
+
+async fn mark_damaged(node_context: &NodeContext, partition: &Arc<Partition>) {
+    let held = Arc::clone(partition);
+    let mark = move || held.with_log(PartitionLog::mark_removed_segment_damaged);
+    if let Some(Some(Err(error))) = node_context.env.block("repair", mark).await {
+        let partition = partition.topic_partition();
+        tracing::error!(%partition, %error, "cannot repair the log");
+    }
 }
 
 /// Returns whether any of the partition's records were repaired.

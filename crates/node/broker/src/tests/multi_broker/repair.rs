@@ -132,6 +132,39 @@ fn a_leader_that_lost_its_segment_steps_aside_and_copies_it_again() {
 }
 
 #[test]
+fn a_removed_middle_segment_is_copied_again_if_an_in_sync_replica_has_it() {
+    let cluster = Cluster::with(2, |_| vec![("log.roll.ms", "500".to_owned())]);
+    cluster.create(1, &[&[1, 2]]);
+    for _ in 0..4 {
+        write(&cluster, "key", Some("value"));
+        cluster.run_for(1000);
+    }
+    let middle = Path::new("/data/t-0/00000000000000000001.log");
+    let bytes = cluster.disk(1).content(middle).unwrap();
+    let remove = |id: i32| {
+        keld_env::Disk::remove_file(cluster.disk(id), middle).unwrap();
+        cluster.ask(id, wire::DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
+        assert_eq!(cluster.node(id).troubled_partitions().len(), 1);
+    };
+
+    // First the follower, then the leader.
+    for id in [2, 1] {
+        remove(id);
+        cluster.wait("the segment is back", |cluster| {
+            cluster.disk(id).content(middle).is_ok_and(|found| found == bytes)
+        });
+        wait_until_intact(&cluster, &content(cluster.disk(1)));
+    }
+
+    // Without another copy, the partition keeps both replicas and accepts writes.
+    remove(1);
+    remove(2);
+    cluster.run_for(10_000);
+    assert_eq!(cluster.known(1, 0).isr.len(), 2);
+    write(&cluster, "key", Some("value"));
+}
+
+#[test]
 fn the_scrub_repairs_a_running_leader_and_follower() {
     let cluster = Cluster::with(3, |_| vec![("keld.scrub.interval.ms", "20000".to_owned())]);
     let bytes = fill(&cluster, &[1, 2, 3]);

@@ -2,17 +2,15 @@
 //! by truncating the log and fetching the rest again (`docs/design/log.md`).
 
 use super::{Key, Task, request};
-use crate::common::broker_client::BrokerClient;
+use crate::data_plane::replicas::peer_damage;
 use keld_log::PartitionLog;
 use keld_replication::{FollowerPosition, Partition};
 use keld_types::{BrokerId, ErrorCode};
-use keld_wire::messages::DescribeLogDirsRequest;
 use keld_wire::messages::fetch_response::PartitionData;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The timeout of a query for another broker's damaged replicas, and the backoff after one that found
-/// damage. The query makes that broker check all its segment files.
+/// The backoff after a query for other brokers' damaged replicas that found no intact one.
 const DAMAGE_QUERY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Task {
@@ -70,23 +68,16 @@ impl Task {
         }
     }
 
-    /// Whether one of `brokers` reports no damage to its replica of `partition`. Apache Kafka never
-    /// reports any, and neither does a broker that denies the query.
+    /// Whether one of `brokers` reports no damage to its replica of `partition`.
     async fn is_any_intact(&mut self, partition: &Partition, brokers: &[BrokerId]) -> bool {
-        let name = partition.topic_partition().to_string();
-        let client = BrokerClient::new(Arc::clone(&self.node_context), "repair", 1);
         for broker in brokers {
-            let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-            let response = client.call_within(*broker, request, DAMAGE_QUERY_INTERVAL).await;
-            let Ok(response) = response else { continue };
-            let mut damaged = response.results.iter().flat_map(|result| result.troubled());
-            if damaged.all(|(other, _)| other != name) {
+            if peer_damage::is_intact(&self.node_context, partition, *broker).await {
                 return true;
             }
         }
 
         tracing::warn!(
-            partition = name,
+            partition = %partition.topic_partition(),
             "keeping the damaged log, because no in-sync replica is known to be intact"
         );
         self.next_damage_query = self.now() + DAMAGE_QUERY_INTERVAL;
