@@ -81,6 +81,48 @@ fn assert_header_is_read(header: &[u8], payload: &[u8]) {
     application.stop().expect("it stops");
 }
 
+/// An Avro schema with the types that the Python driver can take from JSON, and a value of it.
+fn record_of_many_types() -> (String, Value) {
+    let logical = |kind: &str, name: &str| json!({ "type": kind, "logicalType": name });
+    let inner =
+        json!({ "type": "record", "name": "Inner", "fields": [{ "name": "n", "type": "int" }] });
+    let fields = [
+        ("id", json!("long"), json!(i64::MIN)),
+        ("ok", json!("boolean"), json!(true)),
+        ("single", json!("float"), json!(0.1)),
+        ("double", json!("double"), json!(-1.25)),
+        ("set", json!(["null", "string"]), json!("zażółć")),
+        ("unset", json!(["null", "long"]), Value::Null),
+        (
+            "color",
+            json!({ "type": "enum", "name": "Color", "symbols": ["RED", "BLUE"] }),
+            json!("BLUE"),
+        ),
+        ("list", json!({ "type": "array", "items": inner }), json!([{ "n": -1 }])),
+        ("map", json!({ "type": "map", "values": "long" }), json!({ "a": i64::MAX })),
+        ("day", logical("int", "date"), json!(-1)),
+        ("at", logical("long", "timestamp-micros"), json!(1_767_225_600_000_001_i64)),
+    ];
+
+    let types: Vec<Value> =
+        fields.iter().map(|(name, kind, _)| json!({ "name": name, "type": kind })).collect();
+    let schema = json!({ "type": "record", "name": "Many", "fields": types });
+    (schema.to_string(), fields.into_iter().map(|(name, _, value)| (name, value)).collect())
+}
+
+/// Returns the value that a topology gets for the serialized `bytes`.
+fn decoded_by_topology(bytes: Bytes) -> Value {
+    let topology = Topology::new();
+    let orders = topology.stream::<(), Order<0>>("orders");
+    orders.map(|(), order| (String::from("key"), order.0.to_string())).to("texts");
+
+    let mut driver = TestDriver::new(topology).expect("a good topology");
+    driver.topic("orders").send((), bytes, 0);
+    let written: Vec<(String, String, i64)> = driver.topic("texts").read();
+    assert_eq!(written.len(), 1, "{:?}", driver.dead_letters());
+    serde_json::from_str(&written[0].1).expect("JSON")
+}
+
 #[test]
 fn schema_serdes_interoperate_with_confluent_serializers() {
     let options = NodeOptions::default().with("keld.registry.listeners", "http://127.0.0.1:0");
@@ -92,6 +134,13 @@ fn schema_serdes_interoperate_with_confluent_serializers() {
     });
     let registry = REGISTRY.get_or_init(|| format!("http://{address}"));
     let mut python = Serializer::ConfluentPython.start(registry).expect("the driver starts");
+
+    let (schema, value) = record_of_many_types();
+    let asked = json!({ "topic": "many", "format": "avro", "schema": schema, "value": value });
+    let bytes = python.call("write", asked);
+    let bytes = from_hex(bytes.as_str().expect("bytes")).expect("hexadecimal");
+    assert_eq!(decoded_by_topology(Bytes::from(bytes)), value);
+
     let cases = [
         ("avro", AVRO, orders::<0>()),
         ("json", JSON, orders::<1>()),
