@@ -121,6 +121,7 @@ fn a_tenants_rename_is_refused_only_if_a_hidden_group_would_lose_its_offsets() {
     let output = run(&dev, &["topic", "rename", "unread", "renamed"], b"");
     let notes = text(&output.stderr);
     assert!(output.status.success() && !notes.contains("may not describe"), "{notes}");
+    ok(&dev, "topic rename orders purchases --allow-lost-offsets", "");
 }
 
 #[test]

@@ -151,6 +151,9 @@ pub(super) enum Topic {
         /// Continue although the new name has other ACLs than the old one.
         #[arg(long, requires = "in_place")]
         allow_other_acls: bool,
+        /// Continue although groups that this user may not describe lose their offsets.
+        #[arg(long, conflicts_with = "in_place")]
+        allow_lost_offsets: bool,
         /// Fail if the new name has other ACLs, or a pipe, view, link or group names the topic.
         #[arg(long)]
         strict: bool,
@@ -299,6 +302,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             in_place,
             allow_old_name,
             allow_other_acls,
+            allow_lost_offsets,
             strict,
             connect,
             shown,
@@ -312,6 +316,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
                 is_in_place: in_place,
                 allows_old_name: allow_old_name,
                 allows_other_acls: allow_other_acls,
+                allows_lost_offsets: allow_lost_offsets,
                 is_strict: strict,
             };
             let report = Box::pin(rename(&connect.admin(env)?, &request, monitor)).await?;

@@ -134,6 +134,7 @@ async fn rename_topic(Call { admin, params }: Call) -> Handled {
         is_in_place: params.flag("in_place")?,
         allows_old_name: false,
         allows_other_acls: params.flag("allow_other_acls")?,
+        allows_lost_offsets: false,
         is_strict: false,
     };
     let env = admin.client().env().clone();

@@ -26,6 +26,8 @@ pub struct RenameRequest {
     pub allows_old_name: bool,
     /// Whether a rename in place may change who has access to the records.
     pub allows_other_acls: bool,
+    /// Whether a copy may lack the offsets of groups that this user may not describe.
+    pub allows_lost_offsets: bool,
     /// Whether to fail instead of warning if ACLs, pipes or views depend on the old name.
     pub is_strict: bool,
 }
@@ -50,7 +52,8 @@ pub async fn rename(
     }
     let mut references = references::find(admin, from, to).await;
     if copies {
-        references.extend(by_copy::check_hidden_groups(admin, from).await?);
+        let may_lose = request.allows_lost_offsets;
+        references.extend(by_copy::check_hidden_groups(admin, from, may_lose).await?);
     }
     if request.is_strict && !references.is_empty() {
         return Err(Failure::failed(format!("{from} was not renamed: {}", references.join("; ")))

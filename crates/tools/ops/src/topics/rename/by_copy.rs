@@ -70,14 +70,15 @@ pub(super) async fn rename(
 }
 
 /// Fails if groups that this user may not describe would lose their positions. Returns a warning if
-/// the brokers cannot tell.
+/// the brokers cannot tell, or with `may_lose`.
 pub(super) async fn check_hidden_groups(
     admin: &Admin,
     topic: &TopicName,
+    may_lose: bool,
 ) -> Result<Option<String>, Failure> {
     let warning = consumer_groups::hidden_groups_warning(admin, topic).await?;
-    if warning.is_none() {
-        return Ok(None);
+    if warning.is_none() || may_lose {
+        return Ok(warning);
     }
 
     match consumer_groups::hidden_group_count(admin, topic).await? {
@@ -88,7 +89,7 @@ pub(super) async fn check_hidden_groups(
              describe",
             plural(count, "group")
         ))
-        .with_hint("have a user with READ on all of its groups run this command")),
+        .with_hint("have a user with READ on those groups rename it, or add --allow-lost-offsets")),
     }
 }
 
