@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use keld_client::{
     Admin, ApiResult, Client, ClientError, ErrorCode, IsolationLevel, OffsetSpec, PartitionIndex,
-    TopicDescription, TopicId, TopicName, TopicPartition,
+    Producer, ProducerConfig, ProducerRecord, TopicDescription, TopicId, TopicName, TopicPartition,
 };
 use keld_transport::timer;
 use tokio::sync::OnceCell;
@@ -31,6 +31,8 @@ pub struct StatementContext {
     schemas: Arc<SchemaCache>,
     definitions: OnceCell<Entries<Definition>>,
     snapshots: Snapshots,
+    /// Started by the first write, and replaced after a failed one.
+    producer: Mutex<Option<Producer>>,
     progress: Arc<Progress>,
 }
 
@@ -116,6 +118,7 @@ impl StatementContext {
             settings,
             definitions: OnceCell::new(),
             snapshots,
+            producer: Mutex::default(),
             progress: Arc::default(),
         })
     }
@@ -142,6 +145,31 @@ impl StatementContext {
 
     pub(crate) fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    /// Writes one record, and waits for its acknowledgement.
+    pub(crate) async fn produce(&self, record: ProducerRecord) -> Result<()> {
+        let producer = self.producer()?;
+        let written = match producer.send(record).await {
+            Ok(delivery) => delivery.await.map(|_| ()),
+            Err(error) => Err(error),
+        };
+        if written.is_err() {
+            *self.producer.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
+        Ok(written?)
+    }
+
+    fn producer(&self) -> Result<Producer> {
+        let mut cached = self.producer.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(producer) = &*cached {
+            return Ok(producer.clone());
+        }
+
+        // A producer's connections stay open as long as its client, so it gets its own.
+        let client = Client::lazy(self.client.env().clone(), self.client.config().clone());
+        let config = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::default() };
+        Ok(cached.insert(Producer::new(&client, config)?).clone())
     }
 
     /// Runs `work`, unless the statement times out first.

@@ -8,9 +8,7 @@ use bytes::Bytes;
 use keld_client::wire::Message as _;
 use keld_client::wire::messages::metadata_request::MetadataRequestTopic;
 use keld_client::wire::messages::{MetadataRequest, MetadataResponse};
-use keld_client::{
-    Client, ClientError, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicName,
-};
+use keld_client::{Client, ClientError, ErrorCode, NewTopic, ProducerRecord, TopicName};
 use keld_definitions::writer;
 use keld_record::{Header, Record};
 use keld_transport::timer;
@@ -260,10 +258,7 @@ pub async fn write_entry<T: Serialize>(
     let json = value.map(serde_json::to_vec).transpose();
     let value = json.map_err(|error| ErrorKind::Invalid.error(error.to_string()))?.map(Bytes::from);
     let record = ProducerRecord { value, ..ProducerRecord::new(name, "").with_key(key.to_owned()) };
-    let config = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::default() };
-    let producer = Producer::new(context.client(), config)?;
-    producer.send(record).await?.await?;
-    Ok(producer.close(context.client().config().request_timeout).await?)
+    context.produce(record).await
 }
 
 /// Creates a topic, and returns its ID.
