@@ -120,6 +120,17 @@ class Access(unittest.TestCase):
         eventually("the audit events of the definition", lambda: len(changes()) >= 3)
         self.assertEqual(changes(), [(False, "written"), (True, "stopped"), (True, "deleted")])
 
+        # Brokers see only the server's address, so the server reports and checks the client's.
+        self.assertIn('@127.0.0.1"', audit_log.read_text())
+        for rule, is_admitted in [("10.1.2.3", False), ("127.0.0.1", True), ("127.0.0.1 --deny", False)]:
+            acl = ["anna", "read", "-t", "elsewhere", "--host", *rule.split(), "-b", BOOTSTRAP]
+            subprocess.run([KELD, "acl", "add", *acl], check=True, capture_output=True)
+            if is_admitted:
+                server.connect(password="anna-secret").close()
+            else:
+                with self.assertRaisesRegex(psycopg.OperationalError, "may not connect from 127.0.0.1"):
+                    server.connect(password="anna-secret")
+
     def check_owners(self, service):
         def view(name):
             cursor = service.cursor(row_factory=psycopg.rows.dict_row)

@@ -3,12 +3,25 @@
 //! The server logs in to the brokers with the client's password, so the user's ACLs and quotas
 //! apply, and the audit log names the user. A client never gets the server's own identity.
 
+use std::net::IpAddr;
+
 use keld_client::security::Secret;
-use keld_client::{Client, ClientError};
+use keld_client::{Admin, Client, ClientError};
 use keld_command::command_error::Failure;
+use keld_security::acl::Acl;
 use keld_security::jaas::quote;
 
+use super::host_acls::{self, Admission};
+
 const DEFAULT_MECHANISM: &str = "SCRAM-SHA-512";
+
+/// The result of a login whose password the broker has accepted.
+pub(super) enum Login {
+    /// A client that acts as the user.
+    Accepted(Client),
+    /// This ACL restricts the address that the user connects from.
+    Refused(Box<Acl>),
+}
 
 pub(super) struct Authentication {
     /// The server's own client, whose addresses and TLS settings the sessions use.
@@ -53,8 +66,13 @@ impl Authentication {
         self.template.config().protection.protocol.has_login()
     }
 
-    /// Returns a client that acts as `user`, after the broker has accepted `password`.
-    pub(super) async fn log_in(&self, user: &str, password: &str) -> Result<Client, ClientError> {
+    /// Logs `user` in from `address`. Fails unless the broker accepts `password`.
+    pub(super) async fn log_in(
+        &self,
+        user: &str,
+        password: &str,
+        address: IpAddr,
+    ) -> Result<Login, ClientError> {
         let (env, mut config) = (self.template.env().clone(), self.template.config().clone());
         let registry = self.template.schema_registry().cloned();
         if self.needs_password() {
@@ -67,13 +85,21 @@ impl Authentication {
             if protection.mechanism != "PLAIN" && !protection.mechanism.starts_with("SCRAM-") {
                 protection.mechanism = DEFAULT_MECHANISM.to_owned();
             }
-            let (user, password) = (quote(user), quote(password));
+            let (name, password) = (quote(user), quote(password));
             let login = format!(
-                "org.apache.kafka.common.security.{module} required username={user} password={password};"
+                "org.apache.kafka.common.security.{module} required username={name} password={password};"
             );
             (protection.login, protection.token_url) = (Some(Secret::from(login.as_str())), None);
             Client::connect(env.clone(), config.clone()).await?;
+
+            let admin = Admin::new(self.template.clone());
+            match host_acls::admit(&admin, user, address).await? {
+                Admission::Refused(acl) => return Ok(Login::Refused(Box::new(acl))),
+                // The audit log shows the client ID next to the server's address.
+                Admission::Admitted => config.client_id = format!("{}@{address}", config.client_id),
+                Admission::Unchecked => {}
+            }
         }
-        Ok(Client::lazy(env, config).with_schema_registry(registry))
+        Ok(Login::Accepted(Client::lazy(env, config).with_schema_registry(registry)))
     }
 }

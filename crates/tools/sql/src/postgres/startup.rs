@@ -13,6 +13,7 @@ use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
+use super::authentication::Login;
 use super::connection::Connection;
 use super::socket::Socket;
 use super::{SESSIONS_MAX, Server};
@@ -111,8 +112,17 @@ async fn start(
         };
         password = message.into_password().map_err(io::Error::other)?.password;
     }
-    let client = match server.authentication.log_in(user, &password).await {
-        Ok(client) => client,
+    let address = peer.ip().to_canonical();
+    let client = match server.authentication.log_in(user, &password, address).await {
+        Ok(Login::Accepted(client)) => client,
+        Ok(Login::Refused(acl)) => {
+            tracing::info!(%acl, ?user, %peer, "an ACL restricts the client's address");
+            let message = format!(
+                "user {user} may not connect from {address}, because this server cannot apply the \
+                 host of the ACL \"{acl}\": connect from another address, or run keld sql there"
+            );
+            return socket.refuse("28000", message).await.map(|()| None);
+        }
         Err(error) => {
             tracing::info!(%error, ?user, %peer, "authentication failed");
             let code = if error.is_retriable() { "08006" } else { "28P01" };
