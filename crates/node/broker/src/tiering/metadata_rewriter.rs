@@ -71,7 +71,8 @@ impl Rewriter {
 
     fn is_due(&self, replica: &Partition) -> bool {
         let obsolete_max = self.remote.option(|it| it.metadata_obsolete_records_max);
-        let records = replica.offsets().map_or(0, |it| it.log_end - it.log_start);
+        let Some(offsets) = replica.offsets() else { return false };
+        let records = offsets.log_end - offsets.log_start;
         if obsolete_max == 0 || records < obsolete_max || !matches!(replica.role(), Role::Leader(_))
         {
             return false;
@@ -83,13 +84,17 @@ impl Rewriter {
         }
 
         let Some(topic) = self.remote.metadata.topic() else { return false };
-        let live: usize = self.remote.metadata.with_state(|state| {
-            let entries = state.routed_to(replica.id().partition, partition_count(&topic));
-            entries.map(|it| it.segments.iter().len() * SEGMENT_RECORDS + PARTITION_RECORDS).sum()
+        let index = replica.id().partition;
+        // Records that are not read yet, as after a restart, may all be live.
+        let (read, live) = self.remote.metadata.with_state(|state| {
+            let entries = state.routed_to(index, partition_count(&topic));
+            let live =
+                entries.map(|it| it.segments.iter().len() * SEGMENT_RECORDS + PARTITION_RECORDS);
+            (position(state, index) - offsets.log_start, live.sum::<usize>())
         });
         let live = i64::try_from(live).unwrap_or(i64::MAX);
         // A rewrite also leaves its marker and the claim, which must not make the next one due.
-        records - live >= obsolete_max.max(live + 3)
+        read - live >= obsolete_max.max(live + 3)
     }
 
     async fn rewrite(&self, replica: &Arc<Partition>) -> Result<(), RewriteError> {

@@ -214,8 +214,9 @@ fn rewritten_metadata(random: &mut SplitMix) {
     tiered.trim(kept.end);
     tiered.replica().delete_records(Some(Offset::new(kept.start))).unwrap();
     let offsets = || tiered.metadata_replica().offsets().unwrap();
-    tiered.wait("the rewrite", || offsets().log_start > Offset::ZERO);
-    tiered.world.run_for(SETTLE);
+    // A failed upload counts as live until it is deleted, one request timeout later.
+    tiered.world.run_for(Duration::from_secs(60) + SETTLE);
+    assert!(offsets().log_start > Offset::ZERO, "nothing was rewritten");
     assert!(offsets().log_end - offsets().log_start < 17, "{:?}", offsets());
 
     let state = tiered.remote_state();
