@@ -20,7 +20,7 @@ pub trait Document: Copy {
     fn is_null_value(self) -> bool;
 }
 
-/// What a record does to its row.
+/// The kind of change to a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ChangeKind {
     /// The value has no envelope. It is the row, or null for a tombstone.
@@ -40,7 +40,7 @@ pub enum ChangeKind {
 /// A record value, taken apart. Its parts are owned JSON, or optional [`Document`]s.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangeEvent<Part = Value> {
-    /// What the record does to its row.
+    /// The kind of change.
     pub kind: ChangeKind,
     /// The envelope's `after`, or the whole value if it has no envelope.
     pub row: Part,

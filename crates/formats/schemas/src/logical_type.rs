@@ -14,7 +14,7 @@ pub enum TimeUnit {
     Nanos,
 }
 
-/// What a number or a sequence of bytes stands for.
+/// The meaning of a number or a sequence of bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogicalType {
     /// Days since the epoch.

@@ -15,7 +15,7 @@ const OPTION: &str = "keld.acl.sql.protection.enable";
 
 static UNREADABLE_WARNING: Once = Once::new();
 
-/// What the server does with an authenticated client.
+/// The decision about an authenticated client.
 pub(super) enum Admission {
     /// The brokers do not set [`OPTION`], or the server cannot tell.
     Unchecked,

@@ -4,7 +4,7 @@
 
 use keld_wire::ApiKey;
 
-/// What the requests of an API do to the cluster.
+/// The effect of an API's requests on the cluster.
 enum Effect {
     /// Every request is a change, which `request_changes.rs` describes.
     Change,

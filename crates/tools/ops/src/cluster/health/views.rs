@@ -47,7 +47,7 @@ struct Status {
     bad_records: u64,
 }
 
-/// What is wrong with a view.
+/// A problem of a view.
 pub(crate) struct ViewProblem {
     pub(crate) what: String,
     pub(crate) remedy: &'static str,
