@@ -83,6 +83,8 @@ fn a_deleted_topic_can_be_fully_restored_until_it_is_purged_or_expires() {
     let node = node.taken_over_by(Broker::Kafka).expect("Kafka starts");
     assert_fails(&node, "topic undelete last", "do not keep deleted topics");
     run(&node, "topic create first");
+    // Kafka acknowledges a creation before its broker knows the topic.
+    eventually("Kafka serves the topic", || try_run(&node, "consume first -o beginning -e"));
     assert_fails(&node, "topic rename first second --in-place", "runs Apache Kafka");
     assert!(run(&node, "topic rename first second").starts_with("renamed first to second"));
     assert_eq!(run(&node, "topic delete shipments --purge"), "purged topic shipments\n");
