@@ -60,7 +60,7 @@ class IdleViews(unittest.TestCase):
             print(f"{len(views)} views: {share:.2%} of a core, {len(os.listdir(descriptors))} descriptors")
             self.assertLess(share, 0.02)
 
-        # A suspended view's watermark stands still, so no stall of this test makes the record late.
+        # A suspended view's watermark does not advance, so a slow test cannot make the record late.
         for name in views:
             send(f"to_{name}", {"n": 2})
         flush()
