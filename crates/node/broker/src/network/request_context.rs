@@ -23,6 +23,8 @@ pub(crate) struct RequestContext {
     /// The principal's access to resources under the ACLs. `None` if no authorizer is configured,
     /// in which case everything is allowed.
     pub(crate) access: Option<Access>,
+    /// The audit log. `None` if auditing is disabled.
+    pub(crate) audit: Option<Arc<AuditLog>>,
     /// The name of the listener that accepted the connection.
     pub(crate) listener: Arc<str>,
     pub(crate) is_controller_listener: bool,
@@ -63,9 +65,14 @@ impl RequestContext {
         Caller { principal: &self.principal, host: self.host(), api: self.api_key }
     }
 
-    /// The client as `log` names it in a change. `None` if changes are not audited.
-    pub(crate) fn audited(&self, log: Option<&Arc<AuditLog>>) -> Option<AuditedClient> {
-        AuditedClient::new(log?, &self.caller(), self.client_id(), self.connection_id)
+    /// The client as the audit log names it in a change. `None` if changes are not audited.
+    pub(crate) fn audited(&self) -> Option<AuditedClient> {
+        AuditedClient::new(
+            self.audit.as_ref()?,
+            &self.caller(),
+            self.client_id(),
+            self.connection_id,
+        )
     }
 
     /// Authorizes an operation on a resource and logs a denial.

@@ -398,17 +398,14 @@ impl Components {
     pub(super) fn apis(&self, diagnostics: &Arc<Diagnostics>, telemetry: &Arc<Telemetry>) -> Apis {
         let Self { base, data_plane, coordinators, membership } = self;
         Apis {
-            records: Arc::new(
-                RecordsApi::new(
-                    Arc::clone(&base.node_context),
-                    Arc::clone(&data_plane.partitions),
-                    Arc::clone(&data_plane.throttles),
-                    Arc::clone(&coordinators.transactions),
-                    Arc::clone(&data_plane.schemas),
-                    data_plane.reader.clone(),
-                )
-                .audited_by(base.audit.clone()),
-            ),
+            records: Arc::new(RecordsApi::new(
+                Arc::clone(&base.node_context),
+                Arc::clone(&data_plane.partitions),
+                Arc::clone(&data_plane.throttles),
+                Arc::clone(&coordinators.transactions),
+                Arc::clone(&data_plane.schemas),
+                data_plane.reader.clone(),
+            )),
             groups: Arc::new(GroupsApi {
                 node_context: Arc::clone(&base.node_context),
                 groups: Arc::clone(&coordinators.groups),
@@ -418,7 +415,6 @@ impl Components {
                 partitions: Arc::clone(&data_plane.partitions),
                 brokers: BrokerClient::new(Arc::clone(&base.node_context), "groups", 1),
                 topics: Arc::clone(&base.topics),
-                audit: base.audit.clone(),
             }),
             transactions: Arc::new(TransactionsApi {
                 node_context: Arc::clone(&base.node_context),
@@ -427,7 +423,6 @@ impl Components {
                 groups: Arc::clone(&coordinators.groups),
                 producer_ids: Arc::clone(&coordinators.producer_ids),
                 producer_id_usage: Arc::clone(&base.metrics.producer_ids),
-                audit: base.audit.clone(),
             }),
             share_states: Arc::clone(&coordinators.share_states),
             shares: Arc::new(SharesApi {
@@ -444,7 +439,6 @@ impl Components {
                 telemetry: Arc::clone(telemetry),
                 served: APIS.iter().map(|api| api.key).collect(),
                 encoded_topics: EncodedTopics::default(),
-                audit: base.audit.clone(),
             }),
             admin: Arc::new(AdminApi {
                 node_context: Arc::clone(&base.node_context),
@@ -466,7 +460,6 @@ impl Components {
                     producer_ids: Arc::clone(&base.metrics.producer_ids),
                 }),
                 schemas: Arc::clone(&data_plane.schemas),
-                audit: base.audit.clone(),
             }),
             quorum: Arc::new(QuorumApi {
                 node_context: Arc::clone(&base.node_context),

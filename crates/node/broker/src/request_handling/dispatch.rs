@@ -185,6 +185,7 @@ impl Dispatch {
         let context = RequestContext {
             access: authorizer
                 .map(|it| it.access(&session.principal, session.peer.ip(), api.required_acl)),
+            audit: self.audit.clone(),
             api_key,
             version,
             correlation_id: preamble.header.correlation_id,

@@ -271,6 +271,7 @@ fn context(api_key: ApiKey, connection_id: u64) -> RequestContext {
         principal: Principal::anonymous(),
         proof: AuthMethod::None,
         access: None,
+        audit: None,
         listener: "PLAINTEXT".into(),
         is_controller_listener: false,
         peer: ([127, 0, 0, 1], 1).into(),

@@ -40,7 +40,6 @@ use crate::links::Links;
 use crate::network::quotas::Quotas;
 use crate::observability::diagnostics::Diagnostics;
 use crate::restore_catalog::Catalog;
-use crate::security::audit::AuditLog;
 use keld_controller::{ApiError, Reply as ControllerReply};
 use keld_quorum::QuorumHandle;
 use keld_types::ErrorCode;
@@ -65,8 +64,6 @@ pub(crate) struct AdminApi {
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) storage: Arc<StorageQueries>,
     pub(crate) schemas: Arc<SchemaRules>,
-    /// `None` if auditing is disabled.
-    pub(crate) audit: Option<Arc<AuditLog>>,
 }
 
 /// Kafka's error message for an operation that the controller mutation quota rejected.

@@ -16,7 +16,6 @@ use crate::common::node_context::NodeContext;
 use crate::controller_client::TopicCreator;
 use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::membership::recently_fenced::RecentlyFenced;
-use crate::security::audit::AuditLog;
 use keld_quorum::QuorumHandle;
 use keld_wire::ApiKey;
 use std::sync::Arc;
@@ -41,6 +40,4 @@ pub(crate) struct ClusterApi {
     pub(crate) served: Vec<ApiKey>,
     /// A cache of already encoded topic entries for Metadata responses.
     pub(crate) encoded_topics: EncodedTopics,
-    /// `None` if auditing is disabled.
-    pub(crate) audit: Option<Arc<AuditLog>>,
 }

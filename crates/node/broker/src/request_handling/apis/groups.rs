@@ -30,7 +30,6 @@ use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::{Persister, ShareStates};
 use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::partitions::PartitionTable;
-use crate::security::audit::AuditLog;
 use keld_coordinator::GroupShard;
 use keld_types::ErrorCode;
 use keld_wire::Str;
@@ -47,8 +46,6 @@ pub(crate) struct GroupsApi {
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) brokers: BrokerClient,
     pub(crate) topics: Arc<TopicCreator>,
-    /// `None` if auditing is disabled.
-    pub(crate) audit: Option<Arc<AuditLog>>,
 }
 
 impl GroupsApi {

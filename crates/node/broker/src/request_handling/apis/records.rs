@@ -16,7 +16,6 @@ use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::throttles::Throttles;
 use crate::data_plane::schema_validation_settings::SchemaRules;
-use crate::security::audit::AuditLog;
 use crate::tiering::reader::RemoteReader;
 use fetch_sessions::FetchSessions;
 use keld_env::ColdReads;
@@ -45,8 +44,6 @@ pub(crate) struct RecordsApi {
     remote: Option<Arc<RemoteReader>>,
     /// Limits how many fetches with a server-side record filter run or are queued at once.
     filter_permits: Arc<Semaphore>,
-    /// The audit log. `None` if auditing is disabled.
-    audit: Option<Arc<AuditLog>>,
 }
 
 impl RecordsApi {
@@ -70,13 +67,7 @@ impl RecordsApi {
             ordering_queues: OrderingQueues::default(),
             schemas,
             remote,
-            audit: None,
         }
-    }
-
-    /// Records produced pipe and schema definitions in `audit`.
-    pub(crate) fn audited_by(self, audit: Option<Arc<AuditLog>>) -> Self {
-        Self { audit, ..self }
     }
 
     /// Discards the queue of waiting Produce requests of a client connection that has closed.

@@ -14,7 +14,6 @@ use crate::controller_client::ProducerIds;
 use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::transactions::{Markers, Transactions};
 use crate::data_plane::producer_id_usage::ProducerIdUsage;
-use crate::security::audit::AuditLog;
 use keld_types::ErrorCode;
 use std::sync::Arc;
 
@@ -27,8 +26,6 @@ pub(crate) struct TransactionsApi {
     pub(crate) groups: Arc<Groups>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) producer_id_usage: Arc<ProducerIdUsage>,
-    /// `None` if auditing is disabled.
-    pub(crate) audit: Option<Arc<AuditLog>>,
 }
 
 /// Maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for versions before `since`.

@@ -135,7 +135,7 @@ pub(crate) fn handle(
 /// Records that a query asks this broker to run `task`.
 fn audit_task(api: &AdminApi, context: &RequestContext, task: Option<String>) {
     let Some(task) = task else { return };
-    let Some(client) = context.audited(api.audit.as_ref()) else { return };
+    let Some(client) = context.audited() else { return };
     let broker = api.node_context.config().node_id.to_string();
     client.changed("BROKER", &broker, [(task, "requested")]);
 }

@@ -48,7 +48,7 @@ pub(crate) fn handle(
         let valid = name.parse::<TopicName>();
         let is_excluded = api.node_context.config().topics.auto_create_exclude.contains(name);
         if let (Ok(topic), true) = (&valid, may_create && !is_excluded) {
-            api.topics.create_for(topic.clone(), context.audited(api.audit.as_ref()));
+            api.topics.create_for(topic.clone(), context.audited());
         }
         named.push(unknown_name(name, valid.is_ok()));
     }

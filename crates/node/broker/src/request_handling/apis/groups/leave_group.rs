@@ -27,8 +27,7 @@ pub(crate) fn handle(
         shard.leave_group(&request.group_id, &request.members, token, now)
     });
 
-    let audit = api.audit.as_ref().filter(|_| removes_others(&request, context.client_id()));
-    let client = context.audited(audit);
+    let client = context.audited().filter(|_| removes_others(&request, context.client_id()));
     let respond = move |reply: GroupReply| {
         if let (Some(client), GroupReply::LeaveGroup(left)) = (&client, &reply) {
             let removed = left.members.iter().filter(|member| member.error_code.is_none());

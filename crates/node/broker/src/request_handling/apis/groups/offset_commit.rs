@@ -45,8 +45,7 @@ pub(crate) fn handle(
     });
 
     // An offset reset is a commit by a client that is not a member of the group.
-    let audit = api.audit.as_ref().filter(|_| request.generation_id_or_member_epoch < 0);
-    let client = context.audited(audit);
+    let client = if request.generation_id_or_member_epoch < 0 { context.audited() } else { None };
     let respond = move |reply: GroupReply| {
         if let (Some(client), GroupReply::OffsetCommit(response)) = (&client, &reply) {
             audit_reset(client, &request, response);

@@ -68,7 +68,7 @@ fn response(
                         told.status_detail = format!("{}; {detail}", told.status_detail).into();
                     }
                 }
-                None => api.topics.create_topics_from(topics, context.audited(api.audit.as_ref())),
+                None => api.topics.create_topics_from(topics, context.audited()),
             }
             response
         }

@@ -52,8 +52,7 @@ pub(crate) fn handle(
         let info = api.transactions.describe(transactional_id).ok().flatten();
         info.is_some_and(|info| matches!(info.status, TransactionStatus::Ongoing))
     };
-    let audit = api.audit.as_ref().filter(|_| known == Producer::NONE && is_open());
-    if let Some(client) = context.audited(audit) {
+    if let Some(client) = context.audited().filter(|_| known == Producer::NONE && is_open()) {
         let change = ("open transaction".to_owned(), "aborted");
         client.changed("TRANSACTIONAL_ID", transactional_id.as_str(), [change]);
     }

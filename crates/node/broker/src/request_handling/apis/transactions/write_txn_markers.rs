@@ -25,8 +25,7 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> Reply {
-    let audit = api.audit.as_ref().filter(|_| !is_coordinator(api, context));
-    let client = context.audited(audit);
+    let client = context.audited().filter(|_| !is_coordinator(api, context));
     let api = Arc::clone(api);
     Reply::later(async move {
         let markers = request.markers.into_iter().map(|it| write(&api, it, client.as_ref()));

@@ -148,7 +148,7 @@ impl<'a> Producer<'a> {
     /// Tells the audit log about a batch that was appended, because it may define pipes or schemas.
     #[inline]
     pub(super) fn audit_append(&self, partition: &Partition, batch: &RecordBatch) {
-        if let Some(audit) = &self.api.audit {
+        if let Some(audit) = &self.context.audit {
             let topic = &partition.topic_partition().topic;
             audit.produced(&self.context.caller(), self.context.client_id(), topic, batch);
         }
