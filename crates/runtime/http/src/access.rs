@@ -24,7 +24,7 @@ mod tests;
 pub use credentials::Credentials;
 pub use endpoint::Endpoint;
 pub use guard::{Guard, HttpSecurity};
-pub use identity::Identity;
+pub use identity::{Identity, PendingChange};
 pub use keld_security::acl::{AclOperation, Action, ResourceType};
 pub use node_security_interface::{
     AuthenticationError, AuthenticationMethods, Caller, Decision, HttpChange, SecurityBackend,

@@ -97,30 +97,36 @@ async fn serve(
     };
     let requester = (about.has_authorizer && caller.is_restricted()).then(|| requester(&caller));
     let editor = PipeEditor::new(client, requester);
-    let mut name = parameters.first().map(|name| (*name).to_owned());
-    let call = async {
-        let body = checked_body(&head, route.handler, body).await?;
-        let query = head.uri.query().unwrap_or_default();
-        let call = Call { about, parameters: &parameters, query, body };
-        if route.handler == Handler::Create {
-            name = call.json()?["name"].as_str().map(str::to_owned);
-        }
-        handle(route.handler, &call, editor).await
-    };
-    let response = match call.await {
-        Ok((status, Value::Null)) => status.into_response(),
-        Ok((status, body)) => answer(status, &body),
-        Err(error) => error_response(error),
-    };
+    let query = head.uri.query().unwrap_or_default();
+    let body = checked_body(&head, route.handler, body).await;
+    let call = body.map(|body| Call { about, parameters: &parameters, query, body });
 
-    if route.is_change() {
-        caller.record_change(HttpChange {
+    let name = match &call {
+        Ok(call) if route.handler == Handler::Create => {
+            call.json().ok().and_then(|wanted| wanted["name"].as_str().map(str::to_owned))
+        }
+        _ => parameters.first().map(|name| (*name).to_owned()),
+    };
+    let change = route.is_change().then(|| {
+        caller.begin_change(HttpChange {
             method: route.method,
             path: head.uri.path(),
             resource_type: "PIPE",
             resource: name.as_deref().unwrap_or_default(),
-            status: response.status().as_u16(),
-        });
+        })
+    });
+
+    let result = match call {
+        Ok(call) => handle(route.handler, &call, editor).await,
+        Err(error) => Err(error),
+    };
+    let response = match result {
+        Ok((status, Value::Null)) => status.into_response(),
+        Ok((status, body)) => answer(status, &body),
+        Err(error) => error_response(error),
+    };
+    if let Some(change) = change {
+        change.answered(response.status().as_u16());
     }
     response
 }

@@ -102,16 +102,15 @@ async fn respond(
     let path: Vec<String> = parts.map(|part| unescaped(part, false)).collect();
     let caller = guard.admit(&head, rule_of(head.method.as_str(), &path)).await?;
     let call = read(&head, path, body).await?;
-    let response = registry.call_as(&call, caller.is_restricted().then_some(&caller)).await;
 
-    if let Some((resource_type, resource)) = changed_resource(&call.method, &call.path) {
-        caller.record_change(HttpChange {
-            method: &call.method,
-            path: head.uri.path(),
-            resource_type,
-            resource: &resource,
-            status: response.as_ref().map_or_else(|error| error.reason.status(), |_| 200),
-        });
+    let changed = changed_resource(&call.method, &call.path);
+    let change = changed.as_ref().map(|(resource_type, resource)| {
+        let (method, path) = (call.method.as_str(), head.uri.path());
+        caller.begin_change(HttpChange { method, path, resource_type, resource })
+    });
+    let response = registry.call_as(&call, caller.is_restricted().then_some(&caller)).await;
+    if let Some(change) = change {
+        change.answered(response.as_ref().map_or_else(|error| error.reason.status(), |_| 200));
     }
     response
 }

@@ -3,10 +3,11 @@
 use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::{RequestMetrics, RequestTimer, WaitKind};
 use bytes::Bytes;
-use keld_env::{BoxFuture, File, Monotonic};
+use keld_env::{BoxFuture, Env, File, Monotonic};
 use keld_net::{Frame, HandlerResponse, Outcome, Part};
 use keld_wire::{Encode as _, EncodedPart, Encoder, Response, ResponseHeader};
 use std::sync::Arc;
+use tokio::sync::oneshot;
 
 /// The result of a request handler.
 pub(crate) enum Reply {
@@ -95,6 +96,35 @@ impl Reply {
             }
             Self::Encoded(_) | Self::Raw(_) | Self::Nothing | Self::Close => self,
         }
+    }
+
+    /// Completes a deferred reply in a task of its own if `is_audited`. A failed connection drops
+    /// its replies, so a client could otherwise make a change that leaves no audit event.
+    pub(crate) fn detached_if(self, is_audited: bool, env: &Env) -> Self {
+        let is_deferred = matches!(self, Self::Later(_) | Self::Awaited(_) | Self::Eventually(_));
+        if !(is_audited && is_deferred) {
+            return self;
+        }
+
+        let (sender, receiver) = oneshot::channel();
+        let task = async move {
+            let mut reply = self;
+            let completed = loop {
+                match reply {
+                    Self::Eventually(future) => reply = future.await,
+                    Self::Later(future) => break Self::Now(future.await),
+                    Self::Awaited(future) => {
+                        let output = future.await;
+                        break Self::Awaited(Box::pin(std::future::ready(output)));
+                    }
+                    immediate => break immediate,
+                }
+            };
+            // The client may have gone.
+            sender.send(completed).ok();
+        };
+        env.spawn.spawn("audited request", Box::pin(task));
+        Self::Eventually(Box::pin(async move { receiver.await.unwrap_or(Self::Close) }))
     }
 
     /// Decodes a response that another node encoded, so that [`amended`](Self::amended) applies.

@@ -235,6 +235,8 @@ impl Dispatch {
             let (caller, client_id) = (context.caller(), context.client_id());
             AuditedRequest::of(audit, &caller, client_id, (context.version, body))
         });
+        let is_audited = audited.is_some();
+        let env = &self.node_context.env;
         let is_for_controller = is_forwarded(context.api_key)
             && !context.is_controller_listener
             && self.controller.is_elsewhere()
@@ -245,7 +247,10 @@ impl Dispatch {
             local_config_validation::before_forwarding(&self.node_context, &context, &mut input)
         });
         let reply = match validation {
-            Some(Validation::Passed) => return Ok(self.forward(context, api, input, audited)),
+            Some(Validation::Passed) => {
+                let (context, reply) = self.forward(context, api, input, audited);
+                return Ok((context, reply.detached_if(is_audited, env)));
+            }
             Some(Validation::Partial { body, edit }) => {
                 let (_, reply) = self.forward(context.clone(), api, Decoder::new(body), None);
                 reply.decoded(context.api_key, context.version).amended(edit)
@@ -257,7 +262,7 @@ impl Dispatch {
             Some(audited) => reply.amended(Box::new(move |response| audited.completed(response))),
             None => reply,
         };
-        Ok((context, reply))
+        Ok((context, reply.detached_if(is_audited, env)))
     }
 
     /// Forwards a request to the active controller. If no controller responds, the API's handler

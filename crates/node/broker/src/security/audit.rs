@@ -11,9 +11,10 @@ mod event;
 mod log;
 mod queue;
 mod request_changes;
+mod standalone_commits;
 
 pub(crate) use api_effects::is_change;
-pub(crate) use audited_client::AuditedClient;
+pub(crate) use audited_client::{AuditedClient, is_unconfirmed};
 pub(crate) use audited_request::{AuditReport, AuditedRequest};
 pub(crate) use event::Caller;
 pub use log::AuditLog;

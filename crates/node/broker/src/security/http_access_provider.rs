@@ -148,8 +148,8 @@ impl SecurityBackend for HttpBackend {
             (SecurityEvent::Denied(caller, action), _, Some(authorizer)) => {
                 authorizer.log_http_denial(caller, action);
             }
-            (SecurityEvent::Changed(caller, change), Some(audit), _) => {
-                audit.http_changed(caller, change);
+            (SecurityEvent::Changed(caller, change, status), Some(audit), _) => {
+                audit.http_changed(caller, change, status);
             }
             (
                 SecurityEvent::Login(_)

@@ -1,8 +1,9 @@
 //! Tests of the audit events for client requests.
 
-use super::groups::{commit, found, member};
+use super::groups::{Lagging, commit, found, member};
 use super::support::{Client, World};
 use super::transactions::{JOINING, Producer, find, initialize};
+use crate::network::reply::Reply;
 use crate::node::Node;
 use crate::security::audit::AuditDestination;
 use futures_util::FutureExt as _;
@@ -216,13 +217,21 @@ fn offset_resets_and_removed_members_are_audited() {
     world.talk(move |env| async move {
         let mut client = Client::connect(&env).await;
         found(&mut client, "g").await;
-        for offset in 0..20 {
+        for offset in (0..20).chain([3, 30, 40]) {
             client.call(commit("g", "t", id, offset), 8).await;
         }
         Client::connect(&env).await.call(commit("g", "t", id, 99), 10).await;
     });
-    let resets = (0..10).chain([99]).map(|it| format!("OffsetCommit g: offset of t-0 = {it}"));
-    assert_eq!(changes(&world), resets.collect::<Vec<_>>());
+    let commits = || -> Vec<Value> {
+        let offset_and_count = |it: &Value| json!([it["changes"][0]["after"], it["repeated"]]);
+        told(&world.node).iter().map(offset_and_count).collect()
+    };
+    // The event of 19 stands for ten commits. A commit that moves back is never merged.
+    let first = (0..10).map(|offset| json!([offset, null]));
+    let expected = first.chain([json!([19, 10]), json!([3, null]), json!([99, null])]);
+    assert_eq!(commits(), expected.collect::<Vec<_>>());
+    world.run_for(Duration::from_secs(60));
+    assert_eq!(commits(), [json!([40, 2])]);
 
     let removed = world.talk(move |env| async move {
         let mut client = Client::connect(&env).await;
@@ -240,6 +249,41 @@ fn offset_resets_and_removed_members_are_audited() {
         removed
     });
     assert_eq!(changes(&world), [format!("LeaveGroup g: member {removed} = removed")]);
+}
+
+#[test]
+fn a_reset_that_is_not_replicated_in_time_is_audited_with_an_unknown_outcome() {
+    let world = auditing_changes();
+    let id = world.create("t", 1, &[]);
+    world.talk(|env| async move { found(&mut Client::connect(&env).await, "g").await });
+    let _lagging = Lagging::new(&world);
+
+    world.talk(move |env| async move {
+        Client::connect(&env).await.call(commit("g", "t", id, 3), 9).await;
+    });
+    let events = told(&world.node);
+    assert_eq!(events.len(), 1, "{events:?}");
+    assert_eq!(events[0]["changes"], json!([{ "name": "offset of t-0", "after": 3 }]));
+    let error = format!("outcome unknown: {}", ErrorCode::COORDINATOR_NOT_AVAILABLE);
+    assert_eq!(events[0]["error"], json!(error));
+}
+
+#[test]
+fn an_audited_reply_completes_after_its_connection_has_dropped_it() {
+    let completed = auditing_changes().talk(|env| async move {
+        let mut completed = Vec::new();
+        for is_audited in [true, false] {
+            let (sender, receiver) = tokio::sync::oneshot::channel();
+            let reply = Reply::later(async move {
+                sender.send(()).ok();
+                wire::DeleteTopicsResponse::default()
+            });
+            drop(reply.detached_if(is_audited, &env));
+            completed.push(receiver.await.is_ok());
+        }
+        completed
+    });
+    assert_eq!(completed, [true, false]);
 }
 
 #[test]

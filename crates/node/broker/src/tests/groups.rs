@@ -588,13 +588,13 @@ fn commit_that_cannot_be_written_gets_not_coordinator() {
 
 /// A test fixture in which no offset commit of group `g` can complete, because its partition of
 /// `__consumer_offsets` has an in-sync follower that never fetches.
-struct Lagging {
+pub(super) struct Lagging {
     partition: std::sync::Arc<keld_replication::Partition>,
     registration: PartitionRegistration,
 }
 
 impl Lagging {
-    fn new(world: &World) -> Self {
+    pub(super) fn new(world: &World) -> Self {
         let (image, index) = (world.node.image(), world.node.groups.partition_of("g"));
         let topic = TopicName::new("__consumer_offsets");
         let partition = world.node.partitions.partition(topic.as_str(), index).unwrap();

@@ -28,6 +28,30 @@ pub struct Identity {
     pub(super) is_restricted: bool,
 }
 
+/// A change that is written to the audit log when this value is dropped. The server drops a handler
+/// whose client disconnects, and the change may take effect all the same.
+#[derive(Debug)]
+#[must_use]
+pub struct PendingChange<'a> {
+    caller: &'a Identity,
+    change: HttpChange<'a>,
+    status: Option<u16>,
+}
+
+impl PendingChange<'_> {
+    /// Writes the change to the audit log, with the HTTP status of its response.
+    pub fn answered(mut self, status: u16) {
+        self.status = Some(status);
+    }
+}
+
+impl Drop for PendingChange<'_> {
+    fn drop(&mut self) {
+        let event = SecurityEvent::Changed(self.caller.caller(), self.change, self.status);
+        self.caller.verifier.backend.record(event);
+    }
+}
+
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Identity").field("principal", &self.principal).finish_non_exhaustive()
@@ -51,9 +75,9 @@ impl Identity {
         Self { host, ..self }
     }
 
-    /// Writes a change that this caller requested to the audit log.
-    pub fn record_change(&self, change: HttpChange<'_>) {
-        self.verifier.backend.record(SecurityEvent::Changed(self.caller(), change));
+    /// Starts a change that this caller has requested.
+    pub const fn begin_change<'a>(&'a self, change: HttpChange<'a>) -> PendingChange<'a> {
+        PendingChange { caller: self, change, status: None }
     }
 
     /// The credentials that the caller authenticated with, for connecting to brokers as that user.

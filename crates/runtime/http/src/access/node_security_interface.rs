@@ -107,11 +107,12 @@ pub enum SecurityEvent<'a> {
     Allowed(Caller<'a>, Action<'a>),
     /// The ACLs denied an action.
     Denied(Caller<'a>, Action<'a>),
-    /// A request to change something was answered.
-    Changed(Caller<'a>, HttpChange<'a>),
+    /// A request to change something has ended with this HTTP status, or without one because the
+    /// client disconnected.
+    Changed(Caller<'a>, HttpChange<'a>, Option<u16>),
 }
 
-/// An answered request of a route that [changes something](super::Route::is_change).
+/// A request of a route that [changes something](super::Route::is_change).
 #[derive(Clone, Copy, Debug)]
 pub struct HttpChange<'a> {
     /// The HTTP method.
@@ -122,8 +123,6 @@ pub struct HttpChange<'a> {
     pub resource_type: &'static str,
     /// The name of the resource.
     pub resource: &'a str,
-    /// The HTTP status of the response.
-    pub status: u16,
 }
 
 /// The `SecurityBackend` of a process without users or ACLs. Callers are anonymous.

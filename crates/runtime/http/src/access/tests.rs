@@ -73,7 +73,9 @@ impl SecurityBackend for Backend {
             SecurityEvent::LoginFailed { reason, .. } => format!("failed: {reason}"),
             SecurityEvent::Allowed(_, action) => format!("allowed {}", action.name),
             SecurityEvent::Denied(_, action) => format!("denied {}", action.name),
-            SecurityEvent::Changed(_, change) => format!("changed {}", change.resource),
+            SecurityEvent::Changed(_, change, status) => {
+                format!("changed {}: {status:?}", change.resource)
+            }
         });
     }
 }
@@ -101,6 +103,26 @@ fn basic(login: &str) -> Parts {
 
 async fn status(guard: &Guard, request: Parts, rule: Rule) -> u16 {
     guard.admit(&request, rule).await.map_or_else(|rejection| rejection.status().as_u16(), |_| 200)
+}
+
+#[test]
+fn a_change_is_recorded_even_if_its_handler_is_dropped() {
+    run(|env, backend| async move {
+        backend.set_password("anna", "secret");
+        let guard = guard(&env, &backend, Endpoint::Registry);
+        let anna = guard.admit(&basic("anna:secret"), Rule::Authenticated).await.expect("admitted");
+        let change = |resource| super::HttpChange {
+            method: "DELETE",
+            path: "/",
+            resource_type: "SUBJECT",
+            resource,
+        };
+
+        anna.begin_change(change("a")).answered(200);
+        drop(anna.begin_change(change("b")));
+        let events = backend.events.lock().unwrap();
+        assert_eq!(*events, ["login User:anna", "changed a: Some(200)", "changed b: None"]);
+    });
 }
 
 #[test]

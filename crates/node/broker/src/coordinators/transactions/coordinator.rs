@@ -21,6 +21,7 @@ use keld_types::{
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -108,12 +109,34 @@ impl Transactions {
     }
 
     /// Handles InitProducerId for a transactional producer.
-    pub(crate) async fn initialize(&self, request: Initialize) -> TransactionReply {
+    ///
+    /// If the request finds an open transaction, `on_abort` gets the result of committing its abort
+    /// to `__transaction_state`.
+    pub(crate) async fn initialize(
+        &self,
+        request: Initialize,
+        on_abort: &(impl Fn(Result<(), ErrorCode>) + Sync),
+    ) -> TransactionReply {
         let id = request.transactional_id.clone();
+        let was_open = AtomicBool::new(false);
         let decide = |machine: &mut TransactionShard, fresh, token, now| {
+            let status = machine.describe(id.as_str()).map(|info| info.status);
+            was_open.store(status == Some(TransactionStatus::Ongoing), Ordering::Relaxed);
             machine.initialize(request.clone(), fresh, token, now)
         };
-        self.retry_while_concurrent(|| self.with_producer_id(&id, &decide)).await
+
+        let attempt = || async {
+            let reply = self.with_producer_id(&id, &decide).await;
+            if was_open.swap(false, Ordering::Relaxed)
+                && let TransactionReply::Error(code) = &reply
+            {
+                // After a committed abort, the producer must wait for the markers.
+                let is_aborted = *code == ErrorCode::CONCURRENT_TRANSACTIONS;
+                on_abort(if is_aborted { Ok(()) } else { Err(*code) });
+            }
+            reply
+        };
+        self.retry_while_concurrent(attempt).await
     }
 
     /// Handles EndTxn, which commits or aborts a producer's transaction.

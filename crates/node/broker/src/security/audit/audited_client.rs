@@ -1,27 +1,17 @@
 //! Audit events for the changes that only a request's handler recognizes, such as an offset reset.
 
-use super::event::{Caller, ChangeBudget};
+use super::event::{Caller, Sender, change_event};
 use super::log::AuditLog;
-use keld_types::Principal;
-use keld_wire::ApiKey;
+use keld_types::ErrorCode;
 use serde_json::{Value, json};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The offset commits without membership that are recorded per connection, group and deduplication
-/// interval. A reset is such a commit, but so is each commit of a consumer that assigns its own
-/// partitions, and those would flood the log.
-const COMMITS_MAX: usize = 10;
 
 /// The sender of a request, kept until the handler knows what the request has changed.
 #[derive(Debug)]
 pub(crate) struct AuditedClient {
     log: Arc<AuditLog>,
-    principal: Principal,
-    host: IpAddr,
-    api: ApiKey,
-    client_id: String,
-    connection_id: u64,
+    sender: Sender,
 }
 
 impl AuditedClient {
@@ -34,11 +24,13 @@ impl AuditedClient {
     ) -> Option<Self> {
         log.audits_changes().then(|| Self {
             log: Arc::clone(log),
-            principal: who.principal.clone(),
-            host: who.host,
-            api: who.api,
-            client_id: client_id.to_owned(),
-            connection_id,
+            sender: Sender {
+                principal: who.principal.clone(),
+                host: who.host,
+                api: who.api,
+                client_id: client_id.to_owned(),
+                connection_id,
+            },
         })
     }
 
@@ -50,25 +42,32 @@ impl AuditedClient {
         resource: &str,
         attributes: impl IntoIterator<Item = (String, T)>,
     ) {
-        let changes = attributes.into_iter().map(|(name, after)| {
-            let after: Value = after.into();
-            json!({ "name": name, "after": after })
-        });
-        let (changes, is_truncated) = ChangeBudget::default().take(changes);
-        if changes.is_empty() {
-            return;
-        }
-
-        let event = json!({
-            "resource_type": resource_type, "resource": resource, "allowed": true,
-            "changes": changes, "truncated": is_truncated.then_some(true),
-        });
-        let who = Caller { principal: &self.principal, host: self.host, api: self.api };
-        self.log.changed(&who, &self.client_id, [event]);
+        let event = change_event(resource_type, resource, attributes);
+        self.log.changed(&self.sender.caller(), &self.sender.client_id, event);
     }
 
-    /// Counts a commit for `group` by a client that is not a member. Returns whether to record it.
-    pub(crate) fn records_commit(&self, group: &str) -> bool {
-        self.log.is_among_first(COMMITS_MAX, (self.connection_id, group))
+    /// Like [`Self::changed`], for a write that failed with `code` but may still take effect.
+    pub(crate) fn attempted<T: Into<Value>>(
+        &self,
+        resource_type: &str,
+        resource: &str,
+        attributes: impl IntoIterator<Item = (String, T)>,
+        code: ErrorCode,
+    ) {
+        let Some(mut event) = change_event(resource_type, resource, attributes) else { return };
+        event["error"] = json!(format!("outcome unknown: {code}"));
+        self.log.changed(&self.sender.caller(), &self.sender.client_id, [event]);
     }
+
+    /// Records a commit for `group`, of which the client is not a member. `offsets` has the new
+    /// offsets by their names in the event.
+    pub(crate) fn committed(&self, group: &str, offsets: BTreeMap<String, i64>) {
+        self.log.committed(self.sender.clone(), group.to_owned(), offsets);
+    }
+}
+
+/// Whether a coordinator's write that has failed with `code` may be replicated later.
+pub(crate) fn is_unconfirmed(code: ErrorCode) -> bool {
+    [ErrorCode::COORDINATOR_NOT_AVAILABLE, ErrorCode::NOT_COORDINATOR, ErrorCode::REQUEST_TIMED_OUT]
+        .contains(&code)
 }

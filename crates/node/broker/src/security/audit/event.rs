@@ -2,7 +2,7 @@
 
 use keld_types::Principal;
 use keld_wire::ApiKey;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::net::IpAddr;
 
 /// One audit event as JSON. Null fields are omitted.
@@ -21,6 +21,42 @@ pub(crate) struct Caller<'a> {
     pub(crate) principal: &'a Principal,
     pub(crate) host: IpAddr,
     pub(crate) api: ApiKey,
+}
+
+/// A [`Caller`] with its connection, for an event that is written after the request has arrived.
+#[derive(Clone, Debug)]
+pub(super) struct Sender {
+    pub(super) principal: Principal,
+    pub(super) host: IpAddr,
+    pub(super) api: ApiKey,
+    pub(super) client_id: String,
+    pub(super) connection_id: u64,
+}
+
+impl Sender {
+    pub(super) const fn caller(&self) -> Caller<'_> {
+        Caller { principal: &self.principal, host: self.host, api: self.api }
+    }
+}
+
+/// The event for a resource whose attributes have new values. `None` without any.
+pub(super) fn change_event<T: Into<Value>>(
+    resource_type: &str,
+    resource: &str,
+    attributes: impl IntoIterator<Item = (String, T)>,
+) -> Option<Event> {
+    let changes = attributes.into_iter().map(|(name, after)| {
+        let after: Value = after.into();
+        json!({ "name": name, "after": after })
+    });
+    let (changes, is_truncated) = ChangeBudget::default().take(changes);
+
+    (!changes.is_empty()).then(|| {
+        json!({
+            "resource_type": resource_type, "resource": resource, "allowed": true,
+            "changes": changes, "truncated": is_truncated.then_some(true),
+        })
+    })
 }
 
 /// Bounds the memory of the `changes` in the events of one request.

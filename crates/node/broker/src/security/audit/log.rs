@@ -1,11 +1,13 @@
 //! A node's audit log: event filtering, line format and destinations.
 
+mod commit_events;
 mod http_events;
 mod stored_definitions;
 
 use super::api_effects::is_change;
 use super::event::{Caller, Event};
 use super::queue::{AuditBatch, AuditDestination, AuditQueue};
+use super::standalone_commits::StandaloneCommits;
 use crate::common::node_context::NodeContext;
 use bytes::Bytes;
 use keld_config::AuditConfig;
@@ -35,6 +37,7 @@ pub struct AuditLog {
     config: AuditConfig,
     queues: Vec<AuditQueue>,
     seen: RecentEvents,
+    commits: Mutex<StandaloneCommits>,
 }
 
 /// Recently logged events, for deduplication.
@@ -75,6 +78,7 @@ impl AuditLog {
             config,
             queues,
             seen: RecentEvents::default(),
+            commits: Mutex::default(),
         }))
     }
 
@@ -86,13 +90,6 @@ impl AuditLog {
     /// Whether `keld.audit.events` has `changes`.
     pub(super) fn audits_changes(&self) -> bool {
         self.config.changes
-    }
-
-    /// Counts an occurrence of `what`. Returns whether it is among the first `count_max` of the
-    /// current deduplication interval.
-    pub(super) fn is_among_first(&self, count_max: usize, what: impl Hash) -> bool {
-        let now = self.node_context.env.clock.monotonic();
-        (0..count_max).any(|occurrence| self.seen.is_new((&what, occurrence), now))
     }
 
     /// Whether operations that the ACLs allow, such as reads and writes, are also written to the
@@ -208,8 +205,9 @@ impl AuditLog {
         queue.into_iter().for_each(|queue| queue.lose(batch, &is_lost));
     }
 
-    /// Completes when all queued audit events have been written to their destinations.
+    /// Completes when all audit events so far have been written to their destinations.
     pub async fn settled(&self) {
+        self.write_merged_commits();
         for queue in &self.queues {
             queue.settled().await;
         }

@@ -28,6 +28,7 @@ pub(crate) fn handle(
     });
 
     let client = context.audited().filter(|_| removes_others(&request, context.client_id()));
+    let is_audited = client.is_some();
     let respond = move |reply: GroupReply| {
         if let (Some(client), GroupReply::LeaveGroup(left)) = (&client, &reply) {
             let removed = left.members.iter().filter(|member| member.error_code.is_none());
@@ -41,7 +42,8 @@ pub(crate) fn handle(
     };
     match asked {
         ShardReply::Now(reply) => respond(reply).into(),
-        later @ ShardReply::Later(_) => Reply::later(async move { respond(later.reply().await) }),
+        later @ ShardReply::Later(_) => Reply::later(async move { respond(later.reply().await) })
+            .detached_if(is_audited, &api.node_context.env),
     }
 }
 

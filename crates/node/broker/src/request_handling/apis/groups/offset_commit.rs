@@ -5,7 +5,7 @@ use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::expansion::merge_entries;
-use crate::security::audit::AuditedClient;
+use crate::security::audit::{AuditedClient, is_unconfirmed};
 use keld_coordinator::Reply as GroupReply;
 use keld_metadata::ClusterImage;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicName, Uuid};
@@ -15,7 +15,7 @@ use keld_wire::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use keld_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The first OffsetCommit version that identifies topics by id.
@@ -46,42 +46,58 @@ pub(crate) fn handle(
 
     // An offset reset is a commit by a client that is not a member of the group.
     let client = if request.generation_id_or_member_epoch < 0 { context.audited() } else { None };
+    let is_audited = client.is_some();
+    let has_waited = matches!(asked, ShardReply::Later(_));
     let respond = move |reply: GroupReply| {
-        if let (Some(client), GroupReply::OffsetCommit(response)) = (&client, &reply) {
-            audit_reset(client, &request, response);
+        let response = refused.merge(reply, &request.topics);
+        if let Some(client) = &client {
+            audit_reset(client, &request, &response, has_waited);
         }
-        refused.merge(reply, &request.topics)
+        response
     };
     match asked {
         ShardReply::Now(reply) => respond(reply).into(),
-        later @ ShardReply::Later(_) => Reply::later(async move { respond(later.reply().await) }),
+        later @ ShardReply::Later(_) => Reply::later(async move { respond(later.reply().await) })
+            .detached_if(is_audited, &api.node_context.env),
     }
 }
 
-/// Records the offsets of `request` that the coordinator has stored.
+/// Records the offsets of `request` that the coordinator has stored, or may still store because the
+/// request `has_waited` for their replication in vain.
 #[cold]
 fn audit_reset(
     client: &AuditedClient,
     request: &OffsetCommitRequest,
     response: &OffsetCommitResponse,
+    has_waited: bool,
 ) {
-    let mut stored = BTreeSet::new();
+    let mut codes = BTreeMap::new();
     for topic in &response.topics {
-        let accepted = topic.partitions.iter().filter(|it| it.error_code.is_none());
-        stored.extend(accepted.map(|it| (topic.name.as_str(), it.partition_index)));
-    }
-    if stored.is_empty() || !client.records_commit(request.group_id.as_str()) {
-        return;
-    }
-
-    let offsets = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
-        partitions.map(move |it| ((topic.name.as_str(), it.partition_index), it.committed_offset))
-    });
-    let offsets = offsets.filter(|(partition, _)| stored.contains(partition));
-    let named =
-        offsets.map(|((topic, index), offset)| (format!("offset of {topic}-{index}"), offset));
-    client.changed("GROUP", request.group_id.as_str(), named);
+        codes.extend(
+            partitions.map(|it| ((topic.name.as_str(), it.partition_index), it.error_code)),
+        );
+    }
+    let offsets_with = |code: ErrorCode| {
+        let offsets = request.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions
+                .map(move |it| ((topic.name.as_str(), it.partition_index), it.committed_offset))
+        });
+        offsets
+            .filter(|(partition, _)| codes.get(partition) == Some(&code))
+            .map(|((topic, index), offset)| (format!("offset of {topic}-{index}"), offset))
+            .collect::<BTreeMap<_, _>>()
+    };
+
+    let group = request.group_id.as_str();
+    let stored = offsets_with(ErrorCode::NONE);
+    if !stored.is_empty() {
+        client.committed(group, stored);
+    }
+    if let Some(code) = codes.values().copied().find(|code| has_waited && is_unconfirmed(*code)) {
+        client.attempted("GROUP", group, offsets_with(code), code);
+    }
 }
 
 /// Resolves the name and id of a topic in an OffsetCommit request, and keeps only its partitions

@@ -4,7 +4,8 @@ use super::{TransactionsApi, fenced_as};
 use crate::data_plane::producer_id_usage::Requester;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
-use keld_coordinator::{Initialize, NEVER_MS, Producer, TransactionReply, TransactionStatus};
+use crate::security::audit::is_unconfirmed;
+use keld_coordinator::{Initialize, NEVER_MS, Producer, TransactionReply};
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};
 use keld_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use std::sync::Arc;
@@ -48,27 +49,35 @@ pub(crate) fn handle(
     };
 
     // A new producer aborts the open transaction of its predecessor. Admin clients use that.
-    let is_open = || {
-        let info = api.transactions.describe(transactional_id).ok().flatten();
-        info.is_some_and(|info| matches!(info.status, TransactionStatus::Ongoing))
+    let client = context.audited().filter(|_| known == Producer::NONE);
+    let is_audited = client.is_some();
+    let id = transactional_id.clone();
+    let on_abort = move |result: Result<(), ErrorCode>| {
+        let Some(client) = &client else { return };
+        let change = [("open transaction".to_owned(), "aborted")];
+        match result {
+            Ok(()) => client.changed("TRANSACTIONAL_ID", id.as_str(), change),
+            Err(code) if is_unconfirmed(code) => {
+                client.attempted("TRANSACTIONAL_ID", id.as_str(), change, code);
+            }
+            Err(_) => {}
+        }
     };
-    if let Some(client) = context.audited().filter(|_| known == Producer::NONE && is_open()) {
-        let change = ("open transaction".to_owned(), "aborted");
-        client.changed("TRANSACTIONAL_ID", transactional_id.as_str(), [change]);
-    }
 
     let request = Initialize {
         transactional_id: TransactionalId::new(&**transactional_id),
         timeout_ms: if request.enable2_pc { NEVER_MS } else { request.transaction_timeout_ms },
         expected: Some(known).filter(|known| *known != Producer::NONE),
     };
+    let transactions = Arc::clone(&api.transactions);
     Reply::later(async move {
-        match api.transactions.initialize(request).await {
+        match transactions.initialize(request, &on_abort).await {
             TransactionReply::Producer(producer) => accepted(producer),
             TransactionReply::Error(code) => refused(fenced_as(code, version, FENCED_VERSION)),
             _other => refused(ErrorCode::UNKNOWN_SERVER_ERROR),
         }
     })
+    .detached_if(is_audited, &api.node_context.env)
 }
 
 /// Validates an InitProducerId request with the same checks as Kafka, in the same order.

@@ -26,14 +26,16 @@ pub(crate) fn handle(
     request: WriteTxnMarkersRequest,
 ) -> Reply {
     let client = context.audited().filter(|_| !is_coordinator(api, context));
-    let api = Arc::clone(api);
+    let is_audited = client.is_some();
+    let writer = Arc::clone(api);
     Reply::later(async move {
-        let markers = request.markers.into_iter().map(|it| write(&api, it, client.as_ref()));
+        let markers = request.markers.into_iter().map(|it| write(&writer, it, client.as_ref()));
         WriteTxnMarkersResponse {
             markers: join_all(markers).await,
             ..WriteTxnMarkersResponse::default()
         }
     })
+    .detached_if(is_audited, &api.node_context.env)
 }
 
 /// Whether the request comes from a transaction coordinator of Keld or Kafka. Any client can choose

@@ -25,16 +25,26 @@ impl AuditLog {
         }
     }
 
-    /// Writes an audit event for an HTTP request that changes something.
-    pub(crate) fn http_changed(&self, caller: Caller<'_>, change: HttpChange<'_>) {
-        let HttpChange { method, path, resource_type, resource, status } = change;
+    /// Writes an audit event for an HTTP request that changes something. It has no `status` if the
+    /// client has disconnected.
+    pub(crate) fn http_changed(
+        &self,
+        caller: Caller<'_>,
+        change: HttpChange<'_>,
+        status: Option<u16>,
+    ) {
+        let HttpChange { method, path, resource_type, resource } = change;
         if self.config.changes {
+            let error = match status {
+                Some(status) => (status >= 400).then(|| format!("HTTP {status}")),
+                None => Some("outcome unknown: the client disconnected".to_owned()),
+            };
             let outcome = json!({
                 "request": format!("{method} {path}"),
                 "resource_type": resource_type,
                 "resource": resource,
-                "allowed": !matches!(status, 401 | 403),
-                "error": (status >= 400).then(|| format!("HTTP {status}")),
+                "allowed": status.map(|status| !matches!(status, 401 | 403)),
+                "error": error,
             });
             self.record("change", [caller_fields(caller), outcome]);
         }
