@@ -2,7 +2,11 @@
 
 import json
 import os
+import select
+import socket
+import socketserver
 import subprocess
+import threading
 import unittest
 from pathlib import Path
 
@@ -10,8 +14,35 @@ import psycopg
 from confluent_kafka import Producer
 from support import BOOTSTRAP, KELD, TIMEOUT_S, Server, create, eventually, topics
 
-LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="service" password="service-secret";'
-SERVICE = ["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", f"-Xsasl.jaas.config={LOGIN}"]
+ELSEWHERE = "127.0.0.2"
+
+
+def server_of(user):
+    """A SQL server that logs in to the brokers as `user`."""
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+    login = f'-Xsasl.jaas.config={module} required username="{user}" password="{user}-secret";'
+    options = ["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", login]
+    return Server(*options, bootstrap=os.environ["SASL_BOOTSTRAP"])
+
+
+class Relay(socketserver.ThreadingTCPServer):
+    """Connects its clients to a port from the address `ELSEWHERE`, which libpq cannot do itself."""
+
+    daemon_threads = True
+
+    def __init__(self, port):
+        super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
+        self.target = ("127.0.0.1", port)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, request, _client_address):
+        with socket.create_connection(self.target, source_address=(ELSEWHERE, 0)) as upstream:
+            peers = {request: upstream, upstream: request}
+            while True:
+                source = select.select(list(peers), [], [])[0][0]
+                if not (data := source.recv(65536)):
+                    return
+                peers[source].sendall(data)
 
 
 def allow(operations, name, kind="-t", verb="add"):
@@ -37,7 +68,7 @@ class Access(unittest.TestCase):
             create(topic, [{"n": 1}])
         allow("read", "open")
         allow("describe", "listed")
-        server = Server(*SERVICE, bootstrap=os.environ["SASL_BOOTSTRAP"])
+        server = server_of("service")
         self.addCleanup(server.close)
         for user, password in [
             ("anna", "wrong"),
@@ -120,16 +151,50 @@ class Access(unittest.TestCase):
         eventually("the audit events of the definition", lambda: len(changes()) >= 3)
         self.assertEqual(changes(), [(False, "written"), (True, "stopped"), (True, "deleted")])
 
-        # Brokers see only the server's address, so the server reports and checks the client's.
+        # The brokers do not trust this server, so only the client ID has the client's address.
         self.assertIn('@127.0.0.1"', audit_log.read_text())
-        for rule, is_admitted in [("10.1.2.3", False), ("127.0.0.1", True), ("127.0.0.1 --deny", False)]:
-            acl = ["anna", "read", "-t", "elsewhere", "--host", *rule.split(), "-b", BOOTSTRAP]
+
+    def test_acl_hosts_apply_to_the_address_of_the_client(self):
+        def grant(*options):
+            acl = ["bob", "read", "-t", "guarded", *options, "-b", BOOTSTRAP]
             subprocess.run([KELD, "acl", "add", *acl], check=True, capture_output=True)
-            if is_admitted:
-                server.connect(password="anna-secret").close()
-            else:
-                with self.assertRaisesRegex(psycopg.OperationalError, "may not connect from 127.0.0.1"):
-                    server.connect(password="anna-secret")
+
+        def connect(server, is_elsewhere):
+            port = server.port
+            if is_elsewhere:
+                relay = self.enterContext(Relay(port))
+                self.addCleanup(relay.shutdown)
+                port = relay.server_address[1]
+            return self.enterContext(server.connect(user="bob", password="bob-secret", port=port))
+
+        def read(session):
+            return session.execute("select n from guarded").fetchall()
+
+        create("guarded", [{"n": 1}])
+        grant()
+        # Neither server may describe the cluster, and the brokers trust only the first.
+        trusted, untrusted = servers = [server_of("proxy"), server_of("bob")]
+        for server in servers:
+            self.addCleanup(server.close)
+        sessions = [connect(server, is_elsewhere=True) for server in servers]
+        self.assertEqual([read(session) for session in sessions], [[(1,)], [(1,)]])
+
+        grant("--host", ELSEWHERE, "--deny")
+        with self.assertRaises(psycopg.errors.InsufficientPrivilege):
+            read(sessions[0])
+        with self.assertRaisesRegex(psycopg.Error, f"TOPIC guarded give User:bob less from {ELSEWHERE}"):
+            read(sessions[1])
+        with self.assertRaisesRegex(psycopg.OperationalError, f"may not connect from {ELSEWHERE}"):
+            connect(untrusted, is_elsewhere=True)
+        self.assertEqual(connect(trusted, is_elsewhere=True).execute("select 1").fetchall(), [(1,)])
+        self.assertEqual([read(connect(server, is_elsewhere=False)) for server in servers], [[(1,)], [(1,)]])
+
+        def denied_hosts():
+            lines = Path(os.environ["AUDIT_LOG"]).read_text().splitlines(keepends=True)
+            events = [json.loads(it) for it in lines if it.endswith("\n") and '"refusal"' in it and '"guarded"' in it]
+            return {it["host"] for it in events if it["operation"] == "READ" and it["principal"] == "User:bob"}
+
+        self.assertEqual(eventually("the audit event of the denial", denied_hosts), {ELSEWHERE})
 
     def check_owners(self, service):
         def view(name):

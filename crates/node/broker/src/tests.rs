@@ -16,6 +16,7 @@ mod log_dir_changes;
 mod maintenance;
 mod multi_broker;
 mod producer;
+mod proxy_address;
 mod quorum;
 mod quotas;
 mod read_errors;

@@ -2,7 +2,7 @@
 
 use keld_types::{AuthMethod, Principal};
 use std::any::Any;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// The client software name and version from an ApiVersions request (KIP-511).
@@ -14,6 +14,15 @@ pub struct ClientSoftware {
     pub version: Arc<str>,
 }
 
+/// The address of the client that a proxy claims to serve, without a proof.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClaimedAddress {
+    /// The client's address.
+    pub address: IpAddr,
+    /// The version of the ACLs that last gave this address all that they give the proxy's.
+    pub checked_acls: Option<u64>,
+}
+
 /// Per-connection state that is passed to request handlers.
 #[derive(Clone, Debug)]
 pub struct Session {
@@ -23,6 +32,8 @@ pub struct Session {
     pub listener: Arc<str>,
     /// The client's address.
     pub peer: SocketAddr,
+    /// An address that restricts the connection in addition to `peer`.
+    pub claimed_address: Option<ClaimedAddress>,
     /// The client's principal.
     pub principal: Principal,
     /// How the client authenticated.

@@ -21,7 +21,7 @@ mod shutdown;
 mod stats;
 mod worker_affinity;
 
-pub use client_identity::{ClientSoftware, Session};
+pub use client_identity::{ClaimedAddress, ClientSoftware, Session};
 pub use frame::{Frame, Part};
 pub use handler::{HandlerResponse, LATE, Outcome, RequestHandler};
 pub use handshake::{ConnectionHandshake, PendingConnection};

@@ -359,6 +359,7 @@ impl Shared {
             connection_id,
             listener: Arc::clone(name),
             peer,
+            claimed_address: None,
             principal: Principal::anonymous(),
             proof: AuthMethod::None,
             software: None,

@@ -30,7 +30,7 @@ const TAG: u32 = 10_001;
 /// Whether this process has warned about a broker that ignores the field.
 static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
-/// A node's claim that a connection serves a client at another address.
+/// A claim that a connection serves a client at another address.
 #[derive(Clone, Debug)]
 pub struct CallerAddress {
     octets: [u8; 16],
@@ -40,7 +40,10 @@ pub struct CallerAddress {
 impl CallerAddress {
     /// The claim in `request`, if it has one.
     pub fn requested(request: &ApiVersionsRequest) -> Option<Self> {
-        let field = request.unknown_tagged_fields.get(TAG)?;
+        Self::parse(request.unknown_tagged_fields.get(TAG)?)
+    }
+
+    pub(crate) fn parse(field: &Bytes) -> Option<Self> {
         let (octets, proof) = field.split_first_chunk::<16>()?;
         Some(Self { octets: *octets, proof: Bytes::copy_from_slice(proof) })
     }
@@ -49,7 +52,12 @@ impl CallerAddress {
     pub fn proven_by(&self, incarnation_id: Uuid) -> Option<IpAddr> {
         let is_proven = !incarnation_id.is_zero()
             && hmac::verify(&key(incarnation_id), &self.octets, &self.proof).is_ok();
-        is_proven.then(|| Ipv6Addr::from(self.octets).to_canonical())
+        is_proven.then(|| self.unproven())
+    }
+
+    /// The address, which any client may have chosen.
+    pub fn unproven(&self) -> IpAddr {
+        Ipv6Addr::from(self.octets).to_canonical()
     }
 }
 
@@ -72,12 +80,21 @@ fn key(incarnation_id: Uuid) -> hmac::Key {
 }
 
 fn request(caller: IpAddr, incarnation_id: Uuid) -> ApiVersionsRequest {
-    let octets = match caller {
+    tagged_request(TAG, proven_field(caller, incarnation_id))
+}
+
+/// The address with the proof of the broker that has `incarnation_id`.
+pub(crate) fn proven_field(caller: IpAddr, incarnation_id: Uuid) -> Bytes {
+    let octets = octets_of(caller);
+    let proof = hmac::sign(&key(incarnation_id), &octets);
+    [&octets[..], proof.as_ref()].concat().into()
+}
+
+pub(crate) fn octets_of(caller: IpAddr) -> [u8; 16] {
+    match caller {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
         IpAddr::V6(address) => address.octets(),
-    };
-    let proof = hmac::sign(&key(incarnation_id), &octets);
-    tagged_request(TAG, [&octets[..], proof.as_ref()].concat().into())
+    }
 }
 
 #[derive(Debug)]

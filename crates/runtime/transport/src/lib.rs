@@ -16,6 +16,7 @@ pub mod impersonation;
 mod io_task;
 mod kerberos;
 mod peer_client;
+pub mod proxy_address;
 mod read_buffer;
 mod sasl;
 mod secure_network;

@@ -25,7 +25,6 @@ mod authentication;
 mod connection;
 mod copy;
 mod encoding;
-mod host_acls;
 mod portal;
 mod socket;
 mod startup;

@@ -24,7 +24,7 @@ use crate::request_handling::apis::{Api, Apis, find};
 use crate::request_handling::authorization::links;
 use crate::request_handling::expansion;
 use crate::security::audit::{AuditLog, AuditedRequest, is_change};
-use crate::security::authorizer::Authorizer;
+use crate::security::authorizer::{Authorizer, HostRestriction, RequiredAcl};
 use bytes::Bytes;
 use keld_env::Monotonic;
 use keld_net::{HandlerResponse, Outcome, RequestHandler, Session};
@@ -69,6 +69,8 @@ enum Reason {
     UnsupportedVersion { key: i16, name: &'static str, version: i16, served: VersionRange },
     #[error("Error getting request for apiKey: {name}, apiVersion: {version}: {error}")]
     Body { name: &'static str, version: i16, error: DecodeError },
+    #[error(transparent)]
+    Restricted(Box<HostRestriction>),
 }
 
 /// A request with a parsed header and an undecoded body.
@@ -155,7 +157,7 @@ impl Dispatch {
 
     /// Parses the request header in `frame` and looks up the Kafka API that it names. The body is
     /// not decoded yet.
-    fn open(&self, session: &Session, frame: Bytes) -> Result<ParsedRequest, InvalidRequest> {
+    fn open(&self, session: &mut Session, frame: Bytes) -> Result<ParsedRequest, InvalidRequest> {
         let mut input = Decoder::new(frame);
         let preamble = RequestPreamble::decode(&mut input)
             .map_err(|error| InvalidRequest { client_id: None, reason: Reason::Header(error) })?;
@@ -181,6 +183,13 @@ impl Dispatch {
                 reason: Reason::Body { name, version, error },
             });
         }
+        // ApiVersions is exempt, because it may bring the proof of the address.
+        if session.claimed_address.is_some()
+            && api_key != ApiKey::ApiVersions
+            && let Err(restriction) = self.check_claim(session)
+        {
+            return Err(InvalidRequest { client_id, reason: Reason::Restricted(restriction) });
+        }
         let authorizer = self.authorizer.as_ref();
         let context = RequestContext {
             access: authorizer
@@ -199,6 +208,19 @@ impl Dispatch {
             software: session.software.clone(),
         };
         Ok(ParsedRequest { context, api, input })
+    }
+
+    /// Checks that the current ACLs still give a proxy's client all that they give the proxy.
+    #[cold]
+    fn check_claim(&self, session: &mut Session) -> Result<(), Box<HostRestriction>> {
+        let (Some(authorizer), Some(claimed)) = (&self.authorizer, &mut session.claimed_address)
+        else {
+            return Ok(());
+        };
+
+        let proxy = session.peer.ip().to_canonical();
+        let access = authorizer.access(&session.principal, proxy, RequiredAcl::Nothing);
+        access.check_claim(&session.principal, proxy, claimed).map_err(Box::new)
     }
 
     /// Decodes a request's body and calls the handler of its API.

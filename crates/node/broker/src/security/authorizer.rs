@@ -11,6 +11,7 @@ use crate::security::audit::{AuditLog, Caller};
 use arc_swap::ArcSwap;
 use keld_config::AuthorizationConfig;
 use keld_metadata::{ClusterImage, LoadedDelta};
+use keld_net::ClaimedAddress;
 use keld_security::acl::{
     Acl, AclOperation, Action, AuthorizerConfig, CLUSTER_NAME, CompiledAcls, ResolvedPrincipal,
     ResourceType,
@@ -67,6 +68,8 @@ pub(crate) struct Authorizer {
 #[derive(Debug)]
 struct Current {
     rules: CompiledAcls,
+    /// The number of times that the ACLs have been compiled.
+    version: u64,
     node_context: Arc<NodeContext>,
     audit: Option<Arc<AuditLog>>,
     /// Rate limit for logging denials, because clients retry immediately.
@@ -80,6 +83,16 @@ pub(crate) struct Access {
     current: Arc<Current>,
     asker: ResolvedPrincipal,
     required_acl: RequiredAcl,
+}
+
+/// The reason why a proxy's connection must not serve its client.
+#[derive(Debug, thiserror::Error)]
+#[error("the ACLs on {resource} give {principal} less from {client} than from {proxy}")]
+pub(crate) struct HostRestriction {
+    resource: String,
+    principal: String,
+    client: IpAddr,
+    proxy: IpAddr,
 }
 
 impl Authorizer {
@@ -100,6 +113,7 @@ impl Authorizer {
         let refused = Arc::<LogRateLimiter>::default();
         let current = Current {
             rules: CompiledAcls::not_loaded(&config),
+            version: 0,
             node_context: Arc::clone(node_context),
             audit: audit.clone(),
             refused: Arc::clone(&refused),
@@ -144,6 +158,7 @@ impl Authorizer {
         }
         self.current.store(Arc::new(Current {
             rules: CompiledAcls::new(&self.config, &acls),
+            version: self.current.load().version + 1,
             node_context: Arc::clone(&self.node_context),
             audit: self.audit.clone(),
             refused: Arc::clone(&self.refused),
@@ -210,6 +225,28 @@ impl Access {
     /// Whether the principal may perform `action` from `host`.
     pub(crate) fn allows(&self, host: IpAddr, action: Action<'_>) -> bool {
         self.current.rules.allow(&self.asker, host, action)
+    }
+
+    /// Checks that `principal` gains no permission by connecting through a proxy at `proxy` instead
+    /// of from the `claimed` address. It reads all ACLs, but only once after each change.
+    pub(crate) fn check_claim(
+        &self,
+        principal: &Principal,
+        proxy: IpAddr,
+        claimed: &mut ClaimedAddress,
+    ) -> Result<(), HostRestriction> {
+        let version = Some(self.current.version);
+        if claimed.checked_acls == version {
+            return Ok(());
+        }
+
+        let client = claimed.address;
+        if let Some(resource) = self.current.rules.restricted_resource(principal, client, proxy) {
+            let principal = principal.to_string();
+            return Err(HostRestriction { resource, principal, client, proxy });
+        }
+        claimed.checked_acls = version;
+        Ok(())
     }
 
     /// Whether the principal may perform `operation` on at least one resource of the type.

@@ -11,6 +11,7 @@ const AUTHORIZER: &str = "authorizer.class.name";
 /// The Kafka class name of the only supported authorizer.
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const SUPER_USERS: &str = "super.users";
+const TRUSTED_PROXIES: &str = "keld.acl.trusted.proxies";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 /// The authorizer's settings. Without an authorizer, all operations are allowed.
@@ -25,6 +26,8 @@ pub struct AuthorizationConfig {
     pub has_protection: bool,
     /// `keld.acl.sql.protection.enable`: topic ACLs decide who may use the name of a SQL table.
     pub has_sql_protection: bool,
+    /// `keld.acl.trusted.proxies`: principals that may state the addresses of their clients.
+    pub trusted_proxies: Vec<Principal>,
 }
 
 impl AuthorizationConfig {
@@ -41,31 +44,34 @@ impl AuthorizationConfig {
                 reason: format!("Keld cannot load Java classes; {STANDARD} is built in"),
             });
         }
-        let users = parsed.text(SUPER_USERS).split(';').map(str::trim);
         Ok(Some(Self {
-            super_users: users
-                .filter(|user| !user.is_empty())
-                .map(principal)
-                .collect::<Result<_, _>>()?,
+            super_users: principals(parsed, SUPER_USERS)?,
             allow_everyone_if_no_acl_found: parsed.boolean(ALLOW_EVERYONE),
             has_protection: parsed.boolean("keld.acl.protection.enable"),
             has_sql_protection: parsed.boolean("keld.acl.sql.protection.enable"),
+            trusted_proxies: principals(parsed, TRUSTED_PROXIES)?,
         }))
     }
 }
 
-fn principal(text: &str) -> Result<Principal, ConfigError> {
-    let (kind, name) = text.split_once(':').ok_or_else(|| {
-        let form = "expected a string in format principalType:principalName but got";
-        ConfigError::value(SUPER_USERS, text, format!("{form} {text}"))
-    })?;
-    Ok(Principal::new(kind, name))
+/// Reads the option `option`, a list of principals that are separated by semicolons.
+fn principals(parsed: &Parsed, option: &'static str) -> Result<Vec<Principal>, ConfigError> {
+    let principal = |text: &str| -> Result<Principal, ConfigError> {
+        let (kind, name) = text.split_once(':').ok_or_else(|| {
+            let form = "expected a string in format principalType:principalName but got";
+            ConfigError::value(option, text, format!("{form} {text}"))
+        })?;
+        Ok(Principal::new(kind, name))
+    };
+    let texts = parsed.text(option).split(';').map(str::trim);
+    texts.filter(|text| !text.is_empty()).map(principal).collect()
 }
 
 /// Warns if authorizer options are set without an authorizer, since nothing is then restricted.
 pub(super) fn advice(given: &Properties) -> Option<Warning> {
     let is_set = |name| given.get(name).is_some_and(|value| !value.trim().is_empty());
-    let name = [SUPER_USERS, ALLOW_EVERYONE].into_iter().find(|name| is_set(name))?;
+    let name =
+        [SUPER_USERS, ALLOW_EVERYONE, TRUSTED_PROXIES].into_iter().find(|name| is_set(name))?;
     (!is_set(AUTHORIZER)).then(|| Warning {
         name: name.to_owned(),
         message: format!(

@@ -203,6 +203,7 @@ fn super_users_are_parsed_for_the_standard_authorizer() {
         allow_everyone_if_no_acl_found: false,
         has_protection: false,
         has_sql_protection: false,
+        trusted_proxies: Vec::new(),
     };
     assert_eq!(config.authorization, Some(expected));
     let message = refusal(&format!("{CLASS}\nsuper.users=admin"));

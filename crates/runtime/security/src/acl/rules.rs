@@ -414,6 +414,35 @@ impl CompiledAcls {
         allowed.fold(0, |bits, operation| bits | operation.bit()).cast_signed()
     }
 
+    /// Describes a resource whose ACLs allow `principal` less, or deny it more, from `host` than from
+    /// `other`. If there is none, every operation that is allowed from `other` is allowed from `host`.
+    pub fn restricted_resource(
+        &self,
+        principal: &Principal,
+        host: IpAddr,
+        other: IpAddr,
+    ) -> Option<String> {
+        let asker = self.asker(principal, host);
+        let other_asker = self.asker(principal, other);
+        if host == other || asker.is_super_user() {
+            return None;
+        }
+        if other_asker.is_super_user() {
+            return Some("a role in super.users".to_owned());
+        }
+
+        ResourceType::WORDS.iter().find_map(|resource_type| {
+            let (pattern, name, _) =
+                self.resources(*resource_type).all().find(|(_, _, grants)| {
+                    let (allowed, denied) = grants.bits(&asker, host.into());
+                    let (other_allowed, other_denied) = grants.bits(&other_asker, other.into());
+                    (other_allowed & !allowed) | (denied & !other_denied) != 0
+                })?;
+            let suffix = if pattern == PatternType::Prefixed { WILDCARD } else { "" };
+            Some(format!("{resource_type} {name}{suffix}"))
+        })
+    }
+
     /// Explains why `action` is not authorized. Call it after [`Self::allow`] has returned `false`.
     pub fn refusal(&self, asker: &ResolvedPrincipal, host: IpAddr, action: Action<'_>) -> Refusal {
         if !self.is_loaded {
@@ -442,6 +471,15 @@ impl ResourceAcls {
             .into_iter()
             .chain(every)
             .chain(prefixed.map(|prefix| (PatternType::Prefixed, &*prefix.begins, &prefix.grants)))
+    }
+
+    /// Like [`Self::matching`], for every pattern.
+    fn all(&self) -> impl Iterator<Item = (PatternType, &str, &Grants)> {
+        let literal = self.literal.iter().map(|(name, it)| (PatternType::Literal, &**name, it));
+        let every = self.every.as_ref().map(|grants| (PatternType::Literal, WILDCARD, grants));
+        let prefixed =
+            self.prefixed.iter().map(|it| (PatternType::Prefixed, &*it.begins, &it.grants));
+        literal.chain(every).chain(prefixed)
     }
 
     /// Iterates over the prefixed ACL patterns that match the resource `name`, longest prefix
@@ -475,13 +513,20 @@ impl Grants {
         host: Address,
         operation: AclOperation,
     ) -> Verdict {
-        let mut verdict = Verdict::default();
+        let (allowed, denied) = self.bits(asker, host);
+        Verdict { allowed: allowed & operation.bit() != 0, denied: denied & operation.bit() != 0 }
+    }
+
+    /// The operations that these ACLs allow the principal from `host`, and those that they deny it.
+    fn bits(&self, asker: &ResolvedPrincipal, host: Address) -> (u32, u32) {
+        let mut allowed = 0;
+        let mut denied = 0;
         let mut look = |number: PrincipalId| {
             let first = self.0.partition_point(|grant| grant.asker < number);
             let its = self.0.iter().skip(first).take_while(|grant| grant.asker == number);
             for grant in its.filter(|grant| grant.hosts.has(host)) {
-                verdict.allowed |= grant.allowed & operation.bit() != 0;
-                verdict.denied |= grant.denied & operation.bit() != 0;
+                allowed |= grant.allowed;
+                denied |= grant.denied;
             }
         };
         look(PrincipalId::WILDCARD_USER);
@@ -489,6 +534,6 @@ impl Grants {
             look(asker.own);
         }
         asker.also.iter().flat_map(|also| also.iter()).for_each(|number| look(*number));
-        verdict
+        (allowed, denied)
     }
 }

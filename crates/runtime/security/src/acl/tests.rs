@@ -317,6 +317,35 @@ fn invalid_acls_are_rejected_with_kafkas_error_messages() {
 }
 
 #[test]
+fn a_host_without_a_restricted_resource_may_do_all_that_the_other_may() {
+    let [client, proxy] = ["10.0.0.1", "10.0.0.2"].map(|host| host.parse::<IpAddr>().unwrap());
+    let anna = Principal::new("User", "anna");
+    let mut restricted = 0;
+    for seed in 0..500 {
+        let mut draw = Draw(seed);
+        let acls: Vec<Acl> = (0..8).map(|_| acl(&mut draw)).collect();
+        let config = AuthorizerConfig {
+            super_users: principals(draw.of(&SUPER_USERS)),
+            allows_without_acl: draw.below(2) == 0,
+            protected_topics: &[],
+        };
+        let rules = CompiledAcls::new(&config, &acls);
+        if rules.restricted_resource(&anna, client, proxy).is_some() {
+            assert!(acls.iter().any(|acl| acl.host.starts_with("10.")), "seed {seed}");
+            restricted += 1;
+            continue;
+        }
+
+        for (resource_type, name) in TYPES.into_iter().flat_map(|it| NAMES.map(|name| (it, name))) {
+            let [own, proxied] = [client, proxy]
+                .map(|host| rules.operations(&rules.asker(&anna, host), host, resource_type, name));
+            assert_eq!(proxied & !own, 0, "seed {seed}: {resource_type} {name}");
+        }
+    }
+    assert!((50..450).contains(&restricted), "{restricted}");
+}
+
+#[test]
 fn an_acl_that_grants_a_role_is_recognized_and_displayed_as_one() {
     let given = Acl::giving("billing", "User:anna");
     assert_eq!(given.to_string(), "User:anna has the role billing");

@@ -2,25 +2,32 @@
 //!
 //! The server logs in to the brokers with the client's password, so the user's ACLs and quotas
 //! apply, and the audit log names the user. A client never gets the server's own identity.
+//! Each of those connections also tells the broker the client's address.
 
 use std::net::IpAddr;
+use std::sync::Once;
 
 use keld_client::security::Secret;
-use keld_client::{Admin, Client, ClientError};
+use keld_client::{Client, ClientError};
 use keld_command::command_error::Failure;
-use keld_security::acl::Acl;
 use keld_security::jaas::quote;
-
-use super::host_acls::{self, Admission};
+use keld_transport::protected_later;
+use keld_transport::proxy_address::{AddressUse, ProxyNetwork};
 
 const DEFAULT_MECHANISM: &str = "SCRAM-SHA-512";
+
+/// The remedy if ACL hosts are not matched against a client's address.
+pub(super) const TRUST_HINT: &str =
+    "add the SQL server's principal to keld.acl.trusted.proxies on the brokers";
+
+static UNSUPPORTED_WARNING: Once = Once::new();
 
 /// The result of a login whose password the broker has accepted.
 pub(super) enum Login {
     /// A client that acts as the user.
     Accepted(Client),
-    /// This ACL restricts the address that the user connects from.
-    Refused(Box<Acl>),
+    /// The brokers do not trust this server, and the described ACLs restrict the client's address.
+    Refused(String),
 }
 
 pub(super) struct Authentication {
@@ -73,10 +80,11 @@ impl Authentication {
         password: &str,
         address: IpAddr,
     ) -> Result<Login, ClientError> {
-        let (env, mut config) = (self.template.env().clone(), self.template.config().clone());
-        let registry = self.template.schema_registry().cloned();
+        // The address follows TLS and SASL, so the network applies all three instead of the client.
+        let mut config = self.template.config().clone();
+        let mut protection = std::mem::take(&mut config.protection);
+        let as_server = protected_later(self.template.env(), &protection).network;
         if self.needs_password() {
-            let protection = &mut config.protection;
             let module = if protection.mechanism == "PLAIN" {
                 "plain.PlainLoginModule"
             } else {
@@ -90,16 +98,34 @@ impl Authentication {
                 "org.apache.kafka.common.security.{module} required username={name} password={password};"
             );
             (protection.login, protection.token_url) = (Some(Secret::from(login.as_str())), None);
-            Client::connect(env.clone(), config.clone()).await?;
-
-            let admin = Admin::new(self.template.clone());
-            match host_acls::admit(&admin, user, address).await? {
-                Admission::Refused(acl) => return Ok(Login::Refused(Box::new(acl))),
-                // The audit log shows the client ID next to the server's address.
-                Admission::Admitted => config.client_id = format!("{}@{address}", config.client_id),
-                Admission::Unchecked => {}
-            }
         }
+        let as_user = protected_later(self.template.env(), &protection).network;
+        let network = ProxyNetwork::new(as_user, address, as_server);
+        let env = network.env(self.template.env());
+
+        if self.needs_password() {
+            let connected = Client::connect(env.clone(), config.clone()).await.map(drop);
+            match network.last_use() {
+                AddressUse::Refused(reason) => return Ok(Login::Refused(reason)),
+                // The audit log shows the client ID next to the server's address.
+                AddressUse::Checked => config.client_id = format!("{}@{address}", config.client_id),
+                AddressUse::Bypassed(reason) => {
+                    tracing::warn!(%reason, "this session bypasses the host of an ACL: {TRUST_HINT}");
+                }
+                AddressUse::Unsupported if connected.is_ok() => {
+                    UNSUPPORTED_WARNING.call_once(|| {
+                        tracing::warn!(
+                            "the broker matches ACL hosts against this server's address, not its \
+                         clients': it is Apache Kafka, or a Keld broker that needs an upgrade"
+                        );
+                    })
+                }
+                AddressUse::Unsupported | AddressUse::Ignored | AddressUse::Applied => {}
+            }
+            connected?;
+        }
+
+        let registry = self.template.schema_registry().cloned();
         Ok(Login::Accepted(Client::lazy(env, config).with_schema_registry(registry)))
     }
 }

@@ -137,7 +137,8 @@ fn postgresql_clients_act_as_cluster_users() {
     let clients = format!("PLAINTEXT://{},USERS://{secured}", node.bootstrap());
     let audit_log = node.directory().join("audit.log").display().to_string();
     let users = "org.apache.kafka.common.security.plain.PlainLoginModule required \
-        user_service=\"service-secret\" user_anna=\"anna-secret\";";
+        user_service=\"service-secret\" user_anna=\"anna-secret\" \
+        user_bob=\"bob-secret\" user_proxy=\"proxy-secret\";";
     for (name, value) in [
         ("listeners", &*format!("{clients},CONTROLLER://{}", node.controller())),
         ("advertised.listeners", &clients),
@@ -150,6 +151,7 @@ fn postgresql_clients_act_as_cluster_users() {
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS;User:service"),
         ("keld.acl.sql.protection.enable", "true"),
+        ("keld.acl.trusted.proxies", "User:proxy"),
         ("keld.audit.file", &audit_log),
     ] {
         node.set_property(name, value).expect("written");

@@ -8,6 +8,7 @@ mod impersonation;
 pub(crate) mod metadata;
 mod metadata_entries;
 mod metadata_response_cache;
+mod proxy_address;
 pub(crate) mod push_telemetry;
 pub(crate) mod sasl;
 mod telemetry;

@@ -46,6 +46,9 @@ pub(crate) fn serve(
     if let Some(claim) = keld_transport::caller_address::CallerAddress::requested(&request) {
         return Ok(super::impersonation::take_address(api, session, &claim));
     }
+    if let Some(proxied) = keld_transport::proxy_address::ProxyRequest::of(&request) {
+        return Ok(super::proxy_address::handle(api, context, session, proxied));
+    }
     if context.version >= 3 && is_valid(&request) {
         let software = ClientSoftware {
             name: request.client_software_name.as_str().into(),

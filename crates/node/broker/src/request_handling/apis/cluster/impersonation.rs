@@ -43,19 +43,23 @@ pub(super) fn take_address(
     session: &mut Session,
     claim: &CallerAddress,
 ) -> Reply {
-    let image = api.node_context.image_now();
-    let proven = image.brokers.values().find_map(|broker| claim.proven_by(broker.incarnation_id));
-    let Some(address) = proven else {
+    let Some(address) = proven_address(api, claim) else {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return ApiVersionsResponse { error_code, ..ApiVersionsResponse::default() }.into();
     };
 
     let config = api.node_context.config();
     let has_protection = config.authorization.as_ref().is_some_and(|it| it.has_protection);
-    if has_protection || !acls_expect_node(&image, session, address) {
+    if has_protection || !acls_expect_node(&api.node_context.image(), session, address) {
         session.peer.set_ip(address);
     }
     caller_address::confirmation().into()
+}
+
+/// The claimed address, if it has the proof of a registered broker.
+pub(super) fn proven_address(api: &ClusterApi, claim: &CallerAddress) -> Option<IpAddr> {
+    let image = api.node_context.image();
+    image.brokers.values().find_map(|broker| claim.proven_by(broker.incarnation_id))
 }
 
 /// Whether the user's ACLs were written for the node's address, which earlier releases used for all
