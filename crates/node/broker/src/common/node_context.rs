@@ -47,6 +47,8 @@ pub(crate) struct NodeContext {
     /// Serves status reports, as hidden broker configs in DescribeConfigs, for the services that
     /// run alongside the node.
     pub(crate) reports: std::sync::OnceLock<ReportProvider>,
+    /// The size of the system's memory, once it has been read. `None` if it is unknown.
+    pub(super) memory_bytes: std::sync::OnceLock<Option<u64>>,
     config: ArcSwap<NodeConfig>,
     layers: ArcSwap<BrokerLayers>,
     /// The snapshot of the cluster metadata that request handlers see.
@@ -239,6 +241,7 @@ impl NodeContextWriter {
             traffic: Traffic::default(),
             credential_stores: Default::default(),
             reports: std::sync::OnceLock::new(),
+            memory_bytes: std::sync::OnceLock::new(),
             config: ArcSwap::new(config),
             layers: ArcSwap::from_pointee(layers),
             image: ArcSwap::from_pointee(ClusterImage::empty()),

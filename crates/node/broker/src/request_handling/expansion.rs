@@ -63,23 +63,30 @@ pub(crate) fn bound_decoded(
     if body.remaining() <= SMALL_BODY_BYTES {
         return Ok(());
     }
+    bound_large_body(api, version, body.clone(), node_context)
+}
 
-    // The handler reports every other error.
-    let excess = |bytes_max: usize| {
-        let mut trial = body.clone();
-        let is_limited = trial.limit_elements(bytes_max);
-        match is_limited.then(|| Request::decode(api, &mut trial, version)) {
-            Some(Err(DecodeError::TooManyElements { count, .. })) => Some(count),
-            _ => None,
-        }
-    };
-    let budget = || request_memory(node_context, &node_context.config()).max(COST_BYTES_MIN);
-    match excess(COST_BYTES_MIN).and_then(|_| excess(budget())) {
-        None => Ok(()),
-        Some(count) => Err(DecodeError::TooManyElements {
+/// Decodes `body` on trial, but only if the decoder's own budget, which grows with the body's size,
+/// exceeds the request memory.
+#[cold]
+fn bound_large_body(
+    api: ApiKey,
+    version: i16,
+    mut body: Decoder,
+    node_context: &NodeContext,
+) -> Result<(), DecodeError> {
+    let bytes_max = request_memory(node_context, &node_context.config()).max(COST_BYTES_MIN);
+    if !body.limit_elements(bytes_max) {
+        return Ok(());
+    }
+
+    match Request::decode(api, &mut body, version) {
+        Err(DecodeError::TooManyElements { count, .. }) => Err(DecodeError::TooManyElements {
             field: "the decoded request would exceed queued.max.request.bytes: a list",
             count,
         }),
+        // The handler reports every other error.
+        _ => Ok(()),
     }
 }
 
