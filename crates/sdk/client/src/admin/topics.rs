@@ -3,7 +3,7 @@
 use super::{Admin, ApiResult, text};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::{broker_id, broker_ids};
-use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName};
+use keld_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
@@ -248,6 +248,18 @@ impl Admin {
             Err(ClientError::Unsupported { .. }) => self.describe_by_metadata(names).await,
             described => described,
         }
+    }
+
+    /// The error for the first of `topics` that the user may not describe, whether it exists or not.
+    ///
+    /// For [`TopicName::ACCESS_PROBE`], an error means that lists of all topics may omit some.
+    pub async fn topic_denial(
+        &self,
+        topics: &[TopicName],
+    ) -> Result<Option<ApiError>, ClientError> {
+        let described = self.describe_topics(topics).await?;
+        let mut errors = described.into_values().filter_map(Result::err);
+        Ok(errors.find(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
     }
 
     async fn describe_by_partitions(

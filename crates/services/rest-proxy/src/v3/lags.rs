@@ -1,7 +1,7 @@
 //! Consumer lag, by partition and in total.
 
 use axum::response::Response;
-use keld_client::{ApiError, GroupDescription, GroupMember, OffsetSpec};
+use keld_client::{GroupDescription, GroupMember, OffsetSpec};
 use keld_types::{ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
@@ -108,15 +108,9 @@ async fn positions<'a>(
     Ok(positions)
 }
 
-/// The error with which the broker denies the user a description of `topic`.
-async fn denial(request: &Request, topic: TopicName) -> Result<Option<ApiError>> {
-    let described = request.admin().describe_topics(&[topic]).await?;
-    let mut errors = described.into_values().filter_map(|topic| topic.err());
-    Ok(errors.find(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
-}
-
 async fn is_partial(request: &Request) -> Result<bool> {
-    Ok(denial(request, TopicName::new(TopicName::ACCESS_PROBE)).await?.is_some())
+    let probe = [TopicName::new(TopicName::ACCESS_PROBE)];
+    Ok(request.admin().topic_denial(&probe).await?.is_some())
 }
 
 pub(crate) async fn list(request: &Request) -> Result<Response> {
@@ -130,7 +124,9 @@ pub(crate) async fn list(request: &Request) -> Result<Response> {
 
 pub(crate) async fn get(request: &Request) -> Result<Response> {
     let (group, partition) = (groups::describe(request).await?, request.partition()?);
-    if let Some(error) = denial(request, partition.topic.clone()).await? {
+    if let Some(error) =
+        request.admin().topic_denial(std::slice::from_ref(&partition.topic)).await?
+    {
         return Err(error.into());
     }
     let position = positions(request, &group, Some(&partition)).await?.pop().ok_or_else(|| {

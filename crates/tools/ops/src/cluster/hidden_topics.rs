@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use keld_client::{Admin, ClientError};
-use keld_types::{BrokerId, ErrorCode, TopicName};
+use keld_types::{BrokerId, TopicName};
 
 use super::state_snapshot::{ClusterSnapshot, replicas};
 use crate::command_error::Failure;
@@ -106,7 +106,5 @@ pub async fn may_miss_topics(admin: &Admin) -> Result<bool, ClientError> {
 
 /// Whether the user may not describe one of `topics`, whether it exists or not.
 pub async fn is_any_denied(admin: &Admin, topics: &[TopicName]) -> Result<bool, ClientError> {
-    let described = admin.describe_topics(topics).await?;
-    let mut errors = described.values().filter_map(|topic| topic.as_ref().err());
-    Ok(errors.any(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
+    Ok(admin.topic_denial(topics).await?.is_some())
 }

@@ -7,6 +7,7 @@ use crate::coordinators::shares::{AckResult, Fetch, Fetched, SessionRequest, Sha
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::records::leader_hint::LeaderEndpoints;
+use crate::request_handling::expansion::merge_entries;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
 use keld_wire::Records;
 use keld_wire::messages::share_fetch_request::FetchTopic;
@@ -165,18 +166,12 @@ fn respond(
 ) -> ShareFetchResponse {
     let mut endpoints = LeaderEndpoints::default();
     let mut responses: Vec<ShareFetchableTopicResponse> = Vec::new();
-    let mut positions = BTreeMap::new();
     let mut tell = |id: TopicIdPartition, data: PartitionData| {
-        let topic_id = id.topic_id.uuid();
-        let position = *positions.entry(topic_id).or_insert(responses.len());
-        match responses.get_mut(position) {
-            Some(topic) => topic.partitions.push(data),
-            None => responses.push(ShareFetchableTopicResponse {
-                topic_id,
-                partitions: vec![data],
-                ..ShareFetchableTopicResponse::default()
-            }),
-        }
+        responses.push(ShareFetchableTopicResponse {
+            topic_id: id.topic_id.uuid(),
+            partitions: vec![data],
+            ..ShareFetchableTopicResponse::default()
+        });
     };
     for Fetched { partition: id, result } in fetched {
         let mut data = PartitionData {
@@ -216,7 +211,11 @@ fn respond(
     }
     ShareFetchResponse {
         acquisition_lock_timeout_ms: lock_ms,
-        responses,
+        responses: merge_entries(
+            responses,
+            |topic| topic.topic_id,
+            |first, topic| first.partitions.extend(topic.partitions),
+        ),
         node_endpoints: endpoints.named(),
         ..ShareFetchResponse::default()
     }
