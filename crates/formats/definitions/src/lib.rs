@@ -8,3 +8,6 @@ pub mod writer;
 
 /// The compacted topic of pipe definitions and statuses.
 pub const PIPES_TOPIC: &str = "__keld_pipes";
+
+/// The compacted topic that stores how far each source pipe has read its input.
+pub const PIPE_POSITIONS_TOPIC: &str = "__keld_pipe_positions";

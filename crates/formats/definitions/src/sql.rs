@@ -7,6 +7,9 @@ use serde::Deserialize;
 /// The compacted topic with one JSON definition per table or view name.
 pub const TOPIC: &str = "_keld_sql";
 
+/// The compacted topic with each server's status of each view.
+pub const STATUS_TOPIC: &str = "_keld_sql_status";
+
 /// The start of every view's application ID, and so of its internal topics and its group.
 pub const APPLICATION_PREFIX: &str = "_keld-sql-";
 

@@ -1,5 +1,6 @@
 //! Maps the names of source topics to those of their mirrors, and back.
 
+use keld_definitions::{PIPE_POSITIONS_TOPIC, PIPES_TOPIC};
 use keld_types::TopicName;
 
 /// The mirror of the source's pipe definitions. It has another name, so no node runs its pipes.
@@ -10,7 +11,7 @@ pub const MIRRORED_PIPE_POSITIONS: &str = "__keld_mirrored_pipe_positions";
 
 /// The internal topics that a link with `pipes=true` mirrors, each with the name of its mirror.
 const PIPE_TOPICS: [(&str, &str); 2] =
-    [("__keld_pipes", MIRRORED_PIPES), ("__keld_pipe_positions", MIRRORED_PIPE_POSITIONS)];
+    [(PIPES_TOPIC, MIRRORED_PIPES), (PIPE_POSITIONS_TOPIC, MIRRORED_PIPE_POSITIONS)];
 
 /// The name of the mirror of `source`, if that topic stores the state of pipes.
 pub fn pipe_mirror_name(source: &TopicName) -> Option<TopicName> {

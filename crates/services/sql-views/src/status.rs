@@ -8,7 +8,7 @@ use keld_sql_engine::{Result, StatementContext};
 use serde::{Deserialize, Serialize};
 
 /// The topic's keys are `<application>/<runner>`. A runner takes a new ID when a definition changes.
-pub(crate) const TOPIC: &str = "_keld_sql_status";
+pub(crate) const TOPIC: &str = keld_definitions::sql::STATUS_TOPIC;
 
 /// How often a runner repeats an unchanged status.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);

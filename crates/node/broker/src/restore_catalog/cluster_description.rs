@@ -48,7 +48,7 @@ const LOCAL_BROKER_OPTIONS: [&str; 11] = [
 /// The internal topics with users' state that the catalog omits, each with its content.
 const UNCOPIED_TOPICS: [(&str, &str); 3] = [
     (AUDIT_TOPIC, "the audit log"),
-    ("__keld_pipes", "pipes"),
+    (keld_definitions::PIPES_TOPIC, "pipes"),
     (SHARE_STATE_TOPIC, "the state of share groups"),
 ];
 

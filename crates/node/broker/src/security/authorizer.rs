@@ -26,8 +26,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// definitions and positions of pipes.
 const PROTECTED_TOPICS: &[&str] = &[
     "_keld_audit",
-    "__keld_pipes",
-    "__keld_pipe_positions",
+    keld_definitions::PIPES_TOPIC,
+    keld_definitions::PIPE_POSITIONS_TOPIC,
     keld_links::MIRRORED_PIPES,
     keld_links::MIRRORED_PIPE_POSITIONS,
 ];

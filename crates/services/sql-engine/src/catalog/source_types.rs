@@ -16,7 +16,7 @@ use crate::types::ColumnType;
 use crate::{ErrorKind, Result, StatementContext, definitions};
 
 /// The topic in which a `postgres` pipe stores each table under `<pipe>/*/table/<topic>`.
-const POSITIONS_TOPIC: &str = "__keld_pipe_positions";
+const POSITIONS_TOPIC: &str = keld_definitions::PIPE_POSITIONS_TOPIC;
 
 #[derive(Deserialize)]
 struct CapturedTable {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use keld_client::{Admin, ClientError, SharedLog};
+use keld_definitions::sql::{STATUS_TOPIC, TOPIC as DEFINITIONS_TOPIC};
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -11,11 +12,6 @@ use serde::de::DeserializeOwned;
 use super::finding::{Finding, Level};
 use super::lag::printable;
 use crate::cluster::state_snapshot::ClusterSnapshot;
-
-const DEFINITIONS_TOPIC: &str = "_keld_sql";
-
-/// Its keys are `<application>/<server>`.
-const STATUS_TOPIC: &str = "_keld_sql_status";
 
 /// A status that is older than this is from a server that has stopped. `SHOW VIEWS` has the same limit.
 const EXPIRY_MS: i64 = 30_000;
@@ -37,7 +33,7 @@ struct Replacement {
     is_publishing: bool,
 }
 
-/// One server's part of a view.
+/// One server's part of a view, under the key `<application>/<server>`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Status {

@@ -13,9 +13,6 @@ use crate::command_error::Failure;
 use crate::groups::dead_letter_queues;
 use crate::pipes::Pipes;
 
-/// The topic in which `keld-sql` stores the definitions of views, by name.
-const SQL_DEFINITIONS: &str = "_keld_sql";
-
 /// A sentence for each thing that depends on the name `from`, and for each check that failed.
 pub(super) async fn find(admin: &Admin, from: &TopicName, to: &TopicName) -> Vec<String> {
     let checks = [
@@ -85,7 +82,7 @@ async fn pipes(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, ClientEr
 }
 
 async fn views(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, ClientError> {
-    let definitions = TopicName::new(SQL_DEFINITIONS);
+    let definitions = TopicName::new(keld_definitions::sql::TOPIC);
     let described = admin.describe_topics(std::slice::from_ref(&definitions)).await?;
     let mut errors = described.into_values().filter_map(Result::err);
     if errors.any(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
