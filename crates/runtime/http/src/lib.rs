@@ -4,6 +4,7 @@
 //! Callers provide the routes and handlers, and pass each request through an [`access::Guard`].
 
 pub mod access;
+mod admission;
 mod body;
 mod body_memory;
 mod connection_info;
@@ -16,6 +17,7 @@ mod responses;
 mod serve;
 mod url;
 
+pub use admission::{AdmittedConnection, ConnectionAdmission};
 pub use body::{BodyError, charge_body, read_body};
 pub use connection_info::Peer;
 pub use connection_limits::ConnectionLimits;

@@ -1,12 +1,11 @@
 //! Adapts a `keld_env` listener to axum.
 //!
-//! Connections are rejected while too many file descriptors are in use. The descriptor number shows
-//! this, because the OS assigns the lowest free one. Each connection runs its own TLS handshake, so
-//! a slow handshake does not block the accept loop, and enforces its own timeouts.
+//! Each connection runs its own TLS handshake, so a slow handshake does not block the accept loop,
+//! and enforces its own timeouts.
 
-use crate::access::HttpSecurity;
+use crate::admission::{AdmittedConnection, ConnectionAdmission};
 use crate::connection_info::Peer;
-use crate::connection_limits::{Activity, ConnectionSlot};
+use crate::connection_limits::Activity;
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
 use keld_env::{BoxFuture, Clock, Monotonic, Stream};
@@ -37,12 +36,7 @@ pub(crate) struct ReservingListener {
     pub(crate) tls: Option<Arc<TlsAcceptor>>,
     pub(crate) listener: Box<dyn keld_env::Listener>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Connections that get this file descriptor number or a higher one are rejected, to keep some
-    /// descriptors free.
-    pub(crate) descriptors_max: usize,
-    /// The maximum number of HTTP connections, whatever the configured limits are.
-    pub(crate) connections_max: usize,
-    pub(crate) security: HttpSecurity,
+    pub(crate) admission: ConnectionAdmission,
 }
 
 /// An accepted connection that implements Tokio's I/O traits for axum.
@@ -56,7 +50,7 @@ pub(crate) struct Connection {
     blocked_since: Option<Monotonic>,
     /// The time of the next check of the timeouts, and the timer for it.
     timer: Option<(Monotonic, BoxFuture<()>)>,
-    _slot: ConnectionSlot,
+    _admitted: AdmittedConnection,
 }
 
 enum Socket {
@@ -133,14 +127,8 @@ impl Socket {
 impl ReservingListener {
     /// Applies the limits to a new connection. Returns `None` if it is rejected.
     fn admit(&self, stream: Box<dyn Stream>, mut peer: Peer) -> Option<(Connection, Peer)> {
-        if stream.descriptor_number().is_some_and(|number| number >= self.descriptors_max) {
-            return None;
-        }
-
-        let mut limits = self.security.connection_limits(peer.address());
-        limits.total_max = limits.total_max.min(self.connections_max);
-        let activity = Activity::new(limits, self.clock.monotonic());
-        let slot = self.security.connections.admit(peer.address(), &activity)?;
+        let admitted = self.admission.admit(&*stream, peer.address())?;
+        let activity = Arc::clone(&admitted.activity);
 
         peer.activity = Some(Arc::clone(&activity));
         let connection = Connection {
@@ -150,7 +138,7 @@ impl ReservingListener {
             is_http2: None,
             blocked_since: None,
             timer: None,
-            _slot: slot,
+            _admitted: admitted,
         };
         Some((connection, peer))
     }

@@ -1,6 +1,7 @@
 //! Serves routes on the configured HTTP listeners.
 
 use crate::access::HttpSecurity;
+use crate::admission::ConnectionAdmission;
 use crate::connection_info::Peer;
 use crate::listener::ReservingListener;
 use crate::request_tracking::track;
@@ -13,15 +14,6 @@ use keld_transport::tls::TlsAcceptor;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-
-/// The reciprocal of the fraction of file descriptors that is reserved for opening logs: HTTP
-/// listeners reject connections that would use the last 1/32. Kafka listeners keep a larger
-/// reserve, so HTTP stays reachable when Kafka clients use up their share.
-const RESERVED_PART: usize = 32;
-
-/// The reciprocal of the fraction of file descriptors that HTTP connections may use, so that Kafka
-/// clients can connect however many HTTP clients there are.
-const HTTP_PART: usize = 2;
 
 /// Size of the listen backlog.
 const BACKLOG: u32 = 1024;
@@ -68,8 +60,6 @@ pub async fn serve_on_node(
     security: &HttpSecurity,
 ) -> Result<Vec<SocketAddr>, ListenError> {
     let Site { name, option, routes } = site;
-    let descriptors = env.disk.open_files_max();
-    let descriptors_max = descriptors - descriptors / RESERVED_PART;
     let mut listening = Vec::new();
     for HttpListener { at, ssl } in &config.listeners {
         let tls = ssl.as_ref().map(|ssl| TlsAcceptor::for_http(env, ssl)).transpose();
@@ -90,9 +80,7 @@ pub async fn serve_on_node(
             tls,
             listener,
             clock: Arc::clone(&env.clock),
-            descriptors_max,
-            connections_max: descriptors / HTTP_PART,
-            security: security.clone(),
+            admission: ConnectionAdmission::new(env, security.clone(), 0),
         };
         let routes = routes.clone().layer(Extension(scheme));
         let shared = (Arc::clone(&env.clock), Arc::clone(&security.body_memory));

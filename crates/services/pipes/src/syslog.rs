@@ -52,6 +52,11 @@ impl SyslogFramer {
         self.pending.extend_from_slice(bytes);
     }
 
+    /// The number of received bytes that no returned message has.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending.len()
+    }
+
     /// The next complete message, if any.
     pub fn next_message(&mut self) -> Result<Option<Bytes>, TooLong> {
         if self.remaining > 0 {

@@ -2,6 +2,9 @@
 //!
 //! Syslog has no acknowledgements. For backpressure, a connection is not read until its earlier
 //! messages are written. The kernel drops datagrams that are not read in time.
+//!
+//! Connections count against the limits of the HTTP listeners. They have no idle timeout, because a
+//! sender notices a closed connection only by losing its next message.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -13,6 +16,8 @@ use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use keld_env::{Address, Datagrams, Stream};
+use keld_http::access::HttpSecurity;
+use keld_http::{AdmittedConnection, ConnectionAdmission};
 use keld_pipes::syslog::SyslogFramer;
 use keld_pipes::{Event, Item, Kind, Options, Setting, SettingType};
 use keld_transport::timer;
@@ -42,6 +47,10 @@ const DATAGRAM_BYTES_MAX: usize = 65_536;
 
 /// The size of a connection's read buffer.
 const READ_BYTES: usize = 64 * 1024;
+
+/// The memory of a connection: its read buffer, and as much of a message that has partly arrived.
+/// The rest of a larger message is charged as it arrives.
+const CONNECTION_BYTES: usize = 2 * READ_BYTES;
 
 /// The maximum number of syslog UDP datagrams that are produced to topics in one write. Up to
 /// `WRITES_MAX` such writes may be in flight.
@@ -161,7 +170,15 @@ async fn accept(
     mut listener: Box<dyn keld_env::Listener>,
     tls: Option<Arc<TlsAcceptor>>,
 ) -> Result<Infallible, String> {
+    let env = &ctx.place.env;
+    let admission = match &ctx.place.http_security {
+        Some(security) => ConnectionAdmission::new(env, security.clone(), CONNECTION_BYTES),
+        // Outside a node, there is no memory budget to share.
+        None => ConnectionAdmission::new(env, HttpSecurity::unsecured(env), 0),
+    };
     loop {
+        // Lets an evicted connection release its descriptor.
+        tokio::task::yield_now().await;
         let accepted = poll_fn(|context| listener.poll_accept(context)).await;
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
@@ -171,29 +188,47 @@ async fn accept(
                 continue;
             }
         };
+        let Some(admitted) = admission.admit(&*stream, peer.ip()) else {
+            tracing::debug!(%peer, "rejected a syslog connection: too many are open");
+            continue;
+        };
+
         let (ctx, tls) = (ctx.clone(), tls.clone());
-        let spawn = Arc::clone(&ctx.place.env.spawn);
-        let serve = async move {
-            let clock = &*ctx.place.env.clock;
-            let stream: Box<dyn Stream> = match tls {
-                None => stream,
-                Some(tls) => {
-                    let deadline = clock.monotonic() + HANDSHAKE_MAX;
-                    match timer::until(clock, deadline, tls.accept(stream)).await {
-                        Ok(Ok(stream)) => Box::new(stream),
-                        _ => return,
+        let task = async move {
+            tokio::select! {
+                biased;
+                () = admitted.evicted() => {
+                    tracing::debug!(%peer, "closed a syslog connection: too many are open");
+                }
+                served = serve(&ctx, stream, tls, &admitted) => {
+                    if let Err(reason) = served {
+                        tracing::warn!(pipe = ctx.pipe.name, %peer, reason, "closed a syslog connection");
                     }
                 }
-            };
-            if let Err(reason) = read(&ctx, stream).await {
-                tracing::warn!(pipe = ctx.pipe.name, %peer, reason, "closed a syslog connection");
             }
         };
-        spawn.spawn("syslog", Box::pin(serve));
+        env.spawn.spawn("syslog", Box::pin(task));
     }
 }
 
-async fn read(ctx: &SourceContext, mut stream: Box<dyn Stream>) -> Result<(), String> {
+async fn serve(
+    ctx: &SourceContext,
+    stream: Box<dyn Stream>,
+    tls: Option<Arc<TlsAcceptor>>,
+    admitted: &AdmittedConnection,
+) -> Result<(), String> {
+    let clock = &*ctx.place.env.clock;
+    let mut stream: Box<dyn Stream> = match tls {
+        None => stream,
+        Some(tls) => {
+            let deadline = clock.monotonic() + HANDSHAKE_MAX;
+            match timer::until(clock, deadline, tls.accept(stream)).await {
+                Ok(Ok(stream)) => Box::new(stream),
+                _ => return Ok(()),
+            }
+        }
+    };
+
     let mut frames = SyslogFramer::default();
     let mut buffer = vec![0; READ_BYTES];
     loop {
@@ -213,12 +248,15 @@ async fn read(ctx: &SourceContext, mut stream: Box<dyn Stream>) -> Result<(), St
             items.extend(frames.rest().map(|message| item(&message, now_ns)));
         }
         if !items.is_empty() {
-            write(ctx, items).await;
+            admitted.busy_with(write(ctx, items)).await;
         }
         match broken {
             Some(reason) => return Err(reason),
             None if length == 0 => return Ok(()),
             None => {}
+        }
+        if !admitted.try_hold(frames.pending_bytes().saturating_sub(READ_BYTES)) {
+            return Err("no memory for a large message: raise queued.max.request.bytes".to_owned());
         }
     }
 }

@@ -124,15 +124,20 @@ fn requests_stay_within_the_memory_and_descriptors_of_a_node() {
 
 #[test]
 fn idle_connections_to_any_listener_leave_descriptors_for_the_others() {
-    let [connect, http_source, otlp_source] = [(); 3].map(|()| free_address());
+    let [connect, http_source, otlp_source, syslog] = [(); 4].map(|()| free_address());
     let node = CappedNode::start(&[
         ("max.connections", "48"),
         ("keld.pipes.enable", "true"),
         ("keld.connect.listeners", &connect),
     ]);
     eventually("the Connect API listens", || TcpStream::connect(&connect));
-    for (class, address) in [("HttpSource", &http_source), ("OtlpSource", &otlp_source)] {
-        let config = json!({ "connector.class": class, "source.listen": address, "to": "logs" });
+    for (class, scheme, address) in [
+        ("HttpSource", "", &http_source),
+        ("OtlpSource", "", &otlp_source),
+        ("SyslogSource", "tcp://", &syslog),
+    ] {
+        let listen = format!("{scheme}{address}");
+        let config = json!({ "connector.class": class, "source.listen": listen, "to": "logs" });
         let path = format!("/connectors/{class}/config");
         let response = send(&connect, "PUT", &path, None, &config.to_string());
         assert_eq!(response.status, 201, "{response:?}");
@@ -150,6 +155,13 @@ fn idle_connections_to_any_listener_leave_descriptors_for_the_others() {
         assert!(node.descriptors() < DESCRIPTORS_USED_MAX, "{address}");
         open_kafka();
     }
+
+    // Syslog has no response, but the last connections evict the first.
+    let mut idle: Vec<_> = (0..120).map(|_| TcpStream::connect(&syslog).expect("open")).collect();
+    idle[0].set_read_timeout(Some(READ_TIMEOUT)).expect("a timeout");
+    assert_eq!(idle[0].read(&mut [0]).expect("closed by the node"), 0);
+    open_kafka();
+    drop(idle);
 
     // At its limit a Kafka listener stops accepting, so connecting times out.
     for address in [node.bootstrap(), node.files.controller()] {
