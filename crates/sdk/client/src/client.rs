@@ -81,6 +81,8 @@ struct State {
     /// A round-robin counter that picks the broker for requests that may go to any broker.
     turn: usize,
     outage: Option<Outage>,
+    /// The latest end of a throttle that a Produce response has announced.
+    throttled_until: Monotonic,
 }
 
 /// The cluster's finalized `transaction.version`, from ApiVersions responses.
@@ -153,6 +155,7 @@ impl Client {
                     transactions: TransactionLevel { epoch: -1, level: 0 },
                     turn: 0,
                     outage: None,
+                    throttled_until: refreshed,
                 }),
             }),
             lane: 0,
@@ -206,6 +209,16 @@ impl Client {
     /// Returns the runtime environment: clock, network and task spawner.
     pub fn env(&self) -> &Env {
         &self.inner.env
+    }
+
+    /// The time for which a broker still throttles this client's producers because of a quota.
+    pub fn produce_throttle_time(&self) -> Duration {
+        self.state().throttled_until.saturating_sub(self.env().clock.monotonic())
+    }
+
+    pub(crate) fn note_produce_throttle(&self, until: Monotonic) {
+        let mut state = self.state();
+        state.throttled_until = state.throttled_until.max(until);
     }
 
     /// Returns the cached cluster metadata without sending a request.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use keld_client::{ClientError, Producer, ProducerConfig, ProducerRecord, RecordMetadata};
 
-use crate::error::Result;
+use crate::error::{RestError, Result};
 use crate::request::Request;
 
 /// How long the producer may take to stop once every record has an outcome.
@@ -12,6 +13,15 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends the valid records in order, and returns the outcome of each. Fails only before sending.
 pub(crate) async fn send<E: From<ClientError>>(
+    request: &Request,
+    records: Vec<Result<ProducerRecord, E>>,
+) -> Result<Vec<Result<RecordMetadata, E>>> {
+    let key = (request.identity.principal().name(), request.param("topic"));
+    let sent = request.throttles.run(&request.client, key, send_now(request, records)).await;
+    sent.map_err(|error| RestError::new(StatusCode::TOO_MANY_REQUESTS, 42901, error.to_string()))?
+}
+
+async fn send_now<E: From<ClientError>>(
     request: &Request,
     records: Vec<Result<ProducerRecord, E>>,
 ) -> Result<Vec<Result<RecordMetadata, E>>> {

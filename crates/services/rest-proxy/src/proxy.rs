@@ -1,5 +1,7 @@
 //! The proxy's state on one node, and the entry point for requests.
 
+use std::sync::Arc;
+
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::http::uri::Scheme;
@@ -12,16 +14,18 @@ use keld_http::access::Identity;
 use crate::dry_run::is_validate_only;
 use crate::error::{RestError, Result};
 use crate::password_revocation::require_unrevoked;
+use crate::produce_throttles::ProduceThrottles;
 use crate::request::Request;
 use crate::routes::Route;
 use crate::schemas::SchemaCaches;
 use crate::v2::consumers::Consumers;
 
-/// The state of one node's REST proxy: its consumer instances and schema caches.
+/// The state of one node's REST proxy: its consumer instances, schema caches and throttles.
 #[derive(Debug, Default)]
 pub struct RestProxy {
     consumers: Consumers,
     schemas: SchemaCaches,
+    throttles: Arc<ProduceThrottles>,
 }
 
 /// The authenticated sender of a request.
@@ -53,6 +57,7 @@ impl RestProxy {
             validate_only: is_validate_only(operation, query, &body)?,
             query: keld_http::pairs(query).collect(),
             schemas: self.schemas.for_session(&caller.session, &caller.identity, &caller.client),
+            throttles: self.throttles(),
             client: caller.client,
             identity: caller.identity,
             cluster_id: caller.cluster_id,
@@ -78,6 +83,11 @@ impl RestProxy {
             require_unrevoked(&request.identity)?;
         }
         Ok(response)
+    }
+
+    /// The throttles of this node's HTTP producers.
+    pub fn throttles(&self) -> Arc<ProduceThrottles> {
+        Arc::clone(&self.throttles)
     }
 
     /// Closes the consumer instances that are idle or whose password has been changed or deleted,

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{RestError, Result};
 use crate::json::Object;
+use crate::produce_throttles::ProduceThrottles;
 use crate::schemas::SchemaCache;
 
 /// The characters that are percent-encoded in URLs: all except the unreserved characters of RFC
@@ -36,6 +37,7 @@ pub(crate) struct Request {
     /// routes that support dry runs.
     pub(crate) validate_only: bool,
     pub(crate) schemas: Arc<SchemaCache>,
+    pub(crate) throttles: Arc<ProduceThrottles>,
 }
 
 impl Request {

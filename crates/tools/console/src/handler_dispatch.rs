@@ -207,7 +207,16 @@ impl Caller<'_> {
         let encoding =
             SchemaEncoding { key: is_asked("key_by_schema"), value: is_asked("by_schema") };
         let client = self.client.clone();
-        let work = async move { write_record(&client, &topic, line.as_bytes(), encoding).await };
-        Ok(json!({ "command": command, "answer": self.runtime.run(work).await?? }))
+        let throttles = self.runtime.rest_proxy.throttles();
+        let user = self.user.unwrap_or_default().to_owned();
+        let work = async move {
+            let write = write_record(&client, &topic, line.as_bytes(), encoding);
+            throttles.run(&client, (user.as_str(), topic.as_str()), write).await
+        };
+        let written = self.runtime.run(work).await?;
+        let written = written.map_err(|error| {
+            HttpError::new(axum::http::StatusCode::TOO_MANY_REQUESTS, error.to_string())
+        })?;
+        Ok(json!({ "command": command, "answer": written? }))
     }
 }

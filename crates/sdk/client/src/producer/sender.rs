@@ -274,6 +274,11 @@ impl Sender {
             *count = count.saturating_sub(1);
         }
         let now = self.now();
+        if let Ok(Some(response)) = &answer
+            && let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms)
+        {
+            self.shared.client.note_produce_throttle(now + Duration::from_millis(throttle_ms));
+        }
         let mut outcomes = match &answer {
             Ok(Some(response)) => outcomes(response),
             Ok(None) | Err(_) => BTreeMap::new(),

@@ -26,6 +26,7 @@ fn permissions_and_audit_events_follow_the_user() {
     pipes_and_schemas_are_audited(&node);
     an_offset_reset_is_audited(&node);
     a_denied_lag_is_not_shown_as_zero(&node);
+    a_quota_outlasts_the_connection_of_a_request(&node);
     assert_eq!(["payroll", "report"].map(|name| may_drop_table(&node, name)), [false, true]);
 }
 
@@ -255,4 +256,19 @@ fn a_denied_lag_is_not_shown_as_zero(node: &HttpNode) {
 
     let (_, listed) = run_as(node, "stranger", &["group", "list", "--lag", "--watch", "0"]);
     assert!(listed.contains("only partly checked"), "{listed}");
+}
+
+fn a_quota_outlasts_the_connection_of_a_request(node: &HttpNode) {
+    node.run(&["acl", "add", "tenant", "write", "-t", "orders"]);
+    let quota = ["--alter", "--user", "tenant", "--add-config", "producer_byte_rate=100"];
+    node.run(&[&["kafka-configs"], &quota[..]].concat());
+
+    // The first request is throttled for about five minutes.
+    let value = keld_types::base64::encode(&[b'x'; 30_000]);
+    let login = node.login("tenant").expect("a login");
+    for status in [" 200", " 429"] {
+        let body = json!({ "records": [{ "value": value }] });
+        let response = rest(node, ALLOWED, &login, "/topics/orders", Some(body));
+        assert!(response.ends_with(status), "{response}");
+    }
 }
