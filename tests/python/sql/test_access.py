@@ -211,6 +211,8 @@ class Access(unittest.TestCase):
         # The broker refuses the definitions that her statements could not have made.
         own = stored("mine2")
         other = stored("salaries")
+        members = [KELD, "group", "members", own["view"]["application"], "-b", BOOTSTRAP]
+        self.assertIn(b"keld.owner=anna;", subprocess.run(members, check=True, capture_output=True).stdout)
         denied = "TOPIC_AUTHORIZATION_FAILED"
 
         def replaced_by(next_view):

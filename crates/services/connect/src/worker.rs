@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use keld_client::Client;
 use keld_env::BoxFuture;
 use keld_pipes::{Classes, Ownership, Pipe, PipeDefinition, State};
 use keld_transport::timer;
@@ -212,7 +213,9 @@ async fn follow(place: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runni
             match parsed {
                 Ok(pipe) => {
                     started += 1;
-                    let (place, classes) = (place.clone(), classes.clone());
+                    let charged = ownership.as_ref().filter(|_| authorizer.has_owner_quotas());
+                    let place = charged.map_or_else(|| place.clone(), |it| of_owner(&place, it));
+                    let classes = classes.clone();
                     let (report, end) = (Arc::clone(&report), end.clone());
                     let permissions =
                         Arc::new(OwnerPermissions::new(&authorizer, ownership.as_ref()));
@@ -234,6 +237,13 @@ async fn follow(place: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runni
             news.notify_one();
         }
     }
+}
+
+/// `place` with connections of its own, whose requests count against the owner's quotas.
+fn of_owner(place: &WorkerContext, ownership: &Ownership) -> WorkerContext {
+    let mut config = place.client.config().clone();
+    config.client_id = ownership.owner.client_id(&config.client_id);
+    WorkerContext { client: Client::lazy(place.client.env().clone(), config), ..place.clone() }
 }
 
 /// The pipes that should run on `node`.

@@ -43,6 +43,11 @@ impl Owner {
         Self { principal: principal.to_owned(), groups: Vec::new(), host }
     }
 
+    /// The client ID with which a node's requests count against this user's quotas.
+    pub fn client_id(&self, own_client_id: &str) -> String {
+        writer::client_id_for(self.to_principal().name(), own_client_id)
+    }
+
     /// The principal with its groups, as the authorizer takes it.
     pub fn to_principal(&self) -> Principal {
         let (kind, name) = self.principal.split_once(':').unwrap_or(("User", &self.principal));

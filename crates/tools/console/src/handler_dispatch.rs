@@ -214,9 +214,8 @@ impl Caller<'_> {
             throttles.run(&client, (user.as_str(), topic.as_str()), write).await
         };
         let written = self.runtime.run(work).await?;
-        let written = written.map_err(|error| {
-            HttpError::new(axum::http::StatusCode::TOO_MANY_REQUESTS, error.to_string())
-        })?;
+        let written = written
+            .map_err(|error| HttpError::new(StatusCode::TOO_MANY_REQUESTS, error.to_string()))?;
         Ok(json!({ "command": command, "answer": written? }))
     }
 }

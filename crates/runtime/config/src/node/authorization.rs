@@ -28,6 +28,8 @@ pub struct AuthorizationConfig {
     pub has_sql_protection: bool,
     /// `keld.acl.trusted.proxies`: principals that may state the addresses of their clients.
     pub trusted_proxies: Vec<Principal>,
+    /// `keld.owner.quotas.enable`: pipes and SQL views count against their owners' quotas.
+    pub has_owner_quotas: bool,
 }
 
 impl AuthorizationConfig {
@@ -50,6 +52,7 @@ impl AuthorizationConfig {
             has_protection: parsed.boolean("keld.acl.protection.enable"),
             has_sql_protection: parsed.boolean("keld.acl.sql.protection.enable"),
             trusted_proxies: principals(parsed, TRUSTED_PROXIES)?,
+            has_owner_quotas: parsed.boolean("keld.owner.quotas.enable"),
         }))
     }
 }

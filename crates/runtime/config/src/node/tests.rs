@@ -204,6 +204,7 @@ fn super_users_are_parsed_for_the_standard_authorizer() {
         has_protection: false,
         has_sql_protection: false,
         trusted_proxies: Vec::new(),
+        has_owner_quotas: false,
     };
     assert_eq!(config.authorization, Some(expected));
     let message = refusal(&format!("{CLASS}\nsuper.users=admin"));

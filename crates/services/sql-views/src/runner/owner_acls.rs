@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use keld_client::{ConfigResource, ConfigResourceType, ErrorCode};
+use keld_definitions::writer::{OWNER_QUOTAS_OPTION, client_id_for};
 use keld_security::acl::{
     AclFilter, AclOperation, Action, AuthorizerConfig, CompiledAcls, ResourceType,
 };
@@ -81,17 +82,32 @@ fn check(acls: Option<&CompiledAcls>, owner: &Owner, name: &str, view: &View) ->
     Ok(())
 }
 
+/// The client ID with which the requests of `owner`'s view count against that user's quotas. `None`
+/// if the brokers charge the server instead.
+pub(super) async fn client_id(context: &StatementContext, owner: &Owner) -> Result<Option<String>> {
+    let broker = one_broker(context).await?;
+    let entries = context.admin().describe_config(&broker, OWNER_QUOTAS_OPTION).await?;
+    let mut values = entries.values().filter_map(|entry| entry.value.as_deref());
+
+    let is_enabled = values.any(|value| value.trim().eq_ignore_ascii_case("true"));
+    let own = &context.client().config().client_id;
+    Ok(is_enabled.then(|| client_id_for(owner.principal.name(), own)))
+}
+
+/// The config resource of one broker, which stands for all.
+async fn one_broker(
+    context: &StatementContext,
+) -> std::result::Result<Vec<ConfigResource>, keld_client::ClientError> {
+    let brokers = context.admin().describe_cluster(false).await?.brokers;
+    let ids = brokers.iter().take(1).map(|broker| broker.broker_id.to_string());
+    Ok(ids.map(|id| ConfigResource::new(ConfigResourceType::Broker, id)).collect())
+}
+
 async fn read(context: &StatementContext) -> Result<Acls> {
     let admin = context.admin();
     let described = async {
         let acls = admin.describe_acls(&AclFilter::ALL).await?;
-        let brokers = admin.describe_cluster(false).await?.brokers;
-        let resources: Vec<ConfigResource> = brokers
-            .iter()
-            .take(1)
-            .map(|it| ConfigResource::new(ConfigResourceType::Broker, it.broker_id.to_string()))
-            .collect();
-        let entries = admin.describe_config(&resources, ALLOW_EVERYONE).await?;
+        let entries = admin.describe_config(&one_broker(context).await?, ALLOW_EVERYONE).await?;
         Ok::<_, keld_client::ClientError>((acls, entries))
     };
 

@@ -11,8 +11,8 @@ use keld_streams::{Application, ApplicationError, Settings};
 use keld_transport::timer;
 use tokio::sync::watch;
 
-use super::Runner;
 use super::suspension::{Activity, IdleCheck, InputEnds, SUSPENSION_MAX, skip_watermarks};
+use super::{Runner, owner_acls};
 use crate::compile::{Compiled, compile, version};
 use crate::operators::lookup::LookupMetrics;
 use crate::statements::wait_for_inputs;
@@ -133,6 +133,10 @@ impl ViewTask {
         let mut stop = self.stop.clone();
         self.check_topics(&self.runner.monitoring).await?;
         self.check_owner().await?;
+        let client_id = match &self.owner {
+            Some(owner) => owner_acls::client_id(&self.runner.monitoring, owner).await?,
+            None => None,
+        };
 
         // A stream never revises a row, so it must not join or close windows on half a backfill.
         if !self.view.is_materialized {
@@ -170,7 +174,8 @@ impl ViewTask {
                      that created the view, or drop it and create it again",
                 ));
             }
-            let starting = Application::start_async(topology, self.settings(has_windows)?);
+            let starting =
+                Application::start_async(topology, self.settings(has_windows, client_id)?);
             (starting, lookup_metrics, has_windows.then_some(hold_ms))
         };
         let application = starting.await.map_err(application_error)?;
@@ -254,7 +259,7 @@ impl ViewTask {
         }
     }
 
-    fn settings(&self, has_windows: bool) -> Result<Settings> {
+    fn settings(&self, has_windows: bool, client_id: Option<String>) -> Result<Settings> {
         let own = &self.runner.settings;
         let mut builder = Settings::builder(&self.view.application, "localhost:9092")
             .threads(own.threads)
@@ -271,6 +276,9 @@ impl ViewTask {
         let mut settings =
             builder.build().map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
         settings.client = self.runner.client.config().clone();
+        if let Some(client_id) = client_id {
+            settings.client.client_id = client_id;
+        }
         Ok(settings)
     }
 

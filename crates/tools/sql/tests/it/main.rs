@@ -152,6 +152,7 @@ fn postgresql_clients_act_as_cluster_users() {
         ("super.users", "User:ANONYMOUS;User:service"),
         ("keld.acl.sql.protection.enable", "true"),
         ("keld.acl.trusted.proxies", "User:proxy"),
+        ("keld.owner.quotas.enable", "true"),
         ("keld.audit.file", &audit_log),
     ] {
         node.set_property(name, value).expect("written");

@@ -13,10 +13,11 @@ use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::RequestMetrics;
 use crate::security::authorizer::RequiredAcl;
 use bytes::Bytes;
+use keld_definitions::writer::split_client_id;
 use keld_diagnostics::{LatencyBreakdown, Request};
 use keld_env::Monotonic;
 use keld_net::{HandlerResponse, Outcome, Session};
-use keld_security::acl::AclOperation;
+use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use keld_types::{TopicName, Uuid};
 use keld_wire::messages::produce_response::TopicProduceResponse;
 use keld_wire::messages::{FetchRequest, ProduceRequest, ProduceResponse};
@@ -152,7 +153,12 @@ impl Dispatch {
         if is_inter_node {
             return None;
         }
-        let who = ClientIdentity { user: context.principal.name(), client: context.client_id() };
+        let who = match split_client_id(context.client_id()) {
+            Some((user, client)) if self.may_charge_owner(context) => {
+                ClientIdentity { user, client }
+            }
+            _ => ClientIdentity { user: context.principal.name(), client: context.client_id() },
+        };
         let (mut batches, mut produced) = (Vec::new(), Bytes::new());
         let what = match key {
             ApiKey::Produce => {
@@ -193,6 +199,18 @@ impl Dispatch {
             host: context.peer.ip(),
             spent: Duration::ZERO,
             pause: Mutex::default(),
+        })
+    }
+
+    /// Whether the sender may count a request against the quotas of a pipe's or a view's owner: it
+    /// must be a node or a trusted SQL server.
+    #[cold]
+    fn may_charge_owner(&self, context: &RequestContext) -> bool {
+        let config = self.node_context.config();
+        let options = config.authorization.as_ref().filter(|it| it.has_owner_quotas);
+        options.is_some_and(|options| {
+            options.trusted_proxies.contains(&context.principal)
+                || context.permits(AclOperation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
         })
     }
 

@@ -3,15 +3,18 @@
 
 use super::fixture::{PASSWORD, SecuredNode};
 use crate::transactions::commands::keld;
-use keld_testkit::eventually;
+use keld_testkit::{eventually, free_port};
 use serde_json::{Value, json};
 
 #[test]
 fn a_pipe_stops_and_resumes_with_the_permissions_of_its_owner() {
+    let http = format!("127.0.0.1:{}", free_port().expect("a port"));
     let secured = SecuredNode::start_with(&[
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS"),
         ("keld.pipes.enable", "true"),
+        ("keld.owner.quotas.enable", "true"),
+        ("keld.http.listeners", &http),
     ]);
     let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
     let admin =
@@ -49,12 +52,22 @@ fn a_pipe_stops_and_resumes_with_the_permissions_of_its_owner() {
     admin("acl add anna read,write -t __keld_pipes -t anna-*");
     admin("acl add anna read -t orders");
     admin("acl add anna describe --cluster");
+    let quota = words(
+        "kafka-configs --alter --user anna --client-defaults --add-config producer_byte_rate=1000000",
+    );
+    let bootstrap = secured.node.bootstrap();
+    let (is_set, output) =
+        super::fixture::keld(&[&quota[..], &["--bootstrap-server", &bootstrap]].concat());
+    assert!(is_set, "{output}");
     eventually("the ACLs apply", || {
         let output = anna(&words("pipe create anna-copy -c from=orders -c to=anna-copy"));
         output.contains("runs on").then_some(()).ok_or(output)
     });
     assert!(admin("pipe explain anna-copy").contains("owner: User:anna"));
     await_records("anna-copy", "1\n");
+    let metrics = crate::dashboards::scrape(&http, "/metrics");
+    let usage = r#"{quota="producer_byte_rate",user="anna",client_id="keld-pipes"#;
+    assert!(metrics.contains(usage), "{metrics}");
 
     admin("acl add anna read -t orders --deny");
     await_status("anna-copy", "failed", "owner User:anna lacks READ on topic orders");
