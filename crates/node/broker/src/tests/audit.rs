@@ -56,7 +56,7 @@ const OPTIONS: [(&str, &str); 4] = [
 #[test]
 fn changes_are_audited_with_old_and_new_values_and_without_secrets() {
     let world = World::new(&OPTIONS);
-    world.create("t", 1, &[("retention.ms", "1000")]);
+    let id = world.create("t", 1, &[("retention.ms", "1000")]);
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;
         for options in [
@@ -122,6 +122,7 @@ fn changes_are_audited_with_old_and_new_values_and_without_secrets() {
     let acl = value("acl", Value::Null, json!("User:anna may READ topic t"));
     assert_eq!(changes[4], (none, json!([acl])));
     assert_eq!([&told[5]["resource"], &told[5]["error"]], [&json!("t"), none]);
+    assert_eq!(told[5]["changes"], json!([value("id", json!(id.to_string()), Value::Null)]));
     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.to_string();
     assert_eq!([&told[6]["resource"], &told[6]["error"]], [&json!("u"), &json!(unknown)]);
     assert!(!format!("{told:?}").contains("hush"));

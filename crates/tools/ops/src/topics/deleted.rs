@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_config::Undelete;
 use keld_diagnostics::{DELETED_TOPICS_QUERY, DeletedTopics};
-use keld_types::{BrokerId, ErrorCode, TopicId, TopicName};
+use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::basic_operations::{self, DeletedTopic};
@@ -182,6 +182,15 @@ pub async fn purge(
     }
     // Without this permission the topics would be deleted but not erased.
     record_purge(admin, &[TopicId::ZERO.to_string()], true).await?;
+    // The ID of a hidden topic is unknown, so its records would stay.
+    for name in names {
+        if live.iter().all(|it| it.name != *name) && may_exist_unseen(admin, name).await? {
+            return Err(Failure::failed(format!(
+                "not authorized to purge {name}: this user may not describe a topic with that name"
+            ))
+            .with_hint("grant the user DESCRIBE on the topic; nothing was deleted"));
+        }
+    }
     let is_only_kept = |name: &&TopicName| {
         kept.iter().any(|it| it.topic == name.as_str()) && live.iter().all(|it| it.name != **name)
     };
@@ -221,6 +230,20 @@ pub async fn purge(
         deleted.outcome = deleted.outcome.and(wait_until_erased(admin, &ids).await);
     }
     Ok(deleted)
+}
+
+/// Whether this user may not describe the topic `name`, and the log directories do not rule it out.
+async fn may_exist_unseen(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {
+    if admin.topic_denial(std::slice::from_ref(name)).await?.is_none() {
+        return Ok(false);
+    }
+
+    let first = [TopicPartition::new(name.clone(), PartitionIndex::new(0))];
+    let Ok(brokers) = admin.describe_log_dirs(&[], Some(&first[..])).await else { return Ok(true) };
+    // A denied request lists no directory.
+    let is_unknown = brokers.values().any(Vec::is_empty);
+    let mut topics = brokers.values().flatten().flat_map(|directory| &directory.topics);
+    Ok(is_unknown || topics.any(|topic| !topic.partitions.is_empty()))
 }
 
 /// Purges the deleted topics named `name`, and leaves a live topic of that name alone. Returns

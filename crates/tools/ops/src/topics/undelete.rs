@@ -74,6 +74,13 @@ pub async fn undelete(
     let listed = deleted::query(admin, None).await?;
     listed.check_supported()?;
     let (kept, is_resumed) = choose(&listed, request, existing)?;
+    // CREATE on the cluster would bring the topic back, but no later step could see it.
+    if admin.topic_denial(std::slice::from_ref(name)).await?.is_some() {
+        return Err(Failure::failed(format!(
+            "not authorized to undelete {name}: this user may not describe it"
+        ))
+        .with_hint("undelete needs ALTER on the cluster, and access to the topic and its groups"));
+    }
     let responses = deleted::query(admin, Some(&kept.id)).await?;
     let records = responses.by_broker.into_iter();
     let records: Records =

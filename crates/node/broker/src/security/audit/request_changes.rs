@@ -5,7 +5,7 @@
 
 use super::event::{ChangeBudget, Event};
 use keld_config::describe_configs::is_secret;
-use keld_config::{Scope, definition};
+use keld_config::{RENAME_OPTION, Scope, Undelete, definition};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource, ConfigResourceType, QuotaEntity};
 use keld_security::acl::{Acl, AclFilter};
 use keld_security::sasl::scram::ScramHash;
@@ -121,9 +121,12 @@ impl Changes {
                     let name = topic.name.clone().or_else(name);
                     name.unwrap_or_else(|| topic.topic_id.to_string().into())
                 });
-                by_name
-                    .chain(stated)
-                    .for_each(|name| all.add("TOPIC", name.to_string(), Vec::new()));
+                // A later purge or undelete names the topic only by its ID.
+                for name in by_name.chain(stated) {
+                    let known = image.topic(&TopicName::new(&*name));
+                    let id = known.map(|known| value("id", known.id.to_string(), Value::Null));
+                    all.add("TOPIC", name.to_string(), id);
+                }
             }
             Request::CreatePartitions(asked) if !asked.validate_only => {
                 for topic in &asked.topics {
@@ -326,7 +329,8 @@ impl Changes {
 
 /// Describes one config change for the audit log, with secret values redacted.
 fn config_change(scope: Scope, name: &str, before: Option<&str>, after: Option<&str>) -> Value {
-    let is_secret = is_secret(scope, name);
+    let is_operation = [Undelete::OPTION, RENAME_OPTION].contains(&name);
+    let is_secret = !is_operation && is_secret(scope, name);
     let show = |text| if is_secret { HIDDEN } else { text };
     value(name, before.map(show), after.map(show))
 }

@@ -15,6 +15,11 @@ use crate::subjects::{self, RegisteredSchema};
 /// The topic config that makes brokers check records against the topic's subjects.
 pub(super) const VALIDATION: &str = "keld.schema.validation";
 
+/// Replaces the advice to grant access to `_schemas`, which has the schemas of all tenants.
+const DENIED: &str = "not authorized to register schemas through the topic _schemas: register them \
+     through the Schema Registry's API, which this command uses if the client's settings have \
+     schema.registry.url";
+
 /// Copies the subjects. A failure is only a warning for a topic that does not validate records.
 pub(in crate::topics) async fn copy(
     admin: &Admin,
@@ -29,7 +34,10 @@ pub(in crate::topics) async fn copy(
         return Ok(());
     };
 
-    let message = format!("cannot copy the schemas of {from} to {to}: {}", failure.message());
+    let is_denied =
+        admin.client().schema_registry().is_none() && failure.message().contains("not authorized");
+    let reason = if is_denied { DENIED } else { failure.message() };
+    let message = format!("cannot copy the schemas of {from} to {to}: {reason}");
     if configs.get(VALIDATION).is_some_and(|level| level.trim() != "none") {
         return Err(Failure::failed(message).with_hint("`keld schema list` shows the subjects"));
     }

@@ -80,8 +80,8 @@ pub(in crate::topics) async fn obstacle(
     source: &TopicDescription,
     to: &TopicName,
 ) -> Result<Option<String>, Failure> {
-    let denied = "that needs ALTER on the cluster, READ and DELETE on the topic, and ALTER_CONFIGS \
-                  on both names";
+    let denied = "that needs ALTER and ALTER_CONFIGS on the cluster, READ and DELETE on the topic, \
+                  and ALTER_CONFIGS on both names";
     if let Err(error) = send_rename(admin, source, to, true).await? {
         let message = kafka_message(&error);
         return match error.code {

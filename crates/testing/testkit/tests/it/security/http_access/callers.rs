@@ -16,6 +16,7 @@ fn permissions_and_audit_events_follow_the_user() {
         ("keld.http.access.control", "all"),
         ("keld.acl.protection.enable", "true"),
         ("offsets.topic.num.partitions", "1"),
+        ("keld.topic.delete.grace.ms", "3600000"),
     ]);
     node.create_examples();
     node.run(&["acl", "add", "anna", "all", "-t", "orders", "-g", "shop"]);
@@ -173,6 +174,18 @@ fn hidden_topics_are_not_taken_for_absent(node: &HttpNode) {
     assert!(!is_good && output.contains("that this user may not describe"), "{output}");
     let (is_good, output) = run_as(node, "stranger", &["pipe", "list"]);
     assert!(!is_good && output.contains("__keld_pipes"), "{output}");
+
+    node.run(&["topic", "create", "hr", "-p", "1"]);
+    node.run(&["topic", "delete", "hr", "--force"]);
+    let (is_good, output) = run_as(node, "stranger", &["topic", "undelete", "hr"]);
+    assert!(!is_good && output.contains("may not describe it"), "{output}");
+    node.run(&["topic", "create", "hr", "-p", "1"]);
+    let purge = || run_as(node, "stranger", &["topic", "delete", "hr", "--purge", "--force"]);
+    let (is_good, output) = purge();
+    assert!(!is_good && !output.contains("purged topic"), "{output}");
+    node.run(&["topic", "delete", "hr", "--force"]);
+    let (is_good, output) = purge();
+    assert!(is_good && output.contains("purged topic"), "{output}");
 
     let health = |user| {
         let (_, output) = run_as(node, user, &["cluster", "health", "-o", "json"]);
