@@ -15,4 +15,6 @@ mod state_snapshot;
 use keld_balancer::{placement_plan, planned_change};
 
 pub use self::execute_reassignment::ExecutionReport;
-pub use self::hidden_topics::{PARTIAL_LAG_WARNING, is_any_denied, may_miss_topics};
+pub use self::hidden_topics::{
+    PARTIAL_LAG_WARNING, is_any_denied, marked_partial, may_miss_topics,
+};

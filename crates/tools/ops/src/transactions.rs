@@ -2,6 +2,7 @@
 
 use keld_client::{Admin, ApiError, TransactionFilter};
 use keld_types::{ErrorCode, Offset, TopicName, TopicPartition, TransactionalId};
+use keld_wire::messages::DescribeTransactionsRequest;
 use serde::Serialize;
 
 use crate::command_error::Failure;
@@ -30,6 +31,26 @@ pub async fn list(admin: &Admin, states: Vec<String>) -> Result<Vec<TransactionS
         coordinator: listing.coordinator.get(),
     });
     Ok(summaries.collect())
+}
+
+/// A note if ACLs may hide transactional IDs from this user. Brokers omit them silently.
+pub async fn partial_list_note(admin: &Admin) -> Result<Option<String>, Failure> {
+    let client = admin.client();
+    let broker = client.refresh_topics([], false).await?.brokers.keys().next().copied();
+    let broker = broker.ok_or_else(|| Failure::failed("no broker is available"))?;
+
+    // Every broker authorizes the ID first, so this needs no coordinator.
+    let request = DescribeTransactionsRequest {
+        transactional_ids: vec![TopicName::ACCESS_PROBE.into()],
+        ..DescribeTransactionsRequest::default()
+    };
+    let timeout = client.config().request_timeout;
+    let response = client.call_broker(broker, request, i16::MAX, timeout).await?;
+
+    let denied = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+    let is_denied = response.transaction_states.iter().any(|state| state.error_code == denied);
+    let note = "note: the list is partial: this user may not describe all transactional IDs";
+    Ok(is_denied.then(|| note.to_owned()))
 }
 
 /// A transaction's producer, duration and partitions.

@@ -16,7 +16,7 @@ use keld_security::acl::{
     Acl, AclOperation, Action, AuthorizerConfig, CLUSTER_NAME, CompiledAcls, ResolvedPrincipal,
     ResourceType,
 };
-use keld_types::Principal;
+use keld_types::{Principal, TopicName};
 use keld_wire::ApiKey;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -278,6 +278,10 @@ impl Access {
     /// rate-limited.
     pub(crate) fn log_denial(&self, who: &Caller<'_>, action: Action<'_>) {
         let Action { operation, resource_type, name } = action;
+        // Tools describe this name to learn whether their lists are complete.
+        if name == TopicName::ACCESS_PROBE && operation == AclOperation::Describe {
+            return;
+        }
         let Caller { principal, host, api } = *who;
         let what = format!("{principal} {host} {operation} {resource_type} {name}");
         let now = self.current.node_context.env.clock.monotonic();

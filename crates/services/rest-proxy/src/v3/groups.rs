@@ -1,8 +1,10 @@
 //! Consumer groups, their consumers and their assignments.
 
+use std::collections::BTreeMap;
+
 use axum::response::Response;
 use keld_client::{GroupDescription, GroupMember};
-use keld_types::{GroupId, TopicPartition};
+use keld_types::{ErrorCode, GroupId, TopicPartition};
 use serde::Serialize;
 
 use super::partitions::PartitionId;
@@ -145,8 +147,17 @@ async fn describe_member(request: &Request) -> Result<GroupMember> {
 pub(crate) async fn list(request: &Request) -> Result<Response> {
     let admin = request.admin();
     let listed = admin.list_groups(&[], &[]).await?;
-    let ids: Vec<GroupId> = listed.iter().map(|group| group.group.clone()).collect();
-    let described = admin.describe_groups(&ids).await?;
+
+    // DESCRIBE on the cluster also lists the groups that the user may not describe.
+    let mut described = BTreeMap::new();
+    for group in &listed {
+        match admin.describe_groups(std::slice::from_ref(&group.group)).await {
+            Ok(found) => described.extend(found),
+            Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+
     let groups = listed.iter().map(|group| {
         let description = described.get(&group.group).and_then(|result| result.as_ref().ok());
         group_resource(request, &group.group, (&group.state, &group.group_type), description)

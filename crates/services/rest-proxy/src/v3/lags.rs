@@ -2,10 +2,11 @@
 
 use axum::response::Response;
 use keld_client::{GroupDescription, GroupMember, OffsetSpec};
-use keld_types::{ErrorCode, IsolationLevel, TopicName, TopicPartition};
+use keld_types::{ErrorCode, IsolationLevel, TopicPartition};
 use serde::Serialize;
 
 use super::groups::{self, consumer_location, lag_location};
+use super::partial_response::{Checked, is_partial};
 use super::partitions::PartitionId;
 use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
@@ -45,17 +46,6 @@ struct LagSummary<'a> {
     total_lag: i64,
     max_lag_consumer: Option<Link>,
     max_lag_partition: Option<Link>,
-}
-
-/// A response about all partitions of a group.
-#[derive(Serialize)]
-struct Checked<T> {
-    #[serde(flatten)]
-    response: T,
-    /// Whether ACLs may hide partitions, whose offsets brokers omit silently. Confluent's API has no
-    /// such field, so it appears only if it is true.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    partial: bool,
 }
 
 impl<'a> Position<'a> {
@@ -106,11 +96,6 @@ async fn positions<'a>(
         positions.push(Position { partition, committed: committed?.offset.get(), end, member });
     }
     Ok(positions)
-}
-
-async fn is_partial(request: &Request) -> Result<bool> {
-    let probe = [TopicName::new(TopicName::ACCESS_PROBE)];
-    Ok(request.admin().topic_denial(&probe).await?.is_some())
 }
 
 pub(crate) async fn list(request: &Request) -> Result<Response> {

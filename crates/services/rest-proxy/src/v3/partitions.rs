@@ -6,6 +6,7 @@ use keld_types::{BrokerId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::cluster;
+use super::partial_response::{Checked, is_partial};
 use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::request::{Request, ok};
@@ -169,12 +170,14 @@ pub(crate) async fn replica(request: &Request) -> Result<Response> {
 
 pub(crate) async fn broker_replicas(request: &Request) -> Result<Response> {
     let broker = BrokerId::new(cluster::broker_id(request).await?);
+    let partial = is_partial(request).await?;
     let topics = topic_lookup::all_topics(&request.admin()).await?;
     let replicas = topics.iter().flat_map(|topic| {
         let replica = move |partition| replica_resource(request, &topic.name, partition, broker);
         topic.partitions.iter().filter_map(replica)
     });
-    ok(Location::broker(request, broker).path("partition-replicas").list("KafkaReplica", replicas))
+    let location = Location::broker(request, broker).path("partition-replicas");
+    ok(Checked { response: location.list("KafkaReplica", replicas), partial })
 }
 
 /// Lists the reassignments of the topic in the path, or of all topics.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
-use keld_ops::cluster::{PARTIAL_LAG_WARNING, may_miss_topics};
+use keld_ops::cluster::{PARTIAL_LAG_WARNING, marked_partial, may_miss_topics};
 use keld_ops::command_error::Outcome;
 use keld_ops::groups::{
     self, Diagnosis, GroupLag, LagOptions, OffsetLags, RESET_PREVIEW_NOTE, RedriveReport,
@@ -183,28 +183,38 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             if lag {
                 columns.extend(["lag", "behind_s", "trend"]);
             }
-            print_with_trends(terminal, shown.form(), &columns, &listings);
-            warn_if_partial(terminal, lag && may_miss_topics(&admin).await?);
+            let is_partial = lag && may_miss_topics(&admin).await?;
+            if is_partial && shown.form() == OutputFormat::Json {
+                terminal.report(&marked_partial(&listings));
+            } else {
+                print_with_trends(terminal, shown.form(), &columns, &listings);
+            }
+            warn_if_partial(terminal, is_partial);
         }
         Group::Describe { group, lag_args, connect, shown } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
             let report = groups::describe(&admin, &group, &lag_args.options()).await?;
-            print_group(terminal, shown.form(), &report);
-            warn_if_partial(terminal, may_miss_topics(&admin).await?);
+            let is_partial = may_miss_topics(&admin).await?;
+            if is_partial && shown.form() == OutputFormat::Json {
+                terminal.report(&marked_partial(&report));
+            } else {
+                print_group(terminal, shown.form(), &report);
+            }
+            warn_if_partial(terminal, is_partial);
         }
         Group::Explain { group, lag_args, connect, shown } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
             let options = lag_args.options();
             let mut diagnosis = groups::explain(&admin, &group, &options).await?;
             let warnings = diagnosis.read_stuck_records(&admin, options.isolation).await;
-            print_diagnosis(terminal, shown.form(), &diagnosis);
+            let is_partial = may_miss_topics(&admin).await?;
+            print_diagnosis(terminal, shown.form(), &diagnosis, is_partial);
             warnings.iter().for_each(|warning| terminal.error(warning));
-            warn_if_partial(terminal, may_miss_topics(&admin).await?);
+            warn_if_partial(terminal, is_partial);
         }
         Group::Lag { group, connect, shown, watch } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
             let mut watching = watch.start(terminal, env)?;
-            // Asked only once, because the broker logs each denial.
             let mut is_partial = None;
             loop {
                 let lags = groups::lag(&admin, &group).await;
@@ -332,13 +342,23 @@ fn trend_text(trend: &str) -> &str {
     if trend == "stands still" { "no progress" } else { trend }
 }
 
-fn print_diagnosis(terminal: &mut Terminal, form: OutputFormat, diagnosis: &Diagnosis) {
-    if form == OutputFormat::Json {
-        return terminal.report(diagnosis);
+fn print_diagnosis(
+    terminal: &mut Terminal,
+    form: OutputFormat,
+    diagnosis: &Diagnosis,
+    is_partial: bool,
+) {
+    match form {
+        OutputFormat::Json if is_partial => return terminal.report(&marked_partial(diagnosis)),
+        OutputFormat::Json => return terminal.report(diagnosis),
+        OutputFormat::Table => {}
     }
     let Diagnosis { group, lag, findings, records, .. } = diagnosis;
     if findings.is_empty() {
         terminal.line(match lag {
+            0 if is_partial => {
+                format!("{group} has no lag in the topics that this user may describe")
+            }
             0 => format!("{group} has no lag"),
             _ => format!("{group} is not held up; lag: {}", plural(lag, "record")),
         });

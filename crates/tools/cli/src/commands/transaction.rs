@@ -85,9 +85,13 @@ pub(super) struct Abort {
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Transaction) -> Outcome {
     match verb {
         Transaction::List { state, connect, shown } => {
-            let summaries = transactions::list(&connect.admin(env)?, state).await?;
+            let admin = connect.admin(env)?;
+            let summaries = transactions::list(&admin, state).await?;
             let columns = ["id", "state", "producer_id", "coordinator"];
             print_list(terminal, shown.form(), &columns, &summaries);
+            if let Some(note) = transactions::partial_list_note(&admin).await? {
+                terminal.error(note);
+            }
         }
         Transaction::Describe { ids, connect, shown } => {
             let ids: Vec<TransactionalId> = ids.into_iter().map(TransactionalId::new).collect();

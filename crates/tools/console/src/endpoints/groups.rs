@@ -72,11 +72,16 @@ async fn members(Call { admin, params }: Call) -> Handled {
 }
 
 async fn dead_letter_queues(call: Call) -> Handled {
-    reply(groups::dead_letter_queues(&call.admin).await?)
+    let queues = groups::dead_letter_queues(&call.admin).await?;
+    let note = "note: the list is partial: this user may not describe all topics";
+    let note = may_miss_topics(&call.admin).await?.then(|| note.to_owned());
+    reply_with_notes(queues, note.into_iter().collect())
 }
 
 async fn list_transactions(Call { admin, params }: Call) -> Handled {
-    reply(transactions::list(&admin, params.list("state")?).await?)
+    let summaries = transactions::list(&admin, params.list("state")?).await?;
+    let note = transactions::partial_list_note(&admin).await?;
+    reply_with_notes(summaries, note.into_iter().collect())
 }
 
 async fn reset(Call { admin, params }: Call) -> Handled {

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 
 use keld_client::{Admin, ClientError};
 use keld_types::{BrokerId, TopicName};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::state_snapshot::{ClusterSnapshot, replicas};
 use crate::command_error::Failure;
@@ -102,6 +104,19 @@ fn stored_topics(snapshot: &ClusterSnapshot, broker: BrokerId) -> Option<BTreeSe
 /// a topic. Apache Kafka reveals only the former.
 pub async fn may_miss_topics(admin: &Admin) -> Result<bool, ClientError> {
     is_any_denied(admin, &[TopicName::new(TopicName::ACCESS_PROBE)]).await
+}
+
+/// `report` as JSON, with `"partial":true` in the object, or in each object of a list.
+pub fn marked_partial(report: &impl Serialize) -> Value {
+    let mut json = json!(report);
+    let objects = match &mut json {
+        Value::Array(items) => items.as_mut_slice(),
+        object => std::slice::from_mut(object),
+    };
+    for object in objects.iter_mut().filter_map(Value::as_object_mut) {
+        object.insert("partial".to_owned(), Value::Bool(true));
+    }
+    json
 }
 
 /// Whether the user may not describe one of `topics`, whether it exists or not.

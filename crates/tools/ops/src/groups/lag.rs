@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 use keld_client::{Admin, OffsetSpec};
-use keld_types::{GroupId, IsolationLevel, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::group_types::{
@@ -274,7 +274,13 @@ pub async fn lag(admin: &Admin, group: &GroupId) -> Result<OffsetLags, Failure> 
     let assigned = assigned.filter(|partition| is_consumed(group, partition)).cloned();
     let uncommitted: BTreeSet<TopicPartition> =
         assigned.filter(|partition| !committed.contains_key(partition)).collect();
-    let note = (committed.is_empty() && uncommitted.is_empty()).then(|| match members.len() {
+    let is_empty = committed.is_empty() && uncommitted.is_empty();
+    let probe = [TopicName::new(TopicName::ACCESS_PROBE)];
+    let is_partial = is_empty && admin.topic_denial(&probe).await?.is_some();
+    let note = is_empty.then(|| match members.len() {
+        _ if is_partial => {
+            format!("group {group} has no offsets in the topics that this user may describe")
+        }
         0 => format!("group {group} has committed no offsets and has no members"),
         _ if pipe_of(group.as_str()).is_some() => {
             format!("group {group} belongs to a pipe and has no partitions to consume")

@@ -143,7 +143,7 @@ pub(super) async fn hidden_groups_warning(
 ) -> Result<Option<String>, Failure> {
     // Only access to all groups covers a name that no ACL mentions.
     let group = OffsetFetchRequestGroup {
-        group_id: "keld-group-access-check".into(),
+        group_id: TopicName::ACCESS_PROBE.into(),
         topics: Some(Vec::new()),
         ..OffsetFetchRequestGroup::default()
     };

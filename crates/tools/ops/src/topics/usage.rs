@@ -71,7 +71,14 @@ pub async fn measure(admin: &Admin, request: &UsageRequest) -> Result<UsageRepor
         admin.client().env().clock.sleep_until(end).await;
         sample().await?
     };
-    Ok(UsageReport { topics: compare(&before, &now), warnings: now.warnings })
+
+    let topics = compare(&before, &now);
+    let mut warnings = now.warnings;
+    let probe = [TopicName::new(TopicName::ACCESS_PROBE)];
+    if request.names.is_empty() && admin.topic_denial(&probe).await?.is_some() {
+        warnings.push("the list is partial: this user may not describe all topics".to_owned());
+    }
+    Ok(UsageReport { topics, warnings })
 }
 
 /// A topic's size.

@@ -269,6 +269,12 @@ fn a_denied_lag_is_not_shown_as_zero(node: &HttpNode) {
 
     let (_, listed) = run_as(node, "stranger", &["group", "list", "--lag", "--watch", "0"]);
     assert!(listed.contains("only partly checked"), "{listed}");
+    let describe = ["group", "describe", "billing", "--watch", "0", "-o", "json"];
+    let (_, described) = run_as(node, "stranger", &describe);
+    assert!(described.replace(' ', "").contains("\"partial\":true"), "{described}");
+
+    let events = std::fs::read_to_string(node.audit_file()).expect("the audit log");
+    assert!(!events.contains(keld_types::TopicName::ACCESS_PROBE), "{events}");
 }
 
 fn a_quota_outlasts_the_connection_of_a_request(node: &HttpNode) {
