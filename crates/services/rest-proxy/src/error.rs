@@ -52,6 +52,10 @@ impl RestError {
         self.status == StatusCode::UNPROCESSABLE_ENTITY
     }
 
+    pub(crate) fn is_denied(&self) -> bool {
+        self.status == StatusCode::FORBIDDEN
+    }
+
     pub(crate) fn not_found(error_code: u32, message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, error_code, message)
     }

@@ -6,13 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use keld_client::{Client, SchemaFault, Schemas};
+use keld_client::{Client, RegistryCallError, RegistryRequest, SchemaFault, Schemas};
 use keld_http::access::{AclOperation, Identity, on_topic};
 use keld_registry::{ApiRequest, Registry, ResponseBody, ServerInfo};
 use keld_schemas::json::Json;
 use keld_schemas::{Format, Framed, FramingError, JsonForm, Schema};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use tokio::sync::Mutex as AsyncMutex;
 
@@ -95,8 +96,14 @@ pub(crate) fn invalid_schema(message: impl Into<String>) -> RestError {
 fn lookup_error(fault: SchemaFault) -> RestError {
     match fault {
         SchemaFault::Client(error) => error.into(),
+        // `SchemaFault` has no variant for a denial.
+        SchemaFault::Value(reason) if reason.starts_with("not authorized") => denied(reason),
         SchemaFault::Value(reason) => invalid_schema(reason),
     }
+}
+
+fn denied(message: impl Into<String>) -> RestError {
+    RestError::new(StatusCode::FORBIDDEN, 40301, message)
 }
 
 impl SchemaCaches {
@@ -136,7 +143,7 @@ impl SchemaCache {
     /// Returns a serializer for the schema registered as `version` of `subject`.
     pub(crate) async fn by_version(&self, subject: &str, version: i32) -> Result<Serializer> {
         let path = ["subjects", subject, "versions", &version.to_string()];
-        let SchemaId { id } = self.call("GET", &path, Vec::new()).await?;
+        let SchemaId { id } = self.look_up(&path).await?;
         self.by_id(id).await
     }
 
@@ -168,7 +175,12 @@ impl SchemaCache {
         }
         let body = RegisterRequest { schema: text, schema_type: format.name() };
         let body = serde_json::to_vec(&body).map_err(|error| invalid_schema(error.to_string()))?;
-        let SchemaId { id } = self.call("POST", &["subjects", subject, "versions"], body).await?;
+        let id = match self.call("POST", &["subjects", subject, "versions"], body).await {
+            Ok(SchemaId { id }) => id,
+            // Not cached, so that the subject's ACLs apply to each request.
+            Err(error) if error.is_denied() => return self.find(subject, format, text).await,
+            Err(error) => return Err(error),
+        };
         {
             let mut registered = lock(&self.registered);
             if registered.len() >= REGISTRATIONS_MAX {
@@ -184,8 +196,50 @@ impl SchemaCache {
     pub(crate) async fn version(&self, subject: &str, id: i32) -> Option<i32> {
         let path = ["schemas", "ids", &id.to_string(), "versions"];
         // The version is only reported to the client, so a failure must not stop the record.
-        let uses: Vec<SubjectVersion> = self.call("GET", &path, Vec::new()).await.ok()?;
+        let uses: Vec<SubjectVersion> = self.look_up(&path).await.ok()?;
         uses.iter().filter(|used| used.subject == subject).map(|used| used.version).max()
+    }
+
+    /// Finds a schema among the versions of `subject`, for a user who may not register one.
+    async fn find(&self, subject: &str, format: Format, text: &str) -> Result<Serializer> {
+        let wanted = Schema::parse(format, text, &[]).map(|schema| schema.equivalence_key());
+        let wanted = wanted.map_err(|error| invalid_schema(error.to_string()))?;
+        let versions: Vec<i32> = match self.look_up(&["subjects", subject, "versions"]).await {
+            Err(error) if error.is_unprocessable() => Vec::new(),
+            listed => listed?,
+        };
+
+        for version in versions.into_iter().rev() {
+            let found = self.by_version(subject, version).await?;
+            if found.schema.format() == format && found.schema.equivalence_key() == wanted {
+                return Ok(found);
+            }
+        }
+        Err(denied(format!(
+            "not authorized to register a new schema of subject {subject}: register it through \
+             the Schema Registry's API first"
+        )))
+    }
+
+    /// Gets a resource of the registry. For a user who may not read `_schemas`, a broker answers by
+    /// the ACLs of the subject.
+    async fn look_up<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T> {
+        match self.call::<T>("GET", path, Vec::new()).await {
+            Err(error) if error.is_denied() => {}
+            response => return response,
+        }
+
+        let request = RegistryRequest { method: "GET", path, query: &[], body: &Value::Null };
+        let sending = self.client.broker_schema_registry().send(request);
+        let found = sending.await.map_err(|error| match error {
+            RegistryCallError::Rejected { status: 403, message, .. } => denied(message),
+            other => invalid_schema(other.to_string()),
+        })?;
+        // Brokers also return soft-deleted versions, which records may still refer to.
+        if found["deleted"] == true {
+            return Err(invalid_schema(format!("version {} is deleted", found["version"])));
+        }
+        serde_json::from_value(found).map_err(|error| invalid_schema(error.to_string()))
     }
 
     async fn call<T: DeserializeOwned>(
@@ -205,6 +259,7 @@ impl SchemaCache {
         };
         let response =
             registry.call(&request).await.map_err(|error| match error.reason.status() {
+                403 => denied(error.message),
                 409 => RestError::from_status(StatusCode::CONFLICT, error.message),
                 _ => invalid_schema(error.message),
             })?;

@@ -87,7 +87,11 @@ fn rest(node: &HttpNode, from: &str, login: &str, path: &str, body: Option<Value
     curl.args(["-s", "-m", "60", "--noproxy", "*", "-w", " %{http_code}", "--interface", from]);
     curl.args(["-H", &format!("Authorization: {login}"), &format!("{}{path}", node.http)]);
     if let Some(body) = body {
-        let kind = if path.starts_with("/v3") { "json" } else { "vnd.kafka.v2+json" };
+        let kind = match body.get("value_schema").or(body.get("value_schema_id")) {
+            _ if path.starts_with("/v3") => "json",
+            Some(_) => "vnd.kafka.avro.v2+json",
+            None => "vnd.kafka.v2+json",
+        };
         curl.args(["-H", &format!("Content-Type: application/{kind}"), "-d", &body.to_string()]);
     }
     String::from_utf8_lossy(&curl.output().expect("curl runs").stdout).into_owned()
@@ -124,6 +128,18 @@ fn a_tenant_gets_only_the_schemas_of_her_topics(node: &HttpNode) {
     ] {
         let (is_good, output) = run_as(node, "anna", &line.split(' ').collect::<Vec<_>>());
         assert!(is_good && output.contains(expected), "{line}: {output}");
+    }
+
+    let other = json!({ "type": "record", "name": "Order", "fields": [] });
+    for (field, given, status) in [
+        ("value_schema", json!(schema.to_string()), " 200"),
+        ("value_schema", json!(other.to_string()), " 403"),
+        ("value_schema_id", json!(1), " 403"),
+    ] {
+        let body = json!({ field: given, "records": [{ "value": { "total": 7 } }] });
+        let login = node.login("anna").expect("a login");
+        let response = rest(node, ALLOWED, &login, "/topics/orders", Some(body));
+        assert!(response.ends_with(status), "{field}: {response}");
     }
 
     // A value that names the schema of `payroll` does not reveal its field names.
