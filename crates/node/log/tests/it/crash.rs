@@ -393,36 +393,36 @@ fn go_on(
 
 /// Simulates kills and power losses after each disk operation of the workload, and checks that the
 /// log recovers. Returns the number of simulated crashes.
-fn check_every_state(work: &Workload, seed: u64) -> u32 {
-    let mut states = 0;
+fn check_every_state(work: &Workload, seed: u64) -> usize {
+    let mut count = 0;
     let recorded = work.disk.recorded();
     for changes in 0..=recorded {
         let mut crashes = vec![Crash::Killed, Crash::PowerLossAll];
         crashes.extend((0..5).map(|n| Crash::PowerLoss { seed: seed * 1000 + n }));
-        let unsynced = work.disk.crashed_at(changes, Crash::Killed).unwrap().unsynced();
+        let killed = work.disk.crashed_at(changes, Crash::Killed).unwrap();
+        let unsynced = killed.unsynced();
         // Keep only one operation, or drop only one.
         for one in 0..unsynced.min(4) {
             let only = (0..unsynced).map(|n| n == unsynced - 1 - one).collect();
             let all_but = (0..unsynced).map(|n| n != unsynced - 1 - one).collect();
             crashes.extend([Crash::Keep(only), Crash::Keep(all_but)]);
         }
-        for crash in crashes {
+        for (crash, disk) in killed.distinct_crashes(&crashes) {
             let context = format!("seed {seed}, {changes} of {recorded} changes, {crash:?}");
-            let disk = work.disk.crashed_at(changes, crash).unwrap();
             check(work, changes, &disk, &context);
-            states += 1;
         }
+        count += crashes.len();
     }
-    states
+    count
 }
 
 #[test]
 fn every_state_a_crash_can_leave_is_recovered() {
     let seeds = [1, 2, 3, 4];
-    let states: u32 =
+    let crashes: usize =
         seeds.map(|seed| check_every_state(&run(seed, 120, false), seed)).iter().sum();
-    println!("crash enumeration: seeds {seeds:?}, {states} states");
-    assert!(states >= 10_000, "only {states} states");
+    println!("crash enumeration: seeds {seeds:?}, {crashes} crashes");
+    assert!(crashes >= 10_000, "only {crashes} crashes");
 }
 
 #[test]
@@ -430,8 +430,8 @@ fn every_state_a_crash_can_leave_with_the_journal_is_recovered() {
     for seed in [5, 6] {
         let work = run(seed, 220, true);
         assert!(work.journaled > 32, "seed {seed}: {} journaled commits", work.journaled);
-        let states = check_every_state(&work, seed);
-        println!("seed {seed}: {} journaled commits, {states} states", work.journaled);
+        let crashes = check_every_state(&work, seed);
+        println!("seed {seed}: {} journaled commits, {crashes} crashes", work.journaled);
     }
 }
 
@@ -440,17 +440,19 @@ fn every_crash_during_a_journal_replay_is_recovered() {
     let work = run(7, 120, true);
     let mut replays = 0;
     for known in &work.known {
-        for first in [Crash::Killed, Crash::PowerLossAll, Crash::PowerLoss { seed: 7 }] {
-            let replaying = work.disk.crashed_at(known.changes, first.clone()).unwrap();
+        let killed = work.disk.crashed_at(known.changes, Crash::Killed).unwrap();
+        let firsts = [Crash::Killed, Crash::PowerLossAll, Crash::PowerLoss { seed: 7 }];
+        for (first, replaying) in killed.distinct_crashes(&firsts) {
             replaying.record();
             let directory = open_directory(&replaying);
             replays += usize::from(directory.journal_replay().restored_bytes > 0);
             drop(open_log(&directory, &work.config).unwrap());
             for changes in 0..=replaying.recorded() {
-                for second in [Crash::PowerLossAll, Crash::PowerLoss { seed: changes as u64 }] {
+                let killed = replaying.crashed_at(changes, Crash::Killed).unwrap();
+                let seconds = [Crash::PowerLossAll, Crash::PowerLoss { seed: changes as u64 }];
+                for (second, disk) in killed.distinct_crashes(&seconds) {
                     let context =
                         format!("{first:?} at {}, then {second:?} at {changes}", known.changes);
-                    let disk = replaying.crashed_at(changes, second).unwrap();
                     check(&work, known.changes, &disk, &context);
                 }
             }

@@ -94,33 +94,34 @@ fn check(disk: &SimDisk, durable: &[i64], context: &str) {
 
 fn enumerate(logs: usize) -> usize {
     let (disk, known) = run(logs);
-    let mut states = 0;
+    let mut count = 0;
     for changes in 0..=disk.recorded() {
         let at = known.partition_point(|(then, _)| *then <= changes);
         let durable = &known[at - 1].1;
-        let unsynced = disk.crashed_at(changes, Crash::Killed).unwrap().unsynced();
+        let killed = disk.crashed_at(changes, Crash::Killed).unwrap();
+        let unsynced = killed.unsynced();
         let mut crashes = vec![Crash::Killed, Crash::PowerLossAll];
         crashes.extend((0..2).map(|n| Crash::PowerLoss { seed: changes as u64 * 7 + n }));
         for one in 0..unsynced.min(2) {
             crashes.push(Crash::Keep((0..unsynced).map(|n| n == unsynced - 1 - one).collect()));
         }
-        for crash in crashes {
+        for (crash, left) in killed.distinct_crashes(&crashes) {
             let context = format!("{logs} logs, {changes} changes, {crash:?}");
-            check(&disk.crashed_at(changes, crash).unwrap(), durable, &context);
-            states += 1;
+            check(&left, durable, &context);
         }
+        count += crashes.len();
     }
-    states
+    count
 }
 
 #[test]
 fn every_state_a_crash_of_a_start_or_stop_of_few_logs_can_leave_is_recovered() {
-    let states = enumerate(3);
-    assert!(states > 500, "{states}");
+    let crashes = enumerate(3);
+    assert!(crashes > 500, "{crashes}");
 }
 
 #[test]
 fn every_state_a_crash_of_a_start_or_stop_of_many_logs_can_leave_is_recovered() {
-    let states = enumerate(18);
-    assert!(states > 1000, "{states}");
+    let crashes = enumerate(18);
+    assert!(crashes > 1000, "{crashes}");
 }

@@ -54,6 +54,9 @@ struct Shared {
 struct Recording {
     start: Tree,
     changes: Vec<Change>,
+    /// The length of the prefix that was replayed last, and the state after it. Tests ask for
+    /// prefixes in ascending order, so each change is replayed once.
+    replayed: (usize, Tree),
 }
 
 #[derive(Debug)]
@@ -150,7 +153,8 @@ impl SimDisk {
     pub fn record(&self) {
         let mut shared = self.shared();
         let start = shared.tree.clone();
-        shared.recording = Some(Recording { start, changes: Vec::new() });
+        let replayed = (0, start.clone());
+        shared.recording = Some(Recording { start, changes: Vec::new(), replayed });
     }
 
     /// The number of changes to the simulated disk since recording was started with
@@ -162,16 +166,42 @@ impl SimDisk {
     /// Returns the disk as it would be if `crash` had happened right after the first `changes`
     /// recorded changes. Returns `None` if fewer changes were recorded.
     pub fn crashed_at(&self, changes: usize, crash: Crash) -> Option<Self> {
-        let tree = {
-            let shared = self.shared();
-            let recording = shared.recording.as_ref()?;
-            let mut tree = recording.start.clone();
-            for change in recording.changes.get(..changes)? {
-                tree.apply(change.clone());
+        Some(Self::from_tree(self.tree_at(changes)?.crashed(crash), self.clock.clone()))
+    }
+
+    /// Returns each distinct disk that one of `crashes` would leave of this disk, with the first
+    /// crash that leaves it. With few unsynced operations most crashes leave the same disk, and a
+    /// deterministic check of it would only repeat itself.
+    pub fn distinct_crashes(&self, crashes: &[Crash]) -> Vec<(Crash, Self)> {
+        let shared = self.shared();
+        let mut trees: Vec<(Crash, Tree)> = Vec::new();
+        for crash in crashes {
+            let tree = shared.tree.crashed(crash.clone());
+            if trees.iter().all(|(_, known)| *known != tree) {
+                trees.push((crash.clone(), tree));
             }
-            tree
-        };
-        Some(Self::from_tree(tree.crashed(crash), self.clock.clone()))
+        }
+
+        let disk = |(crash, tree)| (crash, Self::from_tree(tree, self.clock.clone()));
+        trees.into_iter().map(disk).collect()
+    }
+
+    /// The state after the first `changes` recorded changes.
+    fn tree_at(&self, changes: usize) -> Option<Tree> {
+        let mut shared = self.shared();
+        let recording = shared.recording.as_mut()?;
+        let prefix = recording.changes.get(..changes)?;
+
+        let (applied, tree) = &mut recording.replayed;
+        if *applied > changes {
+            *applied = 0;
+            *tree = recording.start.clone();
+        }
+        for change in &prefix[*applied..] {
+            tree.apply(change.clone());
+        }
+        *applied = changes;
+        Some(tree.clone())
     }
 
     /// The number of unsynced operations (writes, truncations and entry changes), which is the
@@ -411,7 +441,11 @@ impl File for SimFile {
 
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         self.check_writable()?;
-        let data: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
+        let mut data = Vec::new();
+        for slice in slices {
+            data.extend_from_slice(slice);
+        }
+
         let mut shared = self.disk.begin(DiskOperation::Write, &self.path)?;
         let before = shared.tree.content(self.inode).len() as u64;
         let growth = (position + data.len() as u64).saturating_sub(before);

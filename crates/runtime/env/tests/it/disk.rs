@@ -165,6 +165,35 @@ fn every_prefix_of_a_recording_can_be_restarted() {
 }
 
 #[test]
+fn an_earlier_prefix_can_be_restarted_after_a_later_one() {
+    let (disk, file) = prepared();
+    disk.record();
+    write(&file, 0, b"a");
+    write(&file, 1, b"b");
+
+    for (prefix, content) in [(2, "ab"), (1, "a"), (1, "a"), (0, ""), (2, "ab")] {
+        let killed = disk.crashed_at(prefix, Crash::Killed).unwrap();
+        assert_eq!(killed.content(Path::new("/d/log")).unwrap(), content.as_bytes());
+        // A change to one copy of the disk must not reach another.
+        killed.flip_bits(Path::new("/d/log"), 0, 1).unwrap();
+    }
+}
+
+#[test]
+fn crashes_are_distinct_if_they_leave_other_bytes_or_other_unsynced_writes() {
+    let (disk, file) = prepared();
+    let (kept, lost) = (Crash::Keep(vec![true]), Crash::Keep(vec![false]));
+    let crashes = [Crash::Killed, Crash::PowerLossAll, lost, kept.clone()];
+    let distinct = || Vec::from_iter(disk.distinct_crashes(&crashes).into_iter().map(|it| it.0));
+
+    write(&file, 0, b"a");
+    assert_eq!(distinct(), [Crash::Killed, Crash::PowerLossAll, kept]);
+
+    file.sync_data().unwrap();
+    assert_eq!(distinct(), [Crash::Killed]);
+}
+
+#[test]
 fn a_later_sync_does_not_persist_the_writes_of_a_failed_sync() {
     let (disk, file) = prepared();
     write(&file, 0, b"gone");

@@ -56,7 +56,7 @@ pub(super) enum Change {
     Flip { inode: Inode, position: u64, mask: u8 },
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Tree {
     nodes: BTreeMap<Inode, Node>,
     pending_names: Vec<Pending<Vec<NameChange>>>,
@@ -64,22 +64,25 @@ pub(super) struct Tree {
     next_sequence: u64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum Node {
     File(FileNode),
     Dir { live: BTreeMap<String, Inode>, durable: BTreeMap<String, Inode> },
 }
 
-#[derive(Clone, Debug, Default)]
+/// A file's bytes. The copies of a disk share them until one writes.
+type Content = Arc<Vec<u8>>;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct FileNode {
-    live: Vec<u8>,
-    durable: Vec<u8>,
+    live: Content,
+    durable: Content,
     pending: Vec<Pending<FileChange>>,
 }
 
 /// A simulated disk operation that has not been synced yet, with its sequence number among all
 /// operations on the disk.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 struct Pending<T> {
     sequence: u64,
     /// Whether an fsync that should have persisted this disk operation failed. If so, no later
@@ -88,13 +91,13 @@ struct Pending<T> {
     change: T,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum FileChange {
     Write { position: u64, data: Arc<[u8]> },
     Cut { length: u64 },
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 struct NameChange {
     dir: Inode,
     name: String,
@@ -178,7 +181,7 @@ impl Tree {
 
     pub(super) fn content(&self, inode: Inode) -> &[u8] {
         match self.nodes.get(&inode) {
-            Some(Node::File(file)) => &file.live,
+            Some(Node::File(file)) => file.live.as_slice(),
             _ => &[],
         }
     }
@@ -273,7 +276,7 @@ impl Tree {
                     && let Ok(position) = usize::try_from(position)
                 {
                     for content in [&mut file.live, &mut file.durable] {
-                        if let Some(byte) = content.get_mut(position) {
+                        if let Some(byte) = Arc::make_mut(content).get_mut(position) {
                             *byte ^= mask;
                         }
                     }
@@ -389,7 +392,7 @@ impl FileNode {
         let length = self.live.len();
         self.live.clone_from(&self.durable);
         self.pending.iter().for_each(|pending| pending.change.apply(&mut self.live));
-        resize(&mut self.live, length);
+        resize(Arc::make_mut(&mut self.live), length);
     }
 }
 
@@ -403,7 +406,8 @@ impl NameChange {
 }
 
 impl FileChange {
-    fn apply(&self, content: &mut Vec<u8>) {
+    fn apply(&self, content: &mut Content) {
+        let content = Arc::make_mut(content);
         match self {
             Self::Write { position, data } => write_at(content, *position, data),
             Self::Cut { length } => {
@@ -465,7 +469,7 @@ impl Survivors {
         }
     }
 
-    fn apply(&mut self, pending: &Pending<FileChange>, content: &mut Vec<u8>) {
+    fn apply(&mut self, pending: &Pending<FileChange>, content: &mut Content) {
         let (Self::Random(random), FileChange::Write { position, data }) =
             (&mut *self, &pending.change)
         else {
@@ -485,7 +489,7 @@ impl Survivors {
                     let into = (position % SECTOR_BYTES as u64) as usize;
                     let (sector, after) = rest.split_at(rest.len().min(SECTOR_BYTES - into));
                     if random.next_u64() & 1 == 1 {
-                        write_at(content, position, sector);
+                        write_at(Arc::make_mut(content), position, sector);
                     }
                     position += sector.len() as u64;
                     rest = after;
