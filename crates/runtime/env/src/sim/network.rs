@@ -61,7 +61,7 @@ struct Connection {
 
 #[derive(Debug, Default)]
 struct Pipe {
-    pieces: VecDeque<(Monotonic, VecDeque<u8>)>,
+    pieces: VecDeque<(Monotonic, Vec<u8>)>,
     bytes: usize,
     closed: bool,
     reader: Option<Waker>,
@@ -226,7 +226,7 @@ impl Shared {
     fn is_blocked(&self, from: &str, to: &str) -> bool {
         self.dead.contains(from)
             || self.dead.contains(to)
-            || self.blocked.contains(&(from.to_owned(), to.to_owned()))
+            || self.blocked.iter().any(|(one, other)| one == from && other == to)
     }
 
     fn travel(&mut self) -> Duration {
@@ -374,9 +374,8 @@ impl Stream for SimStream {
                 None => return Poll::Pending,
                 Some((arrival, piece)) if *arrival <= now => {
                     let length = buffer.len().min(piece.len());
-                    for (slot, byte) in buffer.iter_mut().zip(piece.drain(..length)) {
-                        *slot = byte;
-                    }
+                    buffer[..length].copy_from_slice(&piece[..length]);
+                    piece.drain(..length);
                     if piece.is_empty() {
                         pipe.pieces.pop_front();
                     }
@@ -427,8 +426,10 @@ impl Stream for SimStream {
             pipe.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let piece: VecDeque<u8> =
-            slices.iter().flat_map(|slice| slice.iter().copied()).take(room).collect();
+        let mut piece = Vec::with_capacity(wanted.min(room));
+        for slice in slices {
+            piece.extend_from_slice(&slice[..slice.len().min(room - piece.len())]);
+        }
         let written = piece.len();
         // Preserve stream order: no chunk arrives before its predecessor.
         let arrival = pipe.pieces.back().map_or(arrival, |(last, _)| arrival.max(*last));

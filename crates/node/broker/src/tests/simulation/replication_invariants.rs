@@ -229,8 +229,8 @@ impl Oracle {
                 known.isr.contains(&id) || known.elr.contains(&id)
             });
             let slot = &slots[(replica.node - 1) as usize];
-            let is_current = slot.node().is_some_and(|node| self.is_registered(node));
-            self.verify(key, replica, member && is_current, is_fsync)?;
+            let is_member = member && slot.node().is_some_and(|node| self.is_registered(node));
+            self.verify(key, replica, is_member, is_fsync)?;
         }
         Ok(())
     }
@@ -308,7 +308,6 @@ impl Oracle {
         is_member: bool,
         is_fsync: bool,
     ) -> Result<(), String> {
-        let known = self.registration(key).cloned();
         let Some(truth) = self.truths.get(&key) else { return Ok(()) };
         let id = replica.node;
         let seen = self.replicas.entry((id, replica.life, key)).or_default();
@@ -320,7 +319,10 @@ impl Oracle {
             if has < truth.end {
                 return Err(format!(
                     "node {id} may be elected and has {has} of {} (log end {}, {:?}); {:?}",
-                    truth.end, replica.log_end, replica.role, known
+                    truth.end,
+                    replica.log_end,
+                    replica.role,
+                    self.registration(key)
                 ));
             }
         }
@@ -362,7 +364,9 @@ impl Oracle {
         let expected = truth.batches.get(verified..).unwrap_or_default();
         let Some(from) = expected.first().map(|batch| batch.base) else { return Ok(0) };
         let name = self.plan.topics[key.0].name.as_str();
-        let Some(replica) = replica_in(node, name, key.1) else { return Ok(0) };
+        let Some(replica) = replica_in(node, node.config().node_id.get(), name, key.1) else {
+            return Ok(0);
+        };
         let to = replica.log_end.min(truth.end);
         if to <= from {
             return Ok(0);
@@ -532,11 +536,11 @@ fn check_superset(
 }
 
 fn replica_of(slot: &Slot, topic: &str, index: i32) -> Option<Replica> {
-    let replica = replica_in(slot.node()?, topic, index)?;
+    let replica = replica_in(slot.node()?, slot.id, topic, index)?;
     Some(Replica { life: slot.life, ..replica })
 }
 
-fn replica_in(node: &Node, topic: &str, index: i32) -> Option<Replica> {
+fn replica_in(node: &Node, node_id: i32, topic: &str, index: i32) -> Option<Replica> {
     let partition = node.partitions.partition(topic, PartitionIndex::new(index))?;
     let (log_end, high_watermark, durable, log_start) = partition.with_log(|log| {
         (
@@ -548,7 +552,7 @@ fn replica_in(node: &Node, topic: &str, index: i32) -> Option<Replica> {
     })?;
     let (role, is_online) = (partition.role(), partition.is_online());
     Some(Replica {
-        node: node.config().node_id.get(),
+        node: node_id,
         life: 0,
         partition,
         role,
