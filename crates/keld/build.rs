@@ -1,6 +1,9 @@
 //! Enables identical code folding in release builds, if the linker supports it. Each crate and
 //! codegen unit has its own copy of instantiated generic code, and folding keeps only one of the
 //! byte-identical functions.
+//!
+//! Debug builds on Linux are linked at a fixed address. Otherwise the loader would apply half a
+//! million relocations for each command that a test runs.
 
 use std::env;
 use std::process::Command;
@@ -12,6 +15,11 @@ fn main() {
     // Traces of tests are to name the very function.
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") && links_with(FOLD).is_some() {
         println!("cargo::rustc-link-arg-bins={FOLD}");
+    }
+
+    let is_debug = env::var("PROFILE").is_ok_and(|profile| profile == "debug");
+    if is_debug && env::var("TARGET").is_ok_and(|target| target.ends_with("-linux-gnu")) {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
     }
 }
 
