@@ -74,7 +74,11 @@ impl Job {
 }
 
 fn command(program: &OsStr, schedule: Schedule) -> Command {
-    if schedule == Schedule::Background { cargo::nice(program) } else { Command::new(program) }
+    let mut command =
+        if schedule == Schedule::Background { cargo::nice(program) } else { Command::new(program) };
+    // Container images often set this. Each Python client would then compile its libraries anew.
+    command.env_remove("PYTHONDONTWRITEBYTECODE");
+    command
 }
 
 impl Outcome {

@@ -30,7 +30,7 @@ pub(crate) struct Snapshot {
 impl Clients {
     pub(crate) fn start() -> Result<Self> {
         let mut command = Command::new(setup::python()?);
-        command.arg("-B").arg(setup::tests_directory().join("python/endurance_driver.py"));
+        command.arg(setup::tests_directory().join("python/endurance_driver.py"));
         Ok(Self(Driver::start("endurance", command)?))
     }
 

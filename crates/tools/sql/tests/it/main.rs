@@ -8,7 +8,7 @@ use keld_testkit::{Broker, CLUSTER_ID, NodeOptions, TestNode, free_port, setup};
 /// Runs Python test modules or classes against `node`, with additional environment variables.
 fn run(node: &TestNode, tests: &[&str], variables: &[(&str, String)]) {
     let mut python = Command::new(setup::sql_python().expect("Python"));
-    python.args(["-B", "-m", "unittest", "-v"]).args(tests);
+    python.args(["-m", "unittest", "-v"]).args(tests);
     python.current_dir(setup::tests_directory().join("python/sql"));
     python.env("KELD", setup::keld_binary().expect("keld"));
     python.env("KELD_SQL", env!("CARGO_BIN_EXE_keld-sql")).env("BOOTSTRAP", node.bootstrap());

@@ -16,7 +16,7 @@ const INCREMENTS: u64 = 300;
 
 fn start_writers() -> anyhow::Result<[Driver; 2]> {
     let mut python = Command::new(setup::python()?);
-    python.arg("-B").arg(setup::tests_directory().join("python/counter_driver.py"));
+    python.arg(setup::tests_directory().join("python/counter_driver.py"));
     let mut java = java_with_kafka(256, &[])?;
     java.arg(setup::tests_directory().join("java/Counter.java"));
     Ok([Driver::start("librdkafka", python)?, Driver::start("java", java)?])
