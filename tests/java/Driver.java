@@ -13,6 +13,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -421,10 +422,7 @@ public final class Driver {
     }
 
     static String hex(byte[] bytes) {
-        if (bytes == null) return null;
-        StringBuilder text = new StringBuilder();
-        for (byte one : bytes) text.append(String.format("%02x", one));
-        return text.toString();
+        return bytes == null ? null : HexFormat.of().formatHex(bytes);
     }
 
     static byte[] bytes(JsonNode hex) {

@@ -12,12 +12,14 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Options for a JVM that runs for seconds. The second JIT tier and bytecode verification cost more
-/// than they save, and JVM warnings would mix with the program's output.
-pub const SHORT_LIVED: [&str; 5] = [
+/// than they save, and so does mapping the class data archive at a random address. JVM warnings
+/// would mix with the program's output.
+pub const SHORT_LIVED: [&str; 6] = [
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
     "-XX:+UnlockDiagnosticVMOptions",
     "-XX:-BytecodeVerificationRemote",
+    "-XX:ArchiveRelocationMode=0",
     "-Xlog:disable",
 ];
 
