@@ -27,9 +27,12 @@ pub const SHORT_LIVED: [&str; 6] = [
 /// is an error.
 pub const DEFAULT_TIER_VARIABLE: &str = "KELD_TEST_DEFAULT_TIER";
 
+/// Chromium without its own user interface, which the full browser runs even in headless mode.
+const BROWSER: &str = "chromium-headless-shell";
+
 /// The Debian packages that the extended tier installs, each after the program that it provides.
 const DEBIAN_PACKAGES: [(&str, &str); 8] = [
-    ("chromium", "chromium"),
+    (BROWSER, BROWSER),
     ("journalctl", "systemd"),
     ("kcat", "kcat"),
     ("pg_ctlcluster", "postgresql"),
@@ -561,7 +564,7 @@ pub fn valgrind() -> Result<PathBuf> {
 pub fn chromium() -> Result<PathBuf> {
     match std::env::var_os("KELD_TEST_BROWSER") {
         Some(path) => Ok(path.into()),
-        None => debian("chromium"),
+        None => debian(BROWSER),
     }
 }
 
@@ -658,7 +661,7 @@ fn system_program(program: &str) -> Option<PathBuf> {
 fn missing_debian_packages() -> Vec<&'static str> {
     let is_missing = |program: &str| {
         let has_own_browser = std::env::var_os("KELD_TEST_BROWSER").is_some();
-        system_program(program).is_none() && !(program == "chromium" && has_own_browser)
+        system_program(program).is_none() && !(program == BROWSER && has_own_browser)
     };
     let missing = DEBIAN_PACKAGES.into_iter().filter(|(program, _)| is_missing(program));
     missing.map(|(_, package)| package).collect()
