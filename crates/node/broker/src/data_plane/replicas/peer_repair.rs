@@ -86,12 +86,11 @@ async fn has_intact_peer(
     partition: &Partition,
     from: Offset,
 ) -> bool {
+    let image = node_context.image();
+    let known = image.partition(partition.id()).filter(|_| controllers_support_reports(&image));
     let mut peers = sources(node_context, partition);
-    peers.retain(|id| {
-        let image = node_context.image();
-        controllers_support_reports(&image)
-            && image.partition(partition.id()).is_some_and(|known| known.isr.contains(id))
-    });
+    peers.retain(|id| known.is_some_and(|known| known.isr.contains(id)));
+    drop(image);
 
     for peer in peers {
         let records = fetch(node_context, peer, partition, from).await.unwrap_or_default();
