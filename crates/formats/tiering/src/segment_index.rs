@@ -39,7 +39,21 @@ pub struct SegmentIndex {
     /// The exclusive end offset of the remote segments that were fully uploaded and have since been
     /// deleted, or are being deleted.
     pub(crate) deleted_end: Option<Offset>,
+    recent: SearchHint,
 }
+
+/// The position of the segment that the last applied record named. It is no part of the state, so
+/// all hints are equal.
+#[derive(Clone, Copy, Debug, Default)]
+struct SearchHint(usize);
+
+impl PartialEq for SearchHint {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for SearchHint {}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Entry {
@@ -175,10 +189,12 @@ impl SegmentIndex {
     /// Adds a segment, unless the index already has it. A record of `__remote_log_metadata` can
     /// appear twice, because its producer retries.
     pub(crate) fn insert(&mut self, segment: RemoteSegment) {
+        let (position, end) = (self.count_up_to(segment.start_offset), segment.end_offset);
         if self.get_same(&segment).is_some() {
+            self.recent = SearchHint(position - 1);
             return;
         }
-        let (position, end) = (self.count_up_to(segment.start_offset), segment.end_offset);
+        self.recent = SearchHint(position);
         let before = position.checked_sub(1).map_or(end, |before| self.entries[before].reach);
         for later in self.entries.range_mut(position..).take_while(|later| later.reach < end) {
             later.reach = end;
@@ -189,6 +205,7 @@ impl SegmentIndex {
     /// Applies a state change. As in Kafka, an invalid transition is ignored.
     pub(crate) fn update(&mut self, update: SegmentUpdate) {
         let Some(position) = self.position(update.id) else { return };
+        self.recent = SearchHint(position);
         let is_replaced = update.state == SegmentState::DeleteStarted
             && self.has_replacement(&self.entries[position].segment);
         let segment = &mut self.entries[position].segment;
@@ -236,12 +253,16 @@ impl SegmentIndex {
         self.entries.capacity() * size_of::<usize>() + boxes.sum::<usize>()
     }
 
-    /// Returns the position of the segment with this ID. It searches from both ends, because
-    /// uploads finish at the back and deletions at the front.
     fn position(&self, id: Uuid) -> Option<usize> {
+        self.search_order().find(|position| self.entries[*position].segment.id == id)
+    }
+
+    /// The positions at which to look for a segment's ID. A rewrite or a delayed deletion names
+    /// consecutive segments in the middle. Uploads finish at the back, and deletions at the front.
+    pub(crate) fn search_order(&self) -> impl Iterator<Item = usize> {
         let count = self.entries.len();
-        let mut order = (0..count.div_ceil(2)).flat_map(|step| [count - 1 - step, step]);
-        order.find(|position| self.entries[*position].segment.id == id)
+        let from_ends = (0..count.div_ceil(2)).flat_map(move |step| [count - 1 - step, step]);
+        (self.recent.0..count).take(2).chain(from_ends)
     }
 
     /// The number of segments that start at or before `offset`.

@@ -92,3 +92,25 @@ fn a_replaced_segment_does_not_count_as_deleted_offsets() {
         assert_eq!(deleted_end.map(|end| end.get()), expected);
     }
 }
+
+#[test]
+fn the_records_of_a_rewrite_are_applied_without_a_search() {
+    let partition = partition(0);
+    let mut state = MetadataState::default();
+    for id in 0..100 {
+        let segment = segment(id, &[(0, id as i64)], id as i64 + 1);
+        let finished =
+            MetadataRecord::update(&partition, &segment, SegmentState::CopyFinished, BROKER, 7);
+        state.apply(MetadataRecord::Segment { partition: partition.clone(), segment });
+        state.apply(finished);
+    }
+
+    let items = state.rewrite_items(PartitionIndex::new(0), 1);
+    for (position, item) in items.iter().take(100).enumerate() {
+        for record in state.rewrite_records(item, BROKER) {
+            state.apply(record);
+            let first = state.get(partition.id).unwrap().segments.search_order().next();
+            assert_eq!(first, Some(position));
+        }
+    }
+}
