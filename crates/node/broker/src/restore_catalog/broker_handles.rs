@@ -43,6 +43,12 @@ impl CatalogParts {
         (ms > 0).then(|| Duration::from_millis(ms))
     }
 
+    /// How long replaced versions of the catalog and of compacted topics' copies stay. A restore
+    /// needs them to bring back the segments whose deletion is delayed.
+    pub(super) fn retention_ms(&self) -> i64 {
+        self.remote.deletion_delay_ms(self.node_context.config().catalog.retention_ms)
+    }
+
     /// The id of this cluster's restore catalog. It is the topic id of `__remote_log_metadata`, so
     /// it changes exactly when the cluster loses the metadata of its remote segments.
     pub(super) fn catalog_id(&self) -> Option<Id> {

@@ -276,7 +276,7 @@ impl Copier {
         }
         match continued {
             Some(_) => Ok(()),
-            None => prune(store, key, now_ms.saturating_sub(retention_ms)).await,
+            None => prune(store, key, now_ms.saturating_sub(self.parts.retention_ms())).await,
         }
     }
 }

@@ -232,7 +232,7 @@ impl Writer {
             return swept.map(|()| builder.is_complete());
         }
 
-        let before_ms = now_ms.saturating_sub(parts.node_context.config().catalog.retention_ms);
+        let before_ms = now_ms.saturating_sub(parts.retention_ms());
         self.prune(&object_keys::marks(stored.id), &mut stored.mark_times, before_ms).await?;
         self.prune(&object_keys::metadata(stored.id), &mut stored.metadata_times, before_ms)
             .await?;
@@ -370,7 +370,8 @@ impl Writer {
                 DeletedTopic {
                     id: topic.id,
                     partitions: topic.partitions,
-                    expires_ms: now_ms.saturating_add(grace_ms),
+                    expires_ms: now_ms
+                        .saturating_add(self.parts.remote.deletion_delay_ms(grace_ms)),
                 }
             });
         let candidates = before.deleted_topics.iter().cloned().chain(candidates);

@@ -47,7 +47,7 @@ impl Deleter {
         partition: &RemotePartition,
         segments: Vec<RemoteSegment>,
     ) -> Result<(), TaskError> {
-        let delay_ms = self.remote.option(|it| it.delete_delay_ms);
+        let delay_ms = self.remote.deletion_delay_ms(0);
         let (delayed, due): (Vec<_>, Vec<_>) = segments
             .into_iter()
             .partition(|segment| delay_ms > 0 && segment.state == SegmentState::CopyFinished);

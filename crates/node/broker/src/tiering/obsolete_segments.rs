@@ -49,8 +49,8 @@ pub(super) struct Sweeper {
     pub(super) current_as_of: watch::Sender<Option<Monotonic>>,
     /// Notified when a topic is deleted or its options change.
     pub(super) wakeup: Notify,
-    /// The ends of the running grace periods, from the option's value at each topic's deletion. The
-    /// option can change before the deletion is recorded.
+    /// The deadlines of recently deleted topics, from the options' values at each deletion. The
+    /// options can change before the deletion is recorded.
     grace_ends_ms: Mutex<BTreeMap<TopicId, i64>>,
 }
 
@@ -76,14 +76,18 @@ impl Sweeper {
         Self { remote, deleter, quorum, current_as_of, wakeup, grace_ends_ms: Mutex::default() }
     }
 
-    /// Fixes the grace period of topics that were just deleted.
+    /// Fixes the deadline of topics that were just deleted.
     pub(super) fn note_deleted(&self, topics: impl Iterator<Item = TopicId>) {
-        let node_context = &self.remote.node_context;
-        let now_ms = node_context.env.clock.wall_ms();
-        let end_ms = now_ms.saturating_add(node_context.config().topics.delete_grace_ms);
+        let now_ms = self.remote.node_context.env.clock.wall_ms();
+        let end_ms = now_ms.saturating_add(self.grace_ms());
         let mut ends = self.grace_ends_ms();
         ends.extend(topics.map(|id| (id, end_ms)));
         ends.retain(|_, end_ms| *end_ms > now_ms);
+    }
+
+    /// How long the objects of a topic that is deleted now stay in the store.
+    fn grace_ms(&self) -> i64 {
+        self.remote.deletion_delay_ms(self.remote.node_context.config().topics.delete_grace_ms)
     }
 
     fn grace_ends_ms(&self) -> MutexGuard<'_, BTreeMap<TopicId, i64>> {
@@ -214,7 +218,7 @@ impl Sweeper {
 
     /// The end of the grace period of a deleted partition for which none is recorded.
     fn grace_end_ms(&self, entry: &PartitionEntry, noted_ms: Option<i64>, now_ms: i64) -> i64 {
-        let grace_ms = self.remote.node_context.config().topics.delete_grace_ms;
+        let grace_ms = self.grace_ms();
         let deleted_ms = entry.deleted_at_ms.unwrap_or(now_ms);
         let noted_ms = noted_ms.filter(|_| entry.deleted_at_ms.is_none());
         let end_ms = noted_ms.unwrap_or(deleted_ms.saturating_add(grace_ms));

@@ -92,6 +92,13 @@ impl RemoteStorage {
         read(self.node_context.config().tiering.as_ref().unwrap_or(&self.initial_options))
     }
 
+    /// How long objects stay in the store if their deletion is queued now: for
+    /// `keld.remote.delete.delay.ms`, and at least for `least_ms`, such as a grace period. The
+    /// caller stores the deadline with the entry, so that no later change of an option moves it.
+    pub(crate) fn deletion_delay_ms(&self, least_ms: i64) -> i64 {
+        self.option(|it| it.delete_delay_ms).max(least_ms)
+    }
+
     /// Makes the tasks of all replicas run now.
     pub(crate) fn run_tasks_now(&self) {
         self.wakeup.notify_one();

@@ -76,6 +76,18 @@ impl Tiered {
         assert_eq!(response.responses[0].error_code, ErrorCode::NONE, "{response:?}");
     }
 
+    fn set_broker_options(&self, options: &[(&str, Option<&str>)]) {
+        let response = self.ask(alter(ConfigResourceType::Broker.id(), "", options), 1);
+        assert_eq!(response.responses[0].error_code, ErrorCode::NONE, "{response:?}");
+    }
+
+    fn delete_topic(&self) {
+        let name = Some("t".into());
+        let topics =
+            vec![wire::delete_topics_request::DeleteTopicState { name, ..Default::default() }];
+        self.ask(wire::DeleteTopicsRequest { topics, timeout_ms: 5000, ..Default::default() }, 6);
+    }
+
     fn metadata_replica(&self) -> Arc<Partition> {
         self.world.node.partitions.partition(METADATA_TOPIC, PartitionIndex::new(0)).unwrap()
     }
@@ -128,9 +140,7 @@ fn second_cluster(random: &mut SplitMix) {
 
 fn undelete(random: &mut SplitMix) {
     let Filled { tiered, end, .. } = fill(random);
-    let name = Some("t".into());
-    let topics = vec![wire::delete_topics_request::DeleteTopicState { name, ..Default::default() }];
-    tiered.ask(wire::DeleteTopicsRequest { topics, timeout_ms: 5000, ..Default::default() }, 6);
+    tiered.delete_topic();
     tiered.world.run_for(Duration::from_millis(random.below(5_000)));
 
     let origin = format!("t:{}", tiered.topic);
@@ -139,6 +149,38 @@ fn undelete(random: &mut SplitMix) {
     tiered.world.create("t", 1, &configs);
     tiered.world.run_for(SETTLE);
     tiered.consume(0..end);
+}
+
+/// The options are lowered after the deletion, which must not move its deadline.
+fn delayed_deletion(random: &mut SplitMix) {
+    const DELAY: &str = "keld.remote.delete.delay.ms";
+    let Filled { tiered, uploaded, .. } = fill(random);
+    let grace = ("keld.topic.delete.grace.ms", Some(["0", "2000"][random.below(2) as usize]));
+    tiered.set_broker_options(&[(DELAY, Some("30000")), grace]);
+    let (segments, _) = tiered.remote_state().unwrap();
+    let bucket = tiered.bucket.clone();
+    let stored = || {
+        let objects = bucket.objects();
+        let is_stored = |id: String| objects.keys().any(|key| key.contains(&id));
+        segments.iter().filter(|it| is_stored(it.id.to_string())).count()
+    };
+
+    match random.below(3) {
+        0 => tiered.delete_topic(),
+        1 => tiered.set_options(&[("retention.ms", Some("1"))]),
+        _ => {
+            tiered.replica().delete_records(Some(Offset::new(uploaded))).unwrap();
+        }
+    }
+    tiered.world.run_for(SETTLE);
+    tiered.set_broker_options(&[(DELAY, Some("0"))]);
+    let world = start_seeded(random.next_u64(), tiered.world.stopped(), &bucket, &OPTIONS);
+    world.run_for(SETTLE);
+    assert_eq!(stored(), segments.len(), "objects are deleted before their deadline");
+
+    // A queued segment also waits for one request timeout.
+    world.run_for(Duration::from_secs(90));
+    assert_eq!(stored(), 0, "objects remain after their deadline");
 }
 
 /// The replica lacks records within the local retention, as it does after a move.
@@ -244,6 +286,11 @@ fn a_second_cluster_with_the_same_id_deletes_nothing() {
 #[test]
 fn an_undeleted_topic_has_its_remote_records() {
     profiles::run(undelete);
+}
+
+#[test]
+fn every_deletion_keeps_its_deadline() {
+    profiles::run(delayed_deletion);
 }
 
 #[test]

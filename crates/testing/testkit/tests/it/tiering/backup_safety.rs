@@ -157,6 +157,20 @@ fn a_restore_asks_which_history_is_meant_and_undoes_a_trim() {
     await_remote_only(&broker, "orders", 0, 31);
     keld(&broker, &format!("restore orders --at {before_ms} --as before"));
     assert_has(&broker, "before", 0..20);
+
+    // The delay also covers a topic that is deleted without a grace period.
+    keld(&broker, "config set brokers keld.topic.delete.grace.ms=0");
+    for topic in ["dropped", "purged"] {
+        keld(&broker, &format!("topic create {topic} {COLD}"));
+        write(&broker, topic, 0..5);
+        await_remote_only(&broker, topic, 0, 5);
+    }
+    let before_ms = flush(&broker);
+    keld(&broker, "topic delete dropped");
+    keld(&broker, "topic delete purged --purge");
+    await_swept(store.path(), "purged");
+    keld(&broker, &format!("restore dropped --at {before_ms}"));
+    assert_has(&broker, "dropped", 0..5);
     keld(&broker, "restore --flush");
     lost.kill();
 
