@@ -169,6 +169,8 @@ pub enum FaultKind {
     CatalogOutdated,
     /// A new leader cannot find out where the uploaded records end, and serves no request.
     LeaderWaiting,
+    /// Tiering is turned off, but a replica cannot fetch its remote records back to its disk.
+    FetchBackUnfinished,
     /// A kind of fault that a newer broker reports and this release does not know.
     #[serde(other)]
     Unknown,
@@ -194,6 +196,7 @@ impl FaultKind {
             Self::WrongStore => "wrong_store",
             Self::CatalogOutdated => "catalog_outdated",
             Self::LeaderWaiting => "leader_waiting",
+            Self::FetchBackUnfinished => "fetch_back_unfinished",
             Self::Unknown => "unknown",
         }
     }
@@ -246,6 +249,10 @@ impl FaultKind {
             Self::LeaderWaiting => {
                 "Fix the cause; the leader retries. To give up the uploaded records instead, turn \
                  tiering off for the topic."
+            }
+            Self::FetchBackUnfinished => {
+                "Fix the cause and keep the store; the replica retries. To fetch less, lower the \
+                 topic's local retention."
             }
             Self::Unknown => "See the broker's log.",
         }

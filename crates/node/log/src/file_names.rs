@@ -145,6 +145,8 @@ pub(crate) enum FileMark {
     Swap,
     /// The `.deleted` suffix: the segment file is waiting to be removed.
     Deleted,
+    /// The `.fetched` suffix: the segment is being copied from remote storage.
+    Fetched,
 }
 
 impl FileMark {
@@ -154,13 +156,14 @@ impl FileMark {
             Self::Cleaned => ".cleaned",
             Self::Swap => ".swap",
             Self::Deleted => ".deleted",
+            Self::Fetched => ".fetched",
         }
     }
 }
 
 /// Parses a file name in a partition directory. Returns `None` if it is not named after an offset.
 pub(crate) fn parse_file_name(name: &str) -> Option<(Offset, SegmentFile, FileMark)> {
-    let marks = [FileMark::Cleaned, FileMark::Swap, FileMark::Deleted];
+    let marks = [FileMark::Cleaned, FileMark::Swap, FileMark::Deleted, FileMark::Fetched];
     let (rest, mark) = marks
         .into_iter()
         .find_map(|mark| name.strip_suffix(mark.suffix()).map(|rest| (rest, mark)))

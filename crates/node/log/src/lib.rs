@@ -46,8 +46,9 @@ pub use keld_record::AppendOrigin;
 pub use log::{
     AppendInfo, Compactable, DamagedRange, EndMark, ErasureStart, ExpectedFiles, ExportedSegment,
     FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend, LocalSegment,
-    LocalTrim, LogStartCheckpoint, PartitionLog, Patch, ReadBounds, RemoteState, ScrubStep,
-    SegmentExport, SegmentRemoval, SegmentScrub, Shutdown, TimestampOffset, TruncatedRecords,
+    LocalTrim, LogStartCheckpoint, PartitionLog, Patch, PrependedSegment, ReadBounds, RemoteState,
+    ScrubStep, SegmentExport, SegmentRemoval, SegmentScrub, Shutdown, TimestampOffset,
+    TruncatedRecords,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

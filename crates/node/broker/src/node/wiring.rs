@@ -201,8 +201,9 @@ impl DataPlane {
         let committers = GroupCommitters::new(base.node_context.env.clone());
         let journals = logs.start_journals(base.node_context.config().log.journal_bytes);
         journals.into_iter().for_each(|journal| committers.use_journal(journal));
-        let manager = |remote| TieringManager::new(remote, &partitions, &base.quorum);
-        let tiering = base.remote.as_ref().map(manager);
+        let manager =
+            |(remote, reader)| TieringManager::new(remote, reader, &partitions, &base.quorum);
+        let tiering = base.remote.as_ref().zip(reader.clone()).map(manager);
         let tiering_status = Arc::new(StatusSource {
             node_context: Arc::clone(&base.node_context),
             partitions: Arc::clone(&partitions),

@@ -6,6 +6,7 @@ mod audit;
 mod followers;
 mod store_simulation;
 
+use super::audit::alter;
 use super::data_path::{fetch, partition, produce, values};
 use super::support::{self, Client, HOST, World, batch_of};
 use super::transactions::{JOINING, Producer, find, initialize, read_committed, seen};
@@ -13,6 +14,7 @@ use crate::node::Node;
 use keld_diagnostics::{FaultKind, StoreStatus};
 use keld_env::Clock as _;
 use keld_env::sim::{SimDisk, Simulation, WALL_START_MS};
+use keld_metadata::ConfigResourceType;
 use keld_object_store::sim::{Outage, SimBucket, SimFaults};
 use keld_record::Compression;
 use keld_replication::Partition;
@@ -155,6 +157,22 @@ impl Tiered {
             }
         }
         panic!("the consumer is stuck at offset {next}");
+    }
+
+    fn set_options(&self, options: &[(&str, Option<&str>)]) {
+        let response = self.ask(alter(ConfigResourceType::Topic.id(), "t", options), 1);
+        assert_eq!(response.responses[0].error_code, ErrorCode::NONE, "{response:?}");
+    }
+
+    fn turn_tiering_off(&self) {
+        let delete = ("remote.log.delete.on.disable", Some("true"));
+        self.set_options(&[("remote.storage.enable", Some("false")), delete]);
+    }
+
+    /// Waits until partition 0 has no remote segments, and checks that it still starts at offset 0.
+    fn await_untiered(&self) {
+        self.wait("the end of tiering", || !self.replica().is_tiered());
+        assert_eq!(self.offset(-2), Ok(0), "records within the retention are gone");
     }
 
     fn store(&self) -> StoreStatus {
@@ -418,6 +436,58 @@ fn aborted_records_stay_hidden_wherever_their_marker_is() {
         let response = tiered.ask(read_committed(0), 12);
         assert_eq!(seen(&response.responses[0].partitions[0]).values, ["committed"]);
     }
+
+    tiered.turn_tiering_off();
+    tiered.await_untiered();
+    let response = tiered.ask(read_committed(0), 12);
+    assert_eq!(seen(&response.responses[0].partitions[0]).values, ["committed"]);
+}
+
+#[test]
+fn records_stay_in_the_store_until_they_can_be_fetched_back() {
+    use keld_env::Disk as _;
+    let tiered = Tiered::filled(&[]);
+    let await_fault = |cause: &str| {
+        tiered.wait(cause, || {
+            let fault = tiered.fault();
+            fault.is_some_and(|it| it.0 == FaultKind::FetchBackUnfinished && it.1.contains(cause))
+        });
+    };
+    let disk = tiered.world.process.disk();
+    let space = disk.space("/data".as_ref()).unwrap();
+    disk.set_capacity(space.total_bytes - space.usable_bytes + (100 << 10));
+    tiered.turn_tiering_off();
+    await_fault("has no space");
+    tiered.consume(0..130);
+
+    tiered.set_options(&[("keld.erasure.a", Some("none"))]);
+    disk.set_capacity(1 << 40);
+    await_fault("erasure");
+    assert_eq!(tiered.offset(-4), Ok(120));
+
+    tiered.set_options(&[("keld.erasure.a.confirmed", Some("true"))]);
+    tiered.await_untiered();
+    tiered.set_outage(Some(Outage::Down));
+    tiered.consume(0..130);
+    assert_eq!(tiered.offset(time(50)), Ok(50));
+}
+
+#[test]
+fn a_raised_local_retention_counts_when_tiering_is_turned_off() {
+    let tiered = Tiered::new(&[("keld.remote.delete.delay.ms", "3600000")]);
+    let short = ("local.retention.ms", Some("1"));
+    tiered.set_options(&[short]);
+    tiered.write(0, 0..10);
+    tiered.wait("the trim", || tiered.offset(-4) == Ok(10));
+    tiered.set_options(&[("local.retention.ms", Some("3600000"))]);
+    tiered.turn_tiering_off();
+    tiered.await_untiered();
+    tiered.consume(0..10);
+
+    // Segments that are queued for deletion do not delay the next trim.
+    tiered.set_options(&[("remote.storage.enable", Some("true")), short]);
+    tiered.wait("the next trim", || tiered.offset(-4) == Ok(10));
+    tiered.consume(0..10);
 }
 
 #[test]

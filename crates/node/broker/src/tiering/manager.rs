@@ -11,6 +11,7 @@ use super::metadata_rewriter::Rewriter;
 use super::object_audit;
 use super::obsolete_segments::Sweeper;
 use super::planner_input::{has_turned_tiering_off, topic_config};
+use super::reader::RemoteReader;
 use super::replica_task::{ReplicaTasks, RoundOutcome, TaskMemory};
 use super::shared_handles::{RecoveryCause, RemoteStorage};
 use crate::data_plane::replicas::partitions::PartitionTable;
@@ -18,6 +19,7 @@ use keld_env::Monotonic;
 use keld_metadata::{ClusterImage, ConfigResourceType, LeaderRecoveryState, LoadedDelta};
 use keld_quorum::QuorumHandle;
 use keld_replication::{Partition, Role};
+use keld_tiering::SegmentState;
 use keld_types::{Backoff, InjectedBug, Offset, TopicIdPartition, TopicName};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -51,6 +53,7 @@ pub(crate) struct TieringManager {
 impl TieringManager {
     pub(crate) fn new(
         remote: &Arc<RemoteStorage>,
+        reader: Arc<RemoteReader>,
         partitions: &Arc<PartitionTable>,
         quorum: &QuorumHandle,
     ) -> Arc<Self> {
@@ -65,7 +68,7 @@ impl TieringManager {
             remote: Arc::clone(remote),
             partitions: Arc::clone(partitions),
             follower: Arc::new(follower),
-            tasks: ReplicaTasks::new(Arc::clone(remote), Arc::clone(&deleter)),
+            tasks: ReplicaTasks::new(Arc::clone(remote), Arc::clone(&deleter), reader),
             sweeper: Sweeper::new(Arc::clone(remote), deleter, quorum.clone()),
             rewriter: Rewriter::new(Arc::clone(remote)),
             schedules: Mutex::default(),
@@ -179,10 +182,12 @@ impl TieringManager {
     /// Returns the time until which local segments must be kept after tiering is turned on again
     /// for `replica`. Remote segments from the earlier tiering period may be in the middle of
     /// deletion, so they must not count as uploaded. By the returned time, their deletion has been
-    /// recorded. `None` if the partition has no remote segments.
+    /// recorded. `None` if the partition has no remote segments but those queued for deletion.
     fn deletions_end(&self, replica: &Partition) -> Option<Monotonic> {
         let node_context = &self.remote.node_context;
-        let is_empty = self.remote.metadata.with_index(replica.id(), |index| index.is_empty());
+        let is_empty = self.remote.metadata.with_index(replica.id(), |index| {
+            index.iter().all(|segment| segment.state >= SegmentState::DeleteStarted)
+        });
         let timeout_ms = node_context.config().limits.request_timeout_ms.unsigned_abs();
         let timeout = Duration::from_millis(timeout_ms.into());
         (is_empty != Ok(true)).then(|| node_context.env.clock.monotonic() + timeout * 3)

@@ -20,9 +20,11 @@ mod lru_map;
 mod read_ahead;
 mod recent_reads;
 mod verification;
+mod whole_segments;
 
 pub(crate) use batch_reads::read_of;
-pub(crate) use error::{Blocked, Deferred, Wakeup};
+pub(crate) use download::has_space;
+pub(crate) use error::{Blocked, Deferred, RemoteError, Wakeup};
 pub(crate) use handle::RemoteReader;
 pub(crate) use list_offsets::{OffsetLookup, TieredQuery};
 pub(crate) use verification::{SegmentVerifier, Verification};

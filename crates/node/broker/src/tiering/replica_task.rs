@@ -1,6 +1,7 @@
 //! One round of tiering work on one replica: roll, trim and, on the leader, retention, deletion and
 //! one upload. The planner decides each step from a fresh view of the log and the remote segments.
 
+mod fetch_back;
 mod turning_off;
 
 use super::background_work_limits::ConcurrencyLimit;
@@ -9,6 +10,7 @@ use super::erasure::ErasureRound;
 use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata::MetadataLoading;
 use super::planner_input::{ReplicaView, policy_of, topic_config};
+use super::reader::RemoteReader;
 use super::segment_adoption::is_adopting;
 use super::shared_handles::{RecoveryCause, RemoteStorage};
 use super::task_error::TaskError;
@@ -17,7 +19,7 @@ use crate::common::broker_client::BrokerClient;
 use keld_diagnostics::FaultKind;
 use keld_env::Monotonic;
 use keld_replication::{Partition, PartitionError};
-use keld_tiering::{ObjectKind, Planner, RemotePartition, SegmentState};
+use keld_tiering::{ObjectKind, Planner, Policy, RemotePartition, SegmentState};
 use keld_types::{InjectedBug, LeaderEpoch, Offset};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -50,8 +52,8 @@ pub(super) struct TaskMemory {
     active_since: Option<(Offset, i64)>,
     adopting_since_ms: Option<i64>,
     has_upload_failed: bool,
-    /// The offset below which this process has applied the local retention.
-    trimmed_to: Option<Offset>,
+    /// The offset below which this process has applied the local retention, and the policy then.
+    trimmed_to: Option<(Offset, Policy)>,
     rebuilt_at: Option<Monotonic>,
 }
 
@@ -74,7 +76,9 @@ pub(super) struct ReplicaTasks {
     remote: Arc<RemoteStorage>,
     uploader: Uploader,
     deleter: Arc<Deleter>,
+    reader: Arc<RemoteReader>,
     blocking: ConcurrencyLimit,
+    fetches: ConcurrencyLimit,
     brokers: BrokerClient,
     /// While the store rejects writes, no failed upload is retried before this time.
     next_probe: Mutex<Option<Monotonic>>,
@@ -90,13 +94,19 @@ struct Round<'a> {
 }
 
 impl ReplicaTasks {
-    pub(super) fn new(remote: Arc<RemoteStorage>, deleter: Arc<Deleter>) -> Self {
+    pub(super) fn new(
+        remote: Arc<RemoteStorage>,
+        deleter: Arc<Deleter>,
+        reader: Arc<RemoteReader>,
+    ) -> Self {
         Self {
             uploader: Uploader::new(Arc::clone(&remote)),
             brokers: BrokerClient::new(Arc::clone(&remote.node_context), "tiering", 1),
             remote,
             deleter,
+            reader,
             blocking: ConcurrencyLimit::default(),
+            fetches: ConcurrencyLimit::default(),
             next_probe: Mutex::default(),
         }
     }
@@ -218,7 +228,7 @@ impl ReplicaTasks {
             && let Ok(Some(below)) = self.plan(round, |planner| planner.trim_below())
         {
             self.block(round.replica, move |replica| replica.trim_local(below)).await?;
-            memory.trimmed_to = Some(below);
+            memory.trimmed_to = Some((below, round.view.policy));
         }
         Ok(RoundOutcome::Idle)
     }

@@ -5,7 +5,9 @@ use super::metadata::MetadataError;
 use keld_diagnostics::FaultKind;
 use keld_object_store::StoreError;
 use keld_replication::PartitionError;
+use keld_types::Offset;
 use std::io;
+use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TaskError {
@@ -13,6 +15,16 @@ pub(super) enum TaskError {
     Metadata(#[from] MetadataError),
     #[error("cannot upload the segment at offset {base_offset}: {source}")]
     Upload { base_offset: i64, source: Box<Self> },
+    #[error("cannot fetch a segment back: {0}")]
+    FetchBack(Box<Self>),
+    #[error("{0}")]
+    Download(Box<dyn std::error::Error + Send + Sync>),
+    #[error("no remote segment has offset {offset}")]
+    NoSegment { offset: Offset },
+    #[error("{} has no space for the partition's {bytes} remote bytes", dir.display())]
+    NoSpace { dir: PathBuf, bytes: u64 },
+    #[error("an erasure of the topic is not confirmed yet")]
+    ErasurePending,
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error("{0}")]
@@ -52,6 +64,11 @@ impl TaskError {
                 | FaultKind::WrongStore) => kind,
                 _ => FaultKind::UploadUnfinished,
             },
+            Self::FetchBack(source) => source.kind().map(|_| FaultKind::FetchBackUnfinished)?,
+            Self::Download(_)
+            | Self::NoSegment { .. }
+            | Self::NoSpace { .. }
+            | Self::ErasurePending => FaultKind::FetchBackUnfinished,
             Self::Partition(_) | Self::Read(_) => FaultKind::UploadUnfinished,
         })
     }

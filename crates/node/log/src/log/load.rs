@@ -243,11 +243,12 @@ impl PartitionLog {
             .collect())
     }
 
-    /// Cleans up the files of an interrupted compaction. `.deleted` and `.cleaned` files are
-    /// removed, and a `.swap` segment replaces the old segments in its offset range. The exception
-    /// is a `.swap` segment with a `.cleaned` file at or below its offset. That file shows that the
-    /// compaction output, which may span several segments, is incomplete. The directory is synced
-    /// between the steps, so a crash here leads to the same decision at the next startup.
+    /// Cleans up the files of an interrupted compaction. `.deleted`, `.fetched` and `.cleaned`
+    /// files are removed, and a `.swap` segment replaces the old segments in its offset range. The
+    /// exception is a `.swap` segment with a `.cleaned` file at or below its offset. That file
+    /// shows that the compaction output, which may span several segments, is incomplete. The
+    /// directory is synced between the steps, so a crash here leads to the same decision at the
+    /// next startup.
     fn clear_leftovers(
         &mut self,
         files: &[(Offset, SegmentFile, FileMark)],
@@ -269,7 +270,8 @@ impl PartitionLog {
             // Sync while the `.cleaned` files still mark these `.swap` files as incomplete.
             self.shared.sync_dir(&self.dir)?;
         }
-        for file in of_mark(FileMark::Cleaned).chain(of_mark(FileMark::Deleted)) {
+        let unwanted = [FileMark::Cleaned, FileMark::Deleted, FileMark::Fetched];
+        for file in unwanted.into_iter().flat_map(of_mark) {
             self.shared.remove_if_there(&path(file))?;
         }
         let swaps = files.iter().filter(|file| counts(file));

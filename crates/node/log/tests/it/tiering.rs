@@ -3,7 +3,9 @@
 use crate::support::*;
 use keld_env::Disk;
 use keld_env::sim::{Crash, SimDisk};
-use keld_log::{ExportedSegment, LogConfig, LogDirectory, LogError, PartitionLog, RemoteState};
+use keld_log::{
+    ExportedSegment, LogConfig, LogDirectory, LogError, PartitionLog, PrependedSegment, RemoteState,
+};
 use keld_record::{BatchBuilder, BatchProducer, Compression, EndTxnMarker};
 use keld_types::{BrokerEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use std::path::Path;
@@ -281,4 +283,82 @@ fn a_trim_that_was_planned_before_a_truncation_is_dropped() {
     trim.prepare().unwrap();
     log.truncate_to(offset(25), NOW).unwrap();
     assert_eq!(log.complete_trim(&trim, NOW).unwrap(), 0);
+}
+
+/// Writes the segment for `base..end` from the exports of an untrimmed log.
+fn fetched(log: &PartitionLog, base: i64, end: i64) -> PrependedSegment {
+    let (disk, _directory, mut source) = filled(35);
+    let batches = disk.content(&file(&format!("{base:020}.log"))).unwrap();
+    let aborted = export(&mut source, base).unwrap().unwrap().transaction_index;
+    let previous = export(&mut source, base - 10).unwrap();
+    let producers = previous.map(|it| it.producer_snapshot).unwrap_or_default();
+
+    let mut new = log.begin_prepend(offset(base)..offset(end)).unwrap().unwrap();
+    // Batches that the segment already has are skipped.
+    new.append(&batches).unwrap();
+    new.append(&batches).unwrap();
+    new.finish(&aborted.unwrap_or_default(), &producers).unwrap();
+    new
+}
+
+fn has_fetched_files(disk: &SimDisk) -> bool {
+    let log_file = file("x");
+    let entries = disk.list(log_file.parent().unwrap()).unwrap();
+    entries.iter().any(|entry| entry.name.ends_with(".fetched"))
+}
+
+#[test]
+fn a_crash_while_segments_are_prepended_leaves_whole_segments() {
+    let (disk, _directory, mut log) = filled(35);
+    let values = read_values(&mut log).unwrap();
+    trim(&mut log, 30);
+    disk.record();
+    for base in [20, 10, 0] {
+        let mut new = fetched(&log, base, base + 10);
+        assert!(log.complete_prepend(&mut new, NOW).unwrap());
+        assert_eq!((starts(&log), aborted(&mut log)), ((0, base), vec![3]));
+    }
+    assert_eq!(read_values(&mut log).unwrap(), values);
+
+    for changes in 0..=disk.recorded() {
+        let crashes = (0..2).map(|seed| Crash::PowerLoss { seed });
+        for crash in crashes.chain([Crash::Killed, Crash::PowerLossAll]) {
+            let state = format!("{crash:?} after {changes} changes");
+            let crashed = disk.crashed_at(changes, crash).unwrap();
+            let mut log = reopened(&crashed, &config());
+            assert!(log.damaged().is_empty() && !has_fetched_files(&crashed), "{state}");
+            assert_eq!(log.log_end_offset(), offset(35), "{state}");
+
+            let (log_start, local_start) = starts(&log);
+            assert!(log_start == 0 && (changes < disk.recorded() || local_start == 0), "{state}");
+            assert_eq!(aborted(&mut log).is_empty(), local_start == 30, "{state}");
+            log.set_config(LogConfig::default());
+            let kept: Vec<_> =
+                values.iter().filter(|(at, _)| *at >= local_start).cloned().collect();
+            assert_eq!(read_values(&mut log).unwrap(), kept, "{state}");
+        }
+    }
+}
+
+#[test]
+fn a_prepended_segment_ends_at_the_local_start_and_is_void_after_a_truncation() {
+    let (disk, _directory, mut log) = filled(2);
+    let producer_snapshot = bytes::Bytes::new();
+    let state = RemoteState { end: offset(22), producer_snapshot, ..state_at_20() };
+    log.reset_to_remote(&state, NOW).unwrap();
+    append_at(&mut log, 22);
+    assert!(log.begin_prepend(offset(10)..offset(20)).unwrap().is_none());
+
+    let mut new = fetched(&log, 20, 22);
+    log.truncate_to(offset(22), NOW).unwrap();
+    assert!(!log.complete_prepend(&mut new, NOW).unwrap());
+    drop(new);
+    assert!(!has_fetched_files(&disk));
+
+    // The remote segment's abort marker at offset 23 is not part of this log.
+    let mut new = fetched(&log, 20, 22);
+    assert!(log.complete_prepend(&mut new, NOW).unwrap());
+    assert_eq!((starts(&log), aborted(&mut log)), ((0, 20), vec![]));
+    let bounds = everything(&log);
+    assert_eq!(records_of(&log.read(offset(20), &bounds).unwrap()).len(), 2);
 }

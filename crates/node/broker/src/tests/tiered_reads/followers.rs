@@ -151,3 +151,22 @@ fn the_producer_state_inside_a_segment_is_replayed() {
         assert_eq!(state.end, Offset::new(end));
     }
 }
+
+#[test]
+fn every_replica_fetches_its_records_back_when_tiering_is_turned_off() {
+    let mut tiered = Tiered::filled(&[]);
+    let (_process, follower) = tiered.add_follower(&[]);
+    assert!(matches!(tiered.starts_of(&follower), (0, 120 | 130)));
+    tiered.turn_tiering_off();
+    tiered.await_untiered();
+
+    let replica = follower.partitions.partition("t", PartitionIndex::new(0)).unwrap();
+    tiered.wait("the follower ends tiering", || !replica.is_tiered());
+    assert_eq!(replica.offsets().unwrap().log_start, Offset::ZERO);
+    tiered.wait("the deletion", || !tiered.bucket.objects().keys().any(|it| it.ends_with(".log")));
+    let response = tiered.world.talk(|env| async move {
+        let stream = env.network.connect(Address { host: "second".into(), port: 9092 }).await;
+        Client::over(stream.unwrap()).call(fetch("t", vec![partition(0, 45)]), 12).await
+    });
+    assert_eq!(values(&response, 0, 0)[0], value(45));
+}

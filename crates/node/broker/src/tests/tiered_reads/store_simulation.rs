@@ -11,7 +11,7 @@ use keld_env::Disk as _;
 use keld_env::sim::{SimDisk, SplitMix};
 use keld_links::{MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, REMOTE_ORIGIN, RESTORE_LINK};
 use keld_metadata::ConfigResourceType;
-use keld_object_store::sim::{SimBucket, SimFaults};
+use keld_object_store::sim::{Outage, SimBucket, SimFaults};
 use keld_replication::Partition;
 use keld_tiering::{METADATA_TOPIC, RemoteSegment, SegmentIndex};
 use keld_types::{ErrorCode, Offset, PartitionIndex};
@@ -69,11 +69,6 @@ impl Tiered {
         let tiered = Self { world, bucket: bucket.clone(), topic: self.topic };
         tiered.wait("the leader", || tiered.offset(-1).is_ok());
         tiered
-    }
-
-    fn set_options(&self, options: &[(&str, Option<&str>)]) {
-        let response = self.ask(alter(ConfigResourceType::Topic.id(), "t", options), 1);
-        assert_eq!(response.responses[0].error_code, ErrorCode::NONE, "{response:?}");
     }
 
     fn set_broker_options(&self, options: &[(&str, Option<&str>)]) {
@@ -185,12 +180,19 @@ fn delayed_deletion(random: &mut SplitMix) {
 
 /// The replica lacks records within the local retention, as it does after a move.
 fn tiering_off_and_on(random: &mut SplitMix) {
-    let Filled { tiered, uploaded, end } = fill(random);
-    let delete = ("remote.log.delete.on.disable", Some("true"));
-    tiered.set_options(&[(TIERED.0, Some("false")), delete]);
-    tiered.world.run_for(SETTLE);
-    assert_eq!(tiered.offset(-2), Ok(0), "records within the retention are gone");
+    let Filled { mut tiered, uploaded, end } = fill(random);
+    let bucket = tiered.bucket.clone();
+    bucket.set_faults(SimFaults { error_percent: random.below(5), ..SimFaults::default() });
+    tiered.turn_tiering_off();
+    tiered.world.run_for(Duration::from_millis(random.below(20)));
+    if random.below(2) == 0 {
+        tiered = tiered.restart(random, &bucket, |_| {});
+    }
+    tiered.await_untiered();
+
+    bucket.set_faults(SimFaults { outage: Some(Outage::Down), ..SimFaults::default() });
     tiered.consume(0..end);
+    bucket.set_faults(SimFaults::default());
 
     tiered.set_options(&[(TIERED.0, Some("true"))]);
     let later = uploaded + RECORDS_PER_SEGMENT;

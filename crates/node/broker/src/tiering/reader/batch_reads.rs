@@ -105,7 +105,7 @@ impl RemoteReader {
 
     /// The number of bytes that the remote storage fetch quota allows to be read now. The error
     /// says when to retry if it allows none.
-    fn allowance(&self) -> Result<usize, Blocked> {
+    pub(super) fn allowance(&self) -> Result<usize, Blocked> {
         let limit = self.cache.option(|options| options.fetch_quota.bytes_per_second);
         match locked(&self.quota).allowance(Some(limit), self.now()) {
             Allowance::Nothing(pause) => Err(Blocked::pending(self.cache.after(pause))),

@@ -345,7 +345,7 @@ pub(super) fn cache_directories(node_context: &NodeContext) -> Vec<PathBuf> {
 
 /// Whether `dir` can take `bytes` more and still have twice the free space that the log reserves.
 /// The margin ensures that the cache never causes appends to be rejected. Blocks.
-pub(super) fn has_space(node_context: &NodeContext, dir: &Path, bytes: u64) -> bool {
+pub(crate) fn has_space(node_context: &NodeContext, dir: &Path, bytes: u64) -> bool {
     let reserve = u64::try_from(node_context.config().log.disk_free_min_bytes).unwrap_or(0);
     let space = node_context.env.disk.space(dir);
     space.is_ok_and(|it| it.fits(bytes + 2 * reserve.min(it.total_bytes / 20)))

@@ -1,8 +1,9 @@
 //! The rounds of a replica whose topic has turned tiering off.
 //!
 //! A replica that was added to a tiered partition starts after the uploaded records, even those
-//! within the local retention. So the leader deletes a remote segment only once it is past that
-//! retention, or every replica has its records. Until then the partition reads from both tiers.
+//! within the local retention. So the replicas fetch those records back, and the leader deletes a
+//! remote segment only once it is past that retention, or every replica has its records. Until then
+//! the partition reads from both tiers.
 
 use super::{ReplicaTasks, Round, RoundOutcome, TaskMemory};
 use crate::tiering::deletion::ROUND_SEGMENTS_MAX;
@@ -36,7 +37,9 @@ impl ReplicaTasks {
             }
             Ok(true) => {}
         }
-        let Some(epoch) = round.view.state.leader_epoch else { return Ok(RoundOutcome::Idle) };
+        let Some(epoch) = round.view.state.leader_epoch else {
+            return self.follow_local_start(&round).await;
+        };
 
         let policy = round.view.policy;
         round.view.policy = Policy {
@@ -45,13 +48,35 @@ impl ReplicaTasks {
             ..Policy::default()
         };
         let expired = self.plan(&round, |planner| planner.next_log_start()).ok().flatten();
-        let wanted_from = expired.max(memory.trimmed_to).unwrap_or(Offset::ZERO);
+        // Trimmed records are wanted again if the local retention was raised, unless that was only
+        // to satisfy `remote.log.copy.disable`.
+        let limits = |policy: &Policy| (policy.local_retention_ms, policy.local_retention_bytes);
+        let trimmed = memory
+            .trimmed_to
+            .filter(|(_, then)| policy.copy_disabled || limits(then) == limits(&policy));
+        let wanted_from = expired.max(trimmed.map(|(offset, _)| offset)).unwrap_or(Offset::ZERO);
         round.view.policy = Policy { copy_disabled: true, ..policy };
         self.release_segments(&round, epoch, wanted_from).await
     }
 
-    /// Gives up the remote records below `wanted_from`, and deletes the segments that no replica
-    /// needs.
+    /// Makes a follower fetch back what its leader has on disk. Its own log start is no limit: it
+    /// may not know yet that the leader has given up the records past the local retention.
+    async fn follow_local_start(&self, round: &Round<'_>) -> Result<RoundOutcome, TaskError> {
+        let node_context = &self.remote.node_context;
+        let leader = node_context.image().partition(round.partition.id).map(|it| it.leader);
+        let has_remote_records = round.view.state.log_start < round.view.state.local_start;
+        let Some(leader) = leader.filter(|_| has_remote_records) else {
+            return Ok(RoundOutcome::Idle);
+        };
+
+        match self.local_start(leader, &round.partition).await {
+            Some(start) => self.fetch_back(round, start).await,
+            None => Ok(RoundOutcome::Idle),
+        }
+    }
+
+    /// Gives up the remote records below `wanted_from`, fetches the others back, and deletes the
+    /// segments that no replica needs.
     async fn release_segments(
         &self,
         round: &Round<'_>,
@@ -68,8 +93,14 @@ impl ReplicaTasks {
             let has_moved = raise.await.unwrap_or(false);
             return Ok(if has_moved { RoundOutcome::Progress } else { RoundOutcome::Idle });
         }
-        if self.expire(round, epoch).await? == RoundOutcome::Progress
-            || self.delete(round, epoch).await? == RoundOutcome::Progress
+        if self.expire(round, epoch).await? == RoundOutcome::Progress {
+            return Ok(RoundOutcome::Progress);
+        }
+
+        // A store that refuses deletions must not keep the records from coming back.
+        let deleted = self.delete(round, epoch).await;
+        if self.fetch_back(round, state.log_start).await? == RoundOutcome::Progress
+            || deleted? == RoundOutcome::Progress
         {
             return Ok(RoundOutcome::Progress);
         }
@@ -95,7 +126,7 @@ impl ReplicaTasks {
         }
     }
 
-    fn is_enabled(&self, partition: &RemotePartition) -> bool {
+    pub(super) fn is_enabled(&self, partition: &RemotePartition) -> bool {
         let node_context = &self.remote.node_context;
         topic_config(node_context, &node_context.image(), &partition.topic).tiering.enabled
     }

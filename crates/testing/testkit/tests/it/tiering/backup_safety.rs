@@ -215,18 +215,20 @@ fn a_replica_without_the_uploaded_records_does_not_lose_them() {
     }
 
     // The moved replica starts after the uploaded records, which are within the local retention.
+    // It cannot fetch them back while their object is away.
+    assert_eq!(list_offset(&second, "leaving", 0, LOCAL_START).expect("an offset"), 20);
+    let objects = files(store.path(), ".log");
+    let object = objects.iter().find(|path| path.to_string_lossy().contains("/leaving-"));
+    let object = object.expect("an object");
+    let hidden = object.with_extension("hidden");
+    fs::rename(object, &hidden).expect("moved");
     let off = "remote.storage.enable=false remote.log.delete.on.disable=true";
     keld(&first, &format!("config set topic:leaving {off}"));
-    eventually("health names the partition", || {
-        let findings = findings(&first)?;
-        ensure!(findings.iter().any(|it| it["partitions"][0] == "leaving-0"), "{findings:#?}");
-        Ok(())
-    });
-    assert_eq!(list_offset(&second, "leaving", 0, LOCAL_START).expect("an offset"), 20);
-    assert_has(&first, "leaving", 0..20);
-    keld(&first, "config set topic:leaving local.retention.ms=1");
+    await_note(&first, "replicas are fetching the records");
+    fs::rename(&hidden, object).expect("moved");
     await_swept(store.path(), "leaving");
-    assert_eq!(list_offset(&second, "leaving", 0, LOG_START).expect("an offset"), 20);
+    assert_eq!(list_offset(&second, "leaving", 0, LOG_START).expect("an offset"), 0);
+    assert_has(&first, "leaving", 0..20);
 
     // The only replicas are lost with their disk.
     let before_ms = flush(&first);

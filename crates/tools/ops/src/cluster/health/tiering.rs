@@ -116,6 +116,7 @@ fn headline(kind: FaultKind) -> (Level, &'static str) {
             (Level::Warning, "the backup in the object store is outdated")
         }
         FaultKind::LeaderWaiting => (Level::Critical, "a new leader waits for the object store"),
+        FaultKind::FetchBackUnfinished => (Level::Warning, "turning tiering off does not finish"),
         FaultKind::Unknown => (Level::Warning, "tiered storage has a fault"),
     }
 }
@@ -164,11 +165,11 @@ fn turning_off(statuses: &[(BrokerId, TieringStatus)]) -> Option<Finding> {
     let leaders = replicas.filter(|it| it.is_leader && it.is_turning_off);
     let names: Vec<String> = leaders.map(|it| format!("{}-{}", it.topic, it.partition)).collect();
     let what = format!(
-        "tiering is off, but remote segments remain for {}: a replica lacks their records, which \
-         are within the local retention",
+        "tiering is off, but remote segments remain for {}: replicas are fetching the records \
+         within the local retention back to their disks",
         plural(names.len(), "partition")
     );
-    let remedy = "wait until they expire, or give them up with `keld topic trim`";
+    let remedy = "keep the store and remote.log.delete.on.disable=true until this note is gone";
     (!names.is_empty()).then(|| Finding::new(Level::Note, what, remedy).about(names))
 }
 

@@ -218,6 +218,10 @@ fn truncate_to_match(
     if copy.config().tiered != log.config().tiered {
         copy.set_config(LogConfig { tiered: log.config().tiered, ..copy.config().clone() });
     }
+    // The replica has fetched remote records back since the copy began.
+    if copy.local_start_offset() > log.local_start_offset() {
+        copy.truncate_fully_and_start_at(Offset::ZERO, now_ms)?;
+    }
     // A copy that starts too late would drop the remote records before it.
     let is_apart = copy.log_end_offset() < log.local_start_offset()
         || copy.log_start_offset() > log.log_start_offset();
