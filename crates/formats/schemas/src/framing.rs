@@ -41,6 +41,16 @@ pub struct Framed<'a> {
     pub payload: &'a [u8],
 }
 
+/// The attempts to decode one key or value: by its header, and then by its prefix if the header is
+/// stale. The reader makes each attempt itself, because its schema lookup may be asynchronous.
+#[derive(Debug)]
+pub struct DecodeAttempts<'a, E> {
+    data: &'a [u8],
+    header: Option<&'a [u8]>,
+    is_mismatch: fn(&E) -> bool,
+    header_error: Option<E>,
+}
+
 /// How Avro and Protobuf are written as JSON. Each form is a released output format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JsonForm {
@@ -95,6 +105,16 @@ impl<'a> Framed<'a> {
         header.is_some() && Framed::detect(data, None).is_ok()
     }
 
+    /// Starts to decode `data`. `is_mismatch` accepts the errors that mean that a schema is unknown
+    /// or does not describe the data, as opposed to a failure of the registry.
+    pub fn attempts<E>(
+        data: &'a [u8],
+        header: Option<&'a [u8]>,
+        is_mismatch: fn(&E) -> bool,
+    ) -> DecodeAttempts<'a, E> {
+        DecodeAttempts { data, header, is_mismatch, header_error: None }
+    }
+
     /// Decodes the payload to JSON text. That of a JSON Schema is returned unchecked, because
     /// parsing and printing would round its numbers.
     pub fn to_json(self, schema: &Schema, form: JsonForm) -> Result<Cow<'a, [u8]>, SchemaError> {
@@ -131,6 +151,29 @@ impl<'a> Framed<'a> {
             None => message_indexes(self.payload),
         };
         found.ok_or_else(|| SchemaError::new("", "the Protobuf message indexes are malformed"))
+    }
+}
+
+impl<'a, E> DecodeAttempts<'a, E> {
+    /// The header with which the next attempt splits the data.
+    pub fn header(&self) -> Option<&'a [u8]> {
+        self.header
+    }
+
+    /// Takes the result of an attempt. Returns the final result, or `None` for a second attempt.
+    pub fn finish<T>(&mut self, result: Result<T, E>) -> Option<Result<T, E>> {
+        let error = match result {
+            Err(error) if (self.is_mismatch)(&error) => error,
+            result => return Some(result),
+        };
+        if Framed::has_fallback_prefix(self.data, self.header) {
+            self.header = None;
+            self.header_error = Some(error);
+            return None;
+        }
+
+        // If both fail, the data only looks like a prefix, so the header's error is reported.
+        Some(Err(self.header_error.take().unwrap_or(error)))
     }
 }
 
@@ -182,6 +225,28 @@ mod tests {
         assert_eq!(named.id, SchemaId::Id(8));
         assert_eq!(named.protobuf_message(), Ok((vec![1], &data[..])));
         assert_eq!(Framed::split(&data, Some(&[1, 2])), Err(FramingError::MalformedHeader));
+    }
+
+    #[test]
+    fn a_prefix_is_tried_only_after_a_header_that_does_not_match() {
+        // Errors below 10 are mismatches.
+        let decode = |data: &[u8], by_header: Result<(), u8>, by_prefix: Result<(), u8>| {
+            let mut attempts = Framed::attempts(data, Some(&b"header"[..]), |code: &u8| *code < 10);
+            loop {
+                let result = if attempts.header().is_some() { by_header } else { by_prefix };
+                if let Some(result) = attempts.finish(result) {
+                    return result;
+                }
+            }
+        };
+
+        let prefixed: &[u8] = &[0, 0, 0, 0, 7];
+        assert_eq!(decode(prefixed, Ok(()), Err(2)), Ok(()));
+        assert_eq!(decode(prefixed, Err(1), Ok(())), Ok(()));
+        assert_eq!(decode(prefixed, Err(1), Err(2)), Err(1));
+        assert_eq!(decode(prefixed, Err(1), Err(20)), Err(20));
+        assert_eq!(decode(prefixed, Err(10), Ok(())), Err(10));
+        assert_eq!(decode(&b"text"[..], Err(1), Ok(())), Err(1));
     }
 
     #[test]

@@ -21,8 +21,8 @@ pub mod unchanged_toast;
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
 pub use confluent_payload::message_indexes;
 pub use framing::{
-    Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, SchemaId, VALUE_SCHEMA_HEADER,
-    is_json_object,
+    DecodeAttempts, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, SchemaId,
+    VALUE_SCHEMA_HEADER, is_json_object,
 };
 pub use logical_type::{LogicalType, TimeUnit};
 pub use schema_guid::schema_guid;

@@ -279,10 +279,13 @@ impl SchemaCache {
         header: Option<&[u8]>,
         protobuf: ProtobufJson,
     ) -> Result<Vec<u8>> {
-        let named = self.deserialize_framed(data, header, protobuf).await;
-        let is_stale = named.as_ref().is_err_and(RestError::is_unprocessable)
-            && Framed::has_fallback_prefix(data, header);
-        if is_stale { self.deserialize_framed(data, None, protobuf).await } else { named }
+        let mut attempts = Framed::attempts(data, header, RestError::is_unprocessable);
+        loop {
+            let result = self.deserialize_framed(data, attempts.header(), protobuf).await;
+            if let Some(result) = attempts.finish(result) {
+                return result;
+            }
+        }
     }
 
     async fn deserialize_framed(

@@ -33,17 +33,13 @@ impl Schemas {
         header: Option<&[u8]>,
         absent: AbsentFields,
     ) -> Result<(String, Arc<Schema>), SchemaFault> {
-        let named = self.decode_framed(data, header, absent).await;
-        if !matches!(named, Err(SchemaFault::Value(_)))
-            || !Framed::has_fallback_prefix(data, header)
-        {
-            return named;
-        }
-
-        match self.decode_framed(data, None, absent).await {
-            // The data only looks like a prefix, so the header's error is the one to report.
-            Err(SchemaFault::Value(_)) => named,
-            prefixed => prefixed,
+        let is_mismatch = |fault: &SchemaFault| matches!(fault, SchemaFault::Value(_));
+        let mut attempts = Framed::attempts(data, header, is_mismatch);
+        loop {
+            let result = self.decode_framed(data, attempts.header(), absent).await;
+            if let Some(result) = attempts.finish(result) {
+                return result;
+            }
         }
     }
 

@@ -140,10 +140,13 @@ impl Registered {
     /// Decodes a value to JSON text, with the schema that `header` or else its prefix names. The
     /// prefix also applies if the header does not describe the value.
     pub(crate) fn read(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
-        let named = self.read_framed(bytes, header);
-        let is_stale = named.as_ref().is_err_and(|error| !error.is_transient())
-            && Framed::has_fallback_prefix(bytes, header);
-        if is_stale { self.read_framed(bytes, None) } else { named }
+        let mut attempts = Framed::attempts(bytes, header, |error: &BadData| !error.is_transient());
+        loop {
+            let result = self.read_framed(bytes, attempts.header());
+            if let Some(result) = attempts.finish(result) {
+                return result;
+            }
+        }
     }
 
     fn read_framed(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
