@@ -4,12 +4,16 @@
 //! `KELD_TEST_SEED` sets the first seed, and `KELD_TEST_TOPOLOGIES` their number.
 
 pub(crate) mod cluster;
+mod operators;
 mod plan;
+mod processors;
 
 use crate::kafka_streams_parity::{Random, java_main, theirs};
 use keld_streams::{TestDriver, Topology, Windows};
 use keld_testkit::setup;
-use plan::{Differences, GRACE, Input, JOIN, OUTPUTS, Plan, SIZE, Stage, add, window_updates};
+use operators::{GRACE, JOIN, SIZE, add, window_updates};
+use plan::{Input, OUTPUTS, Plan, Stage};
+use processors::Differences;
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::Duration;
@@ -35,18 +39,47 @@ fn run(
 ) -> [Output; 2] {
     let topology = Topology::new();
     plan.add_to(&topology);
-    let inputs = plan.inputs();
+    let inputs = plan.read_topics();
     let topics: Vec<(&str, i32)> = inputs.iter().map(|it| (it.as_str(), partitions)).collect();
     let mut driver = TestDriver::with_partitions(topology, &topics).expect("a valid topology");
 
+    // The wall clock keeps pace with records that start at 100 ms.
+    driver.advance(Duration::from_millis(100));
     for (topic, key, value, timestamp) in records {
         driver.topic(topic).send(key.clone(), *value, *timestamp);
+        driver.advance(Duration::from_millis(2));
         if restarts.as_mut().is_some_and(|random| random.below(4) == 0) {
             driver.restart();
         }
     }
+    if plan.last().uses_watermarks() {
+        // All partitions become idle, which closes the last windows.
+        driver.advance(Duration::from_secs(1));
+        assert_eq!(driver.counts().late, 0, "{plan:?}");
+    }
+
     assert_eq!(driver.counts().dead, 0, "{plan:?}");
-    OUTPUTS.map(|topic| driver.topic(&plan.name(topic)).read())
+    plan.outputs(&mut driver)
+}
+
+/// A case with ordered input, for the comparison with itself.
+fn ordered_case(seed: u64) -> (Plan, Vec<Input>) {
+    let mut random = Random(seed);
+    let plan = Plan::draw(&mut random, |_| true).varied(&mut random, |_| true);
+    // A shared topic can lead a repartition topic back to its writer, which watermarks reject.
+    let plan = Plan { shares_side: !plan.last().uses_watermarks(), ..plan };
+    let records = plan.records(&mut random, RECORDS, (100, 0));
+    (plan, records)
+}
+
+#[test]
+fn five_hundred_seeds_draw_every_stage() {
+    let missing = |case: fn(u64) -> (Plan, Vec<Input>)| {
+        let drawn: Vec<Stage> = (0..500).flat_map(|seed| case(seed).0.stages).collect();
+        Stage::all().into_iter().filter(|stage| !drawn.contains(stage)).collect::<Vec<_>>()
+    };
+    assert_eq!(missing(ordered_case), Vec::<Stage>::new());
+    assert_eq!(missing(comparable_case), [Stage::ForgetAfter]);
 }
 
 #[test]
@@ -54,25 +87,25 @@ fn results_do_not_depend_on_partitions_or_restarts() {
     let mut with_output = 0;
     for seed in seeds() {
         println!("KELD_TEST_SEED={seed}");
-        let mut random = Random(seed);
-        let plan = Plan::draw(&mut random, |_| true).varied(&mut random);
-        let plan = Plan { shares_side: true, ..plan };
-        let records = plan.records(&mut random, RECORDS, (100, 0));
+        let (plan, records) = ordered_case(seed);
 
         let [single, partitioned] = [1, 3].map(|partitions| {
             let outputs = run(&plan, &records, partitions, None);
             let restarted = run(&plan, &records, partitions, Some(Random(seed)));
-            assert_eq!(restarted, outputs, "{plan:?}, with restarts");
+            let compared = if plan.last().restarts_timers() { 1 } else { 2 };
+            assert_eq!(restarted[..compared], outputs[..compared], "{plan:?}, with restarts");
             outputs
         });
-        assert_eq!(partitioned[0], single[0], "{plan:?}, with 3 partitions");
+        // Unlike stream time, a watermark does not depend on the keys that share a task.
+        let compared = if plan.last().uses_watermarks() { 2 } else { 1 };
+        assert_eq!(partitioned[..compared], single[..compared], "{plan:?}, with 3 partitions");
         with_output += usize::from(single.iter().all(|output| !output.is_empty()));
     }
     assert!(with_output >= seeds().count() / 2, "only {with_output} topologies have output");
 }
 
 fn emits_unmatched(plan: &Plan) -> bool {
-    matches!(plan.stages.last(), Some(Stage::OuterJoin | Stage::LeftJoin))
+    matches!(plan.last(), Stage::OuterJoin | Stage::LeftJoin)
 }
 
 /// A case that avoids the deliberate differences in `topologies.rs`.
@@ -81,15 +114,17 @@ fn comparable_case(seed: u64) -> (Plan, Vec<Input>) {
     // A foreign-key join drops the response to an update that the next update has overtaken, so its
     // results for a burst depend on the order in which a driver serves the internal topics.
     let plan = Plan::draw(&mut random, |stage| stage != Stage::ForeignKeyJoin);
-    let plan = plan.varied(&mut random);
+    // Kafka Streams has no tables with a time to live.
+    let plan = plan.varied(&mut random, |stage| stage != Stage::ForgetAfter);
     if !emits_unmatched(&plan) {
         // The libraries close or expire these windows at different times, which records later than
         // the grace period would expose.
-        let last = plan.stages.last();
-        let is_sensitive = matches!(
-            last,
-            Some(Stage::CogroupWindows | Stage::CogroupSessions | Stage::SlidingOnClose)
-        );
+        let last = plan.last();
+        let is_sensitive = last.uses_watermarks()
+            || matches!(
+                last,
+                Stage::CogroupWindows | Stage::CogroupSessions | Stage::SlidingOnClose
+            );
         let records = plan.records(&mut random, RECORDS, (100, if is_sensitive { 4 } else { 16 }));
         return (plan, records);
     }
@@ -126,16 +161,15 @@ fn results_equal_those_of_kafka_streams() {
     for ((seed, (plan, records)), mut expected) in seeds().zip(&cases).zip(expected) {
         // Kafka Streams does not restart here. In both libraries `suppress` can forget its stream
         // time in a restart, and then holds a late update back instead of emitting it at once.
-        let suppresses =
-            matches!(plan.stages.last(), Some(Stage::Suppress | Stage::SuppressBounded));
-        let restarts = (!suppresses).then_some(Random(seed));
+        let suppresses = matches!(plan.last(), Stage::Suppress | Stage::SuppressBounded);
+        let restarts = (!suppresses && !plan.last().restarts_timers()).then_some(Random(seed));
         let mut found = Vec::new();
         for (topic, output) in OUTPUTS.into_iter().zip(run(plan, records, 1, restarts)) {
             let line = |(key, value, time)| format!("{topic}\t{key}\t{value}\t{time}");
             found.extend(output.into_iter().map(line));
         }
         found.push("end".to_owned());
-        if emits_unmatched(plan) {
+        if emits_unmatched(plan) || plan.last().uses_watermarks() {
             // The sort is stable, so the records of `untimed` keep their order.
             let order = |line: &String| line.starts_with("timed").then(|| line.clone());
             found.sort_by_key(order);
