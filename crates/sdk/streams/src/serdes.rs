@@ -13,9 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt::Display;
 
+mod field_buffer;
 pub(crate) mod schema_headers;
 mod schemas;
 
+pub(crate) use field_buffer::FieldBuffer;
 pub use schemas::Registered;
 
 /// A serialization or deserialization error.
@@ -92,6 +94,13 @@ pub trait Field: Clone + Send + Sync + 'static {
     /// Serializes a record's key or value. Returns `None` for null.
     fn to_field(&self) -> Result<Option<Bytes>, BadData>;
 
+    /// Like [`to_field`](Self::to_field), but appends to `bytes`. Returns `false` for null.
+    fn append_field(&self, bytes: &mut Vec<u8>) -> Result<bool, BadData> {
+        let Some(field) = self.to_field()? else { return Ok(false) };
+        bytes.extend_from_slice(&field);
+        Ok(true)
+    }
+
     /// Deserializes a record's key or value. `bytes` is `None` for null.
     fn of_field(bytes: Option<&[u8]>) -> Result<Self, BadData>;
 
@@ -107,6 +116,10 @@ impl<T: Data> Field for T {
         encode(self).map(|bytes| Some(bytes.into()))
     }
 
+    fn append_field(&self, bytes: &mut Vec<u8>) -> Result<bool, BadData> {
+        Data::write(self, bytes).map(|()| true)
+    }
+
     fn of_field(bytes: Option<&[u8]>) -> Result<Self, BadData> {
         bytes.map_or_else(T::of_null, T::read)
     }
@@ -119,6 +132,10 @@ impl<T: Data> Field for T {
 impl<T: Data> Field for Option<T> {
     fn to_field(&self) -> Result<Option<Bytes>, BadData> {
         self.as_ref().map(|data| encode(data).map(Bytes::from)).transpose()
+    }
+
+    fn append_field(&self, bytes: &mut Vec<u8>) -> Result<bool, BadData> {
+        self.as_ref().map_or(Ok(false), |data| data.append_field(bytes))
     }
 
     fn of_field(bytes: Option<&[u8]>) -> Result<Self, BadData> {

@@ -3,7 +3,7 @@
 //! Operators are shared by all tasks and hold no state themselves.
 
 use crate::error_handler::{ErrorHandler, ErrorResponse, InputRecord};
-use crate::serdes::{BadData, Data, schema_headers};
+use crate::serdes::{BadData, Data, Field, FieldBuffer, schema_headers};
 use crate::store::{DISK_KEY_BYTES_MAX, DiskError, Entry, Kind, Raw, Store, StoreOptions};
 use bytes::Bytes;
 use keld_client::partition_for_key;
@@ -119,22 +119,22 @@ pub(crate) enum Destination {
 }
 
 /// How the partition of an output record is chosen.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Partitioning {
     /// The producer's default.
     ByKey,
-    /// Kafka's hash of these bytes.
-    HashOf(Bytes),
+    /// Kafka's hash of the key without the window start at its end.
+    WithoutWindowStart,
     /// This number modulo the partition count.
     Modulo(u32),
 }
 
 impl Partitioning {
-    /// The partition among `count`, unless the producer chooses it.
-    pub(crate) fn partition(&self, count: i32) -> Option<PartitionIndex> {
+    /// The partition among `count` of a record with `key`, unless the producer chooses it.
+    pub(crate) fn partition(self, key: Option<&[u8]>, count: i32) -> Option<PartitionIndex> {
         match self {
             Self::ByKey => None,
-            Self::HashOf(bytes) => partition_for_key(bytes, count),
+            Self::WithoutWindowStart => partition_for_key(key?.split_last_chunk::<8>()?.0, count),
             Self::Modulo(number) => {
                 let index = number.checked_rem(u32::try_from(count).ok()?)?;
                 i32::try_from(index).ok().map(PartitionIndex::new)
@@ -236,6 +236,7 @@ pub(crate) struct State {
     pub(crate) stop_reason: Option<String>,
     /// A reusable serialization buffer.
     scratch: Vec<u8>,
+    fields: FieldBuffer,
 }
 
 impl State {
@@ -263,6 +264,7 @@ impl State {
             error_handler: ErrorHandler::default(),
             stop_reason: None,
             scratch: Vec::new(),
+            fields: FieldBuffer::default(),
         }
     }
 
@@ -291,6 +293,13 @@ impl State {
         self.scratch.clear();
         data.write(&mut self.scratch)?;
         Ok(Raw::from_slice(&self.scratch))
+    }
+
+    /// Serializes the key or value of an output record.
+    fn field(&mut self, field: &impl Field) -> Result<Option<Bytes>, BadData> {
+        self.scratch.clear();
+        let is_present = field.append_field(&mut self.scratch)?;
+        Ok(is_present.then(|| self.fields.copy(&self.scratch)))
     }
 
     /// Deserializes a value of store `id`.
@@ -366,14 +375,21 @@ impl State {
     pub(crate) fn write(
         &mut self,
         (destination, partitioning): (Destination, Partitioning),
-        key: Option<Bytes>,
-        value: Option<Bytes>,
+        key: &impl Field,
+        value: &impl Field,
         timestamp: i64,
     ) -> Result<(), Failure> {
-        let input = self.source.as_ref().map(Source::as_input);
-        let input = input.map_or([None; 2], |input| [input.key, input.value]);
-        let output = [key.as_deref(), value.as_deref()];
-        let headers = schema_headers::inherited(self.current_headers(), input, output);
+        let key = self.field(key)?;
+        let value = self.field(value)?;
+        let headers = match self.current_headers() {
+            [] => Vec::new(),
+            headers => {
+                let input = self.source.as_ref().map(Source::as_input);
+                let input = input.map_or([None; 2], |input| [input.key, input.value]);
+                schema_headers::inherited(headers, input, [key.as_deref(), value.as_deref()])
+            }
+        };
+
         let record = OutputRecord { destination, partitioning, key, value, timestamp, headers };
         if let Some(size) = self.config.excessive_size(&record) {
             let reason = format!("the output record of {size} bytes exceeds `record_bytes_max`");

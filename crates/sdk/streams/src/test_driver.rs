@@ -315,11 +315,12 @@ impl TestDriver {
                 if let Some(topic) = &topic
                     && self.plan.readers.iter().any(|reader| reader.topic == *topic)
                 {
-                    let partition =
-                        match written.partitioning.partition(self.partition_count(topic)) {
-                            Some(chosen) => chosen.get(),
-                            None => self.partition_for(topic, written.key.as_deref()),
-                        };
+                    let key = written.key.as_deref();
+                    let count = self.partition_count(topic);
+                    let partition = match written.partitioning.partition(key, count) {
+                        Some(chosen) => chosen.get(),
+                        None => self.partition_for(topic, key),
+                    };
                     let source = Source {
                         topic: topic_name(topic),
                         partition,

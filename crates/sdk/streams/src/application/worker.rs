@@ -421,27 +421,29 @@ impl Worker {
     fn enqueue_records(&mut self, records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord> {
         let plan = &self.process.layout.plan;
         let mut left = Vec::new();
-        let mut records = records.into_iter().peekable();
-        while let Some(first) = records.next() {
+        let mut records = records.into_iter();
+        while let Some(first) = records.as_slice().first() {
             let partition = first.partition.clone();
+            let count =
+                records.as_slice().iter().take_while(|it| it.partition == partition).count();
             let mut tasks = self.tasks.values_mut();
-            let mut input = tasks.find_map(|work| work.inputs.get_mut(&partition));
-            let mut next = Some(first);
-            while let Some(mut record) = next {
-                match &mut input {
-                    Some(input) => {
-                        let fields =
-                            (record.key.as_deref(), record.value.as_deref(), &record.headers[..]);
-                        let time =
-                            plan.event_time(partition.topic.as_str(), fields, record.timestamp);
-                        record.timestamp = time.unwrap_or(EXTRACTION_FAILED);
-                        input.partitioner.check(&record, &self.process.settings.listener);
-                        input.push(record);
-                    }
-                    None => left.push(record),
+            let Some(input) = tasks.find_map(|work| work.inputs.get_mut(&partition)) else {
+                left.extend(records.by_ref().take(count));
+                continue;
+            };
+
+            let topic = partition.topic.as_str();
+            let has_extractor = plan.extractors.contains_key(topic);
+            for record in records.as_mut_slice().iter_mut().take(count) {
+                if has_extractor {
+                    let fields =
+                        (record.key.as_deref(), record.value.as_deref(), &record.headers[..]);
+                    let time = plan.event_time(topic, fields, record.timestamp);
+                    record.timestamp = time.unwrap_or(EXTRACTION_FAILED);
                 }
-                next = records.next_if(|next| next.partition == partition);
+                input.partitioner.check(record, &self.process.settings.listener);
             }
+            input.extend(records.by_ref().take(count));
         }
         left
     }
@@ -575,7 +577,9 @@ impl Worker {
                     task.process(readers, source, wall_ms)?;
                 }
                 task.punctuate(wall_ms)?;
-                self.transaction.send(&self.process.layout, task.written()).await?;
+                if !task.written().is_empty() {
+                    self.transaction.send(&self.process.layout, task.written()).await?;
+                }
                 left -= 1;
                 let is_long = left.is_multiple_of(FEW_RECORDS) && clock.monotonic() >= until;
                 if left == 0 || is_long {

@@ -20,7 +20,7 @@ impl<K: Field, V: Field> Stream<'_, K, V> {
             let topic = topic.map_err(|error| Failure::Record(format!("output topic: {error}")))?;
 
             let route = (Destination::Named(topic), Partitioning::ByKey);
-            state.write(route, key.to_field()?, value.to_field()?, timestamp)?;
+            state.write(route, key, value, timestamp)?;
             state.count_step(node.0);
             Ok(())
         });
@@ -39,7 +39,7 @@ impl<K: Field, V: Field> Stream<'_, K, V> {
             let partitioning = Partitioning::Modulo(catch_panic(|| partition_of(key, value))?);
 
             let route = (Destination::Sink(sink), partitioning);
-            state.write(route, key.to_field()?, value.to_field()?, timestamp)?;
+            state.write(route, key, value, timestamp)?;
             state.count_step(node.0);
             Ok(())
         });
@@ -54,12 +54,10 @@ impl<K: Data, V: Field> Stream<'_, Windowed<K>, V> {
         let node = self.topology.plan().sinks[sink.0].1;
         self.attach(move |state, Record { key, value, timestamp }| {
             let mut bytes = encode(&key.key)?;
-            let key_length = bytes.len();
             bytes.extend_from_slice(&key.window.start.to_be_bytes());
-            let bytes = Bytes::from(bytes);
 
-            let route = (Destination::Sink(sink), Partitioning::HashOf(bytes.slice(..key_length)));
-            state.write(route, Some(bytes), value.to_field()?, timestamp)?;
+            let route = (Destination::Sink(sink), Partitioning::WithoutWindowStart);
+            state.write(route, &Bytes::from(bytes), value, timestamp)?;
             state.count_step(node.0);
             Ok(())
         });

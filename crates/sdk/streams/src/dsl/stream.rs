@@ -234,7 +234,6 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         let sink = self.topology.sink(topic, self.node);
         let place = self.topology.plan().sinks[sink.0].1.0;
         self.attach(move |state, Record { key, value, timestamp }| {
-            let (key, value) = (key.to_field()?, value.to_field()?);
             state.write((Destination::Sink(sink), Partitioning::ByKey), key, value, timestamp)?;
             state.count_step(place);
             Ok(())

@@ -34,39 +34,53 @@ pub(super) enum CommittedEntry {
 /// Other stores use a hash map with a deterministic iteration order.
 #[derive(Debug)]
 pub(super) enum Slots {
-    Hashed(IndexMap<Raw, Slot>),
+    Hashed {
+        slots: IndexMap<Raw, Slot>,
+        /// The index of the last slot that `get_mut` found. It is only a hint.
+        last: usize,
+    },
     Sorted(BTreeMap<Raw, Slot>),
 }
 
 impl Slots {
     pub(super) fn new(is_sorted: bool) -> Self {
-        if is_sorted { Self::Sorted(BTreeMap::new()) } else { Self::Hashed(IndexMap::new()) }
+        if is_sorted {
+            Self::Sorted(BTreeMap::new())
+        } else {
+            Self::Hashed { slots: IndexMap::new(), last: 0 }
+        }
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Slot> {
         match self {
-            Self::Hashed(slots) => slots.get(key),
+            Self::Hashed { slots, .. } => slots.get(key),
             Self::Sorted(slots) => slots.get(key),
         }
     }
 
     pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<&mut Slot> {
         match self {
-            Self::Hashed(slots) => slots.get_mut(key),
+            Self::Hashed { slots, last } => {
+                // An aggregation writes the key that it has just read, so it is hashed only once.
+                if slots.get_index(*last).is_none_or(|(known, _)| **known != *key) {
+                    *last = slots.get_index_of(key)?;
+                }
+                slots.get_index_mut(*last).map(|(_, slot)| slot)
+            }
             Self::Sorted(slots) => slots.get_mut(key),
         }
     }
 
     pub(super) fn insert(&mut self, key: Raw, slot: Slot) {
         match self {
-            Self::Hashed(slots) => drop(slots.insert(key, slot)),
+            Self::Hashed { slots, .. } => drop(slots.insert(key, slot)),
             Self::Sorted(slots) => drop(slots.insert(key, slot)),
         }
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Slot> {
         match self {
-            Self::Hashed(slots) => slots.swap_remove(key),
+            Self::Hashed { slots, .. } => slots.swap_remove(key),
             Self::Sorted(slots) => slots.remove(key),
         }
     }
@@ -77,7 +91,7 @@ impl Slots {
             return Vec::new();
         }
         match self {
-            Self::Hashed(slots) => {
+            Self::Hashed { slots, .. } => {
                 let within = |(key, _): &(&Raw, &Slot)| (from..=to).contains(&&***key);
                 let mut found: Vec<_> = slots.iter().filter(within).collect();
                 found.sort_unstable_by_key(|(key, _)| *key);
@@ -92,21 +106,21 @@ impl Slots {
     /// Calls `call` with the in-memory state of every key, in a deterministic order.
     pub(super) fn for_each(&mut self, mut call: impl FnMut(&Raw, &mut Slot)) {
         match self {
-            Self::Hashed(slots) => slots.iter_mut().for_each(|(key, slot)| call(key, slot)),
+            Self::Hashed { slots, .. } => slots.iter_mut().for_each(|(key, slot)| call(key, slot)),
             Self::Sorted(slots) => slots.iter_mut().for_each(|(key, slot)| call(key, slot)),
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         match self {
-            Self::Hashed(slots) => slots.is_empty(),
+            Self::Hashed { slots, .. } => slots.is_empty(),
             Self::Sorted(slots) => slots.is_empty(),
         }
     }
 
     pub(super) fn retain(&mut self, keep: impl FnMut(&Raw, &mut Slot) -> bool) {
         match self {
-            Self::Hashed(slots) => {
+            Self::Hashed { slots, .. } => {
                 slots.retain(keep);
                 slots.shrink_to_fit();
             }

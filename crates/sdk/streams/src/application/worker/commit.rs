@@ -5,11 +5,11 @@ use crate::application::ApplicationError;
 use crate::application::instance_state::ThreadMetrics;
 use crate::application::partition_counts::partitions;
 use crate::application::topic_layout::{Layout, TaskId};
+use crate::serdes::FieldBuffer;
 use crate::store::AfterSave;
 use crate::task_state::{Destination, OutputRecord, Partitioning};
 use crate::topology_graph::Topic;
 use crate::watermark::WatermarkRecord;
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use keld_client::{
     Admin, Client, Delivery, OffsetAndMetadata, Producer, ProducerRecord, TransactionError,
@@ -73,7 +73,8 @@ impl Transaction {
             };
             let is_named = matches!(destination, Destination::Named(_));
             let partition = if is_named || partitioning != Partitioning::ByKey {
-                partitioning.partition(self.partition_count(&topic).await?)
+                let count = self.partition_count(&topic).await?;
+                partitioning.partition(key.as_deref(), count)
             } else {
                 None
             };
@@ -223,6 +224,7 @@ impl Worker {
         &mut self,
     ) -> Result<Vec<((TaskId, crate::task_state::StoreId), Delivery)>, WorkerError> {
         let mut logged = Vec::new();
+        let mut fields = FieldBuffer::default();
         for (at, work) in &mut self.tasks {
             let Phase::Running(task, _) = &mut work.phase else { continue };
             for (store, changes) in task.changes()? {
@@ -236,8 +238,8 @@ impl Worker {
                         topic: self.process.layout.logs[store.0].clone(),
                         partition: Some(PartitionIndex::new(at.partition)),
                         timestamp: timestamp.map(|time| time.max(0)),
-                        key: Some(Bytes::copy_from_slice(&changed.key)),
-                        value: value.map(|value| Bytes::copy_from_slice(&value)),
+                        key: Some(fields.copy(&changed.key)),
+                        value: value.map(|value| fields.copy(&value)),
                         headers: Vec::new(),
                     };
                     last = Some(self.transaction.producer.send(record).await?);

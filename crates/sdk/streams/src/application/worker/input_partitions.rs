@@ -65,8 +65,8 @@ impl Input {
         }
     }
 
-    pub(super) fn push(&mut self, record: ConsumerRecord) {
-        self.queue.push_back(record);
+    pub(super) fn extend(&mut self, records: impl Iterator<Item = ConsumerRecord>) {
+        self.queue.extend(records);
     }
 
     /// Forgets the records from `offset` on, which the partition no longer has.
@@ -165,8 +165,10 @@ impl Inputs {
     /// Returns the task's queued input record with the earliest timestamp, with the indexes of the
     /// source nodes that read it. Returns `None` while another partition could still deliver an
     /// earlier record that was committed before this one was written.
+    #[inline]
     pub(super) fn next(&mut self) -> Option<(&[usize], Source)> {
-        let Choice::Input(index) = self.choose() else { return None };
+        let choice = if self.all.len() == 1 { Choice::Input(0) } else { self.choose() };
+        let Choice::Input(index) = choice else { return None };
         let input = &mut self.all[index];
         let record = input.queue.pop_front()?;
         input.next = record.offset + 1;
