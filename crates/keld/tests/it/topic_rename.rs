@@ -76,7 +76,7 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
     ok(&dev, "consume orders --share workers -c 1", "");
     ok(&dev, "produce orders", "waiting\n");
     ok(&dev, "acl add anna read -t orders", "");
-    ok(&dev, "pipe create feed -c from=input -c to=orders", "");
+    ok(&dev, "pipe create feed -c from=input -c to=orders -c errors.topic=dlq.jobs", "");
 
     let error = refused(&dev, "topic rename orders purchases --in-place --strict");
     assert!(error.contains("User:anna has other ACLs on purchases than on orders"), "{error}");
@@ -88,6 +88,7 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
     ok(&dev, &link, "");
     let error = refused(&dev, "topic rename dlq.jobs dlq.other --strict");
     assert!(error.contains("group workers still sends dead letters to dlq.jobs"), "{error}");
+    assert!(error.contains("pipe feed still names dlq.jobs"), "{error}");
     assert!(error.contains("link west creates dlq.jobs again"), "{error}");
 
     assert!(refused(&dev, "topic rename orders purchases --in-place").contains("other ACLs"));

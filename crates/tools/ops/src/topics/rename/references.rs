@@ -1,11 +1,14 @@
-//! Finds the ACLs, pipes, SQL views, links and dead-letter queues that a rename affects. It changes none of them.
+//! Finds the ACLs, pipes, SQL views, links and dead-letter queues that a rename affects. It changes
+//! none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType, SharedLog};
-use keld_config::links_of;
+use keld_config::{LinkConfig, links_of};
+use keld_connect::KINDS;
 use keld_links::NameFilter;
+use keld_pipes::Pipe;
 use keld_security::acl::{AclFilter, PatternFilter, ResourceType};
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
@@ -70,13 +73,14 @@ pub(super) async fn changed_access(
 
 async fn pipes(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, ClientError> {
     let state = Pipes::of(admin).state().await?;
-    let naming = state.pipes.iter().filter(|(_, pipe)| {
-        let mut settings = pipe.settings.iter();
-        settings.any(|(key, value)| {
-            let can_name =
-                ["from", "to", "errors"].contains(&key.as_str()) || key.starts_with("step.");
-            can_name && mentions(value, topic)
-        })
+    let naming = state.pipes.iter().filter(|(name, pipe)| {
+        let parsed = Pipe::parse(name, &pipe.settings, KINDS);
+        let is_dead_letter_topic = parsed.is_ok_and(|it| it.errors == topic.as_str());
+        is_dead_letter_topic
+            || pipe.settings.iter().any(|(key, value)| {
+                let can_name = ["from", "to"].contains(&key.as_str()) || key.starts_with("step.");
+                can_name && mentions(value, topic)
+            })
     });
     Ok(naming.map(|(name, _)| format!("pipe {name} still names {topic}")).collect())
 }
@@ -114,18 +118,17 @@ async fn links(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, Failure>
     let cluster = ConfigResource::new(ConfigResourceType::Broker, "");
     let mut options = BTreeMap::new();
     for entries in admin.describe_configs(&[cluster], false, false).await?.into_values() {
-        options.extend(entries?.into_iter().map(|it| (it.name, it.value.unwrap_or_default())));
+        // Secrets have no value.
+        options.extend(entries?.into_iter().filter_map(|it| Some((it.name, it.value?))));
     }
 
     let mut sentences = Vec::new();
     for (link, options) in links_of(&options) {
-        let list = |name: &str, default: &str| -> Vec<String> {
-            let patterns = options.get(name).map_or(default, String::as_str).split(',');
-            patterns.map(|pattern| pattern.trim().to_owned()).collect()
-        };
-        let filter = NameFilter::new(&list("topics", "*"), &list("topics.exclude", ""));
-        let prefix = options.get("prefix").map_or("", String::as_str);
-        if topic.as_str().strip_prefix(prefix).is_some_and(|name| filter.has(name)) {
+        let config = LinkConfig::new(&options)
+            .map_err(|error| Failure::failed(format!("link {link}: {error}")))?;
+        let filter = NameFilter::new(&config.topics, &config.topics_exclude);
+        if topic.as_str().strip_prefix(config.prefix.as_str()).is_some_and(|name| filter.has(name))
+        {
             sentences.push(format!("link {link} creates {topic} again if its source has it"));
         }
     }
