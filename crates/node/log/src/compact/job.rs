@@ -416,6 +416,9 @@ impl Compaction {
         let output = SegmentWriter::create(shared, dir, (base, created_ms), config)?;
         let mut output = output.ok_or_else(|| self.aborted())?;
         aborted.into_iter().for_each(|txn| output.push_aborted(txn));
+        if self.is_erasure() {
+            output.sync_often();
+        }
         self.reader.seek(sources.start);
         self.stage = Stage::Filter(Box::new(Filtering { group, output, last }));
         Ok(Step::Worked { bytes: 0 })

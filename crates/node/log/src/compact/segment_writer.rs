@@ -19,6 +19,9 @@ const WRITE_BYTES: usize = 256 << 10;
 /// Bytes written to a compacted segment between two fsyncs. This keeps the final fsync short and
 /// avoids monopolizing the disk.
 const SYNC_BYTES: u64 = 32 << 20;
+/// The same for an erasure, which rewrites whole segments while producers write. Their fsyncs wait
+/// behind this one, for about 30 ms per 16 MiB on the benchmarks' disk.
+const ERASURE_SYNC_BYTES: u64 = 1 << 20;
 /// Bytes written to a compacted segment between two checks of the free disk space.
 const ASK_BYTES: u64 = 16 << 20;
 /// Caps the disk space that compaction must leave free at the volume's size divided by this number.
@@ -42,6 +45,7 @@ pub(crate) struct SegmentWriter {
     /// The bytes of the compacted segment that have been written from the write buffer to its file.
     flushed: u64,
     synced: u64,
+    sync_bytes: u64,
     /// The size of the output file, in bytes, at which free disk space is checked next.
     ask_at: u64,
     /// Bytes of disk space that compaction must leave free. This is twice the reserve that applies
@@ -93,10 +97,16 @@ impl SegmentWriter {
             buffer: Vec::with_capacity(WRITE_BYTES),
             flushed: 0,
             synced: 0,
+            sync_bytes: SYNC_BYTES,
             ask_at: 0,
             reserve: config.free_bytes_min.saturating_mul(2),
             aborted: Vec::new(),
         }))
+    }
+
+    /// Syncs the segment in the small parts of an erasure.
+    pub(crate) fn sync_often(&mut self) {
+        self.sync_bytes = ERASURE_SYNC_BYTES;
     }
 
     pub(crate) fn base(&self) -> Offset {
@@ -158,7 +168,7 @@ impl SegmentWriter {
         self.buffer.clear();
         // Release the memory that an unusually large batch needed.
         self.buffer.shrink_to(2 * WRITE_BYTES);
-        if self.flushed - self.synced >= SYNC_BYTES {
+        if self.flushed - self.synced >= self.sync_bytes {
             self.file.sync_data().map_err(|error| shared.failure("sync", &path, error))?;
             self.synced = self.flushed;
         }
