@@ -27,6 +27,7 @@ mod redrive;
 mod skip_record;
 mod sql_executable;
 mod storage_tasks;
+mod suggested_commands;
 mod topic_erase;
 mod topic_rename;
 mod topic_repartition;

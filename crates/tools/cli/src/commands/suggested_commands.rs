@@ -1,4 +1,5 @@
-//! Tests that the `keld` commands in the messages of all crates parse with the real command line.
+//! Tests that the `keld` commands in the messages of all crates parse with the real command line,
+//! and that `tests/commands/suggested.sh` runs each of them.
 //!
 //! The commands are taken from the string literals in the sources and the console's pages, so a
 //! rare message is covered too. A command without a placeholder may be a mere mention, which can
@@ -16,6 +17,10 @@ const NEARBY_LINES: usize = 8;
 
 /// The test modules whose names do not start with `test`. They have wrong commands on purpose.
 const TEST_MODULES: [&str; 2] = ["suggested_commands", "reference_docs"];
+
+/// The commands that the binary itself defines.
+const BINARY_COMMANDS: [&str; 9] =
+    ["completions", "console", "container", "demo", "dev", "help", "man", "start", "storage"];
 
 fn source_files(directory: &Path, files: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(directory).expect("a directory") {
@@ -112,22 +117,72 @@ fn check(cli: &mut Command, text: &str, nearby: &str) -> Option<Result<(), Strin
     Some(Err(problem))
 }
 
-#[test]
-fn every_suggested_command_parses() {
+/// The words of a command without its placeholders, example addresses, quotes and alternatives.
+fn literal_words(text: &str) -> Vec<&str> {
+    let words = text.split_whitespace().take_while(|word| !["|", "#", "<<<"].contains(word));
+    let is_literal = |word: &&str| {
+        let is_option = word.starts_with('-');
+        !word.contains(['{', '|', '\\'])
+            && !word.ends_with("...")
+            && !word.ends_with(":9092")
+            && (is_option || !word.contains(char::is_uppercase))
+    };
+    words.map(|word| word.trim_matches(['\'', '"', ',', ';'])).filter(is_literal).collect()
+}
+
+/// Whether `script` has a command with all literal words of the suggestion `text`, in their order.
+fn is_run(script: &str, text: &str) -> bool {
+    let wanted = literal_words(text);
+    let commands = script.lines().flat_map(|line| line.split("keld ").skip(1));
+    commands.map(literal_words).any(|words| {
+        let mut rest = words.iter();
+        words.first() == wanted.first() && wanted.iter().all(|word| rest.any(|it| it == word))
+    })
+}
+
+/// The suggestions of all crates, each with its file and the lines around it.
+fn all_suggestions() -> Vec<(PathBuf, String, String)> {
     let mut files = Vec::new();
     source_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), &mut files);
 
+    let mut all = Vec::new();
+    for file in files {
+        let source = std::fs::read_to_string(&file).expect("a source file");
+        let found = suggestions(&source).into_iter();
+        all.extend(found.map(|(text, nearby)| (file.clone(), text, nearby)));
+    }
+    all
+}
+
+#[test]
+fn every_suggested_command_is_run() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/commands/suggested.sh");
+    let script = std::fs::read_to_string(path).expect("the script");
+    assert!(!is_run(&script, "group redrive {group} --no-such-option"));
+
+    let mut missing = Vec::new();
+    for (file, text, _) in all_suggestions() {
+        let verb = text.split(' ').next().unwrap_or_default();
+        let is_command = crate::is_command(verb)
+            || crate::is_kafka_script(verb)
+            || BINARY_COMMANDS.contains(&verb);
+        if is_command && !is_run(&script, &text) {
+            missing.push(format!("{}: keld {text}", file.display()));
+        }
+    }
+    assert!(missing.is_empty(), "add to tests/commands/suggested.sh:\n{}", missing.join("\n"));
+}
+
+#[test]
+fn every_suggested_command_parses() {
     let mut cli = command();
     let mut checked = 0;
     let mut problems = Vec::new();
-    for file in files {
-        let source = std::fs::read_to_string(&file).expect("a source file");
-        for (text, nearby) in suggestions(&source) {
-            let Some(result) = check(&mut cli, &text, &nearby) else { continue };
-            checked += 1;
-            if let Err(problem) = result {
-                problems.push(format!("{}: keld {text}\n{problem}", file.display()));
-            }
+    for (file, text, nearby) in all_suggestions() {
+        let Some(result) = check(&mut cli, &text, &nearby) else { continue };
+        checked += 1;
+        if let Err(problem) = result {
+            problems.push(format!("{}: keld {text}\n{problem}", file.display()));
         }
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));

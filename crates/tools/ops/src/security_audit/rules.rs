@@ -250,7 +250,6 @@ pub(super) fn acls(acls: &[Acl]) -> Vec<Finding> {
             && !is_harmless
     };
     let finding = |acl: &Acl| {
-        let kind = acl.resource_type.name().to_lowercase();
         let (what, flag) = match acl.resource_type {
             ResourceType::Cluster => ("the cluster".to_owned(), "--cluster".to_owned()),
             ResourceType::Topic => ("every topic".to_owned(), "-t '*'".to_owned()),
@@ -258,15 +257,29 @@ pub(super) fn acls(acls: &[Acl]) -> Vec<Finding> {
             ResourceType::TransactionalId => {
                 ("every transactional ID".to_owned(), "--transactional-id '*'".to_owned())
             }
-            ResourceType::DelegationToken | ResourceType::User => (format!("every {kind}"), kind),
+            ResourceType::DelegationToken => {
+                ("every delegation token".to_owned(), "--delegation-token '*'".to_owned())
+            }
+            ResourceType::User => ("every user".to_owned(), "--user-principal '*'".to_owned()),
         };
         let operation = acl.operation.to_string().to_lowercase();
+        let needs_script =
+            matches!(acl.resource_type, ResourceType::DelegationToken | ResourceType::User);
+        let remedy = if needs_script {
+            format!(
+                "keld kafka-acls --bootstrap-server HOST:PORT --remove --force \
+                 --allow-principal 'User:*' --operation {} {flag}",
+                acl.operation.name()
+            )
+        } else {
+            format!("keld acl remove '*' {operation} {flag}")
+        };
         Finding {
             level: Level::Warning,
             open: what,
             to: "every user, through an ACL for User:*".to_owned(),
             may: format!("{operation} it"),
-            remedy: format!("keld acl remove '*' {operation} {flag}"),
+            remedy,
         }
     };
     acls.iter().filter(is_broad).map(finding).collect()

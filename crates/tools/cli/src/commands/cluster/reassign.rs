@@ -156,7 +156,7 @@ pub(super) async fn drain(terminal: &mut Terminal, env: &Env, drain: Drain) -> O
             terminal.line(match leaders_only {
                 true => format!("broker {node} leads no partition that has another in-sync replica"),
                 false => format!(
-                    "broker {node} holds no replicas: stop it, then run `kafka-cluster unregister --id {node}`; if it is also a quorum voter, run `kafka-metadata-quorum remove-controller` first"
+                    "broker {node} holds no replicas: stop it, then run `keld kafka-cluster unregister --bootstrap-server HOST:PORT --id {node}`; if it is also a quorum voter, run `kafka-metadata-quorum remove-controller` first"
                 ),
             });
         }

@@ -106,7 +106,7 @@ pub(super) fn without_leader(snapshot: &ClusterSnapshot) -> Vec<Finding> {
                 _ => format!("start broker {}", list(&needed, "or")),
             };
             let remedy = format!(
-                "{bring}; if its data is lost permanently, `kafka-leader-election --election-type unclean` elects another replica and loses the records that it lacks"
+                "{bring}; if its data is lost permanently, `keld kafka-leader-election --bootstrap-server HOST:PORT --election-type unclean --topic TOPIC --partition N` elects another replica and loses the records that it lacks"
             );
             Finding::new(Level::Critical, what, remedy).about(names(&found))
         })
@@ -219,7 +219,7 @@ pub(super) fn missing_brokers(snapshot: &ClusterSnapshot) -> Vec<Finding> {
             };
             let what = format!("broker {id} {state}; {effect}");
             let remedy = format!(
-                "start it, or check its log; to remove it permanently: `keld cluster drain {id}`, then `kafka-cluster unregister --id {id}`"
+                "start it, or check its log; to remove it permanently: `keld cluster drain {id}`, then `keld kafka-cluster unregister --bootstrap-server HOST:PORT --id {id}`"
             );
             Finding::new(Level::Warning, what, remedy).about(names(&affected))
         })
@@ -391,7 +391,7 @@ pub(super) fn moving(snapshot: &ClusterSnapshot) -> Vec<Finding> {
                     "{} not led by the preferred replica",
                     plural(elsewhere.len(), "partition")
                 ),
-                "the controller rebalances leaders periodically; to do it now: `kafka-leader-election --election-type preferred --all-topic-partitions`",
+                "the controller rebalances leaders periodically; to do it now: `keld kafka-leader-election --bootstrap-server HOST:PORT --election-type preferred --all-topic-partitions`",
             )
             .about(names(&elsewhere)),
         );
