@@ -58,6 +58,11 @@ pub async fn list(admin: &Admin) -> Result<Vec<ReassignmentProgress>, Failure> {
 /// The original replicas remain and the partial copies are deleted.
 pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
     let moving = admin.list_reassignments(None).await?;
+    if moving.is_empty() && clear_throttles(admin, wanted).await? {
+        // An interrupted run may have cancelled the reassignments and left their throttles.
+        return Ok(Done::new(format!("{NONE_IN_PROGRESS}; removed the throttles that were left")));
+    }
+
     if let Some(other) =
         wanted.iter().find(|name| !moving.keys().any(|it| it.to_string() == **name))
     {
@@ -81,16 +86,29 @@ pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
         }
     }
     if admin.list_reassignments(None).await?.is_empty() {
-        // Clear throttles left by an interrupted run.
-        let topics = replication_throttle::throttled_topics(admin).await?;
-        if !topics.is_empty() {
-            let cluster = admin.describe_cluster(false).await?;
-            let live = cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id));
-            replication_throttle::clear_brokers(admin, &live.collect()).await?;
-            replication_throttle::clear_topics(admin, &topics).await?;
-        }
+        clear_throttles(admin, &[]).await?;
     }
     Ok(Done::new(format!("cancelled {}", plural(ended.len(), "reassignment"))))
+}
+
+/// Removes all replication throttles, unless the topic of a partition in `named` has none. Returns
+/// whether it removed any.
+async fn clear_throttles(admin: &Admin, named: &[String]) -> Result<bool, Failure> {
+    let topics = replication_throttle::throttled_topics(admin).await?;
+    let is_throttled = |partition: &String| {
+        let topic = partition.rsplit_once('-').map(|(topic, _)| topic);
+        topics.iter().any(|it| Some(it.as_str()) == topic)
+    };
+    if topics.is_empty() || !named.iter().all(is_throttled) {
+        return Ok(false);
+    }
+
+    // The topics go last, because a later run finds the throttles by them.
+    let cluster = admin.describe_cluster(false).await?;
+    let live = cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id));
+    replication_throttle::clear_brokers(admin, &live.collect()).await?;
+    replication_throttle::clear_topics(admin, &topics).await?;
+    Ok(true)
 }
 
 /// Returns the progress of one partition's reassignment: the size in bytes of its largest replica,
