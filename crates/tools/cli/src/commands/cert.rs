@@ -107,7 +107,10 @@ impl<'a> Signer<'a> {
             let made = Authority::new(&request, random);
             let (authority, kept) = made.map_err(|error| failed(&key_path, &error))?;
             write(&path, &kept.certificate)?;
-            write(&key_path, &kept.key)?;
+            // A later run trusts an existing key, so it appears last and whole.
+            let unfinished = dir.join("ca.key.tmp");
+            write(&unfinished, &kept.key)?;
+            fs::rename(&unfinished, &key_path).map_err(|error| failed(&key_path, &error))?;
             authority
         };
         Ok(Self { authority, now_ms })
