@@ -18,14 +18,17 @@ from confluent_kafka import (
 )
 
 KEYS = 5
+FIRST_LOADED_NUMBER = 1 << 41
 TIMEOUT_S = 30
 WRITE_INTERVAL_S = 0.1
 RECONNECT = {"reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 1000}
 
 
 def encode(partition, number):
-    """The key and the value of a record."""
-    return f"k{partition}-{number % KEYS}".encode(), json.dumps({"n": number, "p": partition}).encode()
+    """The key and the value of a record. `keld produce` writes the rows of a file without spaces."""
+    separators = (",", ":") if number >= FIRST_LOADED_NUMBER else None
+    value = json.dumps({"n": number, "p": partition}, separators=separators)
+    return f"k{partition}-{number % KEYS}".encode(), value.encode()
 
 
 def decode(message):

@@ -5,6 +5,7 @@ mod cluster_rebalance;
 mod conditional_append;
 mod group_reset;
 mod group_skip;
+mod key_delete;
 mod link_create;
 mod link_failover;
 mod node_add;
@@ -12,6 +13,8 @@ mod node_drain;
 mod node_replace;
 mod node_restart;
 mod pipe_create;
+mod pipe_mask;
+mod record_load;
 mod schema_evolve;
 mod topic_cleanup;
 mod topic_compact;
@@ -46,6 +49,7 @@ pub(crate) static ALL: &[Operation] = &[
     conditional_append::OPERATION,
     group_reset::OPERATION,
     group_skip::OPERATION,
+    key_delete::OPERATION,
     link_create::OPERATION,
     link_failover::OPERATION,
     node_add::OPERATION,
@@ -53,6 +57,8 @@ pub(crate) static ALL: &[Operation] = &[
     node_replace::OPERATION,
     node_restart::OPERATION,
     pipe_create::OPERATION,
+    pipe_mask::OPERATION,
+    record_load::OPERATION,
     schema_evolve::OPERATION,
     topic_cleanup::OPERATION,
     topic_compact::OPERATION,

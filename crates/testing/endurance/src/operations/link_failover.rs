@@ -22,6 +22,9 @@ fn precondition(model: &Model, step: &Step) -> bool {
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let mirror = model.topics[step.topic()].follower(Kind::Mirror).context("no mirror")?;
     let target = world.second_cluster()?;
+    if step.text("verb") == "promote" {
+        world.keld_at(&target, &["link", "verify", &mirror.name])?;
+    }
     world.keld_at(&target, &["link", step.text("verb"), &mirror.name]).map(drop)
 }
 
