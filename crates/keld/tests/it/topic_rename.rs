@@ -1,9 +1,10 @@
 //! `keld topic rename` of topics that have been in use. `KELD_TEST_RENAMES` is the number of
-//! renames under a running producer.
+//! renames of each kind under a running producer.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+
+use keld_testkit::setup;
 
 use crate::link_offset_sync::wait_for;
 use crate::record_search::{ok, refused, run};
@@ -154,37 +155,17 @@ fn an_open_transaction_commits_behind_the_fence() {
 #[test]
 fn no_acknowledged_record_is_lost_to_a_concurrent_rename() {
     let dir = tempfile::tempdir().expect("temporary directory");
-    let dev = Dev::start_with(dir.path(), &["auto.create.topics.enable=false"]);
-    let rounds =
-        std::env::var("KELD_TEST_RENAMES").map_or(5_u32, |it| it.parse().expect("a number"));
-    for round in 0..rounds {
-        let topic = format!("old-{round}");
-        ok(&dev, &format!("topic create {topic}"), "");
-        let is_done = AtomicBool::new(false);
-        let write = || {
-            let timeouts = ["-X", "delivery.timeout.ms=1000", "-X", "request.timeout.ms=900"];
-            let words = [&["produce", &topic, "-X", "max.block.ms=500"][..], &timeouts].concat();
-            let mut acknowledged = 0;
-            while !is_done.load(Ordering::Relaxed) {
-                acknowledged += usize::from(run(&dev, &words, b"record\n").status.success());
-            }
-            acknowledged
-        };
+    let options = ["auto.create.topics.enable=false", "keld.topic.delete.grace.ms=0"];
+    let dev = Dev::start_with(dir.path(), &options);
+    let rounds = std::env::var("KELD_TEST_RENAMES").unwrap_or_else(|_| "3".to_owned());
 
-        let (acknowledged, is_renamed) = std::thread::scope(|scope| {
-            let writer = scope.spawn(write);
-            let mode = if round % 2 == 0 { " --in-place" } else { "" };
-            let line = format!("topic rename {topic} new-{round}{mode}");
-            let renamed = run(&dev, &line.split(' ').collect::<Vec<_>>(), b"");
-            is_done.store(true, Ordering::Relaxed);
-            (writer.join().expect("no panic"), renamed.status.success())
-        });
-
-        assert!(is_renamed || round % 2 == 1, "only a copy refuses a running producer");
-        let name = if is_renamed { format!("new-{round}") } else { topic };
-        ok(&dev, &format!("produce {name}"), "last\n");
-        let records = ok(&dev, &format!("consume {name} -o beginning -e"), "");
-        assert!(records.matches("record").count() >= acknowledged, "{acknowledged}: {records}");
-        ok(&dev, &format!("topic delete {name}"), "");
+    for mode in ["in-place", "copy"] {
+        let status = Command::new(setup::python().expect("Python with confluent-kafka"))
+            .arg("-B")
+            .arg(setup::tests_directory().join("python/concurrent_rename.py"))
+            .args([KELD, dev.address.as_str(), mode, rounds.as_str()])
+            .status()
+            .expect("Python runs");
+        assert!(status.success(), "{mode}");
     }
 }
