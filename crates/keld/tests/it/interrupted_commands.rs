@@ -4,13 +4,16 @@
 //! This file has the commands for topics and groups. Some steps and commands are left out unless
 //! `KELD_INTERRUPT_ALL` is set.
 
+mod case_table;
 mod other_resources;
 mod reassignments;
 mod request_gate;
+mod system_calls;
 
-use keld_testkit::eventually;
+use keld_testkit::{eventually, setup};
 use serde_json::Value;
 
+use self::case_table::CaseTable;
 use self::request_gate::RequestGate;
 use crate::record_search::{ok, run};
 use crate::topic_erase::holds;
@@ -187,6 +190,37 @@ fn a_purge_without_a_grace_period_is_completed_after_any_step() {
             break;
         }
     }
+}
+
+#[test]
+fn every_command_has_a_case_or_a_reason() {
+    let page = setup::tests_directory().join("../docs/reference/commands.md");
+    let page = std::fs::read_to_string(page).expect("the reference");
+    let titles = page.lines().filter_map(|line| line.strip_prefix("##"));
+    let mut names: Vec<&str> =
+        titles.filter_map(|title| title.trim_start_matches('#').strip_prefix(" keld ")).collect();
+    assert!(names.len() > 100, "the reference has another layout");
+    for script in keld_cli::kafka_scripts() {
+        names.push(script);
+    }
+
+    let table = CaseTable::read();
+    let mut lines: Vec<&str> = table.cases.iter().map(|case| case.command.as_str()).collect();
+    for case in CASES {
+        lines.push(case.command);
+    }
+    for (command, _) in reassignments::CYCLE {
+        lines.push(command);
+    }
+    lines.extend(table.skipped.iter().map(String::as_str));
+
+    // A command with subcommands is covered through them.
+    let is_covered = |name: &str| {
+        let start = format!("{name} ");
+        lines.iter().any(|line| *line == name || line.starts_with(&start))
+    };
+    names.retain(|name| !is_covered(name));
+    assert!(names.is_empty(), "add to tests/commands/interrupted.txt: {names:?}");
 }
 
 fn is_full_sweep() -> bool {

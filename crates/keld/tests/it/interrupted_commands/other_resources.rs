@@ -1,224 +1,229 @@
-//! Interrupts the commands for links, pipes, restores, ACLs, roles, users and schemas.
+//! Interrupts the commands of `tests/commands/interrupted.txt`.
 
+use std::cell::LazyCell;
 use std::fs;
+use std::io::Write as _;
 use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use keld_testkit::eventually;
 use serde_json::Value;
 
-use super::is_full_sweep;
-use super::request_gate::RequestGate;
-use crate::record_search::{ok, run};
-use crate::{Dev, WITH_RIGHTS, text};
+use super::case_table::{Case, CaseTable};
+use super::request_gate::{Cut, RequestGate};
+use super::{is_full_sweep, system_calls};
+use crate::multi_node_dev::Nodes;
+use crate::{Dev, KELD, WITH_RIGHTS, text};
 
-/// A part of the state: a command, a text that selects its rows, and their fields that do not vary.
-/// With no fields, a row counts as a whole.
-type View = (&'static str, &'static str, &'static [&'static str]);
-
-/// In every line, `@` stands for a name of the trial's own, `DIR` for its directory, `HERE` for the
-/// broker and `SOURCE` for another cluster.
-struct Case {
-    /// A line that starts with `until` is repeated until it succeeds.
-    prepare: &'static [&'static [&'static str]],
-    command: &'static str,
-    views: &'static [View],
+/// A cluster's bootstrap servers, and the gate in front of them.
+struct Target {
+    address: String,
+    gate: Arc<RequestGate>,
 }
 
-const SOURCE_TOPIC: &[&str] = &["topic create @ -p 1 -b SOURCE", "produce @ -b SOURCE"];
-const CREATE_LINK: &str = "link create @ --from SOURCE --topics @";
-const MIRRORED: &[&str] = &[CREATE_LINK, "until topic describe @", "until link verify @"];
-const LINKS: &[View] = &[("link list", "@", &["link", "state"])];
-const MIRRORS: &[View] = &[LINKS[0], ("config get topic:@", "keld.mirror.link", &["value"])];
-
-const TOPIC: &[&str] = &["topic create @ -p 1"];
-const CREATE_PIPE: &str = "pipe create @ -c from=@ -c to=@-out";
-const PIPES: &[View] = &[("pipe list", "@", &["pipe", "from", "to", "state"])];
-
-const BACKED_UP: &[&str] = &[
-    "topic create @ -p 1 -c remote.storage.enable=true",
-    "produce @",
-    "group reset @-group @ --to latest --execute",
-    "restore --flush",
-];
-const RANGES: &[&str] = &["topic", "start", "end"];
-const RESTORED: &[View] = &[
-    ("topic describe @", "@", RANGES),
-    ("config get topic:@", "", &["name"]),
-    ("group lag @-group", "@", &["topic", "committed"]),
-];
-
-const ADD_ACLS: &str = "acl add @ read,describe -t @ -g @-group";
-const ALLOW_ROLE: &str = "role allow @ read -t @";
-const GIVE_ROLE: &str = "role give @ anna bob";
-const ACLS: &[View] = &[("acl list", "@", &[])];
-const ROLES: &[View] = &[ACLS[0], ("role list", "@", &[])];
-
-const CREATE_USER: &str = "user create @ --mechanism SCRAM-SHA-512 --password-file DIR/password";
-const USERS: &[View] = &[("user list", "@", &[])];
-
-const REGISTER: &str = "schema register @-value DIR/schemas/@-value.avsc";
-const SCHEMAS: &[View] = &[("schema list --deleted", "@", &["subject", "version", "deleted"])];
-
-const REJECTED: &[&str] = &[
-    "topic create dlq.@ -p 1 -c errors.deadletterqueue.group.enable=true",
-    "config set group:@ share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.@",
-    "produce @",
-    "kafka-console-share-consumer --bootstrap-server HERE --topic @ --group @ --reject \
-     --max-messages 1",
-    "consume dlq.@ -o beginning -c 1",
-];
-
-/// One command of each kind.
-const CASES: &[Case] = &[
-    Case { prepare: &[SOURCE_TOPIC, MIRRORED], command: "link failover @", views: MIRRORS },
-    Case { prepare: &[TOPIC], command: CREATE_PIPE, views: PIPES },
-    Case { prepare: &[BACKED_UP, &["topic delete @"]], command: "restore @", views: RESTORED },
-    Case { prepare: &[], command: ADD_ACLS, views: ACLS },
-    Case { prepare: &[], command: REGISTER, views: SCHEMAS },
-];
-
-const FULL_SWEEP_CASES: &[Case] = &[
-    Case { prepare: &[SOURCE_TOPIC], command: CREATE_LINK, views: LINKS },
-    Case { prepare: &[SOURCE_TOPIC, MIRRORED], command: "link pause @", views: LINKS },
-    Case {
-        prepare: &[SOURCE_TOPIC, MIRRORED, &["link pause @"]],
-        command: "link resume @",
-        views: LINKS,
-    },
-    Case { prepare: &[SOURCE_TOPIC, MIRRORED], command: "link promote @", views: MIRRORS },
-    Case {
-        prepare: &[SOURCE_TOPIC, MIRRORED, &["link failover @"]],
-        command: "link failback @ @",
-        views: MIRRORS,
-    },
-    Case {
-        prepare: &[SOURCE_TOPIC, MIRRORED, &["link failover @"]],
-        command: "link delete @",
-        views: LINKS,
-    },
-    Case { prepare: &[TOPIC, &[CREATE_PIPE]], command: "pipe pause @", views: PIPES },
-    Case {
-        prepare: &[TOPIC, &[CREATE_PIPE, "pipe pause @"]],
-        command: "pipe resume @",
-        views: PIPES,
-    },
-    Case { prepare: &[TOPIC, &[CREATE_PIPE]], command: "pipe delete @", views: PIPES },
-    Case {
-        prepare: &[BACKED_UP],
-        command: "restore @ --as @-new",
-        views: &[("topic describe @-new", "@", RANGES), ("config get topic:@-new", "", &["name"])],
-    },
-    Case { prepare: &[&[ADD_ACLS]], command: "acl remove @ -t @ -g @-group", views: ACLS },
-    Case { prepare: &[], command: ALLOW_ROLE, views: ROLES },
-    Case { prepare: &[&[ALLOW_ROLE]], command: "role revoke @ read -t @", views: ROLES },
-    Case { prepare: &[&[ALLOW_ROLE]], command: GIVE_ROLE, views: ROLES },
-    Case { prepare: &[&[ALLOW_ROLE, GIVE_ROLE]], command: "role take @ anna bob", views: ROLES },
-    Case { prepare: &[&[ALLOW_ROLE, GIVE_ROLE]], command: "role delete @", views: ROLES },
-    Case { prepare: &[], command: CREATE_USER, views: USERS },
-    Case { prepare: &[&[CREATE_USER]], command: "user delete @", views: USERS },
-    Case { prepare: &[&[REGISTER]], command: "schema delete @-value", views: SCHEMAS },
-    Case {
-        prepare: &[&[REGISTER, "schema delete @-value"]],
-        command: "schema delete @-value --permanent",
-        views: SCHEMAS,
-    },
-    Case {
-        prepare: &[&[REGISTER]],
-        command: "schema config --subject @-value FULL",
-        views: &[("schema config --subject @-value", "", &[])],
-    },
-    Case {
-        prepare: &[TOPIC],
-        command: "config set topic:@ retention.ms=1d",
-        views: &[("config get topic:@", "", &[])],
-    },
-    Case {
-        prepare: &[],
-        command: "apply -f DIR",
-        views: &[SCHEMAS[0], ("config get topic:@", "", &[])],
-    },
-    Case {
-        prepare: &[TOPIC, REJECTED],
-        command: "group redrive @ --to-source",
-        views: &[("topic describe @", "@", RANGES)],
-    },
-];
+/// The trials of one case.
+struct Trials<'a> {
+    target: &'a Target,
+    /// The address of the cluster that links read.
+    source: &'a str,
+    parent: &'a Path,
+    number: usize,
+    case: &'a Case,
+}
 
 /// One run of a case, on resources of its own.
 struct Trial<'a> {
-    dev: &'a Dev,
-    source: &'a Dev,
-    case: &'a Case,
+    of: &'a Trials<'a>,
     name: String,
     directory: String,
 }
 
+impl Target {
+    fn new(address: String) -> Self {
+        let gate = RequestGate::start(&address.split(',').collect::<Vec<_>>());
+        Self { address, gate }
+    }
+}
+
+impl Trials<'_> {
+    fn prepare(&self, step: usize) -> Trial<'_> {
+        // SQL takes this as a name without quotes.
+        let name = format!("case{:02}x{step:02}", self.number);
+        let directory = self.parent.join(&name).display().to_string();
+        fs::create_dir(&directory).expect("created");
+        let trial = Trial { of: self, name, directory };
+
+        for (kind, arguments) in &self.case.directives {
+            trial.apply(kind, arguments);
+        }
+        trial
+    }
+
+    fn interrupt_requests(&self) {
+        let reference = self.prepare(99);
+        let before = reference.state();
+        let steps = reference.run_until(&self.case.command, Cut::AfterSteps(usize::MAX));
+        assert!(steps > 0, "`{}` sent no changing request", self.case.command);
+        let expected = reference.await_change(&before);
+
+        if !self.case.is("additive") {
+            // As if only the last response had been lost.
+            reference.finish(&steps.to_string(), &expected);
+        }
+        for step in (1..steps).filter(|step| is_full_sweep() || step + 1 == steps) {
+            let trial = self.prepare(step);
+            trial.run_until(&self.case.command, Cut::AfterSteps(step));
+            trial.finish(&step.to_string(), &expected);
+        }
+    }
+
+    fn interrupt_system_calls(&self) {
+        let command = |trial: &Trial<'_>| trial.command(&self.case.command, &self.target.address);
+        let reference = self.prepare(99);
+        let before = reference.state();
+        let steps = system_calls::steps(&command(&reference), &reference.name);
+        let expected = reference.await_change(&before);
+
+        let mut was_killed = false;
+        for (number, step) in steps.iter().enumerate() {
+            let trial = self.prepare(number);
+            was_killed |= system_calls::run_until(&command(&trial), step);
+            trial.finish(&format!("{step:?}"), &expected);
+        }
+        assert!(was_killed, "`{}` was never interrupted", self.case.command);
+    }
+}
+
 impl Trial<'_> {
     fn expand(&self, line: &str) -> String {
-        let line = line.replace("SOURCE", &self.source.address).replace("HERE", &self.dev.address);
+        let line = line.replace("SOURCE", self.of.source).replace("HERE", &self.of.target.address);
         line.replace('@', &self.name).replace("DIR", &self.directory)
     }
 
-    /// Runs `line`, and returns its output or its error.
+    /// The command `line` for the cluster at `address`.
+    fn command(&self, line: &str, address: &str) -> Command {
+        let mut words: Vec<String> =
+            self.expand(line).split(' ').map(|word| word.replace('␣', " ")).collect();
+        if line.starts_with("kafka-") && !line.contains("--bootstrap-server") {
+            let at = if line.starts_with("kafka-cluster") { 2 } else { 1 };
+            words.insert(at, address.to_owned());
+            words.insert(at, "--bootstrap-server".to_owned());
+        }
+
+        let mut command = Command::new(KELD);
+        command.args(words).env("KELD_BOOTSTRAP_SERVERS", address);
+        command.env("HOME", &self.directory).env("XDG_CONFIG_HOME", &self.directory);
+        command
+    }
+
+    /// Runs `line` with one record as its input, and returns its output or its error.
     fn run(&self, line: &str) -> Result<String, String> {
-        let output = run(self.dev, &self.expand(line).split(' ').collect::<Vec<_>>(), b"");
+        let mut command = self.command(line, &self.of.target.address);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("keld starts");
+        // Most commands read nothing.
+        child.stdin.take().expect("its input").write_all(b"record\n").ok();
+
+        let output = child.wait_with_output().expect("its end");
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
-    fn prepare(&self) {
-        let files = [
-            ("DIR/schemas/@-value.avsc", "\"string\""),
-            ("DIR/topics/@.properties", "partitions=1\nretention.ms=-1\n"),
-            ("DIR/password", "a-long-password"),
-        ];
-        // `keld apply` gets a directory without the password.
-        let count = if self.case.command.starts_with("apply") { 2 } else { files.len() };
-        for (path, content) in &files[..count] {
-            let path = self.expand(path);
-            fs::create_dir_all(Path::new(&path).parent().expect("a parent")).expect("created");
-            fs::write(path, content).expect("written");
+    fn ok(&self, line: &str) {
+        if let Err(error) = self.run(line) {
+            panic!("`{}` for `{}`: {error}", self.expand(line), self.of.case.command);
         }
+    }
 
-        for line in self.case.prepare.concat() {
-            match line.strip_prefix("until ") {
-                Some(line) => eventually(line, || self.run(line)),
-                None => ok(self.dev, &self.expand(line), "record\n"),
-            };
+    fn run_until(&self, line: &str, cut: Cut) -> usize {
+        let gate = &self.of.target.gate;
+        gate.run_command_until("", self.command(line, &gate.address()), cut)
+    }
+
+    /// Applies a directive, if it prepares the trial.
+    fn apply(&self, kind: &str, arguments: &str) {
+        match kind {
+            "prepare" => self.ok(arguments),
+            "until" => {
+                eventually(arguments, || self.run(arguments));
+            }
+            "begin" => {
+                self.run_until(arguments, Cut::BeforeCommit);
+            }
+            "file" => {
+                let line = self.expand(arguments);
+                let (path, content) = line.split_once(' ').expect("a path and a text");
+                fs::create_dir_all(Path::new(path).parent().expect("a parent")).expect("created");
+                fs::write(path, content.replace("\\n", "\n")).expect("written");
+            }
+            _ => {}
         }
     }
 
     /// The rows of all views, without the trial's name. A view that fails has none.
     fn state(&self) -> Vec<String> {
         let mut state = Vec::new();
-        for (line, selector, fields) in self.case.views {
+        for view in self.of.case.all("view") {
+            let [line, selector, fields] = columns(view);
             let output = self.run(&format!("{line} --json")).unwrap_or_default();
             let rows = match serde_json::from_str::<Value>(&output) {
                 Ok(Value::Array(rows)) => rows,
                 other => Vec::from_iter(other.ok()),
             };
             for row in rows.iter().filter(|row| row.to_string().contains(&self.expand(selector))) {
-                let values = fields.iter().map(|field| match *field {
+                let values = fields.split_whitespace().map(|field| match field {
                     // The other states come and go by themselves.
                     "state" => Value::from(row["state"] == "paused"),
                     field => row[field].clone(),
                 });
                 let row = if fields.is_empty() { row.clone() } else { values.collect() };
-                state.push(format!("{line}: {row}").replace(&self.name, "@"));
+                state.push(format!("{line}: {row}"));
             }
         }
+        for view in self.of.case.all("lines") {
+            let [line, selector] = columns(view);
+            let output = self.run(line).unwrap_or_default();
+            let selected = output.lines().filter(|it| it.contains(&self.expand(selector)));
+            state.extend(selected.map(str::to_owned));
+        }
+
         state.sort();
-        state
+        state.iter().map(|row| row.replace(&self.name, "@")).collect()
     }
 
-    /// Runs the command again. It may fail if nothing is left to do, so only the state decides.
-    fn finish(&self, step: usize, expected: &[String]) {
-        let result = self.run(self.case.command);
-        let what = format!("`{}` is complete after step {step}: {result:?}", self.case.command);
+    /// Returns the state after a run without interruption.
+    fn await_change(&self, before: &[String]) -> Vec<String> {
+        let case = self.of.case;
+        case.all("then").into_iter().for_each(|line| self.ok(line));
+        eventually(&format!("`{}` changes the state", case.command), || match self.state() {
+            state if state == before && has_state(case) => Err(format!("{state:#?}")),
+            state => Ok(state),
+        })
+    }
+
+    /// Runs the command again. It may fail if nothing is left to do, so the state decides if the
+    /// case has one.
+    fn finish(&self, step: &str, expected: &[String]) {
+        let case = self.of.case;
+        let result = self.run(&case.command);
+        let what = format!("`{}` is complete after step {step}: {result:?}", case.command);
+        assert!(has_state(case) || result.is_ok(), "{what}");
+
+        case.all("then").into_iter().for_each(|line| self.ok(line));
         eventually(&what, || match self.state() {
             state if state == expected => Ok(()),
             state => Err(format!("{state:#?} instead of {expected:#?}")),
         });
     }
+}
+
+fn has_state(case: &Case) -> bool {
+    !case.all("view").is_empty() || !case.all("lines").is_empty()
+}
+
+fn columns<const N: usize>(view: &str) -> [&str; N] {
+    let columns: Vec<&str> = view.split('|').map(str::trim).collect();
+    columns.try_into().expect(view)
 }
 
 #[test]
@@ -227,32 +232,31 @@ fn a_second_run_completes_a_change_of_any_other_resource() {
     let store = dir.path().join("store");
     fs::create_dir(&store).expect("created");
     let location = format!("keld.remote.location={}", store.display());
-    let options = [WITH_RIGHTS[0], WITH_RIGHTS[1], location.as_str()];
+    let folders = format!("keld.pipes.folders={}", dir.path().display());
+    let options = [WITH_RIGHTS[0], WITH_RIGHTS[1], location.as_str(), folders.as_str()];
     let dev = Dev::start_with(&dir.path().join("data"), &options);
     let source = Dev::start(&dir.path().join("source"));
-    let gate = RequestGate::start(&[dev.address.as_str()]);
+    let one_node = Target::new(dev.address.clone());
+    let two_nodes = LazyCell::new(|| {
+        let nodes = Nodes::start(&dir.path().join("nodes"), 2);
+        (Target::new(nodes.bootstrap()), nodes)
+    });
 
-    let further = if is_full_sweep() { FULL_SWEEP_CASES } else { &[] };
-    for (number, case) in CASES.iter().chain(further).enumerate() {
-        let trial = |step: usize| {
-            let name = format!("case{number:02}-{step:02}");
-            let directory = dir.path().join(&name).display().to_string();
-            let trial = Trial { dev: &dev, source: &source, case, name, directory };
-            trial.prepare();
-            trial
-        };
-        let reference = trial(99);
-        let before = reference.state();
-        let steps = gate.run_until(&reference.name, &reference.expand(case.command), usize::MAX);
-        let expected = reference.state();
-        assert!(steps > 0 && expected != before, "`{}` changed nothing", case.command);
+    // Any value but `1` selects the commands that start with it.
+    let start = std::env::var("KELD_INTERRUPT_ALL").ok().filter(|value| value != "1");
+    for (number, case) in CaseTable::read().cases.iter().enumerate() {
+        let is_selected = start.as_deref().is_none_or(|start| case.command.starts_with(start));
+        if !is_selected || !(is_full_sweep() || case.is("default")) {
+            continue;
+        }
 
-        // As if only the last response had been lost.
-        reference.finish(steps, &expected);
-        for step in (1..steps).filter(|step| is_full_sweep() || step + 1 == steps) {
-            let trial = trial(step);
-            gate.run_until(&trial.name, &trial.expand(case.command), step);
-            trial.finish(step, &expected);
+        println!("keld {}", case.command);
+        let target = if case.is("multi-node") { &two_nodes.0 } else { &one_node };
+        let trials = Trials { target, source: &source.address, parent: dir.path(), number, case };
+        if case.is("local") {
+            trials.interrupt_system_calls();
+        } else {
+            trials.interrupt_requests();
         }
     }
 }

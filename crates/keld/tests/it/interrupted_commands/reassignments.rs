@@ -12,7 +12,7 @@ const DEFAULT_STEP: usize = 2;
 
 /// Each command starts from the result of the one before, and leaves these numbers of replicas on
 /// the two brokers.
-const CYCLE: [(&str, [usize; 2]); 4] = [
+pub(super) const CYCLE: [(&str, [usize; 2]); 4] = [
     ("topic set-replication-factor orders 2", [2, 2]),
     ("topic set-replication-factor orders 1", [1, 1]),
     ("cluster drain 2", [2, 0]),

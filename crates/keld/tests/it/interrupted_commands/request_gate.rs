@@ -12,11 +12,18 @@ use keld_testkit::eventually;
 use crate::KELD;
 
 /// The API keys of Produce, OffsetCommit, CreateTopics, DeleteTopics, DeleteRecords, EndTxn,
-/// WriteTxnMarkers, CreateAcls, DeleteAcls, AlterConfigs, CreatePartitions, DeleteGroups,
-/// ElectLeaders, IncrementalAlterConfigs, AlterPartitionReassignments, OffsetDelete,
-/// AlterClientQuotas, AlterUserScramCredentials and AlterShareGroupOffsets.
-const CHANGING: [u8; 19] =
-    [0, 8, 19, 20, 21, 26, 27, 30, 31, 33, 37, 42, 43, 44, 45, 47, 49, 51, 91];
+/// WriteTxnMarkers, TxnOffsetCommit, CreateAcls, DeleteAcls, AlterConfigs, CreatePartitions,
+/// DeleteGroups, ElectLeaders, IncrementalAlterConfigs, AlterPartitionReassignments, OffsetDelete,
+/// AlterClientQuotas, AlterUserScramCredentials, UpdateFeatures, UnregisterBroker,
+/// AlterShareGroupOffsets and DeleteShareGroupOffsets.
+const CHANGING: [u8; 23] =
+    [0, 8, 19, 20, 21, 26, 27, 28, 30, 31, 33, 37, 42, 43, 44, 45, 47, 49, 51, 57, 64, 91, 92];
+const INIT_PRODUCER_ID: u8 = 22;
+const END_TXN: u8 = 26;
+const DESCRIBE_CONFIGS: u8 = 32;
+
+/// The start of the config name that starts a scrub or a compaction.
+const START_TASK: &[u8] = b"keld.storage.start.";
 
 /// The position of the client ID in a request, after its length, key, version, correlation ID and
 /// the ID's own length.
@@ -25,8 +32,17 @@ const CLIENT_ID_AT: usize = 14;
 /// The names under which a local broker advertises itself. Both have the same length.
 const HOSTS: [&[u8]; 2] = [b"127.0.0.1", b"localhost"];
 
+/// The request before which a command is killed.
+#[derive(Clone, Copy)]
+pub(super) enum Cut {
+    /// The changing request after this many.
+    AfterSteps(usize),
+    /// The first EndTxn, however often earlier requests were retried.
+    BeforeCommit,
+}
+
 struct Budget {
-    allowed: usize,
+    cut: Cut,
     sent: usize,
     /// Whether a request was held back. All earlier ones have their responses by then.
     is_cut: bool,
@@ -67,19 +83,26 @@ impl RequestGate {
         gate
     }
 
+    pub(super) fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.ports[0].1)
+    }
+
     /// Runs the command `line` as the client `name`, and kills it before the changing request after
     /// the first `allowed`. Returns the number of those that it sent.
     pub(super) fn run_until(&self, name: &str, line: &str, allowed: usize) -> usize {
-        let budget = Arc::new(Mutex::new(Budget { allowed, sent: 0, is_cut: false }));
+        let mut command = Command::new(KELD);
+        command.args(line.split(' ')).arg("-b").arg(self.address());
+        command.arg("-X").arg(format!("client.id={name}"));
+        self.run_command_until(name, command, Cut::AfterSteps(allowed))
+    }
+
+    /// The same for a command that connects to the gate with client IDs that start with `name`.
+    pub(super) fn run_command_until(&self, name: &str, mut command: Command, cut: Cut) -> usize {
+        let budget = Arc::new(Mutex::new(Budget { cut, sent: 0, is_cut: false }));
         self.budgets.lock().expect("no panic").insert(name.to_owned(), Arc::clone(&budget));
-        let address = format!("127.0.0.1:{}", self.ports[0].1);
-        let mut child = Command::new(KELD)
-            .args(line.split(' '))
-            .args(["-b", &address, "-X", &format!("client.id={name}")])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("keld starts");
+        let line = format!("{:?}", command.get_args().collect::<Vec<_>>());
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        let mut child = command.spawn().expect("keld starts");
 
         let status = eventually(&format!("`{line}` ends or is cut off"), || {
             let status = child.try_wait().expect("a status");
@@ -103,7 +126,11 @@ impl RequestGate {
             // The lock is held until the response has come.
             let mut locked = budget.as_ref().map(|budget| budget.lock().expect("no panic"));
             if let Some(budget) = &mut locked {
-                if budget.sent == budget.allowed {
+                let is_last = match budget.cut {
+                    Cut::AfterSteps(allowed) => budget.sent == allowed,
+                    Cut::BeforeCommit => request[5] == END_TXN,
+                };
+                if is_last {
                     budget.is_cut = true;
                     return Ok(());
                 }
@@ -119,7 +146,7 @@ impl RequestGate {
     fn budget_of(&self, request: &[u8]) -> Option<Arc<Mutex<Budget>>> {
         let budgets = self.budgets.lock().expect("no panic");
         let own = budgets.iter().find(|(id, _)| request[CLIENT_ID_AT..].starts_with(id.as_bytes()));
-        own.filter(|_| CHANGING.contains(&request[5])).map(|(_, budget)| Arc::clone(budget))
+        own.filter(|_| is_changing(request)).map(|(_, budget)| Arc::clone(budget))
     }
 
     /// Replaces the brokers' addresses. In every response, a host is followed by its port.
@@ -133,6 +160,18 @@ impl RequestGate {
                 }
             }
         }
+    }
+}
+
+fn is_changing(request: &[u8]) -> bool {
+    match request[5] {
+        // With a transactional ID, it aborts and fences. The ID follows the header's tagged fields.
+        INIT_PRODUCER_ID => {
+            let length = u16::from_be_bytes([request[CLIENT_ID_AT - 2], request[CLIENT_ID_AT - 1]]);
+            request[CLIENT_ID_AT + usize::from(length) + 1] != 0
+        }
+        DESCRIBE_CONFIGS => request.windows(START_TASK.len()).any(|it| it == START_TASK),
+        key => CHANGING.contains(&key),
     }
 }
 

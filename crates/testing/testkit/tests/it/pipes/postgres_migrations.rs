@@ -193,6 +193,9 @@ fn verify_finds_differences_and_resync_repairs_them() {
     });
     assert_eq!(verify(&["--table", "small", "--wait", "2"]), [r#""unknown" 30 null null null"#]);
     test.database.script("copy", "DELETE FROM gate");
+    // Without a wait, the command ends as if it were killed after its only changing step.
+    let (is_ok, _, err) = run(&["pipe", "resync", "public.items", "--wait", "0"]);
+    assert!(is_ok || err.contains("the request stays valid"), "{err}");
     test.keld(&["pipe", "resync", "public.items"]);
     test.await_copies(&tables);
     assert_eq!(test.database.ask_in("copy", "SELECT id FROM deleted"), Ok("99\n".to_owned()));
