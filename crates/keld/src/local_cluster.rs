@@ -6,6 +6,7 @@
 
 mod admin_commands;
 mod client_security;
+mod error_responses;
 mod fault_commands;
 mod fault_proxy;
 pub(crate) mod fixture;

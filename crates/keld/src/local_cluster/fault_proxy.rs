@@ -10,18 +10,11 @@ use anyhow::Context;
 use bytes::Bytes;
 use keld_env::Env;
 use keld_env::os::free_port;
-use keld_types::ErrorCode;
-use keld_wire::messages::offset_commit_response::{
-    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
-};
-use keld_wire::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use keld_wire::messages::{OffsetCommitResponse, ProduceResponse};
-use keld_wire::{
-    FRAME_LENGTH_BYTES, Request, Response, encode_response, frame_length, parse_request,
-};
+use keld_wire::{FRAME_LENGTH_BYTES, Request, encode_response, frame_length, parse_request};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::error_responses::error_response;
 use super::request_faults::{Action, FaultRules};
 
 /// Above the default `socket.request.max.bytes`, so that the node's limits decide.
@@ -115,46 +108,4 @@ async fn read_frame(stream: &mut TcpStream) -> anyhow::Result<Bytes> {
     let read = stream.take(u64::try_from(length)?).read_to_end(&mut frame).await?;
     anyhow::ensure!(read == length, "the connection closed inside a frame");
     Ok(frame.into())
-}
-
-/// The response in which every partition of `request` has failed with `error_code`.
-fn error_response(request: Request, error_code: ErrorCode) -> Option<Response> {
-    match request {
-        Request::Produce(produce) => {
-            let topics = produce.topic_data.into_iter().map(|topic| {
-                let partitions = topic.partition_data.iter().map(|it| PartitionProduceResponse {
-                    index: it.index,
-                    error_code,
-                    base_offset: -1,
-                    ..PartitionProduceResponse::default()
-                });
-                TopicProduceResponse {
-                    name: topic.name,
-                    topic_id: topic.topic_id,
-                    partition_responses: partitions.collect(),
-                    ..TopicProduceResponse::default()
-                }
-            });
-            let responses = topics.collect();
-            Some(ProduceResponse { responses, ..ProduceResponse::default() }.into())
-        }
-        Request::OffsetCommit(commit) => {
-            let topics = commit.topics.into_iter().map(|topic| {
-                let partitions = topic.partitions.iter().map(|it| OffsetCommitResponsePartition {
-                    partition_index: it.partition_index,
-                    error_code,
-                    ..OffsetCommitResponsePartition::default()
-                });
-                OffsetCommitResponseTopic {
-                    name: topic.name,
-                    topic_id: topic.topic_id,
-                    partitions: partitions.collect(),
-                    ..OffsetCommitResponseTopic::default()
-                }
-            });
-            let topics = topics.collect();
-            Some(OffsetCommitResponse { topics, ..OffsetCommitResponse::default() }.into())
-        }
-        _ => None,
-    }
 }

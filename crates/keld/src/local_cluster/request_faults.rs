@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use keld_client::TopicDescription;
-use keld_types::ErrorCode;
+use keld_types::{ErrorCode, Uuid};
 use keld_wire::{ApiKey, Request};
 use serde::Deserialize;
+
+use super::error_responses::{COORDINATOR_APIS, PARTITION_APIS};
 
 /// Each request is compared with every rule, and a spent rule stays to report its hits.
 const RULES_MAX: usize = 10_000;
@@ -37,7 +39,7 @@ enum ActionName {
 /// The fault that a rule injects into a matching request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
-    /// The node does not get the request, and every partition in it fails with this code.
+    /// The node does not get the request, which fails with this code.
     Error(ErrorCode),
     /// The node gets the request late.
     Delay(Duration),
@@ -75,8 +77,9 @@ impl FaultRules {
         })?;
         let action = request.action(api)?;
         ensure!(
-            topic.is_none() || matches!(api, ApiKey::Produce | ApiKey::OffsetCommit),
-            "only Produce and OffsetCommit can be matched by `topic`; use `client_id`"
+            topic.is_none() || PARTITION_APIS.contains(&api),
+            "only {} can be matched by `topic`; use `client_id`",
+            names(&PARTITION_APIS)
         );
         let remaining = request.count.unwrap_or(1);
         ensure!(remaining > 0, "count must be at least 1");
@@ -104,11 +107,15 @@ impl FaultRules {
         client_id: Option<&str>,
         request: &Request,
     ) -> Option<Action> {
+        // A Fetch in a session lists only the partitions that changed, so it may have none to fail.
+        let is_empty_fetch = matches!(request, Request::Fetch(fetch) if fetch.topics.is_empty());
+
         let mut rules = self.lock();
         let rule = rules.iter_mut().find(|rule| {
             let is_client = rule.client_id.is_none() || rule.client_id.as_deref() == client_id;
             let is_topic = rule.topic.as_ref().is_none_or(|topic| has_topic(request, topic));
-            rule.remaining > 0 && rule.api == api && is_client && is_topic
+            let has_effect = !(is_empty_fetch && matches!(rule.action, Action::Error(_)));
+            rule.remaining > 0 && rule.api == api && is_client && is_topic && has_effect
         })?;
         rule.remaining -= 1;
         rule.hits += 1;
@@ -127,11 +134,20 @@ fn has_topic(request: &Request, topic: &TopicDescription) -> bool {
         Request::Produce(produce) => {
             produce.topic_data.iter().any(|it| is_topic(&it.name, it.topic_id))
         }
+        Request::Fetch(fetch) => fetch.topics.iter().any(|it| is_topic(&it.topic, it.topic_id)),
+        Request::ListOffsets(list) => list.topics.iter().any(|it| is_topic(&it.name, Uuid::ZERO)),
         Request::OffsetCommit(commit) => {
+            commit.topics.iter().any(|it| is_topic(&it.name, it.topic_id))
+        }
+        Request::TxnOffsetCommit(commit) => {
             commit.topics.iter().any(|it| is_topic(&it.name, it.topic_id))
         }
         _ => false,
     }
+}
+
+fn names(apis: &[ApiKey]) -> String {
+    apis.iter().map(|api| api.name()).collect::<Vec<_>>().join(", ")
 }
 
 impl FaultRequest {
@@ -139,8 +155,10 @@ impl FaultRequest {
         Ok(match (self.action, &self.error, self.delay_ms) {
             (ActionName::Error, Some(name), None) => {
                 ensure!(
-                    matches!(api, ApiKey::Produce | ApiKey::OffsetCommit),
-                    "only Produce and OffsetCommit can return an error; use `disconnect`"
+                    PARTITION_APIS.contains(&api) || COORDINATOR_APIS.contains(&api),
+                    "only {}, {} can return an error; use `disconnect`",
+                    names(&PARTITION_APIS),
+                    names(&COORDINATOR_APIS)
                 );
                 let mut codes = ErrorCode::all().filter(|code| !code.is_none());
                 let code = codes.find(|code| code.name() == Some(name.as_str()));

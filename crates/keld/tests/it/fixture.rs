@@ -5,7 +5,13 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::time::Duration;
 
+use keld_wire::messages::{
+    self, fetch_request, list_offsets_request, offset_commit_request, produce_request,
+    txn_offset_commit_request,
+};
+use keld_wire::{Request, Response, encode_request, parse_response};
 use serde_json::{Value, json};
 
 use crate::{KELD, WITH_RIGHTS, keld, text};
@@ -213,6 +219,81 @@ fn request_faults_hit_only_the_next_matching_requests() {
         let answer = fixture.send(&fault(fields));
         assert!(answer["error"].as_str().is_some_and(|it| it.contains(cause)), "{answer}");
     }
+
+    for api in ["Fetch", "ListOffsets"] {
+        let rules = ["bills", "orders"].map(|topic| {
+            fixture.run(&error_rule(api, "NOT_LEADER_OR_FOLLOWER", Some(topic)))["rule"].clone()
+        });
+        assert_eq!(fixture.output_of("$0 consume orders -o beginning -c 1"), "other\n");
+        let hits = rules.map(|rule| fixture.run(&json!({ "command": "hits", "rule": rule })));
+        assert_eq!(hits.map(|answer| answer["hits"].as_u64()), [Some(0), Some(1)], "{api}");
+    }
+}
+
+#[test]
+fn an_injected_error_reaches_the_client_at_every_version() {
+    let mut fixture = Fixture::start(&["--request-faults"]);
+    let mut connection = TcpStream::connect(fixture.field("bootstrap_servers")).expect("connected");
+    connection.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout");
+
+    for request in requests_that_can_fail() {
+        let api = request.api_key();
+        for version in api.versions().min..=api.versions().max {
+            fixture.run(&error_rule(api.name(), "POLICY_VIOLATION", None));
+            let response = format!("{:?}", call(&mut connection, &request, version));
+            assert!(response.contains("POLICY_VIOLATION"), "version {version}: {response}");
+        }
+    }
+
+    let refused = fixture.send(&error_rule("Metadata", "POLICY_VIOLATION", None)).to_string();
+    assert!(refused.contains("EndTxn can return an error; use `disconnect`"), "{refused}");
+}
+
+fn error_rule(api: &str, error: &str, topic: Option<&str>) -> Value {
+    json!({ "command": "fault", "api": api, "action": "error", "error": error, "topic": topic })
+}
+
+/// One request of each API that can get an error, with one partition if it lists them.
+fn requests_that_can_fail() -> [Request; 12] {
+    fn one<T: Default>() -> Vec<T> {
+        vec![T::default()]
+    }
+    let produce = produce_request::TopicProduceData { partition_data: one(), ..Default::default() };
+    let fetch = fetch_request::FetchTopic { partitions: one(), ..Default::default() };
+    let list = list_offsets_request::ListOffsetsTopic { partitions: one(), ..Default::default() };
+    let commit =
+        offset_commit_request::OffsetCommitRequestTopic { partitions: one(), ..Default::default() };
+    let txn_commit = txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+        partitions: one(),
+        ..Default::default()
+    };
+
+    [
+        messages::ProduceRequest { acks: 1, topic_data: vec![produce], ..Default::default() }
+            .into(),
+        messages::FetchRequest { topics: vec![fetch], ..Default::default() }.into(),
+        messages::ListOffsetsRequest { topics: vec![list], ..Default::default() }.into(),
+        messages::OffsetCommitRequest { topics: vec![commit], ..Default::default() }.into(),
+        messages::TxnOffsetCommitRequest { topics: vec![txn_commit], ..Default::default() }.into(),
+        messages::JoinGroupRequest::default().into(),
+        messages::SyncGroupRequest::default().into(),
+        messages::HeartbeatRequest::default().into(),
+        messages::ConsumerGroupHeartbeatRequest::default().into(),
+        messages::InitProducerIdRequest::default().into(),
+        messages::AddOffsetsToTxnRequest::default().into(),
+        messages::EndTxnRequest::default().into(),
+    ]
+}
+
+fn call(connection: &mut TcpStream, request: &Request, version: i16) -> Response {
+    let frame = encode_request(1, None, request, version).expect("encoded").to_bytes();
+    connection.write_all(&frame.expect("no files")).expect("sent");
+
+    let mut prefix = [0; 4];
+    connection.read_exact(&mut prefix).expect("a length");
+    let mut body = vec![0; usize::try_from(u32::from_be_bytes(prefix)).expect("it fits")];
+    connection.read_exact(&mut body).expect("a response");
+    parse_response(body.into(), request.api_key(), version).expect("decoded").1
 }
 
 #[test]
