@@ -17,6 +17,13 @@ use crate::setup::target_directory;
 const MACOS: &str = "aarch64-apple-darwin";
 const ARM: &str = "aarch64-unknown-linux-gnu";
 
+/// The packages of each check for macOS. The client also gets one of its own, because the other
+/// packages turn its features on.
+const MACOS_SELECTIONS: [&[&str]; 2] = [
+    &["-p", "keld", "-p", "keld-client", "-p", "keld-streams", "-p", "keld-events"],
+    &["-p", "keld-client", "--no-default-features"],
+];
+
 /// The page sizes of Arm kernels, in bytes. The allocator must work with each.
 const PAGE_SIZES: [&str; 3] = ["4096", "16384", "65536"];
 
@@ -56,12 +63,12 @@ fn check_macos() -> anyhow::Result<()> {
         fs::write(headers.join(name), text)?;
     }
 
-    let mut check = cargo(&prefix, "check", MACOS)?;
-    check.env("CC_aarch64_apple_darwin", &compiler).env("AR_aarch64_apple_darwin", "zig ar");
-    for package in ["keld", "keld-client", "keld-streams", "keld-events"] {
-        check.args(["--package", package]);
+    for selection in MACOS_SELECTIONS {
+        let mut check = cargo(&prefix, "check", MACOS)?;
+        check.env("CC_aarch64_apple_darwin", &compiler).env("AR_aarch64_apple_darwin", "zig ar");
+        finish(check.args(selection))?;
     }
-    finish(&mut check)
+    Ok(())
 }
 
 fn run_arm() -> anyhow::Result<()> {
