@@ -2,6 +2,7 @@ import java.io.OutputStream;
 import java.io.PrintStream;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
@@ -17,6 +18,9 @@ import org.apache.kafka.common.test.TestKitNodes;
 /** FixtureTrials REPEATS times|drops: compares start times with Kafka's embedded cluster, or drops responses. */
 public final class FixtureTrials {
     private static final PrintStream RESULTS = System.out;
+    private static final Map<String, Object> DEFAULTS = Map.of();
+    private static final Map<String, Object> SHORT_BACKOFFS =
+            Map.of("retry.backoff.ms", 10, "reconnect.backoff.ms", 10);
 
     private FixtureTrials() {}
 
@@ -26,8 +30,11 @@ public final class FixtureTrials {
         int repeats = Integer.parseInt(arguments[0]);
         switch (arguments[1]) {
             case "times" -> {
-                printTimes("1 Keld node", repeats / 5, () -> keldNanos(1));
-                printTimes("3 Keld nodes", repeats / 20, () -> keldNanos(3));
+                printTimes("1 Keld node", repeats / 5, () -> keldNanos(DEFAULTS));
+                printTimes("1 Keld node, seeded topic", repeats / 5,
+                        () -> keldNanos(DEFAULTS, "--seed", "tests/fixture-seed"));
+                printTimes("1 Keld node, short backoffs", repeats / 5, () -> keldNanos(SHORT_BACKOFFS));
+                printTimes("3 Keld nodes", repeats / 10, () -> keldNanos(DEFAULTS, "--nodes", "3"));
                 printTimes("1 KafkaClusterTestKit node", repeats / 20, FixtureTrials::kafkaNanos);
             }
             case "drops" -> dropResponses(repeats);
@@ -53,7 +60,8 @@ public final class FixtureTrials {
             for (int repeat = 0; repeat < 2 * repeats; repeat++) {
                 boolean isIdempotent = repeat % 2 == 0;
                 keld.command("{\"command\":\"fault\",\"api\":\"Produce\",\"action\":\"drop-response\"}");
-                long offset = produce(keld.bootstrapServers(), "orders-" + repeat, isIdempotent);
+                long offset = produce(keld.bootstrapServers(), "orders-" + repeat,
+                        Map.of("enable.idempotence", isIdempotent));
                 if (offset != (isIdempotent ? 0 : 1)) {
                     throw new AssertionError("offset " + offset + " with idempotence " + isIdempotent);
                 }
@@ -62,10 +70,10 @@ public final class FixtureTrials {
         RESULTS.printf("Java: a dropped response duplicates only without idempotence, %d times%n", repeats);
     }
 
-    private static long keldNanos(int nodes) throws Exception {
+    private static long keldNanos(Map<String, Object> settings, String... flags) throws Exception {
         long began = System.nanoTime();
-        try (KeldCluster keld = KeldCluster.start("--nodes", Integer.toString(nodes))) {
-            return firstRecordTime(keld.bootstrapServers()) - began;
+        try (KeldCluster keld = KeldCluster.start(flags)) {
+            return firstRecordTime(keld.bootstrapServers(), settings) - began;
         }
     }
 
@@ -84,17 +92,18 @@ public final class FixtureTrials {
             kafka.format();
             kafka.startup();
             kafka.waitForReadyBrokers();
-            return firstRecordTime(kafka.bootstrapServers()) - began;
+            return firstRecordTime(kafka.bootstrapServers(), DEFAULTS) - began;
         } finally {
             kafka.close();
         }
     }
 
     /** Produces a record, and returns the time at which a group has consumed it. */
-    private static long firstRecordTime(String servers) throws Exception {
-        produce(servers, "orders", true);
-        Map<String, Object> config =
-                Map.of("bootstrap.servers", servers, "group.id", "billing", "auto.offset.reset", "earliest");
+    private static long firstRecordTime(String servers, Map<String, Object> settings) throws Exception {
+        produce(servers, "orders", settings);
+
+        Map<String, Object> config = new HashMap<>(settings);
+        config.putAll(Map.of("bootstrap.servers", servers, "group.id", "billing", "auto.offset.reset", "earliest"));
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of("orders"));
             if (consumer.poll(Duration.ofMinutes(1)).isEmpty()) {
@@ -104,8 +113,9 @@ public final class FixtureTrials {
         }
     }
 
-    private static long produce(String servers, String topic, boolean isIdempotent) throws Exception {
-        Map<String, Object> config = Map.of("bootstrap.servers", servers, "enable.idempotence", isIdempotent);
+    private static long produce(String servers, String topic, Map<String, Object> settings) throws Exception {
+        Map<String, Object> config = new HashMap<>(settings);
+        config.put("bootstrap.servers", servers);
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             return producer.send(new ProducerRecord<>(topic, "paid")).get().offset();
         }

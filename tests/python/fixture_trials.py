@@ -12,14 +12,15 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from keld_testing import Keld
 
 REPEATS = int(sys.argv[1])
+SHORT_BACKOFFS = {"retry.backoff.ms": 10, "reconnect.backoff.ms": 10}
 
 
-def first_record_ms(nodes):
+def first_record_ms(flags, settings):
     """The times until the fixture is ready, and until a group has consumed a record."""
     began = time.monotonic()
-    with Keld("--nodes", str(nodes)) as keld:
+    with Keld(*flags) as keld:
         ready = time.monotonic() - began
-        servers = {"bootstrap.servers": keld.bootstrap_servers}
+        servers = {"bootstrap.servers": keld.bootstrap_servers, **settings}
         producer = Producer(servers)
         producer.produce("orders", "paid")
         assert producer.flush(60) == 0
@@ -63,10 +64,16 @@ def copies_after_a_dropped_response(keld, idempotence, topic):
 
 
 def print_times():
-    for nodes, runs in ((1, REPEATS // 5), (3, REPEATS // 20)):
-        ready, consumed = zip(*(first_record_ms(nodes) for _ in range(max(runs, 1))), strict=True)
+    for case, runs, flags, settings in (
+        ("1 Keld node", REPEATS // 5, [], {}),
+        ("1 Keld node, seeded topic", REPEATS // 5, ["--seed", "tests/fixture-seed"], {}),
+        ("1 Keld node, short backoffs", REPEATS // 5, [], SHORT_BACKOFFS),
+        ("3 Keld nodes", REPEATS // 10, ["--nodes", "3"], {}),
+    ):
+        times = [first_record_ms(flags, settings) for _ in range(max(runs, 1))]
+        ready, consumed = zip(*times, strict=True)
         print(
-            f"librdkafka, --nodes {nodes}: ready after {statistics.median(ready):.0f} ms,",
+            f"librdkafka, {case}: ready after {statistics.median(ready):.0f} ms,",
             f"first record after {statistics.median(consumed):.0f} ms",
             f"({min(consumed)} to {max(consumed)} in {len(consumed)} runs)",
         )
