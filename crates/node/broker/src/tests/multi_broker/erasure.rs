@@ -121,6 +121,8 @@ fn run(seed: u64) {
     cluster.wait("every broker confirms", |cluster| (1..=3).all(|id| confirms(cluster, id)));
     for broker in 1..=3 {
         assert!(holds(cluster.disk(broker), Path::new("/data/t-0"), "last"), "broker {broker}");
+        // A broker's tasks would keep its memory until the last seed ends.
+        cluster.kill(broker);
     }
 }
 
