@@ -179,14 +179,15 @@ impl Fixture {
         );
         groups?;
         transactions?;
-        for process in &mut *processes {
-            let url = format!("http://{}/subjects", process.registry);
-            process.await_url(env, &url).await?;
-        }
         if let Some(seed) = &self.seed {
             let bootstrap = cluster.bootstrap();
             let applied = run_keld(env, &["apply", "-b", &bootstrap, "--folder"], seed).await;
             applied.with_context(|| format!("--seed {} could not be applied", seed.display()))?;
+        }
+        // After the seed, because this request also makes each registry read the seeded schemas.
+        for process in &mut *processes {
+            let url = format!("http://{}/subjects", process.registry);
+            process.await_url(env, &url).await?;
         }
         let mut sql_url = None;
         if self.has_sql {

@@ -138,6 +138,22 @@ fn a_wrapped_command_gets_a_seeded_cluster_and_gives_its_status() {
 }
 
 #[test]
+fn the_first_request_to_the_registry_lists_the_seeded_subjects() {
+    let seed = tempfile::tempdir().expect("a directory");
+    fs::create_dir(seed.path().join("schemas")).expect("created");
+    fs::write(seed.path().join("schemas/orders-value.avsc"), r#""string""#).expect("written");
+    let fixture = Fixture::start(&["--seed", seed.path().to_str().expect("UTF-8")]);
+
+    let url = fixture.field("schema_registry_url");
+    let mut registry = TcpStream::connect(url.trim_start_matches("http://")).expect("connected");
+    let request = "GET /subjects HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    registry.write_all(request.as_bytes()).expect("sent");
+    let mut response = String::new();
+    registry.read_to_string(&mut response).expect("a response");
+    assert!(response.contains(r#"["orders-value"]"#), "{response}");
+}
+
+#[test]
 fn flags_that_a_fixture_cannot_honour_are_refused() {
     for (flags, cause) in [
         (&["--fixture", "--port", "9092"][..], "--port"),

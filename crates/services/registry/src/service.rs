@@ -215,6 +215,12 @@ impl Registry {
         let mut position = self.position.subscribe();
         // Cannot fail, because `self` owns the sender.
         let _ = position.wait_for(Option::is_some).await;
+        // The reader sleeps while the topic is missing, and another instance may have created it.
+        let is_empty = *position.borrow() == Some(Offset::ZERO);
+        if is_empty {
+            self.catch_up().await;
+        }
+
         match self.decide(call, caller).await.0 {
             Ok(plan) if plan.records.is_empty() => return Ok(plan.answer),
             Err(error) if !error.reason.depends_on_state() => return Err(error),
