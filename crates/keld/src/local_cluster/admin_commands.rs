@@ -94,7 +94,8 @@ impl AdminCommands<'_> {
         .await
     }
 
-    /// Waits until the group has committed the offsets at which `topic` ends now.
+    /// Waits until the group has committed the offsets at which `topic` ends now. For an empty
+    /// topic, it waits until the group exists.
     pub(super) async fn await_zero_lag(
         &self,
         group: &GroupId,
@@ -108,6 +109,11 @@ impl AdminCommands<'_> {
 
         let ends = &ends;
         self.wait(timeout_ms, || async move {
+            // Without records there is no offset to wait for, but a missing consumer must not pass.
+            if ends.is_empty() {
+                ensure!(self.group(group).await?.state != "Dead", "group {group} does not exist");
+            }
+
             let committed = self.admin.list_group_offsets(group, None).await?;
             for (partition, end) in ends {
                 let Some(Ok(committed)) = committed.get(partition) else {

@@ -3,7 +3,7 @@
 
 use std::io::{self, BufRead as _, Read as _};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use keld_client::{Admin, GroupId};
 use keld_env::Env;
 use rustix::process::{Pid, Signal, kill_process};
@@ -51,22 +51,22 @@ pub(super) struct FaultCommands<'a> {
 impl FaultCommands<'_> {
     /// Answers commands until standard input ends, which also cancels a command that is waiting.
     pub(super) async fn serve(mut self) -> anyhow::Result<()> {
-        let (mut lines, input_ended) = read_lines()?;
-        let answer_all = async {
-            while let Some(line) = lines.recv().await {
-                let answer = self.execute(&line).await;
-                let answer = answer
-                    .unwrap_or_else(|error| json!({ "ok": false, "error": format!("{error:#}") }));
-                print_result(format_args!("{answer}\n"))?;
-            }
-            anyhow::Ok(())
-        };
-
-        tokio::select! {
-            biased;
-            answered = answer_all => answered,
-            ended = input_ended => ended?,
+        let (mut lines, mut input_ended) = read_lines()?;
+        while let Some(line) = lines.recv().await {
+            let answer = tokio::select! {
+                biased;
+                answer = self.execute(&line) => answer,
+                ended = &mut input_ended => {
+                    // The test runner may be dead, and then the output is closed too.
+                    for _ in 0..=lines.len() {
+                        print_answer(Err(anyhow!("cancelled, because standard input closed"))).ok();
+                    }
+                    return ended?;
+                }
+            };
+            print_answer(answer)?;
         }
+        input_ended.await?
     }
 
     async fn execute(&mut self, line: &[u8]) -> anyhow::Result<Value> {
@@ -140,6 +140,12 @@ impl FaultCommands<'_> {
     fn rules(&self) -> anyhow::Result<&FaultRules> {
         self.rules.as_ref().context("start the fixture with --request-faults")
     }
+}
+
+fn print_answer(answer: anyhow::Result<Value>) -> anyhow::Result<()> {
+    let answer =
+        answer.unwrap_or_else(|error| json!({ "ok": false, "error": format!("{error:#}") }));
+    print_result(format_args!("{answer}\n"))
 }
 
 fn signal(process: &NodeProcess, signal: Signal) -> anyhow::Result<()> {

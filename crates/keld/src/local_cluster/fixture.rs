@@ -105,6 +105,9 @@ impl Fixture {
         if let Some((name, _)) = self.options.iter().find(|it| OWN_OPTIONS.contains(&&*it.0)) {
             bail!("--override {name}: a fixture sets this itself; remove it");
         }
+        if let Some(seed) = self.seed.as_ref().filter(|seed| !seed.is_dir()) {
+            bail!("--seed {}: no such directory", seed.display());
+        }
         let mut stop = StopSignals::catch()?;
         let mut running = self.create(&env)?;
         let rules = self.has_request_faults.then(FaultRules::default);
@@ -299,7 +302,7 @@ async fn run_keld(env: &Env, words: &[&str], path: &Path) -> anyhow::Result<()> 
     command.args(words).arg(path).stdin(Stdio::null()).stdout(Stdio::null());
 
     let status = Subprocess::spawn(&mut command)?.wait(env, START_BACKOFF).await?;
-    ensure!(status.success(), "`keld {}` ended with {status}", words.join(" "));
+    ensure!(status.success(), "`keld {} {}` ended with {status}", words.join(" "), path.display());
     Ok(())
 }
 

@@ -86,13 +86,23 @@ impl Drop for Fixture {
 #[test]
 fn two_fixtures_run_side_by_side_and_leave_nothing() {
     let mut first = Fixture::start(&[]);
-    let second = Fixture::start(&[]);
+    let mut second = Fixture::start(&[]);
     assert_eq!(first.ready["version"], 1);
     for name in ["bootstrap_servers", "schema_registry_url", "http_url", "data_directory"] {
         assert_ne!(first.field(name), second.field(name));
     }
     first.output_of("$0 topic create orders");
     assert!(!second.output_of("$0 topic list").contains("orders"));
+
+    let lag =
+        json!({ "command": "await-zero-lag", "group": "none", "topic": "orders", "timeout_ms": 0 });
+    let refused = first.send(&lag).to_string();
+    assert!(refused.contains("timed out after 0 ms: group none"), "{refused}");
+
+    let mut input = second.child.stdin.take().expect("a pipe");
+    writeln!(input, r#"{{"command": "await-assignment", "group": "none"}}"#).expect("written");
+    drop(input);
+    assert_eq!(second.read_line()["error"], "cancelled, because standard input closed");
 
     // A paused node cannot see its standard input close.
     first.run(&json!({ "command": "pause", "node": 1 }));
@@ -161,6 +171,7 @@ fn flags_that_a_fixture_cannot_honour_are_refused() {
         (&["--fixture", "--", "true"], "--fixture"),
         (&["--seed", "here"], "--fixture"),
         (&["--request-faults", "--", "true"], "--request-faults"),
+        (&["--fixture", "--seed", "absent"], "absent: no such directory"),
         (&["--tls"], "--fixture"),
         (&["--fixture", "--tls", "--request-faults"], "--request-faults"),
         (&["--fixture", "--override", "log.dirs=here"], "log.dirs"),
