@@ -30,8 +30,8 @@ pub use offset_checkpoint::{
     Commit, CommittedOffset, GroupOffsets, Mark, PartitionMark, PartitionMarks,
 };
 pub use query::{
-    AdoptionState, AdoptionStatus, CatalogQuery, CatalogResponse, DirectoryVersions, Problem,
-    UploadReport,
+    AdoptionState, AdoptionStatus, AuditReport, CatalogQuery, CatalogResponse, DirectoryVersions,
+    Problem, UploadReport,
 };
 pub use restore_end_offsets::{Cut, Limit, cut};
 pub use restore_plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};

@@ -36,6 +36,8 @@ pub enum CatalogQuery {
     Flush,
     /// Asks the broker to roll and upload the tiered partitions that it leads, and to wait for that.
     Upload,
+    /// Asks the broker to check the objects of the partitions that it leads now, as it does hourly.
+    Audit,
     /// Asks the broker to read the ownership marker again. Fails unless this cluster is the owner.
     CheckOwner,
     /// Makes this cluster the owner of the object store's key prefix, and so the only cluster that
@@ -65,6 +67,8 @@ pub enum CatalogResponse {
     Adoptions(Vec<AdoptionStatus>),
     /// The response to an `Upload` query.
     Uploaded(UploadReport),
+    /// The response to an `Audit` query.
+    Audited(AuditReport),
     /// The directories that have versions, in response to a `Versions` query.
     Versions(Vec<DirectoryVersions>),
     /// A restore catalog query that returns no data has succeeded.
@@ -91,6 +95,15 @@ pub struct UploadReport {
     pub elsewhere: Vec<String>,
     /// The topics that have records on this broker, but neither upload nor copy them.
     pub local_topics: Vec<String>,
+}
+
+/// The faults in the objects of the partitions that one broker leads.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct AuditReport {
+    /// A message for each tiered partition that has lost objects, or cannot list them.
+    pub lost: Vec<String>,
+    /// A message for each compacted partition whose copy was broken, and has been written again.
+    pub replaced: Vec<String>,
 }
 
 /// The object versions in one directory of a bucket with versioning.

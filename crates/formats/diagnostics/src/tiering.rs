@@ -12,6 +12,11 @@ pub struct TieringStatus {
 }
 
 impl TieringStatus {
+    /// Whether a leader has yet to check that the store has its remote segments.
+    pub fn has_unlisted_objects(&self) -> bool {
+        self.partitions.iter().any(|it| it.is_unlisted)
+    }
+
     /// Whether a fault shows that a restore would lack records that were uploaded.
     pub fn has_lost_objects(&self) -> bool {
         let of_store = self.store.iter().map(|store| &store.fault);
@@ -104,6 +109,9 @@ pub struct PartitionTiering {
     /// Whether tiering is turned off, but the partition still has remote segments.
     #[serde(default)]
     pub is_turning_off: bool,
+    /// Whether the leader has yet to check that the store has its remote segments, as after a start.
+    #[serde(default)]
+    pub is_unlisted: bool,
 }
 
 /// A partition's remote size and upload lag.

@@ -11,6 +11,7 @@ mod broker_handles;
 mod catalog_selection;
 mod cluster_description;
 mod compacted_log_copier;
+mod copy_audit;
 mod leader_recovery;
 mod object_io;
 mod offset_reports;
@@ -25,10 +26,11 @@ mod writer;
 
 pub(crate) use broker_handles::CatalogParts;
 
+use crate::tiering::flush;
 use background_queries::{Jobs, Progress};
 use compacted_log_copier::Copier;
-use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
-use keld_replication::Partition;
+use keld_catalog::{AuditReport, CatalogQuery, CatalogResponse, Problem};
+use keld_replication::{Partition, Role};
 use keld_tiering::StoreRole;
 use restore_tasks::Adoptions;
 use std::sync::Arc;
@@ -97,6 +99,7 @@ impl Catalog {
             | CatalogQuery::Versions(_)
             | CatalogQuery::Flush
             | CatalogQuery::Upload
+            | CatalogQuery::Audit
             | CatalogQuery::CheckOwner
             | CatalogQuery::TakeOver => {
                 let (name, this) = (query.to_string(), Arc::clone(&self));
@@ -127,6 +130,7 @@ impl Catalog {
             CatalogQuery::Versions(topics) => {
                 return version_query::count(parts, &topics).await.map(CatalogResponse::Versions);
             }
+            CatalogQuery::Audit => return self.audit().await.map(CatalogResponse::Audited),
             CatalogQuery::TakeOver => {
                 parts.remote.store.take_over().await.map_err(object_io::store_problem)?;
                 tracing::warn!(location = %parts.location(), "took over the object store's prefix");
@@ -147,21 +151,44 @@ impl Catalog {
                 ));
             }
             CatalogQuery::Upload => {
+                self.require_writer().await?;
                 return upload_query::upload(parts).await.map(CatalogResponse::Uploaded);
             }
             _flush => {
-                // An earlier check may be a minute old, and the command promises the right store.
-                if parts.catalog_id().is_some() {
-                    parts.remote.store.current_role().await.map_err(object_io::store_problem)?;
-                    parts.remote.store.may_write().await.map_err(object_io::store_problem)?;
-                } else {
-                    let checked = parts.remote.store.reject_foreign_prefix().await;
-                    checked.map_err(object_io::store_problem)?;
-                }
-                self.copier.copy_all().await?;
+                self.require_writer().await?;
+                self.copier.audit().await?;
                 self.writer.flush().await?;
             }
         }
         Ok(CatalogResponse::Done)
+    }
+
+    /// Checks the ownership now, because an earlier check may be a minute old.
+    async fn require_writer(&self) -> Result<(), Problem> {
+        let store = &self.parts.remote.store;
+        if self.parts.catalog_id().is_none() {
+            return store.reject_foreign_prefix().await.map_err(object_io::store_problem);
+        }
+        store.current_role().await.map_err(object_io::store_problem)?;
+        store.may_write().await.map_err(object_io::store_problem)
+    }
+
+    /// Checks the objects of the partitions that this broker leads, so that health shows the result.
+    async fn audit(&self) -> Result<AuditReport, Problem> {
+        let parts = &*self.parts;
+        let mut report = AuditReport::default();
+        if parts.catalog_id().is_none() {
+            return Ok(report);
+        }
+
+        let role = parts.remote.store.current_role().await.map_err(object_io::store_problem)?;
+        let mut led = parts.partitions.partitions();
+        led.retain(|replica| matches!(replica.role(), Role::Leader(_)) && parts.is_tiered(replica));
+        report.lost = flush::list_all(&parts.remote, led).await;
+        if role != StoreRole::Reader && parts.interval().is_some() {
+            report.replaced = self.copier.audit().await?;
+            self.writer.verify().await?;
+        }
+        Ok(report)
     }
 }

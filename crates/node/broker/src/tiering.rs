@@ -3,6 +3,7 @@
 
 mod background_work_limits;
 mod deletion;
+mod due_listings;
 mod erasure;
 pub(crate) mod erasure_requests;
 mod fault_status;

@@ -10,7 +10,7 @@ mod report;
 mod request;
 
 pub(crate) use catalog_queries::versions;
-pub use catalog_queries::{flush, flush_catalog, sources, take_over};
+pub use catalog_queries::{claim_store, flush, flush_catalog, sources, take_over};
 pub use report::{PartitionReport, RestoreReport, TopicReport, TopicState};
 pub use request::RestoreRequest;
 
@@ -32,12 +32,11 @@ pub async fn restore(
     request: &RestoreRequest,
     monitor: &mut dyn Monitor,
 ) -> Result<RestoreReport, Failure> {
-    let mut plan = catalog_queries::plan(admin, &request.selection, monitor).await?;
     if request.selection.is_check {
-        check_known_faults(admin).await?;
-        return Ok(RestoreReport::new(&plan, request, false));
+        return check(admin, request, monitor).await;
     }
 
+    let mut plan = catalog_queries::plan(admin, &request.selection, monitor).await?;
     let has = |target| plan.topics.iter().any(|topic| topic.target == target);
     // Repeating a finished restore must not bring back an ACL or a setting that was removed since.
     let is_finished = has(Target::Restored) && !has(Target::Absent) && !has(Target::Restoring);
@@ -66,6 +65,33 @@ pub async fn restore(
         restore.run(monitor).await?;
     }
     Ok(RestoreReport::new(&plan, request, reuses_schemas))
+}
+
+/// Plans a restore from the cluster's own catalog, and has the brokers audit their objects. They
+/// know which ones must exist, and then show the result in health, so they also do so if the plan
+/// has failed.
+async fn check(
+    admin: &Admin,
+    request: &RestoreRequest,
+    monitor: &mut dyn Monitor,
+) -> Result<RestoreReport, Failure> {
+    let plan = catalog_queries::plan(admin, &request.selection, monitor).await;
+    let audit = catalog_queries::audit(admin, monitor).await;
+    let plan = plan?;
+    let audit = audit?;
+    check_known_faults(admin).await?;
+
+    if !audit.lost.is_empty() {
+        let message = format!("a restore would lack records of {}", audit.lost.join("; "));
+        let hint = "put the objects back, or give up their records with `keld topic trim`";
+        return Err(Failure::failed(message).with_hint(hint));
+    }
+    if !audit.replaced.is_empty() {
+        let message = format!("a compacted topic's copy was broken: {}", audit.replaced.join("; "));
+        let hint = "its leader has copied the topic again; run the check again";
+        return Err(Failure::failed(message).with_hint(hint));
+    }
+    Ok(RestoreReport::new(&plan, request, false))
 }
 
 /// Fails if a broker knows of an object that has the right size, so that a plan accepts it, but

@@ -4,11 +4,13 @@ use crate::common::node_context::NodeContext;
 use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::tiering::planner_input::topic_config;
 use crate::tiering::reader::RemoteReader;
 use crate::tiering::shared_handles::RemoteStorage;
 use keld_catalog::{Id, Problem};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 use keld_object_store::ObjectStore;
+use keld_replication::Partition;
 use keld_tiering::METADATA_TOPIC;
 use keld_types::TopicName;
 use std::fmt::Display;
@@ -54,6 +56,12 @@ impl CatalogParts {
     pub(super) fn catalog_id(&self) -> Option<Id> {
         let image = self.node_context.image();
         image.topic(&TopicName::new(METADATA_TOPIC)).map(|topic| topic.id.into())
+    }
+
+    /// Whether the replica's topic has `remote.storage.enable=true`.
+    pub(super) fn is_tiered(&self, replica: &Partition) -> bool {
+        let topic = &replica.topic_partition().topic;
+        topic_config(&self.node_context, &self.node_context.image(), topic).tiering.enabled
     }
 
     pub(super) fn now_ms(&self) -> i64 {

@@ -65,6 +65,10 @@ pub(super) async fn select(
     request: &PlanRequest,
 ) -> Result<Selection, Problem> {
     let own = parts.catalog_id();
+    if request.is_check && own.is_some() {
+        // The empty mount point of a share must not look like a store without a catalog.
+        parts.remote.store.current_role().await.map_err(store_problem)?;
+    }
     let source = if request.is_check { own } else { request.source };
     let all = catalogs(parts, source).await?;
     if request.is_check && (own.is_none() || all.is_empty()) {

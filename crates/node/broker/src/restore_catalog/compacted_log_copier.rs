@@ -8,6 +8,7 @@
 
 use super::broker_handles::{CatalogParts, cluster_problem};
 use super::cluster_description::{SCHEMAS_TOPIC, storage_of};
+use super::copy_audit::{self, REQUEST_BYTES};
 use super::object_io::store_problem;
 use crate::tiering::shared_handles::BackupPart;
 use bytes::{Bytes, BytesMut};
@@ -37,6 +38,8 @@ const RENAMES_MAX: usize = 32;
 const SCHEMAS_INTERVAL: Duration = Duration::from_millis(250);
 /// The same while copies fail.
 const SCHEMAS_BACKOFF: Duration = Duration::from_secs(5);
+/// The time between two audits of the copies.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Copies the compacted partitions that this broker leads to the object store.
 #[derive(Debug)]
@@ -101,6 +104,8 @@ impl Copier {
             return;
         }
 
+        let clock = &self.parts.node_context.env.clock;
+        let mut audit_at = clock.monotonic() + AUDIT_INTERVAL;
         let mut is_failing = false;
         let mut schemas_interval = SCHEMAS_INTERVAL;
         loop {
@@ -115,7 +120,14 @@ impl Copier {
                 }
             }
 
-            let result = self.copy_all().await;
+            let is_audit_due = clock.monotonic() >= audit_at;
+            let result = match is_audit_due {
+                true => self.audit().await.map(drop),
+                false => self.copy_all().await,
+            };
+            if is_audit_due && result.is_ok() {
+                audit_at = clock.monotonic() + AUDIT_INTERVAL;
+            }
             let lasting = result.as_ref().err().filter(|_| is_failing).map(ToString::to_string);
             self.parts.remote.report_backup(BackupPart::CompactedTopics, lasting);
             if let Some(error) = result.as_ref().err().filter(|_| !is_failing) {
@@ -172,6 +184,34 @@ impl Copier {
         result
     }
 
+    /// Like [`Self::copy_all`], but also replaces the copies that have a missing or damaged object.
+    /// Returns those faults.
+    pub(super) async fn audit(&self) -> Result<Vec<String>, Problem> {
+        let copied = self.copy_all().await;
+        let turn = self.turn.lock().await;
+        let states = self.copies().clone();
+        let total_bytes = states.values().map(|it| it.bytes + it.chunks * REQUEST_BYTES).sum();
+
+        let mut faults = Vec::new();
+        for (key, state) in states {
+            let Some(last) = state.last.filter(|last| last.end >= 0) else { continue };
+            let listed = list(self.parts.store(), key).await?;
+            let found = copy_audit::find_fault(&self.parts, key, listed, last, total_bytes).await?;
+            let Some(fault) = found else { continue };
+            self.parts.remote.store.may_write_records().await.map_err(store_problem)?;
+            tracing::warn!(
+                error = fault,
+                "copying a compacted partition to the object store again"
+            );
+            self.copies().insert(key, CopyState::discontinued(state.leader_epoch, last));
+            faults.push(fault);
+        }
+
+        drop(turn);
+        let copied = if faults.is_empty() { copied } else { self.copy_all().await };
+        copied.map(|()| faults)
+    }
+
     /// Begins a new generation, and deletes all earlier ones, also those under the topic's earlier
     /// IDs. They can hold erased records at offsets that compaction has removed from every replica.
     pub(super) async fn replace(&self, partition: &Arc<Partition>) -> Result<(), Problem> {
@@ -198,9 +238,7 @@ impl Copier {
         let storage = storage_of(&node, &image, topic);
         self.parts.remote.store.may_write().await.map_err(store_problem)?;
         if storage == Some(Storage::Copied) && node.catalog.interval_ms > 0 {
-            // A last chunk that ends before every log start is never continued.
-            let last = Some(Chunk { end: -1, ..newest });
-            self.copies().insert(key, CopyState { last, ..CopyState::new(leadership.epoch, None) });
+            self.copies().insert(key, CopyState::discontinued(leadership.epoch, newest));
             let copied = self.copy(key, partition, leadership.epoch).await;
             if copied.is_err() {
                 self.copies().remove(&key);
@@ -242,6 +280,7 @@ impl Copier {
         if may_continue && state.last.is_some_and(|last| last.end >= log.high_watermark) {
             return Ok(());
         }
+        self.parts.remote.store.may_write_records().await.map_err(store_problem)?;
         let retention_ms = self.parts.node_context.config().catalog.retention_ms;
         let continued = state.continued(&log, now_ms, retention_ms).filter(|_| may_continue);
         let mut chunk = continued.unwrap_or_else(|| {
@@ -292,6 +331,12 @@ impl CopyState {
             chunks: chunks.len() as u64,
             bytes,
         }
+    }
+
+    /// The state after which a new generation begins, later than that of the chunk `last`.
+    fn discontinued(leader_epoch: LeaderEpoch, last: Chunk) -> Self {
+        // A last chunk that ends before every log start is never continued.
+        Self { last: Some(Chunk { end: -1, ..last }), ..Self::new(leader_epoch, None) }
     }
 
     /// Returns the last chunk of a compacted partition's copy in the object store, if that copy can

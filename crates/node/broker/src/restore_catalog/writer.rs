@@ -152,6 +152,7 @@ impl Writer {
 
         // A mark that lacks commits is normally followed by a complete one.
         if !self.is_elected() || self.update().await? || self.update().await? {
+            self.parts.remote.report_backup(BackupPart::Catalog, None);
             return Ok(());
         }
         Err(cluster_problem(
@@ -162,7 +163,7 @@ impl Writer {
 
     /// Checks the newest versions of the catalog. If one is missing or damaged, the next update
     /// writes it again, although nothing in the cluster has changed.
-    async fn verify(&self) -> Result<(), Problem> {
+    pub(super) async fn verify(&self) -> Result<(), Problem> {
         let store = self.parts.store();
         let mut state = self.state.lock().await;
         let Some(stored) = &state.stored else { return Ok(()) };
@@ -181,6 +182,7 @@ impl Writer {
             tracing::warn!(error, "the catalog in the object store is damaged; writing it again");
             *state = State::default();
             self.parts.remote.report_restore_point(None);
+            self.parts.remote.report_backup(BackupPart::Catalog, Some(error));
         }
         Ok(())
     }

@@ -105,6 +105,10 @@ impl Faults {
         self.slots().get(&slot).map(|entry| entry.last_ms)
     }
 
+    pub(super) fn message(&self, slot: FaultSlot) -> Option<String> {
+        self.slots().get(&slot).map(|entry| entry.fault.message.clone())
+    }
+
     pub(super) fn kind(&self, slot: FaultSlot) -> Option<FaultKind> {
         self.slots().get(&slot).map(|entry| entry.fault.kind)
     }

@@ -1,5 +1,7 @@
-//! Uploads all committed records of some partitions now, for `keld restore --flush`.
+//! Uploads all committed records of some partitions now, and lists their objects, for
+//! `keld restore --flush` and `--check`.
 
+use super::fault_status::{FaultSlot, PartitionWork};
 use super::planner_input::{ReplicaView, topic_config};
 use super::shared_handles::RemoteStorage;
 use keld_env::Monotonic;
@@ -68,6 +70,7 @@ pub(crate) async fn upload_all(
 ) -> Result<(), FlushError> {
     remote.flushes.fetch_add(1, Ordering::Relaxed);
     let _running = Running(remote);
+    replicas.iter().for_each(|replica| remote.listings.request(replica.id()));
     let clock = &remote.node_context.env.clock;
     let moved_at = clock.monotonic();
     let begin = |replica| Pending { replica, target: None, uploaded_end: Offset::ZERO, moved_at };
@@ -93,6 +96,46 @@ pub(crate) async fn upload_all(
     }
 }
 
+/// Has `replicas`, which this broker leads, list their objects now. Returns a message for each
+/// that has lost some, or cannot list them.
+pub(crate) async fn list_all(remote: &RemoteStorage, replicas: Vec<Arc<Partition>>) -> Vec<String> {
+    replicas.iter().for_each(|replica| remote.listings.request(replica.id()));
+    let clock = &remote.node_context.env.clock;
+    let began = clock.monotonic();
+
+    let mut problems = Vec::new();
+    let mut waiting = replicas;
+    while !waiting.is_empty() {
+        remote.wakeup.notify_one();
+        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+        let is_late = clock.monotonic() > began + STALL_TIMEOUT;
+        waiting.retain(|replica| {
+            let id = replica.id();
+            let Some(offsets) = replica.offsets() else { return false };
+            if !remote.listings.is_due(id, offsets.log_start) {
+                problems.extend(lost_objects(remote, replica));
+                return false;
+            }
+            if !is_late {
+                return true;
+            }
+
+            // A long listing is waited for, because every request to the store has a time limit.
+            let fault = remote.faults.of_partition(id).map(|fault| fault.message);
+            let is_running = fault.is_none() && remote.listings.is_running(id);
+            let name = replica.topic_partition();
+            let unlisted = || format!("{name}: its objects are not listed yet");
+            problems.extend((!is_running).then(|| fault.unwrap_or_else(unlisted)));
+            is_running
+        });
+    }
+    problems
+}
+
+fn lost_objects(remote: &RemoteStorage, replica: &Partition) -> Option<String> {
+    remote.faults.message(FaultSlot::Partition(replica.id(), PartitionWork::Audit))
+}
+
 impl Pending {
     async fn is_uploaded(&mut self, remote: &RemoteStorage) -> Result<bool, Obstacle> {
         let node_context = &remote.node_context;
@@ -108,6 +151,8 @@ impl Pending {
         let is_leader = state.leader_epoch.is_some();
         let is_committed = state.high_watermark >= sealed_end;
 
+        // A listing can make uploaded records count as pending again, so it is looked at first.
+        let is_listed = !remote.listings.is_due(self.replica.id(), state.log_start);
         let view = ReplicaView::new(self.replica.id(), state, Policy::default(), 0);
         let uploaded_end = view.plan(&remote.metadata, |planner| planner.usage().uploaded_end);
         let fault = remote.faults.of_partition(self.replica.id());
@@ -118,7 +163,11 @@ impl Pending {
                 Some(fault.map_or(Obstacle::NotLeader, |it| Obstacle::Fault(it.message)))
             }
             Err(_) => Some(Obstacle::Loading),
-            Ok(end) if end >= target => return Ok(true),
+            Ok(_) if !is_listed => fault.map(|it| Obstacle::Fault(it.message)),
+            Ok(end) if end >= target => {
+                let lost = lost_objects(remote, &self.replica);
+                return lost.map_or(Ok(true), |message| Err(Obstacle::Fault(message)));
+            }
             Ok(_) if !may_upload => return Err(Obstacle::CopyDisabled),
             Ok(_) if !is_committed => Some(Obstacle::Uncommitted),
             Ok(_) => fault

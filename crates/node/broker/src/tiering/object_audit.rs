@@ -5,11 +5,12 @@
 use super::fault_status::{FaultSlot, PartitionWork};
 use super::record_audit::{RecordAudit, StoredPartition};
 use super::shared_handles::RemoteStorage;
+use super::task_error::TaskError;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_diagnostics::FaultKind;
 use keld_object_store::{ObjectStore, StoreError};
 use keld_replication::{Partition, Role};
-use keld_tiering::{Manifest, ObjectKind, RemotePartition, SegmentState};
+use keld_tiering::{Manifest, ObjectKind, RemotePartition, RemoteSegment, SegmentState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,14 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(600);
 /// The maximum number of manifests that one partition's audit reads. Only a segment whose object
 /// has another size needs one, but so does every segment that Aiven's plugin compressed.
 const MANIFEST_READS_MAX: u32 = 16;
+
+/// A live segment with the first of its objects that is missing or has the wrong size.
+#[derive(Debug)]
+pub(super) struct BrokenSegment {
+    pub(super) segment: RemoteSegment,
+    kind: FaultKind,
+    key: String,
+}
 
 /// Audits the tiered partitions that this broker leads. Never returns.
 pub(super) async fn run(remote: &Arc<RemoteStorage>, partitions: &PartitionTable) {
@@ -41,17 +50,15 @@ pub(super) async fn run(remote: &Arc<RemoteStorage>, partitions: &PartitionTable
                 continue;
             }
 
-            match first_fault(remote, &stored).await {
-                Ok(None) => {
+            match broken_segments(remote, &stored).await {
+                Ok(broken) if broken.is_empty() => {
                     remote.faults.clear(slot);
                     listed.push(stored);
                 }
-                Ok(Some((kind, key))) => {
-                    let location = remote.store.location(&key);
-                    let is_missing = kind == FaultKind::ObjectMissing;
-                    let problem = if is_missing { "is missing" } else { "has the wrong size" };
-                    let message = format!("{}: {location} {problem}", replica.topic_partition());
-                    remote.faults.report(slot, kind, message);
+                Ok(broken) => {
+                    report(remote, replica, broken.first());
+                    // The replica's task uploads again what is still on disk.
+                    remote.listings.request(replica.id());
                     interval = SHORT_INTERVAL;
                 }
                 // The store reports its own faults.
@@ -67,7 +74,7 @@ pub(super) async fn run(remote: &Arc<RemoteStorage>, partitions: &PartitionTable
 }
 
 /// The live segments of `replica`. There are none to audit while the store is the wrong one.
-fn stored_partition(remote: &RemoteStorage, replica: &Partition) -> StoredPartition {
+pub(super) fn stored_partition(remote: &RemoteStorage, replica: &Partition) -> StoredPartition {
     let partition =
         RemotePartition { topic: replica.topic_partition().topic.clone(), id: replica.id() };
     let mut segments = Vec::new();
@@ -81,15 +88,35 @@ fn stored_partition(remote: &RemoteStorage, replica: &Partition) -> StoredPartit
     StoredPartition { partition, segments }
 }
 
-/// The first object of a leader's live segments that is missing or has the wrong size.
-async fn first_fault(
+/// Reports the first broken segment of `replica`, or with `None` that it has none.
+pub(super) fn report(remote: &RemoteStorage, replica: &Partition, first: Option<&BrokenSegment>) {
+    let slot = FaultSlot::Partition(replica.id(), PartitionWork::Audit);
+    let Some(BrokenSegment { segment, kind, key }) = first else {
+        return remote.faults.clear(slot);
+    };
+
+    let problem =
+        if *kind == FaultKind::ObjectMissing { "is missing" } else { "has the wrong size" };
+    let message = format!(
+        "{}: {} {problem} (offsets {} to {})",
+        replica.topic_partition(),
+        remote.store.location(key),
+        segment.start_offset,
+        segment.end_offset
+    );
+    remote.faults.report(slot, *kind, message);
+}
+
+/// Lists the objects of a replica's live segments, and returns the broken ones in offset order.
+pub(super) async fn broken_segments(
     remote: &RemoteStorage,
     stored: &StoredPartition,
-) -> Result<Option<(FaultKind, String)>, StoreError> {
+) -> Result<Vec<BrokenSegment>, TaskError> {
     let StoredPartition { partition, segments } = stored;
     let mut listed = BTreeSet::new();
     let mut sizes = BTreeMap::new();
     let mut manifest_reads = 0;
+    let mut broken = Vec::new();
     for segment in segments {
         for kind in [ObjectKind::Log, ObjectKind::Indexes, ObjectKind::Manifest] {
             let key = segment.key(partition, kind);
@@ -119,15 +146,23 @@ async fn first_fault(
                 Some(_) => continue,
             };
 
-            // Retention may have deleted the segment meanwhile.
-            let state =
-                remote.metadata.with_index(partition.id, |it| Some(it.get_same(segment)?.state));
-            if state == Ok(Some(SegmentState::CopyFinished)) {
-                return Ok(Some((fault, key)));
-            }
+            broken.push(BrokenSegment { segment: segment.clone(), kind: fault, key });
+            break;
         }
     }
-    Ok(None)
+    if broken.is_empty() {
+        return Ok(broken);
+    }
+
+    // A share may have been unmounted, or retention may have deleted the segments meanwhile.
+    remote.store.verify().await?;
+    remote.metadata.catch_up(partition.id).await?;
+    broken.retain(|BrokenSegment { segment, .. }| {
+        let state =
+            remote.metadata.with_index(partition.id, |it| Some(it.get_same(segment)?.state));
+        state == Ok(Some(SegmentState::CopyFinished))
+    });
+    Ok(broken)
 }
 
 /// The size of a segment's `.log` object according to the manifest `key`, if that is readable.

@@ -230,6 +230,10 @@ impl StoreClient {
         format!("{}/{key}", self.root().trim_end_matches('/'))
     }
 
+    pub(super) fn is_directory(&self) -> bool {
+        matches!(self.options.backend, RemoteBackend::Directory(_))
+    }
+
     pub(super) fn root(&self) -> String {
         self.options.location()
     }

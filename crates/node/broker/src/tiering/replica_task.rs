@@ -2,6 +2,7 @@
 //! one upload. The planner decides each step from a fresh view of the log and the remote segments.
 
 mod fetch_back;
+mod listing;
 mod turning_off;
 
 use super::background_work_limits::ConcurrencyLimit;
@@ -141,15 +142,20 @@ impl ReplicaTasks {
         if !round.is_enabled && is_overdue != Some(false) {
             return self.turn_off(round, memory).await;
         }
+        let listed = self.list_objects(&round).await;
+        if matches!(listed, Ok(RoundOutcome::Progress)) {
+            return listed;
+        }
         if let Some(is_overdue) = is_overdue {
             if is_overdue {
                 self.check_coverage(&round, memory).await?;
             }
-            return Ok(RoundOutcome::Idle);
+            return listed;
         }
         // One failing step must not stop the others: deletions free a full store, and uploads a
         // full disk.
-        let mut results = vec![self.trim(&round, memory).await, self.roll(&round, memory).await];
+        let mut results =
+            vec![listed, self.trim(&round, memory).await, self.roll(&round, memory).await];
         results.push(self.check_coverage(&round, memory).await.map(|()| RoundOutcome::Idle));
         if let Some(epoch) = round.view.state.leader_epoch {
             let expired = self.expire(&round, epoch).await;
@@ -225,6 +231,7 @@ impl ReplicaTasks {
         let now = self.remote.node_context.env.clock.monotonic();
         if memory.trim_after.is_none_or(|after| now >= after)
             && !self.remote.store.is_wrong_store()
+            && self.remote.listings.allows_trim(round.partition.id, round.view.state.log_start)
             && let Ok(Some(below)) = self.plan(round, |planner| planner.trim_below())
         {
             self.block(round.replica, move |replica| replica.trim_local(below)).await?;

@@ -1,6 +1,7 @@
 //! The handles that every part of tiered storage shares: the store, the segment metadata and the
 //! current faults.
 
+use super::due_listings::DueListings;
 use super::erasure_requests::ErasureRequests;
 use super::fault_status::{FaultSlot, Faults, PartitionWork, StoreWork};
 use super::metadata::RemoteMetadata;
@@ -43,6 +44,7 @@ pub(crate) struct RemoteStorage {
     pub(crate) erasures: ErasureRequests,
     pub(super) node_context: Arc<NodeContext>,
     pub(super) faults: Arc<Faults>,
+    pub(super) listings: DueListings,
     /// The tiered storage options at startup.
     initial_options: TieringOptions,
     /// For each partition with a remote read fault, the key of the object that could not be read.
@@ -73,6 +75,7 @@ impl RemoteStorage {
         let store = RemoteStore::new(client, context(), Arc::clone(&metadata), Arc::clone(&faults));
         Some(Arc::new(Self {
             store: Arc::new(store),
+            listings: DueListings::new(context(), Arc::clone(&metadata)),
             metadata,
             erasures: ErasureRequests::default(),
             node_context: context(),
@@ -202,6 +205,7 @@ impl RemoteStorage {
     /// broker, which are those for which `is_local` returns `false`.
     pub(super) fn retain_faults(&self, is_local: impl Fn(TopicIdPartition) -> bool) {
         self.unreadable().retain(|id, _| is_local(*id));
+        self.listings.retain(&is_local);
         self.faults.retain(|slot| !matches!(slot, FaultSlot::Partition(id, _) if !is_local(id)));
     }
 

@@ -70,10 +70,14 @@ impl StatusSource {
             remote: None,
             fault: None,
             is_turning_off: !config.tiering.enabled,
+            is_unlisted: false,
         };
         let Some(remote) = &self.remote else {
             return Some(PartitionTiering { fault: Some(self.no_store(replica)), ..status });
         };
+        status.is_unlisted = status.is_leader
+            && config.tiering.enabled
+            && remote.listings.is_due(id, state.log_start);
         // Usage depends on neither the limits nor the time.
         let view = ReplicaView::new(id, state, Policy::default(), 0);
         let usage = view.plan(&remote.metadata, |planner| planner.usage());

@@ -67,9 +67,24 @@ impl RemoteStore {
         self.require_writer(WRITE_VALIDITY).await.map_err(|error| self.store_error(error))
     }
 
-    /// Like [`Self::may_write`], with an error that has a kind of fault.
+    /// Like [`Self::may_write`], but a directory's identity is confirmed now, because records must
+    /// not be written to the mount point of a share.
+    pub(crate) async fn may_write_records(&self) -> Result<(), StoreError> {
+        self.may_upload().await.map_err(|error| self.store_error(error))
+    }
+
+    /// Like [`Self::may_write_records`], with an error that has a kind of fault.
     pub(super) async fn may_upload(&self) -> Result<(), TaskError> {
-        self.require_writer(WRITE_VALIDITY).await
+        self.require_writer(WRITE_VALIDITY).await?;
+        if self.client.is_directory() {
+            self.confirm_identity().await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the store is not the one that this cluster has used.
+    pub(super) async fn verify(&self) -> Result<(), TaskError> {
+        self.check().await.map(drop)
     }
 
     /// This cluster's role, recent enough to delete objects.

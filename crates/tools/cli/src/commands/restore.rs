@@ -138,8 +138,15 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Restore) -> Ou
     }
     if verb.claim_store {
         verb.connect.confirm(terminal, "make the object store this cluster's own")?;
-        restore::take_over(&admin, &mut TerminalMonitor::new(terminal, env)).await?;
+        let lost = restore::claim_store(&admin, &mut TerminalMonitor::new(terminal, env)).await?;
         verb.shown.done(terminal, "this cluster owns the store");
+        terminal.flush();
+        for message in &lost {
+            terminal.error(format!("warning: the store lacks records of {message}"));
+        }
+        if !lost.is_empty() {
+            terminal.error("hint: put the objects back, or give them up with `keld topic trim`");
+        }
         return Ok(());
     }
     if !request.dry_run {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use keld_catalog::{
-    AdoptionStatus, CatalogQuery, CatalogResponse, DirectoryVersions, Id, Plan, PlanRequest,
-    Problem, Source, UploadReport,
+    AdoptionStatus, AuditReport, CatalogQuery, CatalogResponse, DirectoryVersions, Id, Plan,
+    PlanRequest, Problem, Source, UploadReport,
 };
 use keld_client::Admin;
 use keld_types::BrokerId;
@@ -111,6 +111,29 @@ pub async fn take_over(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
         ask_if_known(admin, broker, &CatalogQuery::CheckOwner, monitor).await?;
     }
     Ok(())
+}
+
+/// Like [`take_over`], and then has the brokers store again what the store lacks. Returns a message
+/// for each partition whose lost records are not on a disk either.
+pub async fn claim_store(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<String>, Failure> {
+    take_over(admin, monitor).await?;
+    Ok(audit(admin, monitor).await?.lost)
+}
+
+/// Has every broker check its objects now. A broker of an earlier version reports nothing.
+pub(super) async fn audit(
+    admin: &Admin,
+    monitor: &mut dyn Monitor,
+) -> Result<AuditReport, Failure> {
+    let mut all = AuditReport::default();
+    for broker in brokers(admin).await? {
+        let response = ask_if_known(admin, broker, &CatalogQuery::Audit, monitor).await?;
+        if let Some(CatalogResponse::Audited(report)) = response {
+            all.lost.extend(report.lost);
+            all.replaced.extend(report.replaced);
+        }
+    }
+    Ok(all)
 }
 
 /// Asks the brokers for the status of each partition that is being restored from the object store.

@@ -119,7 +119,8 @@ impl TieringMetrics {
         let Some(store) = &status.store else { return };
         let location = || vec![("store", store.location.clone())];
         let restorable_ms = store.restore_point.as_ref().and_then(|point| point.time_ms);
-        if let Some(time_ms) = restorable_ms.filter(|_| !status.has_lost_objects()) {
+        let is_intact = !status.has_lost_objects() && !status.has_unlisted_objects();
+        if let Some(time_ms) = restorable_ms.filter(|_| is_intact) {
             self.restorable.get_or_create(&location()).set(time_ms / 1000);
         }
 

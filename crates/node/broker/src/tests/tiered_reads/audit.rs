@@ -2,7 +2,7 @@
 
 use super::Tiered;
 use keld_diagnostics::FaultKind;
-use keld_types::PartitionIndex;
+use keld_types::{Offset, PartitionIndex};
 use std::time::Duration;
 
 const SLOW_TASKS: (&str, &str) = ("remote.log.manager.task.interval.ms", "10000");
@@ -76,6 +76,7 @@ fn audits_stay_within_their_budget_and_reach_every_chunk() {
     let is_other = |key: &String| key.contains("/1/") && key.ends_with(".indexes");
     let other_key = || tiered.bucket.objects().into_keys().find(is_other);
     tiered.wait("the upload", || other_key().is_some());
+    other.trim_local(Offset::new(1)).unwrap();
     tiered.bucket.remove(&other_key().unwrap());
 
     let before = tiered.store().downloaded_bytes;

@@ -124,6 +124,11 @@ fn an_empty_directory_is_not_taken_for_the_store() {
     await_finding(&broker, &["is not the store that this cluster has used"]);
     assert_eq!(list_offset(&broker, "orders", 0, LOCAL_START).expect("an offset"), 10);
     fs::create_dir_all(&store).expect("a mount point");
+    let uploads = files(&store, ".log");
+    assert!(uploads.is_empty(), "{uploads:?}");
+    for command in ["restore --check", "restore --flush"] {
+        assert_fails(&broker, command, &["is not the store that this cluster has used"]);
+    }
     fs::rename(&store, root.path().join("below")).expect("moved");
     fs::rename(&share, &store).expect("moved");
     await_remote_only(&broker, "orders", 0, 20);
@@ -138,6 +143,51 @@ fn an_empty_directory_is_not_taken_for_the_store() {
     assert!(output.status.success() && warning.contains("all tiered topics"), "{warning}");
     assert_has(&broker, "orders", 0..20);
     await_no_problem(&broker);
+}
+
+#[test]
+fn lost_objects_are_stored_again_or_reported() {
+    let root = tempfile::tempdir().expect("a directory");
+    let store = root.path().join("store");
+    let mut node = node_on(&store);
+    let broker = node.bootstrap();
+    for (topic, options) in
+        [("cold", COLD), ("warm", TIERED), ("prices", "-c cleanup.policy=compact")]
+    {
+        keld(&broker, &format!("topic create {topic} {options}"));
+        write(&broker, topic, 0..10);
+    }
+    keld(&broker, "restore --flush");
+    await_remote_only(&broker, "cold", 0, 10);
+
+    // The store is lost. Only the records of `cold` are no longer on disk.
+    fs::rename(&store, root.path().join("lost")).expect("moved");
+    fs::create_dir_all(&store).expect("an empty store");
+    keld(&broker, "restore --claim-store");
+    await_finding(&broker, &["a remote segment is missing", "cold-0"]);
+    write(&broker, "cold", 10..15);
+    assert_fails(&broker, "restore --flush", &["cold-0", "is missing"]);
+    assert_fails(&broker, "restore --check", &["would lack records of cold-0"]);
+
+    // A restart does not hide the loss.
+    node.kill();
+    node.start().expect("it starts again");
+    await_finding(&broker, &["a remote segment is missing", "cold-0"]);
+    keld(&broker, "topic trim cold --to 10 --execute");
+    eventually("the store is flushed", || try_keld(&broker, "restore --flush"));
+    await_no_problem(&broker);
+
+    // The check finds a damaged copy, which its leader then replaces.
+    for path in files(&store.join("keld/catalog/copies"), ".log") {
+        let mut bytes = fs::read(&path).expect("read");
+        *bytes.last_mut().expect("a record") ^= 1;
+        fs::write(path, bytes).expect("written");
+    }
+    assert_fails(&broker, "restore --check", &["copy was broken", "damaged"]);
+    for topic in ["warm", "prices"] {
+        keld(&broker, &format!("restore {topic} --as {topic}-again"));
+        assert_has(&broker, &format!("{topic}-again"), 0..10);
+    }
 }
 
 #[test]

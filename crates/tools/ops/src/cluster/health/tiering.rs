@@ -139,6 +139,14 @@ fn restore_point(statuses: &[(BrokerId, TieringStatus)], has_all_brokers: bool) 
     if !has_all_brokers {
         return note(unknown("a broker did not report its faults"), check);
     }
+    let mut faults = statuses.iter().filter_map(|(_, it)| it.store.as_ref()?.fault.as_ref());
+    if faults.any(|fault| fault.kind == FaultKind::ForeignPrefix) {
+        let cause = "another cluster owns the store's prefix, so this one writes no catalog";
+        return note(unknown(cause), FaultKind::ForeignPrefix.advice());
+    }
+    if statuses.iter().any(|(_, status)| status.has_unlisted_objects()) {
+        return note(unknown("a leader has not listed its objects in the store yet"), check);
+    }
     let Some(point) = point else {
         let cause = "the catalog is turned off, or has not been updated since its broker started";
         return note(unknown(cause), "check keld.remote.catalog.interval.ms on the first broker");

@@ -154,6 +154,7 @@ fn catalog_task(query: &CatalogQuery) -> Option<String> {
     let task = match query {
         CatalogQuery::Flush => "catalog update",
         CatalogQuery::Upload => "upload of tiered partitions",
+        CatalogQuery::Audit => "audit of the object store",
         CatalogQuery::TakeOver => "takeover of the object store",
         CatalogQuery::Adoptions { retry: true } => "retry of failed restores",
         CatalogQuery::Adoptions { retry: false }
