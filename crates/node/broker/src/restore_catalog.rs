@@ -12,6 +12,7 @@ mod catalog_selection;
 mod cluster_description;
 mod compacted_log_copier;
 mod copy_audit;
+mod earlier_topics;
 mod leader_recovery;
 mod object_io;
 mod offset_reports;

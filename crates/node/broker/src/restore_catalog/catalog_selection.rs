@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// How many versions of a catalog's metadata are searched for a deleted topic.
-const VERSIONS_SEARCHED_MAX: usize = 1_000;
+pub(super) const VERSIONS_SEARCHED_MAX: usize = 1_000;
 
 /// The restore catalog, and the version of it, that was chosen for a restore.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub(super) struct Selection {
     /// The number of restore catalogs from other clusters in the object store, not counting the
     /// selected catalog.
     pub(super) alternatives: usize,
+    /// Whether later topics with the selected names were passed over, because they are empty.
+    pub(super) has_empty_successor: bool,
     /// The number of offsets in each selected topic that has some and keeps them in the store.
     /// `None` if the mark cannot be read.
     records: Option<BTreeMap<Id, i64>>,
@@ -119,7 +121,8 @@ async fn choose(
         let records = it.records.as_ref().map(|records| records.values().sum::<i64>().to_string());
         let records = records.unwrap_or_else(|| "an unknown number of".to_owned());
         let current = if it.source.is_current { ", this cluster's" } else { "" };
-        format!("{} ({records} records{current})", it.source.id)
+        let owns = if owner == Some(it.source.id) { " of the store's owner" } else { "" };
+        format!("{} ({records} records{current}){owns}", it.source.id)
     });
     Err(Problem::new(
         format!(
@@ -256,7 +259,7 @@ impl CatalogVersions {
                 true => VERSIONS_SEARCHED_MAX,
                 false => 1,
             };
-        let mut newest_empty = None;
+        let mut newest_empty: Option<Selection> = None;
         let mut counted = Vec::new();
         for version in (0..self.metadata.partition_point(|it| *it <= at_ms)).rev().take(searched) {
             let mut metadata = self.read(parts, version).await?;
@@ -275,7 +278,14 @@ impl CatalogVersions {
             let mark =
                 read_version::<Mark>(parts.store(), &object_keys::marks(self.id), mark_ms).await?;
             let records = mark.ok().map(|it| count_records(&metadata.topics, &it, request));
-            let selection = Selection { source, metadata, mark_times, alternatives: 0, records };
+            let selection = Selection {
+                source,
+                metadata,
+                mark_times,
+                alternatives: 0,
+                has_empty_successor: newest_empty.is_some(),
+                records,
+            };
             if !selection.is_empty() {
                 return Ok(Some(selection));
             }

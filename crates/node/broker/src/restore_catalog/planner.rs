@@ -4,6 +4,7 @@ use super::background_queries::Progress;
 use super::broker_handles::{CatalogParts, overrides};
 use super::catalog_selection::{self, Selection, unreadable};
 use super::cluster_description::{self, MIN_ISR, SCHEMAS_TOPIC};
+use super::earlier_topics;
 use super::object_io::{read_marker, read_version};
 use super::restorable_offsets::{Survey, SurveyRequest};
 use futures_util::stream::{self, StreamExt};
@@ -29,6 +30,8 @@ const CONCURRENT_PARTITIONS: usize = 8;
 const VALUE_BYTES_MAX: usize = 32_767;
 /// The maximum number of names listed in one warning of a restore plan.
 const NAMES_SHOWN_MAX: usize = 10;
+/// How far the clock of the user's machine may be ahead of the broker's, in milliseconds.
+const CLOCK_SKEW_MS: i64 = 60_000;
 
 /// A topic whose restore is being planned.
 struct Draft<'a> {
@@ -99,6 +102,9 @@ pub(super) async fn plan(
     let topics = drafts.iter().map(|draft| planner.topic_plan(draft, &mark, &cut, &defaults));
     let topics = topics.collect::<Result<Vec<_>, _>>()?;
     planner.warn(&drafts, &topics);
+    if request.at_ms.is_none() && !request.is_check {
+        planner.warnings.extend(earlier_topics::warnings(store, selection).await?);
+    }
     if is_cluster && !metadata.omitted.is_empty() {
         planner.warnings.push(format!("the store does not have: {}", metadata.omitted.join(", ")));
     }
@@ -296,7 +302,8 @@ impl<'a> Planner<'a> {
                 start: survey.start(end),
                 end,
                 left_out: survey.offsets.end - end.max(survey.offsets.start),
-                not_stored: (had - survey.offsets.end.max(marked.start)).max(0),
+                not_stored: (had - survey.offsets.end.max(marked.start)).max(0)
+                    + (survey.vanished.end - survey.vanished.start),
                 bytes: survey.bytes(end),
             }
         };
@@ -377,11 +384,20 @@ impl<'a> Planner<'a> {
 
     fn warn(&mut self, drafts: &[Draft<'_>], topics: &[TopicPlan]) {
         type Concerns = fn(Storage, &Survey, &PartitionPlan) -> bool;
-        let warnings: [(&str, Concerns); 4] = [
+        let warnings: [(&str, Concerns); 6] = [
             ("restored empty, because they were neither tiered nor copied", |storage, _, plan| {
                 storage == Storage::Local && plan.not_stored > 0
             }),
             ("the oldest records are no longer in the store", |_, survey, _| survey.has_expired),
+            (
+                "offsets that the last update of the catalog had are gone, and count as not stored; \
+                 check for a lifecycle rule",
+                |_, survey, _| !survey.vanished.is_empty(),
+            ),
+            (
+                "restored empty, but --at can bring back records that retention or a trim has removed",
+                |_, survey, plan| survey.has_removed && plan.start == plan.end,
+            ),
             (
                 "records are left out, because other parts of their transactions are not in the store \
                  (--partial-transactions includes them)",
@@ -411,6 +427,16 @@ impl<'a> Planner<'a> {
                  any other, or records will be decoded with the wrong schema"
                     .to_owned(),
             );
+        }
+        if self.selection.has_empty_successor {
+            let names = self.request.topics.join(", ");
+            self.warnings.push(format!(
+                "the records are those of a deleted topic, because it was created again empty: {names}"
+            ));
+        }
+        if self.request.at_ms.is_some_and(|at_ms| at_ms > self.parts.now_ms() + CLOCK_SKEW_MS) {
+            let text = "the time of --at is in the future, so the catalog's last update is used";
+            self.warnings.push(text.to_owned());
         }
         if self.selection.alternatives > 0 && self.request.source.is_none() {
             self.warnings

@@ -43,6 +43,10 @@ pub(super) struct Survey {
     /// Whether the partition's oldest records are missing from the object store with no sign of
     /// damage, as after retention deleted them.
     pub(super) has_expired: bool,
+    /// Those of the oldest offsets that the partition still had at the newest mark.
+    pub(super) vanished: Range<i64>,
+    /// Whether the store still has records below the partition's log start.
+    pub(super) has_removed: bool,
     /// Whether the partition may contain transactional records that were written after the offset
     /// snapshot to which it is being restored.
     pub(super) transactional: bool,
@@ -108,10 +112,13 @@ impl SurveyRequest<'_> {
             let is_oldest = gap.start == self.marked.start && gap.end < end;
             if gap.end <= self.newest.start || (is_oldest && listing.cause(&gap).is_none()) {
                 survey.has_expired = true;
+                survey.vanished = gap.start.max(self.newest.start).min(gap.end)..gap.end;
             } else {
                 survey.losses.push(listing.explain(&gap));
             }
         }
+        survey.has_removed =
+            listing.chain.first().is_some_and(|it| it.offsets.end <= self.marked.start);
         if let Some(last) = listing.chain.last() {
             survey.leader_epoch = last.item.segment.last_epoch().get();
             if end > self.marked.end && !self.marked.transactional {

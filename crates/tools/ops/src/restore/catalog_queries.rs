@@ -43,6 +43,15 @@ pub(crate) async fn versions(
     }
 }
 
+/// Fails unless the cluster of `broker` owns the store's prefix.
+pub(crate) async fn check_owner(
+    admin: &Admin,
+    broker: BrokerId,
+    monitor: &mut dyn Monitor,
+) -> Outcome {
+    ask_if_known(admin, broker, &CatalogQuery::CheckOwner, monitor).await.map(drop)
+}
+
 /// Uploads all records of the tiered topics, then writes the catalog. Returns the names of the
 /// topics that have records, but neither upload nor copy them.
 pub async fn flush(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<String>, Failure> {
@@ -108,7 +117,7 @@ pub async fn take_over(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
     ask_any(admin, &CatalogQuery::TakeOver, monitor).await?;
     for broker in brokers(admin).await?.into_iter().skip(1) {
         // A broker of release 3 does not know the query, and reads the marker again by itself.
-        ask_if_known(admin, broker, &CatalogQuery::CheckOwner, monitor).await?;
+        check_owner(admin, broker, monitor).await?;
     }
     Ok(())
 }

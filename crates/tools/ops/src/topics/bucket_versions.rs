@@ -1,7 +1,8 @@
-//! Reports the object versions that a bucket keeps after a purge.
+//! Reports the objects and versions that a store keeps after a purge.
 
 use keld_catalog::{DirectoryVersions, Id};
 use keld_client::Admin;
+use keld_diagnostics::FaultKind;
 use keld_types::{BrokerId, TopicName};
 
 use super::deleted;
@@ -13,7 +14,8 @@ use crate::text_formatting::{grouped_plural, human_bytes};
 /// A query is a config name of at most 32,767 bytes, and a topic takes up to 280 of them.
 const TOPICS_PER_QUERY: usize = 100;
 
-/// Describes what a purge of `names` leaves in the brokers' bucket. `None` if they use no bucket.
+/// Describes what a purge of `names` leaves in the brokers' store. `None` if they have none, or
+/// own a directory.
 ///
 /// Call it before the purge, because the brokers then forget where the topics' objects are.
 pub async fn describe(
@@ -24,8 +26,27 @@ pub async fn describe(
     let metadata = admin.client().refresh_topics(std::iter::empty(), false).await.ok()?;
     let brokers: Vec<BrokerId> = metadata.brokers.keys().copied().collect();
     let statuses = crate::tiering_status::query(admin, &brokers).await;
-    let mut stores = statuses.into_values().filter_map(|status| status.ok()??.store);
-    let location = stores.find(|store| store.location.contains("://"))?.location;
+    let mut statuses = statuses.into_iter().filter_map(|(id, status)| Some((id, status.ok()??)));
+    let (broker, status) = statuses.find(|(_, status)| status.store.is_some())?;
+    let store = status.store?;
+    let location = store.location;
+
+    // The query would claim a store that is not in use, and wait for one that is down.
+    let is_used = store.restore_point.is_some() || !status.partitions.is_empty();
+    let obstacle = match store.fault {
+        Some(fault) => matches!(fault.kind, FaultKind::ForeignPrefix | FaultKind::WrongStore)
+            .then_some(fault.message),
+        None if is_used => {
+            let failure = restore::check_owner(admin, broker, monitor).await.err();
+            failure.map(|failure| failure.message().to_owned())
+        }
+        None => None,
+    };
+    let warning = obstacle
+        .map(|cause| format!("warning: the topic's records may stay in the object store: {cause}"));
+    if !location.contains("://") {
+        return warning;
+    }
 
     let mut text = format!(
         "note: the brokers delete the topic's objects in {location}, if it has any, in the \
@@ -51,6 +72,7 @@ pub async fn describe(
             failure.message()
         )),
     }
+    text.extend(warning.map(|warning| format!("\n{warning}")));
     Some(text)
 }
 

@@ -48,6 +48,16 @@ fn assert_has(bootstrap: &str, topic: &str, numbers: Range<i64>) {
     assert_eq!(keld(bootstrap, &format!("consume {topic} -o beginning -e")), lines(numbers));
 }
 
+/// Runs a command that must succeed, and returns its standard error.
+#[track_caller]
+fn warnings_of(bootstrap: &str, line: &str) -> String {
+    let mut command = Command::new(setup::keld_binary().expect("the binary"));
+    let output = command.args(line.split(' ')).args(["-b", bootstrap]).output().expect("it runs");
+    let warnings = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{line}: {warnings}");
+    warnings
+}
+
 fn segments(store: &Path, topic: &str) -> usize {
     let manifests = files(store, ".rsm-manifest");
     manifests.iter().filter(|path| path.to_string_lossy().contains(&format!("/{topic}-"))).count()
@@ -95,7 +105,8 @@ fn only_the_owner_deletes_what_a_restore_adopted() {
     write(&other, "orders", 20..25);
     keld(&other, "restore --flush");
     assert_eq!(segments(store.path(), "orders"), 2);
-    keld(&other, "topic delete orders --purge");
+    let warning = warnings_of(&other, "topic delete orders --purge");
+    assert!(warning.contains("may stay in the object store"), "{warning}");
     eventually("the drill's segment is deleted", || {
         ensure!(segments(store.path(), "orders") < 2, "not yet");
         Ok(())
@@ -136,11 +147,8 @@ fn an_empty_directory_is_not_taken_for_the_store() {
     assert_has(&broker, "orders", 0..20);
 
     // The segment metadata is rebuilt from the manifests.
-    let mut delete = Command::new(setup::keld_binary().expect("the binary"));
-    delete.args(["topic", "delete", "__remote_log_metadata", "--force", "-b", &broker]);
-    let output = delete.output().expect("it runs");
-    let warning = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && warning.contains("all tiered topics"), "{warning}");
+    let warning = warnings_of(&broker, "topic delete __remote_log_metadata --force");
+    assert!(warning.contains("all tiered topics"), "{warning}");
     assert_has(&broker, "orders", 0..20);
     await_no_problem(&broker);
 }
@@ -219,8 +227,18 @@ fn a_restore_asks_which_history_is_meant_and_undoes_a_trim() {
     keld(&broker, "topic delete dropped");
     keld(&broker, "topic delete purged --purge");
     await_swept(store.path(), "purged");
-    keld(&broker, &format!("restore dropped --at {before_ms}"));
-    assert_has(&broker, "dropped", 0..5);
+    keld(&broker, &format!("restore dropped --at {before_ms} --as back"));
+    assert_has(&broker, "back", 0..5);
+
+    // A restore names the other topics that had the name.
+    keld(&broker, &format!("topic create dropped {COLD}"));
+    flush(&broker);
+    let warnings = warnings_of(&broker, "restore dropped --as copy --dry-run");
+    assert!(warnings.contains("it was created again empty"), "{warnings}");
+    write(&broker, "dropped", 0..2);
+    keld(&broker, "restore --flush");
+    let warnings = warnings_of(&broker, "restore dropped --as copy --dry-run");
+    assert!(warnings.contains("an earlier topic dropped with 5 records"), "{warnings}");
     keld(&broker, "restore --flush");
     lost.kill();
 
