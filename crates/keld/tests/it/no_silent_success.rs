@@ -47,7 +47,12 @@ fn positions_are_explained_and_never_clamped_silently() {
     assert_has(&warnings(&dev, "topic trim orders --to 4", ""), "offset 4 is outside");
     assert_has(&warnings(&dev, "topic trim orders --to 2999-01-01", ""), "is in the future");
     assert_has(&warnings(&dev, "topic trim orders --to s@-1 --execute", ""), "is 1970-01-01");
-    ok(&dev, "topic trim orders --to yesterday --execute", "");
+    for to in ["20261229", "2999-01-01"] {
+        let refusal = refused(&dev, &format!("topic trim orders --to {to} --execute --strict"));
+        assert_has(&refusal, "nothing was changed, because --strict");
+    }
+    assert_has(&warnings(&dev, "topic trim orders --to 1", ""), "1 of orders-0 has the time 2");
+    ok(&dev, "topic trim orders --to yesterday --execute --strict", "");
     ok(&dev, "topic create compacted -c cleanup.policy=compact", "");
     assert_has(&warnings(&dev, "topic trim compacted --to latest", ""), "cannot be trimmed");
     assert_has(&refused(&dev, "topic trim compacted --to latest --execute"), "cleanup.policy");
@@ -61,6 +66,8 @@ fn positions_are_explained_and_never_clamped_silently() {
     ok(&dev, "group reset billing orders --to 2 --execute", "");
     assert_has(&warnings(&dev, "group reset billing --to 9", ""), "offset 9 is outside");
     assert_has(&warnings(&dev, "group reset biling orders --to 2", ""), "did you mean billing?");
+    assert_has(&refused(&dev, "group reset biling orders --to 2 --execute --strict"), "--strict");
+    assert!(!ok(&dev, "group list", "").contains("biling"));
     assert_has(&refused(&dev, "group reset billing --to 1777716000000"), "s@MILLISECONDS");
 }
 

@@ -20,6 +20,7 @@ mod rpk_hints;
 mod schema;
 mod secure;
 mod sql;
+mod strict;
 mod topic;
 mod transaction;
 mod user;

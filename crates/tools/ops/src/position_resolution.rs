@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
-use keld_client::{Admin, OffsetSpec};
-use keld_types::{IsolationLevel, TopicPartition};
+use keld_client::{Admin, OffsetSpec, SharedLog};
+use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use crate::command_error::Failure;
 use crate::kafka_error_messages::kafka_message;
@@ -17,6 +18,11 @@ const EPOCH_SECONDS: Range<i64> = 1_000_000_000..4_000_000_000;
 
 /// How far ahead a time may be and still count as now, because clocks differ.
 const CLOCK_SKEW_MAX_MS: i64 = 60_000;
+
+/// The most partitions whose record times a preview shows, and the bytes and time to read each.
+const TIMED_PARTITIONS_MAX: usize = 8;
+const TIMED_BYTES_MAX: i32 = 1 << 10;
+const TIMED_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -86,6 +92,27 @@ pub(crate) async fn resolve(
         }
     }
     Ok(ResolvedPosition { offsets, starts, notes })
+}
+
+/// A note with the time of the first record at each of the first few `offsets`. A partition that
+/// has no such record, or that the user may not read, gets none.
+pub(crate) async fn record_times(admin: &Admin, offsets: &Offsets) -> Vec<String> {
+    let clock = &admin.client().env().clock;
+    let now = time_spec::now(clock.wall_ms());
+    let mut notes = Vec::new();
+    let first: Vec<(&TopicPartition, &i64)> = offsets.iter().take(TIMED_PARTITIONS_MAX).collect();
+    for (partition, offset) in first {
+        let log = SharedLog::sharing(admin.client(), partition.clone(), TIMED_BYTES_MAX);
+        let read = tokio::select! {
+            read = log.read(Offset::new(*offset), Duration::ZERO) => read,
+            () = clock.sleep_until(clock.monotonic() + TIMED_READ_TIMEOUT) => break,
+        };
+        if let Some(record) = read.ok().and_then(|read| read.records.into_iter().next()) {
+            let time = time_spec::shown(record.timestamp, &now);
+            notes.push(format!("offset {} of {partition} has the time {time}", record.offset));
+        }
+    }
+    notes
 }
 
 /// Whether `number` looks like an epoch time in seconds, milliseconds, microseconds or nanoseconds.

@@ -45,7 +45,7 @@ impl Connect {
             return Ok(());
         }
         Err(Failure::failed(format!("{what}: not confirmed, so nothing was changed"))
-            .with_hint("answer y, or add --force"))
+            .with_hint("answer y to continue"))
     }
 
     /// The name of the profile that marks this cluster as production, if there is one.

@@ -7,6 +7,7 @@ use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel};
 use serde_json::{Value, json};
 
+use super::strict::{self, StrictArgs};
 use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
 use keld_ops::cluster::{PARTIAL_LAG_WARNING, marked_partial, may_miss_topics};
@@ -147,6 +148,8 @@ pub(super) struct Reset {
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
+    strict: StrictArgs,
+    #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
     shown: OutputArgs,
@@ -276,17 +279,19 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
 }
 
 async fn reset(terminal: &mut Terminal, env: &Env, args: Reset) -> Outcome {
-    let Reset { group, topics, partition, to, execute, connect, shown } = args;
+    let Reset { group, topics, partition, to, execute, strict: checks, connect, shown } = args;
     let admin = connect.admin(env)?;
     let action = format!("reset the offsets of group {group} to {to}");
     let (group, topics) = (GroupId::new(group), topics.any()?);
     let request = ResetRequest { group, topics, partitions: partition, to };
     let plan = groups::plan_reset(&admin, &request).await?;
-    plan.notes.iter().for_each(|note| terminal.error(note));
+    checks.report(terminal, &plan.notes)?;
     warn_if_partial(terminal, request.topics.is_empty() && may_miss_topics(&admin).await?);
     if execute {
-        connect.confirm(terminal, &action)?;
+        strict::confirm(terminal, &connect, &plan.notes, &action)?;
         plan.apply(&admin).await?;
+    } else if request.to.parse::<i64>().is_ok() {
+        plan.record_times(&admin).await.iter().for_each(|note| terminal.error(note));
     }
     print_list(terminal, shown.form(), &["topic", "partition", "from", "to"], &plan.changes());
     if !execute {

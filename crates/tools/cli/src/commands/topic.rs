@@ -24,6 +24,7 @@ use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
 
 use super::cluster::reassign;
+use super::strict::{self, StrictArgs};
 use super::{Connect, OutputArgs};
 
 pub(super) const EXAMPLES: &str = "\
@@ -226,6 +227,8 @@ pub(super) struct Trim {
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
+    strict: StrictArgs,
+    #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
     shown: OutputArgs,
@@ -403,11 +406,14 @@ async fn trim(terminal: &mut Terminal, env: &Env, verb: Trim) -> Outcome {
     let request =
         TrimRequest { topic: topic_name(&verb.topic)?, partitions: verb.partition, to: verb.to };
     let plan = TrimPlan::new(&admin, &request).await?;
-    plan.notes.iter().for_each(|note| terminal.error(note));
+    verb.strict.report(terminal, &plan.notes)?;
     if verb.execute {
         let TrimRequest { topic, to, .. } = &request;
-        verb.connect.confirm(terminal, &format!("delete records of {topic} up to {to}"))?;
+        let action = format!("delete records of {topic} up to {to}");
+        strict::confirm(terminal, &verb.connect, &plan.notes, &action)?;
         plan.execute(&admin).await?;
+    } else if request.to.parse::<i64>().is_ok() {
+        plan.record_times(&admin).await.iter().for_each(|note| terminal.error(note));
     }
     let columns = ["topic", "partition", "first", "first_then", "deleted"];
     print_list(terminal, verb.shown.form(), &columns, plan.partitions());

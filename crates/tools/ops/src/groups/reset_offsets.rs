@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::group_types::{Offsets, committed, described, set_offsets};
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
-use crate::position_resolution::{ResolvedPosition, resolve};
+use crate::position_resolution::{ResolvedPosition, record_times, resolve};
 use crate::text_formatting::shell_quote;
 
 /// The note shown to the user when an offset reset was only previewed and not executed.
@@ -57,6 +57,11 @@ impl ResetPlan {
             to: *offset,
         });
         changes.collect()
+    }
+
+    /// Returns notes with the times of the records that the group would read next.
+    pub async fn record_times(&self, admin: &Admin) -> Vec<String> {
+        record_times(admin, &self.new).await
     }
 
     /// Commits the new offsets.

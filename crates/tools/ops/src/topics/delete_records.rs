@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
-use crate::position_resolution::{ResolvedPosition, resolve};
+use crate::position_resolution::{ResolvedPosition, record_times, resolve};
 use crate::start_positions;
 use crate::text_formatting::plural;
 
@@ -95,6 +95,13 @@ impl TrimPlan {
     /// Returns how the planned deletion of records affects each partition.
     pub fn partitions(&self) -> &[PartitionTrim] {
         &self.partitions
+    }
+
+    /// Returns notes with the times of the first records that stay.
+    pub async fn record_times(&self, admin: &Admin) -> Vec<String> {
+        let offsets: BTreeMap<TopicPartition, i64> =
+            self.offsets.iter().map(|(partition, to)| (partition.clone(), to.get())).collect();
+        record_times(admin, &offsets).await
     }
 
     /// Deletes each partition's records below its planned new log start offset.

@@ -1,0 +1,44 @@
+//! `--strict`, and the question on a terminal: both let a warning stop a command before its change.
+
+use clap::Args;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
+
+use super::Connect;
+
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct StrictArgs {
+    /// Change nothing if the input causes a warning.
+    #[arg(long)]
+    pub(super) strict: bool,
+}
+
+impl StrictArgs {
+    /// Prints `notes`. With `--strict`, fails if one of them is a warning.
+    pub(super) fn report(self, terminal: &mut Terminal, notes: &[String]) -> Outcome {
+        notes.iter().for_each(|note| terminal.error(note));
+        if self.strict && has_warning(notes) {
+            return Err(Failure::failed("nothing was changed, because --strict allows no warning")
+                .with_hint("correct the command, or run it without --strict"));
+        }
+        Ok(())
+    }
+}
+
+/// Like [`Connect::confirm`], but after a warning in `notes` it asks on any terminal.
+pub(super) fn confirm(
+    terminal: &mut Terminal,
+    connect: &Connect,
+    notes: &[String],
+    what: &str,
+) -> Outcome {
+    if has_warning(notes) {
+        connect.confirm_on_any_cluster(terminal, what)
+    } else {
+        connect.confirm(terminal, what)
+    }
+}
+
+pub(super) fn has_warning(notes: &[String]) -> bool {
+    notes.iter().any(|note| note.starts_with("warning:"))
+}
