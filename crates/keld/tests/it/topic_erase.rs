@@ -63,6 +63,15 @@ fn keys_leave_every_file_and_the_audit_log_has_only_their_offsets() {
     ok(&dev, "produce orders -K :", "carl:5\n");
     assert_eq!(records(&dev, "orders"), "1/bob/1\n3/bob/3\n5/carl/5\n");
 
+    let partly = "orders --key bob --key Carl";
+    assert_eq!(erase(&dev, partly)["unmatched_keys"], 1);
+    let refusal = refused(&dev, &format!("topic erase {partly} --execute --strict"));
+    assert_has(&refusal, "1 of 2 keys match no record (number 2)");
+    ok(&dev, "produce users", "{\"email\":\"x\"}\n");
+    let refusal = refused(&dev, "topic erase users --where .emial!=x --execute --strict");
+    assert_has(&refusal, "no record has the field .emial");
+    assert_eq!(erase(&dev, "users --where .email=x --strict")["records"], 1);
+
     // The lists are no settings, so a copy with other offsets does not get them.
     ok(&dev, "topic copy orders copied", "");
     assert!(!ok(&dev, "config get topic:copied", "").contains("erasure"));

@@ -6,7 +6,7 @@ mod scan;
 use std::sync::atomic::AtomicU32;
 
 use keld_client::ConsumerRecord;
-use keld_filter::RegexOptions;
+use keld_filter::{JsonPath, RegexOptions};
 use keld_record::Record;
 use keld_wire::{FetchFilter, Str};
 
@@ -53,6 +53,15 @@ impl Search {
     /// Whether any condition of this record filter refers to a JSON field of the record key.
     pub fn reads_key_fields(&self) -> bool {
         self.tests.reads_key_fields()
+    }
+
+    /// The value fields that the conditions name without quotes or wildcards, each with its text.
+    pub(crate) fn plain_value_fields(&self) -> Vec<(String, JsonPath)> {
+        let is_separator = |letter: char| letter.is_whitespace() || "=!<>~(),".contains(letter);
+        let conditions = self.sought.iter().flat_map(|sought| &sought.conditions);
+        let words = conditions.flat_map(|condition| condition.as_str().split(is_separator));
+        let fields = words.filter(|word| word.starts_with('.'));
+        fields.filter_map(|word| Some((word.to_owned(), JsonPath::parse(word).ok()?))).collect()
     }
 
     /// Whether `record` matches all patterns and conditions of this filter.

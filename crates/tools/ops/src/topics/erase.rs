@@ -60,6 +60,10 @@ pub struct EraseReport {
     pub complete: bool,
     /// The number of matching records.
     pub records: u64,
+    /// The number of selected keys that no record has.
+    pub unmatched_keys: usize,
+    /// The fields of the condition that no record has.
+    pub unknown_fields: Vec<String>,
     /// The partitions that have matching records.
     pub partitions: Vec<PartitionErasure>,
     /// The brokers that have confirmed.
@@ -89,6 +93,7 @@ pub struct ErasePlan {
     brokers: Brokers,
     list: ErasureList,
     tombstones: Vec<ProducerRecord>,
+    unseen_keys: BTreeSet<Bytes>,
     report: EraseReport,
 }
 
@@ -119,7 +124,7 @@ impl ErasePlan {
             is_compacted,
             reads_followers: brokers.replicas_differ,
         };
-        let mut matches = Matches::default();
+        let mut matches = Matches::new(selection);
         scanner.scan(selection, &mut matches, monitor).await?;
         if is_compacted && matches!(selection, Selection::Condition(_)) && matches.has_keys() {
             // Otherwise an older value of such a key would become its current one.
@@ -135,7 +140,16 @@ impl ErasePlan {
         report.not_covered.extend(matches.unstructured_note());
         report.not_covered.extend(other_copies::list(admin, topic, &brokers).await);
         report.notes = other_copies::effects(admin, topic, is_compacted).await;
-        Ok(Self { topic: topic.clone(), brokers, list: matches.list, tombstones, report })
+        report.unmatched_keys = matches.unseen_keys.len();
+        report.unknown_fields = matches.unseen_fields.iter().map(|it| it.0.clone()).collect();
+
+        let Matches { list, unseen_keys, .. } = matches;
+        Ok(Self { topic: topic.clone(), brokers, list, tombstones, unseen_keys, report })
+    }
+
+    /// Whether `key` is selected and no record has it.
+    pub fn is_unmatched(&self, key: &Bytes) -> bool {
+        self.unseen_keys.contains(key)
     }
 
     /// The preview.
@@ -151,7 +165,7 @@ impl ErasePlan {
         options: EraseOptions,
         monitor: &mut dyn Monitor,
     ) -> Result<EraseReport, Failure> {
-        let Self { topic, brokers, list, tombstones, mut report } = self;
+        let Self { topic, brokers, list, tombstones, mut report, .. } = self;
         let env = admin.client().env();
         let prefix = format!("{:013}-{:08x}", env.clock.wall_ms(), env.random.below(1 << 32));
         let values = list.values().into_iter().enumerate();
@@ -203,6 +217,8 @@ impl EraseReport {
             executed: false,
             complete: false,
             records: partitions.iter().map(|partition| partition.records).sum(),
+            unmatched_keys: 0,
+            unknown_fields: Vec::new(),
             partitions,
             confirmed_brokers: Vec::new(),
             outstanding: Vec::new(),

@@ -1,6 +1,5 @@
 //! `keld topic erase`.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +16,11 @@ use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
 
+use crate::commands::strict::{self, StrictArgs};
 use crate::commands::{Connect, OutputArgs};
+
+/// The most keys without a match that a warning points to.
+const LISTED_KEYS_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("selection").required(true).multiple(true)))]
@@ -52,6 +55,8 @@ pub(in crate::commands) struct Erase {
     #[arg(long, value_name = "DURATION", default_value = "2m")]
     timeout: String,
     #[command(flatten)]
+    strict: StrictArgs,
+    #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
     shown: OutputArgs,
@@ -59,7 +64,12 @@ pub(in crate::commands) struct Erase {
 
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, arguments: Erase) -> Outcome {
     let topic = topic_name(&arguments.topic)?;
-    let selection = selection(&arguments)?;
+    let search = Search::new(&[], false, &arguments.conditions)?;
+    let keys = if search.is_some() { Vec::new() } else { given_keys(&arguments)? };
+    let selection = match search {
+        Some(search) => Selection::Condition(search),
+        None => Selection::Keys(keys.iter().cloned().collect()),
+    };
     let timeout = duration_ms(&arguments.timeout).and_then(|ms| u64::try_from(ms).ok());
     let timeout = timeout.map(Duration::from_millis).ok_or_else(|| {
         Failure::usage(format!("--timeout {}: expected a duration such as 30s", arguments.timeout))
@@ -71,9 +81,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, arguments: Erase) ->
         ErasePlan::new(&admin, &topic, &selection, monitor).await?
     };
     let mut report = plan.report().clone();
+    let warnings = selection_warnings(&plan, &keys);
+    arguments.strict.report(terminal, &warnings)?;
     if arguments.execute {
-        let records = grouped_plural(report.records, "record");
-        arguments.connect.confirm(terminal, &format!("erase {records} of {topic}"))?;
+        let action = format!("erase {} of {topic}", grouped_plural(report.records, "record"));
+        strict::confirm(terminal, &arguments.connect, &warnings, &action)?;
         let options = EraseOptions { purges_deleted: arguments.purge_deleted, timeout };
         let monitor = &mut TerminalMonitor::new(terminal, env);
         report = plan.execute(&admin, options, monitor).await?;
@@ -83,26 +95,47 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, arguments: Erase) ->
         OutputFormat::Json => terminal.report(&report),
         OutputFormat::Table => print_table(terminal, &report),
     }
-    if report.records == 0 {
-        terminal.error(
-            "warning: no record matches. Either they are erased already, or the selection is \
-             wrong: keys are compared byte for byte, and `keld consume` shows them",
-        );
-    }
     if !report.executed {
         terminal.error("nothing was erased; add --execute to erase these records");
     }
     report.outcome()
 }
 
-fn selection(arguments: &Erase) -> Result<Selection, Failure> {
-    if let Some(search) = Search::new(&[], false, &arguments.conditions)? {
-        return Ok(Selection::Condition(search));
+/// Warns about the parts of the selection that match nothing. It names keys only by their number,
+/// because the output may be logged.
+fn selection_warnings(plan: &ErasePlan, keys: &[Bytes]) -> Vec<String> {
+    let report = plan.report();
+    let mut warnings = Vec::new();
+    if report.records == 0 {
+        warnings.push(
+            "warning: no record matches. Either they are erased already, or the selection is \
+             wrong: keys are compared byte for byte, and `keld consume` shows them"
+                .to_owned(),
+        );
+    } else if report.unmatched_keys > 0 {
+        let unmatched = (1_usize..).zip(keys).filter(|(_, key)| plan.is_unmatched(key));
+        let numbers: Vec<String> = unmatched.map(|(number, _)| number.to_string()).collect();
+        let listed = numbers[..numbers.len().min(LISTED_KEYS_MAX)].join(", ");
+        let more = if numbers.len() > LISTED_KEYS_MAX { " and more" } else { "" };
+        warnings.push(format!(
+            "warning: {} of {} keys match no record (number {listed}{more}); keys are compared \
+             byte for byte, including spaces and quotes",
+            numbers.len(),
+            keys.len()
+        ));
     }
 
+    warnings.extend(report.unknown_fields.iter().map(|field| {
+        format!("warning: no record has the field {field}, so it equals null in all of them")
+    }));
+    warnings
+}
+
+/// The keys of `--key`, and then those of `--keys-file`.
+fn given_keys(arguments: &Erase) -> Result<Vec<Bytes>, Failure> {
     let file = arguments.keys_file.as_deref().map(input_files::text).transpose()?;
     let lines = file.iter().flat_map(|text| text.lines()).filter(|line| !line.is_empty());
-    let mut keys = BTreeSet::new();
+    let mut keys = Vec::new();
     for (number, text) in arguments.key.iter().map(String::as_str).chain(lines).enumerate() {
         let key = if arguments.hex { from_hex(text) } else { Some(text.as_bytes().to_vec()) };
         // An empty key usually comes from an unset shell variable.
@@ -110,12 +143,12 @@ fn selection(arguments: &Erase) -> Result<Selection, Failure> {
             let expected = if arguments.hex { "pairs of hexadecimal digits" } else { "some text" };
             Failure::usage(format!("key number {} is invalid: expected {expected}", number + 1))
         })?;
-        keys.insert(Bytes::from(key));
+        keys.push(Bytes::from(key));
     }
     if keys.is_empty() {
         return Err(Failure::usage("the file of --keys-file has no key"));
     }
-    Ok(Selection::Keys(keys))
+    Ok(keys)
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use keld_client::{
     Admin, ConsumerRecord, PartitionDescription, ProducerRecord, SharedLog, StoredBatches,
 };
+use keld_filter::JsonPath;
 use keld_record::{BatchHeader, Header, Record, RecordBatch, stored_batches};
 use keld_types::{
     BrokerId, ErasureList, ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName,
@@ -58,6 +59,10 @@ pub(super) struct Matches {
     undecoded: u64,
     /// The number of records without the fields that a condition could test.
     unstructured: u64,
+    /// The selected keys that no record has had so far.
+    pub(super) unseen_keys: BTreeSet<Bytes>,
+    /// The fields of the condition that no record has had so far.
+    pub(super) unseen_fields: Vec<(String, JsonPath)>,
 }
 
 /// The search of one replica.
@@ -79,6 +84,15 @@ struct Progress<'a> {
 }
 
 impl Matches {
+    pub(super) fn new(selection: &Selection) -> Self {
+        match selection {
+            Selection::Keys(keys) => Self { unseen_keys: keys.clone(), ..Self::default() },
+            Selection::Condition(search) => {
+                Self { unseen_fields: search.plain_value_fields(), ..Self::default() }
+            }
+        }
+    }
+
     pub(super) fn has_keys(&self) -> bool {
         !self.keys.is_empty()
     }
@@ -279,6 +293,9 @@ impl ReplicaScan<'_> {
     /// Notes a match. A tombstone stays, because replicas and applications that are behind need it.
     fn add(&mut self, header: &BatchHeader, record: Record, is_tombstone: bool) {
         let index = self.index();
+        if let Some(key) = &record.key {
+            self.matches.unseen_keys.remove(key);
+        }
         if !is_tombstone {
             let offsets = self.matches.list.0.entry(index).or_default();
             offsets.insert(header.partition_leader_epoch, record.offset..record.offset.next());
@@ -337,6 +354,13 @@ impl ReplicaScan<'_> {
                 self.matches.unstructured += is_counted;
                 return Ok(false);
             }
+        }
+
+        if !self.matches.unseen_fields.is_empty()
+            && let Some(value) = &tested.value
+            && let Ok(json) = serde_json::from_slice::<serde_json::Value>(value)
+        {
+            self.matches.unseen_fields.retain(|(_, path)| path.get(&json).is_none());
         }
         Ok(search.finds(&tested))
     }
