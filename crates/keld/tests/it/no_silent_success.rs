@@ -149,6 +149,14 @@ fn a_mask_hides_its_field_or_is_reported() {
     assert!(!refusal.status.success());
     assert_has(&text(&refusal.stderr), "step.1: invalid transform");
 
+    let copied = dir.path().join("copied.properties");
+    fs::write(&copied, "from=payments\nto=public\nstep.1=mask .card\nstep.1=filter .card\n")
+        .expect("written");
+    let copied = copied.to_str().expect("UTF-8");
+    assert_has(&both(&dev, &["pipe", "test", copied], record).1, "step.1 is set twice");
+    assert_has(&refused(&dev, &format!("pipe create {copied} --strict")), "step.1 is set twice");
+    assert!(!ok(&dev, "pipe list", "").contains("copied"));
+
     // The name of a directory is not taken for a file.
     let created = Command::new(KELD)
         .args([

@@ -5,7 +5,7 @@ mod postgres;
 mod preview;
 mod rename_column;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::{Args, Subcommand};
@@ -13,6 +13,7 @@ use keld_env::Env;
 use keld_pipes::{Classes, Pipe};
 use serde_json::json;
 
+use super::strict::{StrictArgs, has_warning};
 use super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::input_files;
@@ -114,6 +115,8 @@ pub(super) struct Create {
     #[arg(long)]
     no_check: bool,
     #[command(flatten)]
+    strict: StrictArgs,
+    #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
     shown: OutputArgs,
@@ -183,15 +186,20 @@ fn read(
 
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> Outcome {
     match verb {
-        PipeVerb::Create(Create { pipe, settings, named, replace, no_check, connect, shown }) => {
+        PipeVerb::Create(create) => {
+            let Create { pipe, settings, named, replace, no_check, strict, connect, shown } =
+                create;
             let admin = connect.admin(env)?;
+            let mut warnings = repetition_warnings((!named).then_some(pipe.as_str()), &settings);
             let (name, settings) = definition(&pipe, &settings, !named)?;
             if !no_check {
                 postgres::check(terminal, &admin, &name, &settings).await?;
             }
             let new = NewPipe { name, settings, replace };
-            for warning in pipes::new_pipe_warnings(&admin, &new).await {
-                terminal.error(warning);
+            warnings.extend(pipes::new_pipe_warnings(&admin, &new).await);
+            strict.report(terminal, &warnings)?;
+            if terminal.is_interactive && has_warning(&warnings) {
+                connect.confirm_on_any_cluster(terminal, &format!("create pipe {}", new.name))?;
             }
             let created = pipes::create(&admin, new).await?;
             shown.done(terminal, &created.done);
@@ -247,6 +255,33 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
     Ok(())
 }
 
+/// Warns about each setting that `file` has twice, or that two `pairs` of `-c` have. Only the last
+/// one counts, so a copied `step.1` would silently replace a `mask`.
+fn repetition_warnings(file: Option<&str>, pairs: &[String]) -> Vec<String> {
+    // Reading the definition reports a file that cannot be read. A FIFO can be read only once.
+    let file = file.filter(|file| Path::new(file).is_file());
+    let bytes = file.and_then(|file| std::fs::read(file).ok()).unwrap_or_default();
+    let text = keld_config::Text::decode(bytes).map(|it| it.text).unwrap_or_default();
+    let mut lines = Vec::new();
+    let mut is_continued = false;
+    for line in text.lines().map(str::trim_start) {
+        if !is_continued && !line.is_empty() && !line.starts_with(['#', '!']) {
+            lines.push(line);
+        }
+        is_continued = line.ends_with('\\');
+    }
+
+    let mut repeated = BTreeSet::new();
+    for settings in [lines, pairs.iter().map(String::as_str).collect()] {
+        let mut seen = BTreeSet::new();
+        let names = settings.into_iter().filter_map(|it| it.split(['=', ':', ' ', '\t']).next());
+        repeated.extend(names.filter(|name| !seen.insert(*name)));
+    }
+    let warning =
+        |name: &str| format!("warning: {name} is set twice, and only the last one counts");
+    repeated.into_iter().map(warning).collect()
+}
+
 async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
     let admin = run.connect.admin(env)?;
     // Fail fast if no broker is reachable.
@@ -260,6 +295,9 @@ async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
         }
         state => state?.classes,
     };
+    for file in &run.files {
+        repetition_warnings(Some(file), &[]).iter().for_each(|warning| terminal.error(warning));
+    }
     let files = run.files.iter();
     let local =
         files.map(|file| read(&pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;

@@ -109,7 +109,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: TestArgs) -> O
     if items.is_empty() {
         return Err(Failure::failed("the sample is empty"));
     }
-    let warnings = transform_warnings(&pipe, &latest, &items);
+    let mut warnings = super::repetition_warnings(Some(&args.file), &args.settings);
+    warnings.extend(transform_warnings(&pipe, &latest, &items));
     let traces = items.into_iter().map(|item| trace(&pipe, &classes, &latest, item));
     match args.shown.form() {
         OutputFormat::Table => traces.for_each(|trace| print(terminal, &trace)),
