@@ -82,6 +82,15 @@ fn produce_reports_where_records_went() {
     assert_eq!(warnings(&dev, "produce customers -p 0 -k c7", "ann\n"), "");
     let warning = warnings(&dev, "produce customers -k c7 -Z", "\n");
     assert_has(&warning, "-X partitioner=consistent_random");
+    for line in ["customers -k c7", "customers -X partitioner=crc32", "customres"] {
+        let words = format!("produce {line} --strict");
+        let output = run(&dev, &words.split(' ').collect::<Vec<_>>(), b"unwritten\n");
+        assert_has(&text(&output.stderr), "--strict");
+        assert!(!output.status.success(), "{line}");
+    }
+    assert!(!ok(&dev, "consume customers -o beginning -e", "").contains("unwritten"));
+    let ignored = warnings(&dev, "produce custmers -H keld-expected-offset=9", "a\n");
+    assert_has(&ignored, "custmers ignores keld-expected-offset");
     let line = "produce customers -k c7 -Z -X partitioner=consistent_random";
     assert_eq!(warnings(&dev, line, "\n"), "");
     assert_eq!(ok(&dev, "consume customers -p 0 -o beginning -e -f %S,", ""), "3,-1,");
@@ -100,6 +109,9 @@ fn produce_reports_where_records_went() {
     ok(&dev, "produce data --format csv --skip-non-data", table);
     let count = |topic| ok(&dev, &format!("consume {topic} -o beginning -e"), "").lines().count();
     assert_eq!((count("all"), count("data")), (4, 2));
+
+    let unlabelled = warnings(&dev, "produce all --format csv", "id,amount\n1,5\n2,6\n,11\n");
+    assert_has(&unlabelled, "line 4, looked like a row of totals");
 
     for (table, is_header) in [("a,b\nname,net\nx,1\n", true), ("a,b\nx,n/a\n", false)] {
         let warning = warnings(&dev, "produce headers --format csv --skip-non-data", table);

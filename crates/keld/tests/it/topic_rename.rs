@@ -101,7 +101,9 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
     assert_eq!(ok(&dev, "consume purchases --share workers -c 1", ""), "waiting\n");
 
     let forgotten = ["produce", "orders", "-X", "max.block.ms=500"];
-    assert!(!run(&dev, &forgotten, b"lost\n").status.success());
+    let output = run(&dev, &forgotten, b"lost\n");
+    let errors = text(&output.stderr);
+    assert!(!output.status.success() && errors.contains("may have been renamed"), "{errors}");
     assert!(!ok(&dev, "topic list", "").contains("orders"));
 }
 

@@ -19,6 +19,7 @@ use serde_json::json;
 use self::destination::Destination;
 use self::records::Records;
 use self::rows::{RowArgs, RowSender};
+use super::strict::StrictArgs;
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{compression_at_level, producer_config};
 use keld_ops::command_error::{Failure, Outcome};
@@ -110,6 +111,8 @@ pub(super) struct Produce {
     #[arg(short, long, value_enum)]
     output: Option<OutputFormat>,
     #[command(flatten)]
+    strict: StrictArgs,
+    #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
     rows: RowArgs,
@@ -159,12 +162,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
         },
     };
     let partitioner = verb.connect.given("partitioner").map(Partitioner::parse).transpose();
-    let partitioner = partitioner.unwrap_or_else(|failure| {
-        terminal.error(format!("warning: -X partitioner has no effect: {}", failure.message()));
-        None
-    });
+    if let Err(failure) = &partitioner {
+        let warning = format!("warning: -X partitioner has no effect: {}", failure.message());
+        verb.strict.report(terminal, &[warning])?;
+    }
+    let partitioner = partitioner.ok().flatten();
     let admin = Admin::new(client.clone());
-    let mut destination = Destination::new(admin, topic.clone(), partitioner, config.create_topics);
+    let mut destination =
+        Destination::new(admin, topic.clone(), partitioner, config.create_topics, verb.strict);
     let subject = format!("{topic}-value");
     let row_schema = match row_options {
         Some(_) => rows::schema(&client, &subject, verb.value_format).await?,
@@ -283,7 +288,7 @@ impl LineSender<'_> {
         if let (Some((schemas, format, subject)), Some(value)) = (&mut self.by, &record.value) {
             record.value = Some(schemas.written(*format, subject, value).await?);
         }
-        self.destination.place(&mut record).await?;
+        self.destination.place(terminal, &mut record).await?;
         sending.send(terminal, record).await
     }
 }

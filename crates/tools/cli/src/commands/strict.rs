@@ -8,7 +8,7 @@ use super::Connect;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct StrictArgs {
-    /// Change nothing if the input causes a warning.
+    /// Stop before the change if a check of the arguments prints a warning.
     #[arg(long)]
     pub(super) strict: bool,
 }

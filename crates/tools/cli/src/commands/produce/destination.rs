@@ -1,16 +1,24 @@
 //! Chooses each record's partition, and warns when records go somewhere unexpected: to a topic that
-//! did not exist, or, for tombstones, to another partition than their key's.
+//! did not exist, to one that ignores their condition, or to another partition than their key's.
 
 use std::time::Duration;
 
-use keld_client::{Admin, ProducerRecord};
-use keld_ops::command_error::Outcome;
+use keld_client::{Admin, ConfigResource, ConfigResourceType, ProducerRecord};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::partitioners::{Partitioner, mismatch_warning};
 use keld_terminal::stdio::Terminal;
 use keld_types::{ErrorCode, TopicName, nearest};
 
+use crate::commands::strict::StrictArgs;
+
 /// How long a look-up that only serves a warning may delay the records.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a topic's automatic creation may take before a note explains the wait.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+const EXPECTED_OFFSET: &str = "keld-expected-offset";
+const CONDITIONAL_APPEND: &str = "keld.conditional.append.enable";
 
 pub(super) struct Destination {
     admin: Admin,
@@ -20,7 +28,8 @@ pub(super) struct Destination {
     may_create_topic: bool,
     /// Whether the topic was missing before the first record. `None` until that record.
     was_missing: Option<bool>,
-    has_tombstones: bool,
+    checks: StrictArgs,
+    is_partitioner_checked: bool,
 }
 
 impl Destination {
@@ -29,6 +38,7 @@ impl Destination {
         topic: TopicName,
         partitioner: Option<Partitioner>,
         may_create_topic: bool,
+        checks: StrictArgs,
     ) -> Self {
         Self {
             admin,
@@ -36,22 +46,27 @@ impl Destination {
             partitioner,
             may_create_topic,
             was_missing: None,
-            has_tombstones: false,
+            checks,
+            is_partitioner_checked: false,
         }
     }
 
     /// Sets the partition of `record`, unless it has one or the producer's choice is right.
-    pub(super) async fn place(&mut self, record: &mut ProducerRecord) -> Outcome {
+    pub(super) async fn place(
+        &mut self,
+        terminal: &mut Terminal,
+        record: &mut ProducerRecord,
+    ) -> Outcome {
         if self.was_missing.is_none() {
             self.was_missing = Some(self.may_create_topic && self.is_missing().await);
+            self.check_topic(terminal, record).await?;
         }
         if record.partition.is_some() {
             return Ok(());
         }
 
         let Some(partitioner) = self.partitioner else {
-            self.has_tombstones |= record.key.is_some() && record.value.is_none();
-            return Ok(());
+            return self.check_partitioner(terminal, record).await;
         };
         let client = self.admin.client();
         let known = client.metadata().topics.get(&self.topic).map(|it| it.partitions.len());
@@ -64,6 +79,65 @@ impl Destination {
         Ok(())
     }
 
+    /// Checks the topic before the `first` record is sent.
+    async fn check_topic(&self, terminal: &mut Terminal, first: &ProducerRecord) -> Outcome {
+        let topic = &self.topic;
+        let mut notes = Vec::new();
+        if self.was_missing == Some(true) {
+            if self.checks.strict {
+                notes.push(format!("warning: topic {topic} does not exist"));
+            } else if !self.is_created().await && self.is_missing().await {
+                notes.push(format!(
+                    "note: topic {topic} does not exist, and the broker does not create it: it may \
+                     have been renamed, or automatic creation is off; waiting for it"
+                ));
+            }
+        }
+
+        if first.headers.iter().any(|header| header.key == EXPECTED_OFFSET) {
+            let resources = [ConfigResource::new(ConfigResourceType::Topic, topic.as_str())];
+            let described = self.admin.describe_config(&resources, CONDITIONAL_APPEND);
+            let entries = self.briefly(described).await.unwrap_or_default();
+            if entries.values().any(|entry| entry.value.as_deref() == Some("false")) {
+                notes.push(format!(
+                    "warning: {topic} ignores {EXPECTED_OFFSET}, because {CONDITIONAL_APPEND} is off"
+                ));
+            }
+        }
+        self.checks.report(terminal, &notes)
+    }
+
+    /// Samples the topic before the first tombstone, or with `--strict` before the first key.
+    async fn check_partitioner(
+        &mut self,
+        terminal: &mut Terminal,
+        record: &ProducerRecord,
+    ) -> Outcome {
+        let is_relevant = record.key.is_some() && (record.value.is_none() || self.checks.strict);
+        if !is_relevant || self.is_partitioner_checked || self.was_missing == Some(true) {
+            return Ok(());
+        }
+
+        self.is_partitioner_checked = true;
+        // A user who may only write cannot sample the topic.
+        let warning = self.briefly(mismatch_warning(&self.admin, &self.topic)).await.flatten();
+        let Some(warning) = warning else { return Ok(()) };
+        terminal.error(warning);
+        if self.checks.strict {
+            return Err(Failure::failed("no record with a key was written, because of --strict"));
+        }
+        Ok(())
+    }
+
+    async fn is_created(&self) -> bool {
+        let client = self.admin.client();
+        let clock = &client.env().clock;
+        tokio::select! {
+            created = client.topic(&self.topic, true) => created.is_ok(),
+            () = clock.sleep_until(clock.monotonic() + CREATION_TIMEOUT) => false,
+        }
+    }
+
     /// The producer reports any other error.
     async fn is_missing(&self) -> bool {
         let described = self.admin.describe_topics(std::slice::from_ref(&self.topic));
@@ -71,7 +145,7 @@ impl Destination {
         matches!(described, Some(Err(error)) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
-    /// Prints the warnings, after all records are written.
+    /// Notes a new topic, after all records are written.
     pub(super) async fn warn(&self, terminal: &mut Terminal) {
         let topic = &self.topic;
         if self.was_missing == Some(true) {
@@ -80,13 +154,6 @@ impl Destination {
             let near = nearest(topic.as_str(), others);
             let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
             terminal.error(format!("note: topic {topic} did not exist, so it was created{near}"));
-        } else if self.has_tombstones {
-            // A user who may only write cannot sample the topic.
-            if let Some(warning) =
-                self.briefly(mismatch_warning(&self.admin, topic)).await.flatten()
-            {
-                terminal.error(warning);
-            }
         }
     }
 

@@ -16,6 +16,44 @@ const UNITS: [&str; 18] = [
 /// Words that stand for a missing number, in lower case.
 const PLACEHOLDERS: [&str; 6] = ["n/a", "na", "nan", "none", "null", "unknown"];
 
+const ROW_OF_TOTALS: &str = "a row of totals";
+
+/// The sums of the columns so far, which show a row of totals that has no label.
+#[derive(Default)]
+pub(super) struct ColumnSums {
+    sums: Vec<f64>,
+    rows: u64,
+}
+
+impl ColumnSums {
+    /// Adds a row of data. Instead names it as totals if its first cell is empty, and the others
+    /// are empty or the sums of two or more rows.
+    pub(super) fn add(&mut self, row: &Map<String, Value>) -> Option<&'static str> {
+        let texts = || row.values().map(|cell| cell.as_str().unwrap_or_default().trim());
+        let number = |text: &str| text.replace(',', ".").parse::<f64>().ok();
+        self.sums.resize(self.sums.len().max(row.len()), 0.0);
+
+        let is_sum = |text: &str, sum: f64| {
+            sum.abs() > 0.0 && number(text).is_some_and(|it| (it - sum).abs() <= sum.abs() * 1e-9)
+        };
+        let is_totals = self.rows >= 2
+            && texts().next().is_some_and(str::is_empty)
+            && !texts().all(str::is_empty)
+            && texts().zip(&self.sums).all(|(text, sum)| text.is_empty() || is_sum(text, *sum));
+        if is_totals {
+            return Some(ROW_OF_TOTALS);
+        }
+
+        self.rows += 1;
+        for (text, sum) in texts().zip(&mut self.sums) {
+            if text.starts_with(|first: char| first.is_ascii_digit() || first == '-') {
+                *sum += number(text).unwrap_or_default();
+            }
+        }
+        None
+    }
+}
+
 /// The cells of `row` by column, if it is a valid CSV row.
 pub(super) fn cells(row: &Row) -> Option<&Map<String, Value>> {
     match (row.item.untyped, &row.item.value) {
@@ -61,7 +99,7 @@ pub(super) fn resemblance(row: &Map<String, Value>, is_first: bool) -> Option<&'
     if TOTALS.iter().any(|total| total.eq_ignore_ascii_case(label))
         && cells().skip(1).all(has_digit)
     {
-        return Some("a row of totals");
+        return Some(ROW_OF_TOTALS);
     }
 
     let is_unit = |text: &str| {

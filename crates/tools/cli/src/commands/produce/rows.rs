@@ -21,7 +21,7 @@ use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::stdio::Terminal;
 
 use super::destination::Destination;
-use super::odd_rows::{cells, has_only_words, is_second_header, resemblance};
+use super::odd_rows::{ColumnSums, cells, has_only_words, is_second_header, resemblance};
 
 /// The maximum size of a row in bytes. It exceeds any broker's default limit and bounds memory use.
 const ROW_BYTES_MAX: usize = 16 << 20;
@@ -201,6 +201,7 @@ pub(super) struct RowSender<'a> {
     infers_types: bool,
     dates: Vec<DateColumn>,
     is_first_row: bool,
+    sums: ColumnSums,
     /// The first row, while it may be a second header row. If such rows are skipped, it is not sent
     /// yet.
     undecided: Option<Row>,
@@ -230,6 +231,7 @@ impl<'a> RowSender<'a> {
             infers_types: arguments.infer_types,
             dates: arguments.date_format.clone(),
             is_first_row: true,
+            sums: ColumnSums::default(),
             undecided: None,
             non_data: BTreeMap::new(),
         }
@@ -295,7 +297,8 @@ impl<'a> RowSender<'a> {
         }
 
         let is_first = std::mem::take(&mut self.is_first_row);
-        let kind = cells(&row).and_then(|cells| resemblance(cells, is_first));
+        let kind = cells(&row)
+            .and_then(|cells| resemblance(cells, is_first).or_else(|| self.sums.add(cells)));
         if let Some(kind) = kind {
             self.non_data.entry(kind).or_default().add(row.line);
         } else if is_first && cells(&row).is_some_and(has_only_words) {
@@ -350,7 +353,7 @@ impl<'a> RowSender<'a> {
         let key = row.item.key.or_else(|| self.template.key.clone());
         self.sent += 1;
         let mut record = ProducerRecord { key, value, ..self.template.clone() };
-        self.destination.place(&mut record).await?;
+        self.destination.place(terminal, &mut record).await?;
         sending.send(terminal, record).await
     }
 
