@@ -110,6 +110,7 @@ keld config set group:workers share.auto.offset.reset=earliest errors.deadletter
 keld produce jobs <<<job
 keld kafka-console-share-consumer --bootstrap-server "$here" --topic jobs --group workers --reject --max-messages 1
 suggests health "keld group redrive workers --to-source"
+suggests "keld topic redrive jobs" "keld consume jobs -o beginning -e -J"
 
 # Pipes
 keld pipe create --help

@@ -139,7 +139,7 @@ fn dead_letters_of_pipes_connect_and_spring_return_to_their_partitions_once() {
 
     // This letter is older than the record at its offset, as after the topic was recreated.
     ok(&dev, &format!("{} -J", connector("orders")), r#"{"value":"stale","timestamp":1000}"#);
-    assert_eq!(ok(&dev, redrive, ""), "no new dead-letter records in failed\n");
+    assert_eq!(ok(&dev, redrive, ""), "republished no records from failed\n");
 
     ok(&dev, &format!("{} -H __connect.errors.task.id=0", connector("later")), "waiting\n");
     let error = record_search::refused(&dev, redrive);

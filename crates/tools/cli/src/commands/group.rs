@@ -397,6 +397,9 @@ pub(super) fn print_redrive(
 ) {
     match form {
         OutputFormat::Json => terminal.report(&report.topics),
+        OutputFormat::Table if report.topics.is_empty() && report.warning.is_some() => {
+            terminal.line(format!("{verb} no records from {}", report.dead_letter_topic));
+        }
         OutputFormat::Table if report.topics.is_empty() => {
             terminal.line(format!("no new dead-letter records in {}", report.dead_letter_topic));
         }

@@ -178,8 +178,13 @@ impl<'a> Redrive<'a> {
         let skipped: Vec<String> = skipped
             .map(|(count, reason)| format!("{} {reason}", plural(count, "record")))
             .collect();
-        let warning =
-            (!skipped.is_empty()).then(|| format!("warning: skipped {}", skipped.join(", and ")));
+        let warning = (!skipped.is_empty()).then(|| {
+            format!(
+                "warning: skipped {}; a redrive passes them only once, so read them with \
+                 `keld consume {dead_letter_topic} -o beginning -e -J`",
+                skipped.join(", and ")
+            )
+        });
 
         let topics = sent.into_iter();
         let topics =

@@ -94,7 +94,8 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
     let names: Vec<TopicName> =
         mirrors.iter().filter(is_selected).map(|(it, _)| it.clone()).collect();
     if names.is_empty() {
-        return Err(Failure::failed(format!("link {} has no such mirror", verify.link))
+        let missing = if named.is_empty() { "no mirrors" } else { "no such mirror" };
+        return Err(Failure::failed(format!("link {} has {missing}", verify.link))
             .with_hint(read_link_state::describe_hint(&verify.link)));
     }
 
