@@ -1,7 +1,7 @@
 //! Applies produce quotas across HTTP requests.
 //!
 //! A broker enforces a quota by not reading the connection for a while, but each HTTP request has
-//! connections of its own. So the next request of the same user for the same topic waits instead.
+//! connections of its own. So the next request of the same user waits instead.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use keld_client::Client;
 use keld_env::Monotonic;
+use keld_types::Principal;
 
 /// The longest wait of a request. It is refused instead of holding its body in memory for longer.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -16,7 +17,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The longest time for which a throttle is remembered, so that a raised quota takes effect.
 const THROTTLE_MAX: Duration = Duration::from_secs(300);
 
-/// The end of each throttle, by user and topic.
+/// The end of each throttle, by user, and for anonymous clients also by topic.
 #[derive(Debug, Default)]
 pub struct ProduceThrottles(Mutex<BTreeMap<(String, String), Monotonic>>);
 
@@ -40,7 +41,9 @@ impl ProduceThrottles {
         produce: impl Future<Output = T>,
     ) -> Result<T, QuotaExceeded> {
         let clock = &*client.env().clock;
-        let key = (user.to_owned(), topic.to_owned());
+        // Anonymous clients are unrelated, so one topic's quota must not delay them all.
+        let is_anonymous = user.is_empty() || user == Principal::anonymous().name();
+        let key = (user.to_owned(), if is_anonymous { topic.to_owned() } else { String::new() });
         let deadline = clock.monotonic() + WAIT_MAX;
         while let Some(end) = self.end_of(&key).filter(|end| *end > clock.monotonic()) {
             if end > deadline {

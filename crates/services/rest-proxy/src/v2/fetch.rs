@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use axum::response::Response;
 use keld_client::{Consumer, ConsumerConfig, ConsumerRecord, Header, Schemas};
-use keld_types::Offset;
+use keld_types::{Offset, TopicPartition};
+use keld_wire::messages::FetchRequest;
+use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use serde::Serialize;
 
 use crate::embedded_format::{Decoder, Embedded, Format};
@@ -16,6 +19,12 @@ use crate::topic_lookup;
 /// The default time for which a fetch waits for records.
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+
+/// How long a fetch waits beyond its timeout for records that exist, but that a quota delays.
+const THROTTLE_WAIT: Duration = Duration::from_secs(10);
+
+/// The last Fetch version that names topics.
+const FETCH_BY_NAME_VERSION: i16 = 12;
 
 /// The default limit on the total size of the keys and values in a fetch response, in bytes.
 const BYTES_DEFAULT: usize = 1 << 20;
@@ -126,7 +135,56 @@ pub(crate) async fn records(request: &Request) -> Result<Response> {
     let mut consumer = Consumer::new(&request.client, config)?;
     consumer.assign([partition.clone()])?;
     consumer.seek(&partition, Offset::new(offset))?;
-    let records = consumer.poll(limits.timeout).await?;
+    let mut records = consumer.poll(limits.timeout).await?;
+
+    // An empty page would tell the client that it has read everything.
+    if records.is_empty()
+        && offset < end
+        && consumer.position(&partition).await?.get() == offset
+        && is_delayed(request, &partition, offset).await?
+    {
+        records = consumer.poll(THROTTLE_WAIT).await?;
+        if records.is_empty() && consumer.position(&partition).await?.get() == offset {
+            let message = format!(
+                "{partition} has records from offset {offset}, but a consumer quota delays them: \
+                 retry later"
+            );
+            return Err(RestError::new(StatusCode::TOO_MANY_REQUESTS, 42901, message));
+        }
+    }
+
     let decoder = Decoder { schemas: &request.schemas, protobuf };
     ok(page(&records, format, limits.bytes_max, decoder).await?)
+}
+
+/// Whether the leader throttles this user or has a batch at `offset`. Otherwise compaction has
+/// removed the rest of the partition.
+async fn is_delayed(request: &Request, id: &TopicPartition, offset: i64) -> Result<bool> {
+    let described = topic_lookup::partition(&request.admin(), id).await?;
+    let Some(leader) = described.leader else { return Ok(false) };
+    let partition = FetchPartition {
+        partition: id.partition.get(),
+        fetch_offset: offset,
+        partition_max_bytes: 1,
+        ..FetchPartition::default()
+    };
+    let topic = FetchTopic {
+        topic: id.topic.as_str().into(),
+        partitions: vec![partition],
+        ..FetchTopic::default()
+    };
+    let probe = FetchRequest {
+        replica_id: -1,
+        max_bytes: 1,
+        session_epoch: -1,
+        topics: vec![topic],
+        ..FetchRequest::default()
+    };
+
+    // The broker may not be reading the connections that the consumer has used.
+    let client = request.client.separate();
+    let response = client.call_broker(leader, probe, FETCH_BY_NAME_VERSION, THROTTLE_WAIT).await?;
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let has_batch = partitions.any(|data| data.records.as_ref().is_some_and(|it| it.length() > 0));
+    Ok(has_batch || response.throttle_time_ms > 0)
 }

@@ -294,16 +294,30 @@ fn a_denied_lag_is_not_shown_as_zero(node: &HttpNode) {
 }
 
 fn a_quota_outlasts_the_connection_of_a_request(node: &HttpNode) {
-    node.run(&["acl", "add", "tenant", "write", "-t", "orders"]);
+    node.run(&["acl", "add", "tenant", "write", "-t", "orders", "-t", "payroll"]);
     let quota = ["--alter", "--user", "tenant", "--add-config", "producer_byte_rate=100"];
     node.run(&[&["kafka-configs"], &quota[..]].concat());
 
     // The first request is throttled for about five minutes.
     let value = keld_types::base64::encode(&[b'x'; 30_000]);
     let login = node.login("tenant").expect("a login");
-    for status in [" 200", " 429"] {
+    for (topic, status) in [("orders", " 200"), ("orders", " 429"), ("payroll", " 429")] {
         let body = json!({ "records": [{ "value": value }] });
-        let response = rest(node, ALLOWED, &login, "/topics/orders", Some(body));
-        assert!(response.ends_with(status), "{response}");
+        let response = rest(node, ALLOWED, &login, &format!("/topics/{topic}"), Some(body));
+        assert!(response.ends_with(status), "{topic}: {response}");
     }
+
+    // The record exceeds the quota's burst of 275,000 bytes, so the next reads are delayed.
+    let large = node.secured.file("large", &format!("{}\n", "x".repeat(300_000)));
+    node.run(&["topic", "create", "large", "-p", "1"]);
+    node.run(&["produce", "large", "--file", &large]);
+    node.run(&["acl", "add", "operator", "read", "-t", "large", "-t", "__keld_pipes"]);
+    let quota = ["--alter", "--user", "operator", "--add-config", "consumer_byte_rate=25000"];
+    node.run(&[&["kafka-configs"], &quota[..]].concat());
+    let login = node.login("operator").expect("a login");
+    let path = "/topics/large/partitions/0/records?offset=0&timeout=0";
+    let response = rest(node, ALLOWED, &login, path, None);
+    assert!(response.contains("\"offset\":0") || response.ends_with(" 429"), "{response:.200}");
+    let (is_good, output) = run_as(node, "operator", &["pipe", "list"]);
+    assert!(is_good && output.contains("payroll-web"), "{output}");
 }
