@@ -326,6 +326,17 @@ async fn restore_offsets(admin: &Admin, name: &TopicName, records: &Records) -> 
     for (group, offsets) in by_group {
         match restore_group(admin, &GroupId::new(group), offsets).await {
             Ok(()) => restored += 1,
+            // The coordinators restore offsets themselves, unless they have moved meanwhile.
+            Err(failure) if failure.message().contains("GROUP_AUTHORIZATION_FAILED") => {
+                let message = format!(
+                    "not authorized to check that group {} has its offsets back",
+                    shell_quote(group)
+                );
+                outcome = Err(Failure::failed(message).with_hint(
+                    "the brokers usually restore them; to confirm that, run this command again as \
+                     a user with READ on the group",
+                ));
+            }
             Err(failure) => {
                 let (group, why) = (shell_quote(group), failure.message());
                 let message = format!("cannot restore the offsets of group {group}: {why}");
