@@ -14,9 +14,6 @@ pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// writers.
 pub(crate) const ATTEMPTS_MAX: u32 = 100;
 
-/// The number of consecutive reads without a result that [`PipeStore::catch_up`] repeats.
-const EMPTY_READS_MAX: u32 = 5;
-
 /// The reason why [`PipeStore::change_as`] did not store a change.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -63,7 +60,6 @@ impl PipeStore {
     /// Reads the topic `__keld_pipes` to its end, waiting up to `wait` if there is nothing new.
     /// Returns false immediately if the topic does not exist.
     pub async fn catch_up(&mut self, mut wait: Duration) -> Result<bool, ClientError> {
-        let mut empty_reads = 0;
         loop {
             let read = match self.log.read(self.next, wait).await {
                 Err(error) if error.is_topic_denied() => return Err(error),
@@ -77,14 +73,8 @@ impl PipeStore {
                     (self.state, self.next) = (State::default(), self.log.start().await?);
                     continue;
                 }
-                // A throttled Fetch omits the partition, and the broker delays the next one.
-                Err(ClientError::Disconnected { .. }) if empty_reads < EMPTY_READS_MAX => {
-                    empty_reads += 1;
-                    continue;
-                }
                 read => read?,
             };
-            empty_reads = 0;
             for record in &read.records {
                 let headers = record.headers.iter().map(|it| (&it.key[..], it.value.as_deref()));
                 let writer = Requester::from_headers(headers);

@@ -231,9 +231,29 @@ impl SharedLog {
             request.seek(sought, until);
         }
         let timeout = self.reader.config().request_timeout + wait;
-        let answer = self.reader.call_broker(leader, request, FETCH_BY_NAME_VERSION, timeout).await;
-        let response = self.noted(&self.reader, answer)?;
-        self.checked(&self.reader, response.error_code)?;
+        let clock = &*self.reader.env().clock;
+        let after = self.reader.config().api_timeout + wait;
+        let deadline = clock.monotonic() + after;
+        let response = loop {
+            let call =
+                self.reader.call_broker(leader, request.clone(), FETCH_BY_NAME_VERSION, timeout);
+            let answer = call.await;
+            let response = self.noted(&self.reader, answer)?;
+            self.checked(&self.reader, response.error_code)?;
+            if response.throttle_time_ms <= 0 || !response.responses.is_empty() {
+                break response;
+            }
+
+            // A throttled Fetch has no partitions, and must be repeated after its throttle time.
+            let throttle =
+                Duration::from_millis(u64::from(response.throttle_time_ms.unsigned_abs()));
+            let end = clock.monotonic() + throttle;
+            clock.sleep_until(end.min(deadline)).await;
+            if end > deadline {
+                let what = format!("reading {}, which a quota throttles,", self.partition);
+                return Err(ClientError::Timeout { what, after });
+            }
+        };
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         let data = data.ok_or_else(|| self.silent(leader))?;
         self.checked(&self.reader, data.error_code)?;

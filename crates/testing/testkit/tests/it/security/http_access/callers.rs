@@ -307,8 +307,8 @@ fn a_quota_outlasts_the_connection_of_a_request(node: &HttpNode) {
         assert!(response.ends_with(status), "{topic}: {response}");
     }
 
-    // The record exceeds the quota's burst of 275,000 bytes, so the next reads are delayed.
-    let large = node.secured.file("large", &format!("{}\n", "x".repeat(300_000)));
+    // The record exceeds the quota's burst of 275,000 bytes, which delays the next read by 4 s.
+    let large = node.secured.file("large", &format!("{}\n", "x".repeat(375_000)));
     node.run(&["topic", "create", "large", "-p", "1"]);
     node.run(&["produce", "large", "--file", &large]);
     node.run(&["acl", "add", "operator", "read", "-t", "large", "-t", "__keld_pipes"]);
