@@ -18,6 +18,8 @@ const POLL: Duration = Duration::from_millis(100);
 pub(super) struct StoreRecord {
     /// The format names of the key and the value.
     pub(super) formats: String,
+    /// Whether the keys have a window or a session. Earlier versions did not record it.
+    pub(super) kind: Option<String>,
     /// The number of partitions between which the keys are divided.
     pub(super) partitions: i32,
     /// The topic ID, for a table that is restored from its input topic.
@@ -101,6 +103,10 @@ fn check(
             "the state of `{name}` has the types {}, but the topology declares {}",
             stored.formats, now.formats
         )
+    } else if let (Some(stored), Some(now)) = (&stored.kind, &now.kind)
+        && stored != now
+    {
+        format!("`{name}` is a {stored} store, but the topology declares a {now} store")
     } else {
         return Ok(());
     };

@@ -240,7 +240,14 @@ impl Layout {
             for &id in &place.part.stores {
                 let store = &self.plan.stores[id.0];
                 let log = known.topics.get(&self.logs[id.0]);
+                let kind = match store.shape.kind {
+                    Kind::Keys { .. } => "key-value",
+                    Kind::Windows { .. } => "window",
+                    Kind::Sessions { .. } => "session",
+                    Kind::Buffer => "suppression",
+                };
                 let record = StoreRecord {
+                    kind: Some(kind.to_owned()),
                     formats: (store.types.formats)(),
                     partitions: place.key_partitions,
                     source_id: log.filter(|_| self.is_table(id)).map(|it| it.id.to_string()),

@@ -155,6 +155,12 @@ fn a_store_with_another_type_is_refused_until_the_advised_reset() {
     await_read(&application, 2);
     application.stop().expect("it stops");
 
+    let windowed = Topology::new();
+    let hours = Windows::Tumbling { size: Duration::from_hours(1), grace: Duration::ZERO };
+    windowed.stream::<String, String>("visits").group_by_key().windowed(hours).count("total");
+    let refused = node.application("typed", windowed).expect_err("a refusal").to_string();
+    assert!(refused.contains("a key-value store, but the topology declares a window"), "{refused}");
+
     let floats = || {
         let topology = Topology::new();
         let visits = topology.stream::<String, String>("visits").group_by_key();
