@@ -150,6 +150,15 @@ pub(super) async fn check_state(
             )));
         }
         let wrong_changelog = changelogs.iter().find(|(_, found)| !(keys..=tasks).contains(found));
+        if let Some((name, found)) = wrong_changelog
+            && part.topics.iter().any(|topic| plan.partition_counts.contains_key(topic))
+        {
+            return Err(ApplicationError::Topics(format!(
+                "topic {name} has {found} partitions, but `repartition_into` asks for {keys}, so \
+                 keys would be separated from their state. To keep the state, ask for {found}. To \
+                 start over, {reset_advice}"
+            )));
+        }
         let wrong = wrong_changelog.map(|(name, found)| ((*name).clone(), *found));
         if let Some((name, found)) =
             wrong.or(wrong_repartition.map(|(topic, found)| (existing.name(topic), *found)))

@@ -71,6 +71,12 @@ fn state_on_the_input_itself_continues_only_behind_a_new_repartition_topic() {
     let refused = node.application("direct", counts("visits", false)).expect_err("a refusal");
     assert!(refused.to_string().contains("add `.repartition(..)`"), "{refused}");
 
+    let wider = Topology::new();
+    let visits = wider.stream::<String, String>("visits").repartition_into("visits", 3);
+    visits.group_by_key().count("counts");
+    let refused = node.application("direct", wider).expect_err("a refusal");
+    assert!(refused.to_string().contains("To keep the state, ask for 2"), "{refused}");
+
     let application = node.application("direct", counts("visits", true)).expect("it starts");
     assert_eq!(node.read("visits-counts", 2 * KEYS), counted_twice());
     application.stop().expect("it stops");
