@@ -281,6 +281,7 @@ impl Worker {
             Guarantee::AtLeastOnce => Some(Producer::new(&client, config.clone())?),
         };
         let producer = TransactionalProducer::init(&client, config, transactions).await?;
+        membership::remove_outdated_self(process, &client, thread).await?;
         let (consumer, membership) = membership::take(process, &client, thread)?;
         let now = env.clock.monotonic();
         Ok(Self {

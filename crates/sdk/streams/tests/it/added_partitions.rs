@@ -4,6 +4,7 @@ use crate::fixture::{StringNode, await_read, keyed, topic};
 use keld_client::{ProducerRecord, partition_for_key};
 use keld_streams::{Application, ApplicationError, GroupProtocol, Topology};
 use keld_types::PartitionIndex;
+use std::time::Duration;
 
 const KEYS: usize = 12;
 
@@ -55,6 +56,28 @@ fn state_behind_a_repartition_topic_continues_after_a_restart() {
         assert_eq!(application.get("counts", &"key-7".to_owned()).expect("a count"), Some(2_u64));
         application.stop().expect("it stops");
     }
+}
+
+#[test]
+fn a_static_member_reads_added_partitions_after_a_prompt_restart() {
+    let node = StringNode::start(vec![topic("visits", 2)]);
+    let start = || {
+        // The old member's session outlasts the test.
+        let settings = node.settings("static").instance_id("one");
+        let settings = settings.session_timeout(Duration::from_secs(600));
+        let settings = settings.build().expect("valid settings");
+        Application::start(counts("visits", true), settings).expect("it starts")
+    };
+    let application = start();
+    node.produce(one_per_key("visits"));
+    await_read(&application, 2 * KEYS as u64);
+    application.stop().expect("it stops");
+
+    node.grow("visits", 4);
+    node.produce(one_per_key("visits"));
+    let application = start();
+    assert_eq!(node.read("visits-counts", 2 * KEYS), counted_twice());
+    application.stop().expect("it stops");
 }
 
 #[test]

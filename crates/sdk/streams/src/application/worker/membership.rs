@@ -6,7 +6,7 @@ use crate::application::instance_state::Process;
 use crate::application::settings::GroupProtocol;
 use crate::application::topic_layout::TaskId;
 use keld_client::{
-    Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata,
+    Admin, Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata,
     OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig, StreamsTasks, TaskIds,
     parse_addresses,
 };
@@ -32,6 +32,48 @@ pub(super) enum Membership {
     Streams(StreamsMember),
 }
 
+fn instance_id(process: &Process, thread: usize) -> Option<String> {
+    process.settings.instance.as_ref().map(|name| format!("{name}-{thread}"))
+}
+
+/// Removes this thread's static member from a classic group that has not assigned all partitions.
+/// It would get its old assignment back without a rebalance, so added partitions would stay unread.
+pub(super) async fn remove_outdated_self(
+    process: &Process,
+    client: &Client,
+    thread: usize,
+) -> Result<(), ClientError> {
+    let instance_id = instance_id(process, thread);
+    if instance_id.is_none() || process.settings.protocol != GroupProtocol::Classic {
+        return Ok(());
+    }
+
+    let admin = Admin::new(client.clone());
+    let group = GroupId::new(&*process.settings.application);
+    let described = admin.describe_groups(std::slice::from_ref(&group)).await?.remove(&group);
+    let members = match described {
+        Some(Ok(description)) => description.members,
+        Some(Err(error)) if error.code != ErrorCode::GROUP_ID_NOT_FOUND => {
+            return Err(ClientError::Api { what: format!("describing group {group}"), error });
+        }
+        Some(Err(_)) | None => return Ok(()),
+    };
+
+    let assigned: BTreeSet<&TopicPartition> =
+        members.iter().flat_map(|member| &member.assignment).collect();
+    let is_complete = process.layout.subtopologies.iter().all(|reader| {
+        let mut inputs = (0..reader.partitions).flat_map(|number| reader.inputs(number));
+        inputs.all(|(_, partition)| assigned.contains(&partition))
+    });
+    let own = members.iter().find(|member| member.instance_id == instance_id);
+    let Some(own) = own.filter(|_| !is_complete) else { return Ok(()) };
+
+    let leaving = [(own.member_id.clone(), instance_id)];
+    let reason = Some("the group has unassigned partitions");
+    // If the member has expired in the meantime, the group rebalances anyway.
+    admin.remove_group_members(&group, &leaving, reason).await.map(drop)
+}
+
 /// Creates a worker thread's consumer and its membership in the application's group.
 pub(super) fn take(
     process: &Process,
@@ -40,7 +82,7 @@ pub(super) fn take(
 ) -> Result<(Consumer, Membership), ClientError> {
     let (settings, layout) = (&process.settings, &process.layout);
     let group = GroupId::new(&*settings.application);
-    let instance_id = settings.instance.as_ref().map(|name| format!("{name}-{thread}"));
+    let instance_id = instance_id(process, thread);
     let config = ConsumerConfig {
         group: Some(group.clone()),
         instance_id: instance_id.clone(),
