@@ -14,6 +14,7 @@ mod input_partitions;
 mod membership;
 mod partitioner_check;
 mod rewinds;
+mod upstream_wait;
 mod watermarks;
 
 use super::instance_state::{Process, StateQuery};
@@ -195,6 +196,8 @@ pub(super) struct Worker {
     aborts: u32,
     end_offset_lookup: EndOffsetLookup,
     pending_ends: Option<PendingEnds>,
+    /// The running waits for the writers of a repartition topic.
+    upstream_waits: BTreeMap<TopicName, PendingEnds>,
 }
 
 impl Worker {
@@ -302,6 +305,7 @@ impl Worker {
             aborts: 0,
             end_offset_lookup: EndOffsetLookup::Due(now),
             pending_ends: None,
+            upstream_waits: BTreeMap::new(),
         })
     }
 
@@ -377,6 +381,9 @@ impl Worker {
         self.answer();
         self.process_records().await?;
         if self.look_up_input_ends().await {
+            self.process_records().await?;
+        }
+        if self.await_upstream() {
             self.process_records().await?;
         }
         if clock.monotonic() >= self.commit_at {
@@ -478,7 +485,10 @@ impl Worker {
             starts.insert(topic.clone(), start);
             let readers = self.process.layout.plan.readers_of(&topic);
             let partitioner = PartitionerCheck::new(&self.process.layout, at, &topic);
-            inputs.add(Input::new((topic, partition), readers, start, partitioner));
+            let writers = upstream_wait::writers(&self.process.layout, at.place, &topic);
+            let mut input = Input::new((topic, partition), readers, start, partitioner);
+            input.awaits_upstream = !writers.is_empty();
+            inputs.add(input);
         }
         let partitions: Vec<TopicPartition> = inputs.partitions().cloned().collect();
         self.consumer.pause(&partitions)?;

@@ -103,6 +103,34 @@ fn a_running_join_sees_the_rows_that_were_committed_before_an_event() {
 }
 
 #[test]
+fn a_backfill_joins_the_rows_that_have_yet_to_pass_a_repartition_topic() {
+    const ROWS: usize = 10_000;
+    let node = StringNode::start(vec![topic("customers", 3), topic("orders", 3)]);
+    let start_ms = now_ms();
+    let record = |topic: &str, key: usize, age_ms: i64| ProducerRecord {
+        timestamp: Some(start_ms - age_ms),
+        ..keyed(topic, &key.to_string(), "x")
+    };
+    node.produce((0..ROWS).map(|row| record("customers", row, 1000)));
+    node.produce((ROWS - 100..ROWS).map(|order| record("orders", order, 0)));
+
+    for name in ["table", "both"] {
+        let topology = Topology::new();
+        let customers = topology.stream::<String, String>("customers").repartition("customers");
+        let mut orders = topology.stream::<String, String>("orders");
+        if name == "both" {
+            orders = orders.repartition("orders");
+        }
+        let is_named = |_: &String, _: &String, row: Option<&String>| row.is_some().to_string();
+        orders.left_join_table("named", &customers.to_table("rows"), is_named).to(name);
+
+        let application = node.application(name, topology).expect("it starts");
+        assert_eq!(node.read(name, 100), ["true"; 100], "{name}");
+        application.stop().expect("it stops");
+    }
+}
+
+#[test]
 fn a_foreign_key_join_of_two_regrouped_tables_runs() {
     let node = StringNode::start(vec![topic("orders", 3), topic("visits", 2)]);
     let topology = Topology::new();

@@ -1,6 +1,6 @@
 //! A worker's commit path: transactions, changelog writes, rollback and disk snapshots.
 
-use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError};
+use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError, upstream_wait};
 use crate::application::ApplicationError;
 use crate::application::instance_state::ThreadMetrics;
 use crate::application::partition_counts::partitions;
@@ -142,10 +142,12 @@ impl Worker {
         // The offset metadata tells other instances where to send queries for a task.
         let endpoint = self.process.endpoint.get().cloned();
         let position = |it: &TopicPartition| positions.get(it).map(|it| it.offset);
+        let tells_all =
+            endpoint.is_some() || upstream_wait::needs_all_offsets(&self.process.layout);
         let mut offsets = BTreeMap::new();
         for work in self.tasks.values() {
             if let Phase::Running(..) = work.phase {
-                offsets.extend(work.inputs.progress(position, endpoint.is_some()));
+                offsets.extend(work.inputs.progress(position, tells_all));
             }
         }
         let is_changed = self.tasks.values().any(|work| match &work.phase {

@@ -17,8 +17,8 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub(super) struct PendingEnds {
     /// The high watermarks that the consumer knew when the lookup started.
-    written: BTreeMap<TopicPartition, Offset>,
-    ends: oneshot::Receiver<BTreeMap<TopicPartition, Offset>>,
+    pub(super) written: BTreeMap<TopicPartition, Offset>,
+    pub(super) ends: oneshot::Receiver<BTreeMap<TopicPartition, Offset>>,
 }
 
 impl Worker {
@@ -50,18 +50,24 @@ impl Worker {
         true
     }
 
-    fn start_lookup(&self) -> Option<PendingEnds> {
-        let mut waiting = self.tasks.values().filter(|work| work.inputs.needs_ends()).peekable();
-        waiting.peek()?;
-
+    /// The high watermarks of `partitions`, as far as the consumer knows them.
+    pub(super) fn high_watermarks<'p>(
+        &self,
+        partitions: impl Iterator<Item = &'p TopicPartition>,
+    ) -> BTreeMap<TopicPartition, Offset> {
         let positions = self.consumer.next_offsets();
         let high_watermark = |partition: &TopicPartition| {
             let position = positions.get(partition).map_or(Offset::ZERO, |it| it.offset);
             (partition.clone(), position + self.consumer.lag(partition).unwrap_or(0))
         };
-        let partitions = waiting.flat_map(|work| work.inputs.partitions());
-        let written: BTreeMap<TopicPartition, Offset> = partitions.map(high_watermark).collect();
+        partitions.map(high_watermark).collect()
+    }
 
+    fn start_lookup(&self) -> Option<PendingEnds> {
+        let mut waiting = self.tasks.values().filter(|work| work.inputs.needs_ends()).peekable();
+        waiting.peek()?;
+
+        let written = self.high_watermarks(waiting.flat_map(|work| work.inputs.partitions()));
         let wanted = written.keys().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
         let admin = Admin::new(self.client.clone());
         let (sender, ends) = oneshot::channel();

@@ -4,7 +4,7 @@ use super::partitioner_check::PartitionerCheck;
 use crate::task_state::Source;
 use crate::topology_graph::Topic;
 use keld_client::ConsumerRecord;
-use keld_types::{Offset, TopicPartition};
+use keld_types::{Offset, TopicName, TopicPartition};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The number of queued records at which an input partition is paused while its task waits for
@@ -36,6 +36,13 @@ pub(super) struct Input {
     is_behind: bool,
     /// The records below this offset were written before the other inputs' `until` was looked up.
     ordered_below: Offset,
+    /// Whether this is a repartition topic whose writers the task waits for.
+    pub(super) awaits_upstream: bool,
+    /// The end offset after the last such wait.
+    upstream_end: Offset,
+    /// By the index of another input: the records below this offset were written before the last
+    /// wait for that input's writers.
+    awaited_below: Vec<Offset>,
     is_paused: bool,
     /// Whether the group may still have an offset from before a rewind.
     is_rewound: bool,
@@ -60,6 +67,9 @@ impl Input {
             until: Offset::ZERO,
             is_behind: false,
             ordered_below: Offset::ZERO,
+            awaits_upstream: false,
+            upstream_end: Offset::ZERO,
+            awaited_below: Vec::new(),
             is_paused: false,
             is_rewound: false,
         }
@@ -76,6 +86,8 @@ impl Input {
         {
             *known = offset.min(*known);
         }
+        self.upstream_end = offset.min(self.upstream_end);
+        self.awaited_below.clear();
         self.is_rewound = true;
     }
 
@@ -105,6 +117,8 @@ enum Choice {
     Wait,
     /// Look up the end offsets of the inputs.
     NeedsEnds,
+    /// Wait for the tasks that write the input with this index.
+    NeedsUpstream(usize),
 }
 
 /// All input partitions of a task.
@@ -134,13 +148,41 @@ impl Inputs {
     /// returns the consumer's position in a partition.
     pub(super) fn see(&mut self, position: impl Fn(&TopicPartition) -> Option<Offset>) {
         for input in &mut self.all {
-            input.is_behind = position(&input.partition).unwrap_or(input.next) < input.until;
+            let end = input.until.max(input.upstream_end);
+            input.is_behind = position(&input.partition).unwrap_or(input.next) < end;
         }
     }
 
     /// Whether the task has a record that it cannot process until the end offsets are looked up.
     pub(super) fn needs_ends(&self) -> bool {
         self.choose() == Choice::NeedsEnds
+    }
+
+    /// The repartition topic for whose writers the task must wait, if there is one.
+    pub(super) fn needs_upstream(&self) -> Option<TopicName> {
+        let Choice::NeedsUpstream(index) = self.choose() else { return None };
+        Some(self.all[index].partition.topic.clone())
+    }
+
+    /// Applies the `ends` that a repartition topic had after a wait for its writers, which began
+    /// after the records below `written` had been written.
+    pub(super) fn set_upstream_end(
+        &mut self,
+        ends: &BTreeMap<TopicPartition, Offset>,
+        written: &BTreeMap<TopicPartition, Offset>,
+    ) {
+        let mut inputs = self.all.iter().enumerate();
+        let awaited = inputs.find_map(|(index, input)| Some((index, *ends.get(&input.partition)?)));
+        let Some((index, end)) = awaited else { return };
+
+        self.all[index].upstream_end = end;
+        let count = self.all.len();
+        for input in &mut self.all {
+            input.awaited_below.resize(count, Offset::ZERO);
+            if let Some(written) = written.get(&input.partition) {
+                input.awaited_below[index] = *written;
+            }
+        }
     }
 
     fn choose(&self) -> Choice {
@@ -158,7 +200,13 @@ impl Inputs {
         } else if first.offset >= self.all[index].ordered_below {
             Choice::NeedsEnds
         } else {
-            Choice::Input(index)
+            let awaited_below = &self.all[index].awaited_below;
+            let unawaited = self.all.iter().enumerate().position(|(other, input)| {
+                input.awaits_upstream
+                    && input.queue.is_empty()
+                    && awaited_below.get(other).is_none_or(|below| first.offset >= *below)
+            });
+            unawaited.map_or(Choice::Input(index), Choice::NeedsUpstream)
         }
     }
 
