@@ -74,6 +74,7 @@ keld topic load orders.keld --as small
 keld topic erase small --key a
 keld topic delete small
 keld topic undelete small
+keld topic delete small --purge
 keld why orders --watch 0
 keld bench produce -t greetings --rate 10 --seconds 1
 

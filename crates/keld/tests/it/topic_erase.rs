@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use keld_testkit::eventually;
 use serde_json::Value;
 
 use crate::record_search::{ok, refused};
@@ -71,6 +72,11 @@ fn keys_leave_every_file_and_the_audit_log_has_only_their_offsets() {
     let refusal = refused(&dev, "topic erase users --where .emial!=x --execute --strict");
     assert_has(&refusal, "no record has the field .emial");
     assert_eq!(erase(&dev, "users --where .email=x --strict")["records"], 1);
+    ok(&dev, "topic rename users people", "");
+    eventually("the report names the deleted topic", || {
+        let copies = erase(&dev, "people --where .email=x")["not_covered"].to_string();
+        if copies.contains("kept for undelete (users)") { Ok(()) } else { Err(copies) }
+    });
 
     // The lists are no settings, so a copy with other offsets does not get them.
     ok(&dev, "topic copy orders copied", "");

@@ -139,7 +139,11 @@ impl ErasePlan {
         report.outstanding.extend(matches.gaps());
         report.not_covered.extend(matches.unstructured_note());
         report.not_covered.extend(other_copies::list(admin, topic, &brokers).await);
-        report.notes = other_copies::effects(admin, topic, is_compacted).await;
+        // Without the permission for this query, the brokers report a deleted topic of the same name
+        // during the erasure.
+        let kept = deleted::list(admin).await.map(|kept| kept.report).unwrap_or_default();
+        report.not_covered.extend(other_copies::deleted_topics(&kept, topic));
+        report.notes = other_copies::effects(&kept, topic, is_compacted);
         report.unmatched_keys = matches.unseen_keys.len();
         report.unknown_fields = matches.unseen_fields.iter().map(|it| it.0.clone()).collect();
 

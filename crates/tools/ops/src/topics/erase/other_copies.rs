@@ -7,7 +7,11 @@ use keld_types::TopicName;
 
 use super::confirmation::Brokers;
 use crate::pipes::Pipes;
-use crate::topics::{consumer_groups, deleted};
+use crate::topics::consumer_groups;
+use crate::topics::deleted::KeptTopic;
+
+/// The most deleted topics that a report names.
+const DELETED_NAMES_MAX: usize = 10;
 
 /// The copies that this cluster cannot see, and so are always named.
 const INVISIBLE: [&str; 4] = [
@@ -62,8 +66,23 @@ async fn pipe_targets(admin: &Admin, topic: &TopicName) -> Vec<String> {
     targets.collect()
 }
 
+/// Names the `kept` topics of other names, newest first. A rename by copying leaves one, but nothing
+/// records which.
+pub(super) fn deleted_topics(kept: &[KeptTopic], topic: &TopicName) -> Option<String> {
+    let others = kept.iter().map(|it| it.topic.as_str()).filter(|name| *name != topic.as_str());
+    let names: Vec<&str> = others.collect();
+    let more = if names.len() > DELETED_NAMES_MAX { " and more" } else { "" };
+    let listed = names[..names.len().min(DELETED_NAMES_MAX)].join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "the deleted topics that are kept for undelete ({listed}{more}): if {topic} was renamed \
+             or copied from one, run `keld topic delete NAME --purge`"
+        )
+    })
+}
+
 /// Describes what else the erasure of `topic` changes.
-pub(super) async fn effects(admin: &Admin, topic: &TopicName, is_compacted: bool) -> Vec<String> {
+pub(super) fn effects(kept: &[KeptTopic], topic: &TopicName, is_compacted: bool) -> Vec<String> {
     let mut notes = vec![
         "records that retention or a trim has deleted cannot be searched, so all that remain on \
          disk or in the bucket are erased too"
@@ -78,8 +97,6 @@ pub(super) async fn effects(admin: &Admin, topic: &TopicName, is_compacted: bool
         );
     }
 
-    // Without the permission for this query, the brokers report a deleted topic during the erasure.
-    let kept = deleted::list(admin).await.map(|kept| kept.report).unwrap_or_default();
     if kept.iter().any(|kept| kept.topic == topic.as_str()) {
         notes.push(format!(
             "a deleted topic named {topic} is kept for undelete; --purge-deleted erases all of it"
