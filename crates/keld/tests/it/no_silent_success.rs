@@ -160,6 +160,9 @@ fn a_mask_hides_its_field_or_is_reported() {
     let refusal = run(&dev, &["pipe", "create", file, "--replace", "-c", mistyped], b"");
     assert!(!refusal.status.success());
     assert_has(&text(&refusal.stderr), "step.1: invalid transform");
+    let tested = run(&dev, &["pipe", "test", file, "-c", mistyped, "--strict"], record.as_bytes());
+    assert!(!tested.status.success());
+    assert_has(&text(&tested.stderr), "`keld pipe create` refuses");
 
     let copied = dir.path().join("copied.properties");
     fs::write(&copied, "from=payments\nto=public\nstep.1=mask .card\nstep.1=filter .card\n")

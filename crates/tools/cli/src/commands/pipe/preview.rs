@@ -37,6 +37,9 @@ pub(in crate::commands) struct TestArgs {
     /// value per line (repeatable).
     #[arg(long, value_name = "TOPIC=FILE")]
     records: Vec<String>,
+    /// Exit with status 1 if there is a warning.
+    #[arg(long)]
+    strict: bool,
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -117,6 +120,12 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: TestArgs) -> O
         OutputFormat::Json => terminal.report(&traces.collect::<Vec<_>>()),
     }
     warnings.iter().for_each(|warning| terminal.error(warning));
+    if pipe.steps.iter().any(|step| step.mistake().is_some()) {
+        terminal.error("note: `keld pipe create` refuses a pipe with an invalid transform");
+    }
+    if args.strict && !warnings.is_empty() {
+        return Err(Failure::failed("the pipe has warnings, which --strict does not allow"));
+    }
     Ok(())
 }
 
