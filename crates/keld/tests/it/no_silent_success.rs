@@ -113,6 +113,11 @@ fn produce_reports_where_records_went() {
     let unlabelled = warnings(&dev, "produce all --format csv", "id,amount\n1,5\n2,6\n,11\n");
     assert_has(&unlabelled, "line 4, looked like a row of totals");
 
+    let firms = "company,amount\nAcme,5\nTotal,7\nBolt,6\nSum,18\n";
+    let warning = warnings(&dev, "produce firms --format csv --skip-non-data", firms);
+    assert_has(&warning, "line 3, had the label of totals");
+    assert_eq!(count("firms"), 3);
+
     for (table, is_header) in [("a,b\nname,net\nx,1\n", true), ("a,b\nx,n/a\n", false)] {
         let warning = warnings(&dev, "produce headers --format csv --skip-non-data", table);
         assert_eq!(warning.contains("a second header row: skipped"), is_header, "{warning}");

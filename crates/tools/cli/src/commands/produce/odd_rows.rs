@@ -16,22 +16,51 @@ const UNITS: [&str; 18] = [
 /// Words that stand for a missing number, in lower case.
 const PLACEHOLDERS: [&str; 6] = ["n/a", "na", "nan", "none", "null", "unknown"];
 
-const ROW_OF_TOTALS: &str = "a row of totals";
+pub(super) const ROW_OF_TOTALS: &str = "a row of totals";
 
-/// The sums of the columns so far, which show a row of totals that has no label.
+/// The sums of the columns so far. They show a row of totals that has no label, and a row of data
+/// that has such a label.
 #[derive(Default)]
 pub(super) struct ColumnSums {
     sums: Vec<f64>,
+    /// Whether each column has had only numbers whose value is certain.
+    are_plain: Vec<bool>,
     rows: u64,
+    has_totals: bool,
+}
+
+/// Parses a number, unless a separator in it may be one of thousands.
+fn plain_number(text: &str) -> Option<f64> {
+    let may_be_grouped = text.rsplit_once('.').is_some_and(|(_, digits)| digits.len() == 3);
+    text.parse::<f64>().ok().filter(|number| number.is_finite() && !may_be_grouped)
 }
 
 impl ColumnSums {
+    /// Whether a row with the label of totals is data, because each of its numbers is more than 1 %
+    /// from its column's sum. After one row of totals, others may be sums of parts.
+    pub(super) fn rules_out_totals(&mut self, row: &Map<String, Value>) -> bool {
+        let texts = row.values().map(|cell| cell.as_str().unwrap_or_default().trim());
+        let columns = texts.zip(self.sums.iter().zip(&self.are_plain));
+        let figures = columns.filter(|(text, _)| has_digit(text));
+        let differences: Vec<bool> = figures
+            .map(|(text, (sum, is_plain))| {
+                let differs = |number: f64| (number - sum).abs() > sum.abs() * 0.01;
+                *is_plain && plain_number(text).is_some_and(differs)
+            })
+            .collect();
+
+        let is_data = !self.has_totals && !differences.is_empty() && !differences.contains(&false);
+        self.has_totals |= !is_data;
+        is_data
+    }
+
     /// Adds a row of data. Instead names it as totals if its first cell is empty, and the others
     /// are empty or the sums of two or more rows.
     pub(super) fn add(&mut self, row: &Map<String, Value>) -> Option<&'static str> {
         let texts = || row.values().map(|cell| cell.as_str().unwrap_or_default().trim());
         let number = |text: &str| text.replace(',', ".").parse::<f64>().ok();
         self.sums.resize(self.sums.len().max(row.len()), 0.0);
+        self.are_plain.resize(self.sums.len(), true);
 
         let is_sum = |text: &str, sum: f64| {
             sum.abs() > 0.0 && number(text).is_some_and(|it| (it - sum).abs() <= sum.abs() * 1e-9)
@@ -45,6 +74,9 @@ impl ColumnSums {
         }
 
         self.rows += 1;
+        for (text, is_plain) in texts().zip(&mut self.are_plain) {
+            *is_plain = *is_plain && (text.is_empty() || plain_number(text).is_some());
+        }
         for (text, sum) in texts().zip(&mut self.sums) {
             if text.starts_with(|first: char| first.is_ascii_digit() || first == '-') {
                 *sum += number(text).unwrap_or_default();

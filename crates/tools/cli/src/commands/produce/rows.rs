@@ -21,7 +21,9 @@ use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::stdio::Terminal;
 
 use super::destination::Destination;
-use super::odd_rows::{ColumnSums, cells, has_only_words, is_second_header, resemblance};
+use super::odd_rows::{
+    ColumnSums, ROW_OF_TOTALS, cells, has_only_words, is_second_header, resemblance,
+};
 
 /// The maximum size of a row in bytes. It exceeds any broker's default limit and bounds memory use.
 const ROW_BYTES_MAX: usize = 16 << 20;
@@ -202,6 +204,8 @@ pub(super) struct RowSender<'a> {
     dates: Vec<DateColumn>,
     is_first_row: bool,
     sums: ColumnSums,
+    /// The rows of data that have the label of totals.
+    false_totals: Occurrences,
     /// The first row, while it may be a second header row. If such rows are skipped, it is not sent
     /// yet.
     undecided: Option<Row>,
@@ -232,6 +236,7 @@ impl<'a> RowSender<'a> {
             dates: arguments.date_format.clone(),
             is_first_row: true,
             sums: ColumnSums::default(),
+            false_totals: Occurrences::default(),
             undecided: None,
             non_data: BTreeMap::new(),
         }
@@ -297,8 +302,15 @@ impl<'a> RowSender<'a> {
         }
 
         let is_first = std::mem::take(&mut self.is_first_row);
-        let kind = cells(&row)
-            .and_then(|cells| resemblance(cells, is_first).or_else(|| self.sums.add(cells)));
+        let mut kind = None;
+        if let Some(values) = cells(&row) {
+            kind = resemblance(values, is_first);
+            if kind == Some(ROW_OF_TOTALS) && self.sums.rules_out_totals(values) {
+                self.false_totals.add(row.line);
+                kind = None;
+            }
+            kind = kind.or_else(|| self.sums.add(values));
+        }
         if let Some(kind) = kind {
             self.non_data.entry(kind).or_default().add(row.line);
         } else if is_first && cells(&row).is_some_and(has_only_words) {
@@ -387,7 +399,10 @@ impl<'a> RowSender<'a> {
             "warning: --infer-types had no effect, because the topic's schema gives the types"
                 .to_owned()
         });
-        [short, guessed, unnamed, overruled].into_iter().chain(non_data).flatten()
+        let false_totals = self
+            .false_totals
+            .warning("had the label of totals, but not the sums of the rows above: read as data");
+        [short, guessed, unnamed, overruled, false_totals].into_iter().chain(non_data).flatten()
     }
 }
 
