@@ -38,6 +38,10 @@ fn positions_are_explained_and_never_clamped_silently() {
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create orders -c retention.ms=7d", "");
     assert_has(&ok(&dev, "config get topic:orders", ""), "604800000");
+    for start in ["topic create brief -c", "config set topic:brief"] {
+        assert_has(&refused(&dev, &format!("{start} retention.ms=1y")), "as in 365d");
+        assert_has(&warnings(&dev, &format!("{start} retention.ms=7"), ""), "write 7d");
+    }
     ok(&dev, "produce orders", "a\nb\nc\n");
 
     for to in ["1777716000", "1777716000000", "s@1777716000000000"] {

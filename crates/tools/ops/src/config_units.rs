@@ -27,6 +27,19 @@ pub(crate) fn without_unit(name: &str, value: &str) -> String {
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
 }
 
+/// Names the valid units if one of `pairs`, after [`without_unit`], still has another.
+pub(crate) fn unit_hint<'a>(mut pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Option<String> {
+    pairs.find_map(|(name, value)| {
+        let units = match name.trim().rsplit('.').next() {
+            _ if !value.trim().ends_with(char::is_alphabetic) => return None,
+            Some("ms") => "ms, s, m, h, d or w, as in 365d",
+            Some("bytes") => "kB, MB, GB, TB, KiB, MiB, GiB or TiB",
+            _ => return None,
+        };
+        Some(format!("{name} takes a whole number, which may have the unit {units}"))
+    })
+}
+
 fn bytes(text: &str) -> Option<i64> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
     let (_, factor) = SIZE_UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;

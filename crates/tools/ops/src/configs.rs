@@ -8,7 +8,7 @@ use keld_types::ErrorCode;
 use serde::Serialize;
 
 use crate::command_error::Failure;
-use crate::config_units::without_unit;
+use crate::config_units::{unit_hint, without_unit};
 use crate::kafka_error_messages::kafka_message;
 use crate::shared_arguments::{meant, settings};
 
@@ -89,11 +89,14 @@ pub async fn alter(admin: &Admin, request: AlterRequest) -> Result<Altered, Fail
     let AlterRequest { resource, operations, validate_only } = request;
     let names: Vec<String> = operations.iter().map(|(name, _)| name.clone()).collect();
     let hint = meant(resource.resource_type, settings(&operations));
+    let units = unit_hint(settings(&operations));
+    let short = settings(&operations).find_map(|(name, value)| retention_warning(name, value));
     let changes = BTreeMap::from([(resource.clone(), operations)]);
     for result in admin.alter_configs(&changes, validate_only).await?.into_values() {
         result.map_err(|error| {
             let failure = resource_error(&resource, &error);
-            match &hint {
+            let units = units.as_ref().filter(|_| error.code == ErrorCode::INVALID_CONFIG);
+            match hint.as_ref().or(units) {
                 Some(hint) => failure.with_hint(hint),
                 None => failure,
             }
@@ -102,7 +105,17 @@ pub async fn alter(admin: &Admin, request: AlterRequest) -> Result<Altered, Fail
     let verdict = if validate_only { "valid" } else { "changed" };
     Ok(Altered {
         done: format!("{verdict}: {} {}", resource_name(&resource), names.join(", ")),
-        warning: hint.map(|hint| format!("warning: an unknown config has no effect; {hint}")),
+        warning: hint
+            .map(|hint| format!("warning: an unknown config has no effect; {hint}"))
+            .or(short),
+    })
+}
+
+/// Warns about a `retention.ms` below one second, which probably lacks its unit.
+pub fn retention_warning(name: &str, value: &str) -> Option<String> {
+    let ms = value.trim().parse::<u64>().ok().filter(|ms| (1..1_000).contains(ms))?;
+    (name.trim() == "retention.ms").then(|| {
+        format!("warning: retention.ms={ms} keeps records for {ms} ms; for days, write {ms}d")
     })
 }
 

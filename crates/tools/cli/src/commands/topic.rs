@@ -258,6 +258,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             let names = topics::names(&names)?;
             let request =
                 CreateRequest { names, partitions, replicas, configs: config, if_not_exists };
+            for (name, value) in request.configs.iter().filter_map(|pair| pair.split_once('=')) {
+                if let Some(warning) = keld_ops::configs::retention_warning(name, value) {
+                    terminal.error(warning);
+                }
+            }
             let created = topics::create(&connect.admin(env)?, &request).await?;
             print_lines(terminal, shown.form(), &created.report, |it| {
                 let (partitions, replicas) =

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::tiering::{self, TieredPartition};
 use crate::command_error::Failure;
-use crate::config_units::without_unit;
+use crate::config_units::{unit_hint, without_unit};
 use crate::kafka_error_messages::kafka_message;
 use crate::shared_arguments::{meant, topic_name};
 use crate::shared_reports::{Done, Partial};
@@ -86,7 +86,8 @@ pub async fn create(
             }
             Err(error) => {
                 let pairs = configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-                let hint = meant(ConfigResourceType::Topic, pairs)
+                let hint = meant(ConfigResourceType::Topic, pairs.clone())
+                    .or_else(|| unit_hint(pairs))
                     .filter(|_| error.code == ErrorCode::INVALID_CONFIG)
                     .or_else(|| error.advice().map(str::to_owned));
                 outcome = Err(Failure::Failed { message: kafka_message(&error), hint });
