@@ -38,6 +38,7 @@ fn a_trimmed_and_validated_topic_keeps_its_records_schemas_and_groups() {
     ok(&dev, "topic rename orders moved --in-place --allow-old-name", "");
     assert_eq!(ok(&dev, "consume moved -o beginning -e -f %o,", ""), "2,3,4,");
     assert!(!ok(&dev, "config get brokers", "").contains("orders"));
+    assert!(refused(&dev, "topic rename orders moved --in-place").contains("renamed it already"));
     ok(&dev, "topic rename moved orders --in-place", "");
 
     ok(&dev, "topic rename orders purchases", "");

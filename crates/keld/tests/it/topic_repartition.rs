@@ -150,6 +150,8 @@ fn a_cutover_waits_for_the_consumers_and_exchanges_the_names() {
         produce(&dev, "orders", CRC, 60..90);
     });
 
+    let again = ok(&dev, "topic copy orders next -p 2 --cutover --retire-as before", "");
+    assert!(again.contains("an earlier run has already renamed"), "{again}");
     assert_eq!(by_key(&dev, "orders"), by_key(&dev, "before"));
     produce(&dev, "orders", CRC, 90..120);
     assert_eq!(unread(&dev, "orders"), (90..120).collect());

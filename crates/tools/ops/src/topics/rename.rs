@@ -5,7 +5,7 @@ pub(super) mod in_place;
 mod references;
 
 use keld_client::Admin;
-use keld_types::TopicName;
+use keld_types::{ErrorCode, TopicName};
 
 use super::write_fence;
 use crate::backup::save;
@@ -42,7 +42,10 @@ pub async fn rename(
     if let Some(done) = in_place::resume(admin, from, to, monitor).await? {
         return Ok(done);
     }
-    let (saved, topic) = save::describe(admin, from).await?;
+    let (saved, topic) = match save::describe(admin, from).await {
+        Ok(described) => described,
+        Err(failure) => return Err(with_rerun_hint(admin, request, failure).await),
+    };
     by_copy::check_not_interrupted(from, &saved.configs)?;
 
     let copies = !request.is_in_place;
@@ -82,4 +85,17 @@ pub async fn rename(
         monitor.note(&format!("warning: {reference}"));
     }
     Ok(done)
+}
+
+/// Adds a hint to `failure` if only the new name exists, as after a complete rename.
+async fn with_rerun_hint(admin: &Admin, request: &RenameRequest, failure: Failure) -> Failure {
+    let RenameRequest { from, to, .. } = request;
+    let names = [from.clone(), to.clone()];
+    let Ok(described) = admin.describe_topics(&names).await else { return failure };
+    match (described.get(from), described.get(to)) {
+        (Some(Err(error)), Some(Ok(_))) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            failure.with_hint(format!("{to} exists, so an earlier run may have renamed it already"))
+        }
+        _ => failure,
+    }
 }

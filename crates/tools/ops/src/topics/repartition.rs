@@ -63,7 +63,7 @@ pub async fn repartition(
         return Box::pin(copy_records(admin, request, monitor)).await.map(Done::new);
     };
 
-    let mut copied = String::new();
+    let mut done = format!("renamed {from} to {retired}, and {to} to {from}");
     if cutover::is_retired(admin, (from, to), retired).await? {
         // An earlier cutover to another count can have used the same names.
         let count = bounds(admin, from).await?.len();
@@ -71,12 +71,16 @@ pub async fn repartition(
             return Err(Failure::failed(format!("topic {retired} already exists"))
                 .with_hint("choose another name for --retire-as"));
         }
+        if count > 0 {
+            done = format!("an earlier run has already {done}");
+        }
     } else {
-        copied = format!("{}; ", Box::pin(copy_records(admin, request, monitor)).await?);
+        let copied = Box::pin(copy_records(admin, request, monitor)).await?;
+        done = format!("{copied}; {done}");
     }
     let exchanged = Box::pin(cutover::exchange_names(admin, (from, to), retired, monitor)).await;
     exchanged.map_err(|failure| unfinished("the names are not exchanged yet", failure))?;
-    Ok(Done::new(format!("{copied}renamed {from} to {retired}, and {to} to {from}")))
+    Ok(Done::new(done))
 }
 
 fn unfinished(state: &str, failure: Failure) -> Failure {
