@@ -1,5 +1,6 @@
 """PostgreSQL clients have the identity and the ACLs of a cluster user."""
 
+import http.client
 import json
 import os
 import select
@@ -49,6 +50,14 @@ def allow(operations, name, kind="-t", verb="add"):
     subprocess.run(
         [KELD, "acl", verb, "anna", operations, kind, name, "-b", BOOTSTRAP], check=True, capture_output=True
     )
+
+
+def metrics():
+    connection = http.client.HTTPConnection(os.environ["METRICS_ADDRESS"], timeout=TIMEOUT_S)
+    connection.request("GET", "/metrics")
+    text = connection.getresponse().read().decode()
+    connection.close()
+    return text
 
 
 def store_as_anna(name, definition, headers=None):
@@ -207,6 +216,13 @@ class Access(unittest.TestCase):
 
         service.execute("wait for salaries")
         self.assertEqual([view(name)["owner"] for name in ["mine2", "salaries"]], ["User:anna", "User:service"])
+
+        # Her session is idle, so only her view can use this new quota.
+        quota = ["--alter", "--user", "anna", "--add-config", "request_percentage=10000"]
+        configs = [KELD, "kafka-configs", "--bootstrap-server", BOOTSTRAP]
+        subprocess.run([*configs, *quota], check=True, capture_output=True)
+        usage = 'keld_quota_used_ratio{quota="request_percentage",user="anna",'
+        eventually("the view to count against her quota", lambda: usage in metrics())
 
         # The broker refuses the definitions that her statements could not have made.
         own = stored("mine2")

@@ -135,6 +135,7 @@ fn postgresql_clients_act_as_cluster_users() {
     let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
     let secured = format!("127.0.0.1:{}", free_port().expect("a port"));
     let clients = format!("PLAINTEXT://{},USERS://{secured}", node.bootstrap());
+    let http = format!("127.0.0.1:{}", free_port().expect("a port"));
     let audit_log = node.directory().join("audit.log").display().to_string();
     let users = "org.apache.kafka.common.security.plain.PlainLoginModule required \
         user_service=\"service-secret\" user_anna=\"anna-secret\" \
@@ -153,6 +154,7 @@ fn postgresql_clients_act_as_cluster_users() {
         ("keld.acl.sql.protection.enable", "true"),
         ("keld.acl.trusted.proxies", "User:proxy"),
         ("keld.owner.quotas.enable", "true"),
+        ("keld.http.listeners", &http),
         ("keld.audit.file", &audit_log),
     ] {
         node.set_property(name, value).expect("written");
@@ -160,7 +162,11 @@ fn postgresql_clients_act_as_cluster_users() {
     let (status, output) = node.format(&["-t", CLUSTER_ID]).expect("formatted");
     assert!(status.success(), "{output}");
     node.start().expect("started");
-    run(&node, &["test_access"], &[("SASL_BOOTSTRAP", secured), ("AUDIT_LOG", audit_log)]);
+    run(
+        &node,
+        &["test_access"],
+        &[("SASL_BOOTSTRAP", secured), ("AUDIT_LOG", audit_log), ("METRICS_ADDRESS", http)],
+    );
 }
 
 #[test]

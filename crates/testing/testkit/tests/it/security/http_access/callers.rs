@@ -28,6 +28,7 @@ fn permissions_and_audit_events_follow_the_user() {
     an_offset_reset_is_audited(&node);
     a_denied_lag_is_not_shown_as_zero(&node);
     a_quota_outlasts_the_connection_of_a_request(&node);
+    undelete_names_the_group_that_it_cannot_check(&node);
     assert_eq!(["payroll", "report"].map(|name| may_drop_table(&node, name)), [false, true]);
 }
 
@@ -307,6 +308,11 @@ fn a_quota_outlasts_the_connection_of_a_request(node: &HttpNode) {
         assert!(response.ends_with(status), "{topic}: {response}");
     }
 
+    let body = json!({ "topic": "orders", "record": { "value": "1" } }).to_string();
+    let written =
+        super::node::send(&node.http, "POST", "/console/api/record", Some(login.as_str()), &body);
+    assert!(written.status == 429 && written.body.contains("produce quota"), "{written:?}");
+
     // The record exceeds the quota's burst of 275,000 bytes, which delays the next read by 4 s.
     let large = node.secured.file("large", &format!("{}\n", "x".repeat(375_000)));
     node.run(&["topic", "create", "large", "-p", "1"]);
@@ -320,4 +326,16 @@ fn a_quota_outlasts_the_connection_of_a_request(node: &HttpNode) {
     assert!(response.contains("\"offset\":0") || response.ends_with(" 429"), "{response:.200}");
     let (is_good, output) = run_as(node, "operator", &["pipe", "list"]);
     assert!(is_good && output.contains("payroll-web"), "{output}");
+}
+
+fn undelete_names_the_group_that_it_cannot_check(node: &HttpNode) {
+    node.run(&["topic", "create", "staff", "-p", "1"]);
+    node.run(&["group", "reset", "staff-app", "staff", "--to", "earliest", "--execute"]);
+    node.run(&["topic", "delete", "staff", "--force"]);
+
+    let (is_good, output) = run_as(node, "stranger", &["topic", "undelete", "staff"]);
+    assert!(
+        !is_good && output.contains("not authorized to check that group staff-app"),
+        "{output}"
+    );
 }

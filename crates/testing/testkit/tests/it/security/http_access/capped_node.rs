@@ -163,6 +163,19 @@ fn idle_connections_to_any_listener_leave_descriptors_for_the_others() {
     open_kafka();
     drop(idle);
 
+    // Together, these unfinished messages exceed half of the request memory.
+    let mut senders: Vec<_> = (0..16).map(|_| TcpStream::connect(&syslog).expect("open")).collect();
+    let message = vec![b'x'; 500_000];
+    for sender in &mut senders {
+        // The node closes some of the connections.
+        sender.write_all(&message).ok();
+    }
+    eventually("a syslog connection is closed", || {
+        let log = node.log();
+        log.contains("no memory for a large message").then_some(()).ok_or(log)
+    });
+    drop(senders);
+
     // At its limit a Kafka listener stops accepting, so connecting times out.
     for address in [node.bootstrap(), node.files.controller()] {
         let mut client = open_kafka();
