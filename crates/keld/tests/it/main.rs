@@ -93,6 +93,7 @@ impl Dev {
             .args(["--port", &port.to_string(), "--data"])
             .arg(data)
             .args(["--override", &format!("keld.http.listeners=127.0.0.1:{http}")])
+            .args(["--override", "keld.registry.listeners=http://127.0.0.1:0"])
             .args(options.iter().flat_map(|option| ["--override", option]))
             .stdout(Stdio::piped())
             .spawn()
