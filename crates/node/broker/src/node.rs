@@ -40,7 +40,7 @@ use crate::security::http_access_provider::HttpBackend;
 use crate::tiering::manager::TieringManager;
 use crate::tiering::status::StatusSource;
 use keld_config::{BrokerLayers, ConfigError, NodeConfig, Properties};
-use keld_env::Env;
+use keld_env::{BoxFuture, Env};
 use keld_metadata::{ClusterImage, LoadedDelta};
 use keld_net::{BoundListener, ServerStats};
 use keld_object_store::ObjectStore;
@@ -134,8 +134,9 @@ impl std::fmt::Debug for Node {
 impl Node {
     /// Starts a node: opens the log directories, starts its broker and controller roles and binds
     /// the listeners. Client connections wait until the node has caught up with the metadata.
-    pub async fn start(properties: Properties, env: Env) -> Result<Arc<Self>, StartError> {
-        Self::open(properties, env, None).await
+    pub fn start(properties: Properties, env: Env) -> BoxFuture<Result<Arc<Self>, StartError>> {
+        // Boxed, or else the calling crate would compile the node's tasks, at its own optimization level.
+        Box::pin(Self::open(properties, env, None))
     }
 
     /// Starts a node whose tiered storage uses `store` instead of `keld.remote.location`.

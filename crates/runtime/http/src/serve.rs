@@ -8,6 +8,7 @@ use crate::request_tracking::track;
 use axum::http::uri::Scheme;
 use axum::middleware::from_fn_with_state;
 use axum::{Extension, Router};
+use futures_util::future::BoxFuture;
 use keld_config::{HttpConfig, HttpListener};
 use keld_env::{Address, Env};
 use keld_transport::tls::TlsAcceptor;
@@ -53,47 +54,50 @@ pub async fn serve(
 }
 
 /// Like [`serve`], within the connection limits that all HTTP listeners of a node share.
-pub async fn serve_on_node(
-    env: &Env,
-    config: &HttpConfig,
+pub fn serve_on_node<'a>(
+    env: &'a Env,
+    config: &'a HttpConfig,
     site: Site,
-    security: &HttpSecurity,
-) -> Result<Vec<SocketAddr>, ListenError> {
-    let Site { name, option, routes } = site;
-    let mut listening = Vec::new();
-    for HttpListener { at, ssl } in &config.listeners {
-        let tls = ssl.as_ref().map(|ssl| TlsAcceptor::for_http(env, ssl)).transpose();
-        let tls = tls.map_err(|error| ListenError { option, error: io::Error::other(error) })?;
-        let address = Address { host: at.host.clone(), port: at.port };
-        let listener = match env.network.listen(address, BACKLOG).await {
-            Ok(listener) => listener,
-            Err(error) if config.explicit => return Err(ListenError { option, error }),
-            Err(error) => {
-                tracing::warn!(%error, "not serving {name}: set {option} to a free address");
-                continue;
-            }
-        };
-        listening.push(listener.local_address());
-        let scheme = if tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-        let tls = tls.map(Arc::new);
-        let listener = ReservingListener {
-            tls,
-            listener,
-            clock: Arc::clone(&env.clock),
-            admission: ConnectionAdmission::new(env, security.clone(), 0),
-        };
-        let routes = routes.clone().layer(Extension(scheme));
-        let shared = (Arc::clone(&env.clock), Arc::clone(&security.body_memory));
-        let routes = routes.layer(from_fn_with_state(shared, track));
-        let routes = routes.into_make_service_with_connect_info::<Peer>();
-        let serving = async move {
-            if let Err(error) = axum::serve(listener, routes).await {
-                tracing::error!(%error, "stopped serving {name}");
-            }
-        };
-        env.spawn.spawn("http", Box::pin(serving));
-    }
-    Ok(listening)
+    security: &'a HttpSecurity,
+) -> BoxFuture<'a, Result<Vec<SocketAddr>, ListenError>> {
+    Box::pin(async move {
+        let Site { name, option, routes } = site;
+        let mut listening = Vec::new();
+        for HttpListener { at, ssl } in &config.listeners {
+            let tls = ssl.as_ref().map(|ssl| TlsAcceptor::for_http(env, ssl)).transpose();
+            let tls =
+                tls.map_err(|error| ListenError { option, error: io::Error::other(error) })?;
+            let address = Address { host: at.host.clone(), port: at.port };
+            let listener = match env.network.listen(address, BACKLOG).await {
+                Ok(listener) => listener,
+                Err(error) if config.explicit => return Err(ListenError { option, error }),
+                Err(error) => {
+                    tracing::warn!(%error, "not serving {name}: set {option} to a free address");
+                    continue;
+                }
+            };
+            listening.push(listener.local_address());
+            let scheme = if tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
+            let tls = tls.map(Arc::new);
+            let listener = ReservingListener {
+                tls,
+                listener,
+                clock: Arc::clone(&env.clock),
+                admission: ConnectionAdmission::new(env, security.clone(), 0),
+            };
+            let routes = routes.clone().layer(Extension(scheme));
+            let shared = (Arc::clone(&env.clock), Arc::clone(&security.body_memory));
+            let routes = routes.layer(from_fn_with_state(shared, track));
+            let routes = routes.into_make_service_with_connect_info::<Peer>();
+            let serving = async move {
+                if let Err(error) = axum::serve(listener, routes).await {
+                    tracing::error!(%error, "stopped serving {name}");
+                }
+            };
+            env.spawn.spawn("http", Box::pin(serving));
+        }
+        Ok(listening)
+    })
 }
 
 #[cfg(test)]

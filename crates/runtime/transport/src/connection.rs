@@ -6,6 +6,7 @@
 //!
 //! There are no timeouts here. The caller applies its own.
 
+use crate::boxed_future::BoxFuture;
 use crate::io_task::{CloseState, Outgoing, Task};
 use bytes::Bytes;
 use keld_env::{Address, Clock, Env, Monotonic, Stream};
@@ -90,27 +91,29 @@ struct SupportedVersions {
 
 impl Connection {
     /// Takes over a stream connected to `peer` and negotiates API versions.
-    pub async fn open(
-        env: &Env,
+    pub fn open<'a>(
+        env: &'a Env,
         stream: Box<dyn Stream>,
-        peer: &Address,
+        peer: &'a Address,
         settings: ConnectionSettings,
-    ) -> Result<(Self, ApiVersionsResponse), CallError> {
-        let (requests, queue) = mpsc::channel(QUEUE_REQUESTS);
-        let close_state = Arc::new(CloseState::new(peer.clone()));
-        let shared = Arc::new(Shared {
-            client_id: settings.client_id,
-            correlation: AtomicI32::new(0),
-            served: OnceLock::new(),
-            close_state: Arc::clone(&close_state),
-            clock: Arc::clone(&env.clock),
-            ends_at: stream.ends_at(),
-        });
-        let task = Task::new(stream, queue, close_state, settings.response_bytes_max);
-        env.spawn.spawn("connection", Box::pin(task.run()));
-        let connection = Self { shared, requests };
-        let versions = connection.negotiate().await?;
-        Ok((connection, versions))
+    ) -> BoxFuture<'a, Result<(Self, ApiVersionsResponse), CallError>> {
+        Box::pin(async move {
+            let (requests, queue) = mpsc::channel(QUEUE_REQUESTS);
+            let close_state = Arc::new(CloseState::new(peer.clone()));
+            let shared = Arc::new(Shared {
+                client_id: settings.client_id,
+                correlation: AtomicI32::new(0),
+                served: OnceLock::new(),
+                close_state: Arc::clone(&close_state),
+                clock: Arc::clone(&env.clock),
+                ends_at: stream.ends_at(),
+            });
+            let task = Task::new(stream, queue, close_state, settings.response_bytes_max);
+            env.spawn.spawn("connection", Box::pin(task.run()));
+            let connection = Self { shared, requests };
+            let versions = connection.negotiate().await?;
+            Ok((connection, versions))
+        })
     }
 
     /// The peer's address.

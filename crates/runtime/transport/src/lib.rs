@@ -9,6 +9,7 @@
 //!
 //! Retries and the choice of node are left to the caller.
 
+mod boxed_future;
 pub mod caller_address;
 mod connection;
 pub mod https;

@@ -8,6 +8,7 @@
 //! during the backoff fail immediately with [`PeerError::BackingOff`]. Requests are never resent:
 //! the caller decides whether to retry.
 
+use crate::boxed_future::BoxFuture;
 use crate::connection::{CallError, Connection, ConnectionSettings};
 use crate::tls::Refused;
 use keld_env::{Address, Env, Monotonic};
@@ -231,27 +232,30 @@ impl Peer {
         }
     }
 
-    async fn connect(&self) -> Result<Connection, PeerError> {
-        let shared = &self.shared;
-        let connected = shared.env.network.connect(shared.address.clone()).await;
-        if let Some(refused) = connected.as_ref().err().and_then(Refused::of) {
-            let (peer, reason) = (&shared.address, refused.to_string());
-            // Callers retry quietly, which would hide a cause that only the operator can fix.
-            if !self.state().failed.as_ref().is_some_and(|last| last.reason.ends_with(&reason)) {
-                tracing::warn!(%peer, reason, "cannot authenticate with another node");
+    fn connect(&self) -> BoxFuture<'_, Result<Connection, PeerError>> {
+        Box::pin(async move {
+            let shared = &self.shared;
+            let connected = shared.env.network.connect(shared.address.clone()).await;
+            if let Some(refused) = connected.as_ref().err().and_then(Refused::of) {
+                let (peer, reason) = (&shared.address, refused.to_string());
+                // Callers retry quietly, which would hide a cause that only the operator can fix.
+                if !self.state().failed.as_ref().is_some_and(|last| last.reason.ends_with(&reason))
+                {
+                    tracing::warn!(%peer, reason, "cannot authenticate with another node");
+                }
             }
-        }
-        let stream = connected.map_err(|error| PeerError::Connect {
-            peer: shared.address.clone(),
-            reason: error.to_string(),
-            is_refused: error.kind() == io::ErrorKind::ConnectionRefused,
-        })?;
-        let settings = ConnectionSettings {
-            client_id: shared.client_id.clone(),
-            response_bytes_max: RESPONSE_BYTES_MAX,
-        };
-        let opened = Connection::open(&shared.env, stream, &shared.address, settings).await;
-        opened.map(|(connection, _)| connection).map_err(|error| self.named(error))
+            let stream = connected.map_err(|error| PeerError::Connect {
+                peer: shared.address.clone(),
+                reason: error.to_string(),
+                is_refused: error.kind() == io::ErrorKind::ConnectionRefused,
+            })?;
+            let settings = ConnectionSettings {
+                client_id: shared.client_id.clone(),
+                response_bytes_max: RESPONSE_BYTES_MAX,
+            };
+            let opened = Connection::open(&shared.env, stream, &shared.address, settings).await;
+            opened.map(|(connection, _)| connection).map_err(|error| self.named(error))
+        })
     }
 
     fn named(&self, error: CallError) -> PeerError {

@@ -10,6 +10,7 @@ use crate::external_registry::ExternalRegistry;
 use crate::listener_probe::missing_sasl;
 use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub(crate) use coordinators::CoordinatorKey;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use keld_env::{Address, Env, Monotonic};
 use keld_transport::{protected, protected_later, timer};
@@ -228,8 +229,7 @@ impl Client {
 
     /// Fetches metadata for all brokers and topics.
     pub async fn refresh_all(&self) -> Result<Arc<ClusterMetadata>, ClientError> {
-        self.retrying("Metadata of all topics", || self.refresh(Topics::All, false)).await?;
-        Ok(self.metadata())
+        self.refresh_with_retries("Metadata of all topics", Topics::All, false).await
     }
 
     /// Fetches metadata for `topics`. Unknown topics are listed in [`ClusterMetadata::refused`].
@@ -240,9 +240,20 @@ impl Client {
         topics: impl IntoIterator<Item = TopicName>,
         create: bool,
     ) -> Result<Arc<ClusterMetadata>, ClientError> {
-        let topics = Topics::These(topics.into_iter().collect());
-        self.retrying("Metadata", || self.refresh(topics.clone(), create)).await?;
-        Ok(self.metadata())
+        self.refresh_with_retries("Metadata", Topics::These(topics.into_iter().collect()), create)
+            .await
+    }
+
+    fn refresh_with_retries(
+        &self,
+        what: &'static str,
+        topics: Topics,
+        create: bool,
+    ) -> BoxFuture<'_, Result<Arc<ClusterMetadata>, ClientError>> {
+        Box::pin(async move {
+            self.retrying(what, || self.refresh(topics.clone(), create)).await?;
+            Ok(self.metadata())
+        })
     }
 
     /// Returns a topic's metadata from the cache, or fetches it, retrying until `api_timeout`.
@@ -271,32 +282,42 @@ impl Client {
         if metadata.topics.contains_key(name) {
             return Ok(metadata);
         }
-        self.retrying("Metadata", || async {
-            self.refresh(Topics::These([name.clone()].into()), create).await?;
-            let metadata = self.metadata();
-            if metadata.topics.contains_key(name) {
-                return Ok(metadata);
-            }
-            match metadata.refused.get(name) {
-                // An unknown topic is worth retrying only if it is being auto-created.
-                Some(error)
-                    if !create
-                        && (!error.code.is_retriable()
-                            || error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
-                {
-                    Err(ClientError::topic_rejected(name, error))
+        self.fetch_topic(name, create).await
+    }
+
+    fn fetch_topic<'a>(
+        &'a self,
+        name: &'a TopicName,
+        create: bool,
+    ) -> BoxFuture<'a, Result<Arc<ClusterMetadata>, ClientError>> {
+        Box::pin(async move {
+            self.retrying("Metadata", || async {
+                self.refresh(Topics::These([name.clone()].into()), create).await?;
+                let metadata = self.metadata();
+                if metadata.topics.contains_key(name) {
+                    return Ok(metadata);
                 }
-                Some(error) => Err(ClientError::Api {
-                    what: format!("metadata of topic {name}"),
-                    error: error.clone(),
-                }),
-                None => Err(ClientError::Topic {
-                    topic: name.clone(),
-                    reason: "is missing from the broker's response".to_owned(),
-                }),
-            }
+                match metadata.refused.get(name) {
+                    // An unknown topic is worth retrying only if it is being auto-created.
+                    Some(error)
+                        if !create
+                            && (!error.code.is_retriable()
+                                || error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
+                    {
+                        Err(ClientError::topic_rejected(name, error))
+                    }
+                    Some(error) => Err(ClientError::Api {
+                        what: format!("metadata of topic {name}"),
+                        error: error.clone(),
+                    }),
+                    None => Err(ClientError::Topic {
+                        topic: name.clone(),
+                        reason: "is missing from the broker's response".to_owned(),
+                    }),
+                }
+            })
+            .await
         })
-        .await
     }
 
     /// Returns a partition's cached metadata.
@@ -389,35 +410,41 @@ impl Client {
     }
 
     /// Sends one Metadata request and updates the cache.
-    pub(crate) async fn refresh(&self, topics: Topics, create: bool) -> Result<(), ClientError> {
-        let is_all = matches!(topics, Topics::All);
-        let request = MetadataRequest {
-            topics: match topics {
-                Topics::None => Some(Vec::new()),
-                Topics::All => None,
-                Topics::These(names) => Some(
-                    names
-                        .iter()
-                        .map(|name| MetadataRequestTopic {
-                            name: Some(Str::from(name.as_str())),
-                            ..MetadataRequestTopic::default()
-                        })
-                        .collect(),
-                ),
-            },
-            allow_auto_topic_creation: create,
-            ..MetadataRequest::default()
-        };
-        let (address, connection) = self.any().await?;
-        let answer = connection.call(request, self.config().request_timeout).await;
-        let answer = self.drop_if_lost(&address, &connection, answer);
-        let response = self.check_sasl(&address, answer).await?;
-        let now = self.env().clock.monotonic();
-        let mut state = self.state();
-        Arc::make_mut(&mut state.metadata).merge(&response, is_all);
-        state.refreshed = now;
-        state.is_stale = false;
-        Ok(())
+    pub(crate) fn refresh(
+        &self,
+        topics: Topics,
+        create: bool,
+    ) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            let is_all = matches!(topics, Topics::All);
+            let request = MetadataRequest {
+                topics: match topics {
+                    Topics::None => Some(Vec::new()),
+                    Topics::All => None,
+                    Topics::These(names) => Some(
+                        names
+                            .iter()
+                            .map(|name| MetadataRequestTopic {
+                                name: Some(Str::from(name.as_str())),
+                                ..MetadataRequestTopic::default()
+                            })
+                            .collect(),
+                    ),
+                },
+                allow_auto_topic_creation: create,
+                ..MetadataRequest::default()
+            };
+            let (address, connection) = self.any().await?;
+            let answer = connection.call(request, self.config().request_timeout).await;
+            let answer = self.drop_if_lost(&address, &connection, answer);
+            let response = self.check_sasl(&address, answer).await?;
+            let now = self.env().clock.monotonic();
+            let mut state = self.state();
+            Arc::make_mut(&mut state.metadata).merge(&response, is_all);
+            state.refreshed = now;
+            state.is_stale = false;
+            Ok(())
+        })
     }
 
     /// Whether the metadata is older than `metadata_max_age` or was marked stale.
@@ -480,34 +507,36 @@ impl Client {
 
     /// Returns a connection to any reachable broker, with the broker's address. If no broker is
     /// reachable, logs the outage once, at info level.
-    async fn any(&self) -> Result<(Address, Connection), ClientError> {
-        let clock = &*self.env().clock;
-        let now = clock.monotonic();
-        let since = {
+    fn any(&self) -> BoxFuture<'_, Result<(Address, Connection), ClientError>> {
+        Box::pin(async move {
+            let clock = &*self.env().clock;
+            let now = clock.monotonic();
+            let since = {
+                let mut state = self.state();
+                let new = || Outage { since: now, reason: None, is_logged: false };
+                state.outage.get_or_insert_with(new).since
+            };
+            let mut finding = pin!(self.find_any());
+            let found = tokio::select! {
+                biased;
+                found = &mut finding => found,
+                () = clock.sleep_until(since + OUTAGE_LOG_DELAY) => {
+                    self.log_outage();
+                    finding.await
+                }
+            };
             let mut state = self.state();
-            let new = || Outage { since: now, reason: None, is_logged: false };
-            state.outage.get_or_insert_with(new).since
-        };
-        let mut finding = pin!(self.find_any());
-        let found = tokio::select! {
-            biased;
-            found = &mut finding => found,
-            () = clock.sleep_until(since + OUTAGE_LOG_DELAY) => {
-                self.log_outage();
-                finding.await
-            }
-        };
-        let mut state = self.state();
-        match &found {
-            Ok(_) => state.outage = None,
-            Err(error) => {
-                if let Some(outage) = &mut state.outage {
-                    outage.reason = Some(error.to_string());
+            match &found {
+                Ok(_) => state.outage = None,
+                Err(error) => {
+                    if let Some(outage) = &mut state.outage {
+                        outage.reason = Some(error.to_string());
+                    }
                 }
             }
-        }
-        drop(state);
-        found
+            drop(state);
+            found
+        })
     }
 
     fn log_outage(&self) {
@@ -607,7 +636,7 @@ impl Client {
                 Some(Slot::Open(_)) | None => {
                     slots.insert(key, Slot::Connecting(vec![waiter]));
                     let task = self.clone().connect_slot(address.clone());
-                    self.env().spawn.spawn("client connect", Box::pin(task));
+                    self.env().spawn.spawn("client connect", task);
                 }
             }
         }
@@ -616,28 +645,30 @@ impl Client {
 
     /// Opens the pooled connection to `address` for the callers that wait for it. If that fails,
     /// removes the pool's entry for the connection.
-    async fn connect_slot(self, address: Address) {
-        let may_probe = self.config().protection.protocol.has_tls() && self.is_bootstrapping();
-        let plaintext = may_probe.then(|| self.env());
-        let opened =
-            Connection::open(&self.inner.to_brokers, plaintext, self.config(), &address).await;
-        let opened = opened.map(|(connection, versions)| {
-            self.note_features(&versions);
-            connection
-        });
-        let key = (address, self.lane);
-        let _handover = self.handover.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut slots = self.slots();
-        let slot = match &opened {
-            Ok(connection) => slots.insert(key, Slot::Open(connection.clone())),
-            Err(_) => slots.remove(&key),
-        };
-        if let Some(Slot::Connecting(waiters)) = slot {
-            for waiter in waiters {
-                // The waiter may have been cancelled.
-                waiter.send(opened.clone()).ok();
+    fn connect_slot(self, address: Address) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let may_probe = self.config().protection.protocol.has_tls() && self.is_bootstrapping();
+            let plaintext = may_probe.then(|| self.env());
+            let opened =
+                Connection::open(&self.inner.to_brokers, plaintext, self.config(), &address).await;
+            let opened = opened.map(|(connection, versions)| {
+                self.note_features(&versions);
+                connection
+            });
+            let key = (address, self.lane);
+            let _handover = self.handover.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut slots = self.slots();
+            let slot = match &opened {
+                Ok(connection) => slots.insert(key, Slot::Open(connection.clone())),
+                Err(_) => slots.remove(&key),
+            };
+            if let Some(Slot::Connecting(waiters)) = slot {
+                for waiter in waiters {
+                    // The waiter may have been cancelled.
+                    waiter.send(opened.clone()).ok();
+                }
             }
-        }
+        })
     }
 
     /// Removes the connection from the pool after a disconnect or a timeout. Responses arrive in

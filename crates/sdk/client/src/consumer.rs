@@ -36,6 +36,7 @@ use classic_protocol::ClassicMember;
 use commit::Committer;
 use consumer_protocol::Member;
 use fetch::Fetches;
+use futures_util::future::BoxFuture;
 use group::Group;
 use keld_env::Monotonic;
 use keld_transport::timer;
@@ -457,70 +458,81 @@ impl Consumer {
         self.poll_up_to(timeout, self.config.poll_records_max).await
     }
 
-    async fn poll_up_to(
+    fn poll_up_to(
         &mut self,
         timeout: Duration,
         records_max: usize,
-    ) -> Result<Vec<ConsumerRecord>, ClientError> {
-        let clock = Arc::clone(&self.client.env().clock);
-        let deadline = clock.monotonic() + timeout;
-        if matches!(self.subscription, Subscription::None) {
-            let what = "the consumer has no topics: call `subscribe` or `assign` before `poll`";
-            return Err(ClientError::Misuse(what.to_owned()));
-        }
-        loop {
-            let now = clock.monotonic();
-            if let Some(group) = &self.group {
-                group.polled(now);
+    ) -> BoxFuture<'_, Result<Vec<ConsumerRecord>, ClientError>> {
+        Box::pin(async move {
+            let clock = Arc::clone(&self.client.env().clock);
+            let deadline = clock.monotonic() + timeout;
+            if matches!(self.subscription, Subscription::None) {
+                let what = "the consumer has no topics: call `subscribe` or `assign` before `poll`";
+                return Err(ClientError::Misuse(what.to_owned()));
             }
-            self.apply_assignment().await;
-            self.maintain_metadata().await?;
-            // A rewind comes before the commits below, which name topics.
-            self.check_topic_ids();
-            self.maintain_membership().await?;
-            self.reconcile().await?;
-            self.commit_if_due(now).await;
-            self.find_positions().await?;
-            self.check_failures()?;
-            let records = self.drain_records(records_max)?;
-            self.start_fetches();
-            if !records.is_empty() || now >= deadline {
-                return Ok(records);
-            }
-            let wake = self.retry_at.take().map_or(deadline, |at| at.min(deadline));
-            // Time spent waiting here must not count against `max.poll.interval.ms`.
-            let wait_max = (self.config.poll_interval_max / 2).max(Duration::from_millis(1));
-            let wake = wake.min(now.saturating_add(wait_max));
-            // `biased` keeps simulation runs deterministic.
-            tokio::select! {
-                biased;
-                joined = group::event(&mut self.group) => {
-                    if let Some(joined) = joined {
-                        self.accept_join(joined)?;
-                    }
+            loop {
+                let now = clock.monotonic();
+                if let Some(group) = &self.group {
+                    group.polled(now);
                 }
-                Some(fetched) = self.fetches.next() => self.handle_response(fetched)?,
-                () = clock.sleep_until(wake) => {}
+                self.apply_assignment().await;
+                self.maintain_metadata().await?;
+                // A rewind comes before the commits below, which name topics.
+                self.check_topic_ids();
+                self.maintain_membership().await?;
+                self.reconcile().await?;
+                self.commit_if_due(now).await;
+                self.find_positions().await?;
+                self.check_failures()?;
+                let records = self.drain_records(records_max)?;
+                self.start_fetches();
+                if !records.is_empty() || now >= deadline {
+                    return Ok(records);
+                }
+                let wake = self.retry_at.take().map_or(deadline, |at| at.min(deadline));
+                // Time spent waiting here must not count against `max.poll.interval.ms`.
+                let wait_max = (self.config.poll_interval_max / 2).max(Duration::from_millis(1));
+                let wake = wake.min(now.saturating_add(wait_max));
+                // `biased` keeps simulation runs deterministic.
+                tokio::select! {
+                    biased;
+                    joined = group::event(&mut self.group) => {
+                        if let Some(joined) = joined {
+                            self.accept_join(joined)?;
+                        }
+                    }
+                    Some(fetched) = self.fetches.next() => self.handle_response(fetched)?,
+                    () = clock.sleep_until(wake) => {}
+                }
             }
-        }
+        })
     }
 
     /// Commits if auto-commit is on, then leaves the group. Waits up to `timeout`.
-    pub async fn close(mut self, timeout: Duration) -> Result<(), ClientError> {
-        let clock = Arc::clone(&self.client.env().clock);
-        let deadline = clock.monotonic() + timeout;
-        let close = async {
-            let is_member = self.is_subscribed();
-            let has_partitions = is_member && self.group_metadata().is_ok();
-            let revoked = if has_partitions { self.assignment() } else { Vec::new() };
-            self.prepare_revocation(&revoked, |_| true).await;
-            match self.group.take() {
-                Some(group) if is_member => group.leave().await,
-                Some(_) | None => Ok(()),
-            }
-        };
-        timer::until(&*clock, deadline, close).await.unwrap_or_else(|timer::Elapsed| {
-            Err(ClientError::Timeout { what: "closing the consumer".to_owned(), after: timeout })
+    pub async fn close(self, timeout: Duration) -> Result<(), ClientError> {
+        self.close_boxed(timeout).await
+    }
+
+    fn close_boxed(mut self, timeout: Duration) -> BoxFuture<'static, Result<(), ClientError>> {
+        Box::pin(async move {
+            let clock = Arc::clone(&self.client.env().clock);
+            let deadline = clock.monotonic() + timeout;
+            let close = async {
+                let is_member = self.is_subscribed();
+                let has_partitions = is_member && self.group_metadata().is_ok();
+                let revoked = if has_partitions { self.assignment() } else { Vec::new() };
+                self.prepare_revocation(&revoked, |_| true).await;
+                match self.group.take() {
+                    Some(group) if is_member => group.leave().await,
+                    Some(_) | None => Ok(()),
+                }
+            };
+            timer::until(&*clock, deadline, close).await.unwrap_or_else(|timer::Elapsed| {
+                Err(ClientError::Timeout {
+                    what: "closing the consumer".to_owned(),
+                    after: timeout,
+                })
+            })
         })
     }
 }

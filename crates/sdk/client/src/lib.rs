@@ -42,6 +42,10 @@
 //! a timeout. Errors name the affected broker, topic or partition, and [`ClientError::advice`]
 //! suggests a fix where one is known.
 
+// Every crate that awaits an `async fn` compiles its body again. So the large functions that many
+// crates call return a `BoxFuture`, which only this crate compiles. Functions that run once per
+// record are not boxed, and public ones keep their `async` signature.
+
 mod admin;
 mod assignor;
 #[cfg(feature = "schemas")]

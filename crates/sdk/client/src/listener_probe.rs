@@ -7,6 +7,7 @@
 
 use crate::config::ClientConfig;
 use crate::error::{ApiError, ClientError};
+use futures_util::future::BoxFuture;
 use keld_env::{Address, Env};
 use keld_transport::timer::until;
 use keld_transport::{Connection, ConnectionSettings};
@@ -16,35 +17,38 @@ use keld_wire::{Message as _, Str};
 
 /// Probes the listener at `address`, and returns an error if it requires SASL. `env` must open
 /// connections with the client's own security settings.
-pub(crate) async fn missing_sasl(
-    env: &Env,
-    config: &ClientConfig,
-    address: &Address,
-) -> Option<ClientError> {
-    // A SASL listener rejects an unknown mechanism and lists its own. Any other listener responds
-    // with `ILLEGAL_SASL_STATE`.
-    let request = |_| SaslHandshakeRequest {
-        mechanism: Str::from_static("NONE"),
-        ..SaslHandshakeRequest::default()
-    };
-    let probe = async {
-        let connection = open(env, config, address).await?;
-        connection.call(SaslHandshakeRequest::LATEST_STABLE_VERSION, request).await.ok()
-    };
-    let deadline = env.clock.monotonic() + config.connect_timeout;
-    let response = until(&*env.clock, deadline, probe).await.ok()??;
-    if response.error_code != ErrorCode::UNSUPPORTED_SASL_MECHANISM {
-        return None;
-    }
-    let mechanisms: Vec<&str> = response.mechanisms.iter().map(Str::as_str).collect();
-    let protocol = if config.protection.protocol.has_tls() { "SASL_SSL" } else { "SASL_PLAINTEXT" };
-    let message = format!(
-        "authentication is required: set security.protocol={protocol} and credentials for {}",
-        mechanisms.join(" or ")
-    );
-    Some(ClientError::Api {
-        what: format!("connection to {address}"),
-        error: ApiError { code: ErrorCode::SASL_AUTHENTICATION_FAILED, message: Some(message) },
+pub(crate) fn missing_sasl<'a>(
+    env: &'a Env,
+    config: &'a ClientConfig,
+    address: &'a Address,
+) -> BoxFuture<'a, Option<ClientError>> {
+    Box::pin(async move {
+        // A SASL listener rejects an unknown mechanism and lists its own. Any other listener responds
+        // with `ILLEGAL_SASL_STATE`.
+        let request = |_| SaslHandshakeRequest {
+            mechanism: Str::from_static("NONE"),
+            ..SaslHandshakeRequest::default()
+        };
+        let probe = async {
+            let connection = open(env, config, address).await?;
+            connection.call(SaslHandshakeRequest::LATEST_STABLE_VERSION, request).await.ok()
+        };
+        let deadline = env.clock.monotonic() + config.connect_timeout;
+        let response = until(&*env.clock, deadline, probe).await.ok()??;
+        if response.error_code != ErrorCode::UNSUPPORTED_SASL_MECHANISM {
+            return None;
+        }
+        let mechanisms: Vec<&str> = response.mechanisms.iter().map(Str::as_str).collect();
+        let protocol =
+            if config.protection.protocol.has_tls() { "SASL_SSL" } else { "SASL_PLAINTEXT" };
+        let message = format!(
+            "authentication is required: set security.protocol={protocol} and credentials for {}",
+            mechanisms.join(" or ")
+        );
+        Some(ClientError::Api {
+            what: format!("connection to {address}"),
+            error: ApiError { code: ErrorCode::SASL_AUTHENTICATION_FAILED, message: Some(message) },
+        })
     })
 }
 

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 pub use keld_schemas::protobuf::AbsentFields;
 use keld_schemas::{Format, Framed, Reference, Schema, SchemaId, VALIDATE_FORMATS};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
@@ -101,33 +102,35 @@ impl Schemas {
         }
     }
 
-    async fn read_topic(&mut self) -> Result<(), ClientError> {
-        let end = self.log.end().await?;
-        while self.next < end {
-            let read = self.log.read(self.next, Duration::ZERO).await?;
-            self.next = read.next;
-            for record in read.records {
-                let json = |bytes: &Option<Bytes>| -> Option<Value> {
-                    serde_json::from_slice(bytes.as_deref()?).ok()
-                };
-                let Some(key) = json(&record.key) else { continue };
-                if key["keytype"] == "CONFIG" && key["subject"].is_null() {
-                    self.validates_formats =
-                        json(&record.value).is_none_or(|config| config[VALIDATE_FORMATS] != false);
-                    self.parsed.clear();
+    fn read_topic(&mut self) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            let end = self.log.end().await?;
+            while self.next < end {
+                let read = self.log.read(self.next, Duration::ZERO).await?;
+                self.next = read.next;
+                for record in read.records {
+                    let json = |bytes: &Option<Bytes>| -> Option<Value> {
+                        serde_json::from_slice(bytes.as_deref()?).ok()
+                    };
+                    let Some(key) = json(&record.key) else { continue };
+                    if key["keytype"] == "CONFIG" && key["subject"].is_null() {
+                        self.validates_formats = json(&record.value)
+                            .is_none_or(|config| config[VALIDATE_FORMATS] != false);
+                        self.parsed.clear();
+                    }
+                    if key["keytype"] != "SCHEMA" {
+                        continue;
+                    }
+                    let subject = key["subject"].as_str().unwrap_or_default().to_owned();
+                    let version = (subject, key["version"].as_i64().unwrap_or_default());
+                    match json(&record.value) {
+                        Some(value) => self.versions.insert(version, value),
+                        None => self.versions.remove(&version),
+                    };
                 }
-                if key["keytype"] != "SCHEMA" {
-                    continue;
-                }
-                let subject = key["subject"].as_str().unwrap_or_default().to_owned();
-                let version = (subject, key["version"].as_i64().unwrap_or_default());
-                match json(&record.value) {
-                    Some(value) => self.versions.insert(version, value),
-                    None => self.versions.remove(&version),
-                };
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Returns the schema with the given ID.
@@ -175,39 +178,41 @@ impl Schemas {
     }
 
     /// Fetches a schema from an external registry, and caches the versions that it references.
-    async fn fetch_with_references(
-        &mut self,
-        registry: &dyn ExternalRegistry,
+    fn fetch_with_references<'a>(
+        &'a mut self,
+        registry: &'a dyn ExternalRegistry,
         id: i64,
-    ) -> Result<Value, SchemaFault> {
-        let found = fetch(registry, &["schemas", "ids", &id.to_string()], &[]).await?;
-        let Some(Value::Object(mut record)) = found else {
-            return Err(SchemaFault::Value(Self::not_known(id)));
-        };
-        record.insert("id".to_owned(), id.into());
-        let record = Value::Object(record);
-        // Cache all of the references or none, so that a failed lookup can be repeated.
-        let (mut pending, mut fetched) = (referenced(&record), Versions::new());
-        while let Some(key) = pending.pop() {
-            if self.versions.contains_key(&key) || fetched.contains_key(&key) {
-                continue;
-            }
-            if fetched.len() >= REFERENCES_MAX {
-                let reason = format!("schema {id} has more than {REFERENCES_MAX} references");
-                return Err(SchemaFault::Value(reason));
-            }
-            let (subject, version) = (key.0.as_str(), key.1.to_string());
-            let path = ["subjects", subject, "versions", version.as_str()];
-            let Some(found) = fetch(registry, &path, &[("deleted", "true")]).await? else {
-                return Err(SchemaFault::Value(format!(
-                    "schema {id} references version {version} of {subject}, which does not exist"
-                )));
+    ) -> BoxFuture<'a, Result<Value, SchemaFault>> {
+        Box::pin(async move {
+            let found = fetch(registry, &["schemas", "ids", &id.to_string()], &[]).await?;
+            let Some(Value::Object(mut record)) = found else {
+                return Err(SchemaFault::Value(Self::not_known(id)));
             };
-            pending.extend(referenced(&found));
-            fetched.insert(key, found);
-        }
-        self.versions.append(&mut fetched);
-        Ok(record)
+            record.insert("id".to_owned(), id.into());
+            let record = Value::Object(record);
+            // Cache all of the references or none, so that a failed lookup can be repeated.
+            let (mut pending, mut fetched) = (referenced(&record), Versions::new());
+            while let Some(key) = pending.pop() {
+                if self.versions.contains_key(&key) || fetched.contains_key(&key) {
+                    continue;
+                }
+                if fetched.len() >= REFERENCES_MAX {
+                    let reason = format!("schema {id} has more than {REFERENCES_MAX} references");
+                    return Err(SchemaFault::Value(reason));
+                }
+                let (subject, version) = (key.0.as_str(), key.1.to_string());
+                let path = ["subjects", subject, "versions", version.as_str()];
+                let Some(found) = fetch(registry, &path, &[("deleted", "true")]).await? else {
+                    return Err(SchemaFault::Value(format!(
+                        "schema {id} references version {version} of {subject}, which does not exist"
+                    )));
+                };
+                pending.extend(referenced(&found));
+                fetched.insert(key, found);
+            }
+            self.versions.append(&mut fetched);
+            Ok(record)
+        })
     }
 
     fn parse(&self, record: &Value) -> Result<Schema, SchemaFault> {

@@ -24,6 +24,7 @@ use crate::producer::{
     Delivery, PartitionRegistration, Producer, ProducerConfig, ProducerIdentity, ProducerRecord,
 };
 use coordinator::Coordinator;
+use futures_util::future::BoxFuture;
 use keld_env::Clock;
 use keld_transport::timer;
 use keld_types::{TopicPartition, TransactionalId};
@@ -236,33 +237,35 @@ impl TransactionalProducer {
         self.producer.close(left).await.map_err(TransactionError::Fatal)
     }
 
-    async fn end(&mut self, how: Ending) -> Result<(), TransactionError> {
-        match &self.phase {
-            Phase::Open => {}
-            Phase::Ending(now) | Phase::Renewing(now) if *now == how => {}
-            Phase::Ending(Ending::Commit) | Phase::Renewing(Ending::Commit) => {
-                return misuse("the transaction is being committed: commit it again");
+    fn end(&mut self, how: Ending) -> BoxFuture<'_, Result<(), TransactionError>> {
+        Box::pin(async move {
+            match &self.phase {
+                Phase::Open => {}
+                Phase::Ending(now) | Phase::Renewing(now) if *now == how => {}
+                Phase::Ending(Ending::Commit) | Phase::Renewing(Ending::Commit) => {
+                    return misuse("the transaction is being committed: commit it again");
+                }
+                Phase::Ending(Ending::Abort) | Phase::Renewing(Ending::Abort) => {
+                    return misuse("the transaction is being aborted: abort it again");
+                }
+                Phase::Idle => return misuse("no transaction is open"),
+                Phase::Failed(error) => return Err(error.clone()),
             }
-            Phase::Ending(Ending::Abort) | Phase::Renewing(Ending::Abort) => {
-                return misuse("the transaction is being aborted: abort it again");
+            if self.phase == Phase::Open {
+                self.settle(how).await?;
+                self.phase = Phase::Ending(how);
             }
-            Phase::Idle => return misuse("no transaction is open"),
-            Phase::Failed(error) => return Err(error.clone()),
-        }
-        if self.phase == Phase::Open {
-            self.settle(how).await?;
-            self.phase = Phase::Ending(how);
-        }
-        if self.phase == Phase::Ending(how) {
-            let needs_epoch = self.end_at_coordinator(how).await?;
-            self.phase = if needs_epoch { Phase::Renewing(how) } else { Phase::Idle };
-        }
-        if self.phase == Phase::Renewing(how) {
-            let renewed = self.coordinator.init_producer_id(Some(self.identity)).await;
-            self.identity = renewed.map_err(|error| self.fail_if_fatal(error))?;
-            self.phase = Phase::Idle;
-        }
-        Ok(())
+            if self.phase == Phase::Ending(how) {
+                let needs_epoch = self.end_at_coordinator(how).await?;
+                self.phase = if needs_epoch { Phase::Renewing(how) } else { Phase::Idle };
+            }
+            if self.phase == Phase::Renewing(how) {
+                let renewed = self.coordinator.init_producer_id(Some(self.identity)).await;
+                self.identity = renewed.map_err(|error| self.fail_if_fatal(error))?;
+                self.phase = Phase::Idle;
+            }
+            Ok(())
+        })
     }
 
     /// Waits until none of the transaction's records is in flight, before the commit or abort that

@@ -23,6 +23,7 @@ use keld_client::{
 use keld_env::Env;
 use keld_http::access::Identity;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::Duration;
@@ -47,6 +48,9 @@ const DENIED_BACKOFF: Duration = Duration::from_millis(500);
 /// The maximum number of requests that parse and compare schemas at the same time. They run on the
 /// blocking pool, which disk I/O needs too.
 const EVALUATIONS_MAX: usize = 2;
+
+/// Validates a key or value, given with its schema ID header.
+type RecordValidator<'a> = Box<dyn FnMut(&[u8], Option<&[u8]>) -> Result<(), ValidationError> + 'a>;
 
 /// A Schema Registry instance, backed by the cluster's `_schemas` topic.
 #[derive(Debug)]
@@ -152,11 +156,9 @@ impl Registry {
         caller: Option<&Identity>,
     ) -> Result<ResponseBody, RegistryError> {
         let deadline = self.env.clock.monotonic() + CALL_TIMEOUT;
-        let call = self.respond(call, caller);
-        tokio::pin!(call);
         tokio::select! {
             biased;
-            answer = &mut call => answer,
+            answer = self.respond(call, caller) => answer,
             error = self.denied() => Err(error),
             () = self.env.clock.sleep_until(deadline) => {
                 let message = format!("timed out reading or writing the topic {TOPIC}; see the brokers' logs");
@@ -186,14 +188,12 @@ impl Registry {
 
     /// Returns a closure that validates a record's key or value against its registered schema. The
     /// closure takes the key or value bytes, and the record's schema ID header if there is one.
-    pub fn judge<'a>(
-        &'a self,
-        expected: ValidationSettings<'a>,
-    ) -> impl FnMut(&[u8], Option<&[u8]>) -> Result<(), ValidationError> + 'a {
-        validator(expected, move |framed| {
+    pub fn judge<'a>(&'a self, expected: ValidationSettings<'a>) -> RecordValidator<'a> {
+        // Boxed, so that this crate compiles it, with full optimization.
+        Box::new(validator(expected, move |framed| {
             let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
             find(&applied.state, &self.parsed, expected, framed)
-        })
+        }))
     }
 
     /// Completes when the ACLs deny this instance's user the `_schemas` topic.
@@ -207,35 +207,37 @@ impl Registry {
         RegistryError::new(RegistryErrorKind::Forbidden, message)
     }
 
-    async fn respond(
-        &self,
-        call: &ApiRequest,
-        caller: Option<&Identity>,
-    ) -> Result<ResponseBody, RegistryError> {
-        let mut position = self.position.subscribe();
-        // Cannot fail, because `self` owns the sender.
-        let _ = position.wait_for(Option::is_some).await;
-        // The reader sleeps while the topic is missing, and another instance may have created it.
-        let is_empty = *position.borrow() == Some(Offset::ZERO);
-        if is_empty {
-            self.catch_up().await;
-        }
-
-        match self.decide(call, caller).await.0 {
-            Ok(plan) if plan.records.is_empty() => return Ok(plan.answer),
-            Err(error) if !error.reason.depends_on_state() => return Err(error),
-            Ok(_) | Err(_) => {}
-        }
-        let _write_guard = self.write_lock.lock().await;
-        // Another instance may have just written what this state lacks.
-        self.catch_up().await;
-        loop {
-            let (plan, at) = self.decide(call, caller).await;
-            let RequestOutcome { records, answer } = plan?;
-            if records.is_empty() || self.write(at, &records).await? {
-                return Ok(answer);
+    fn respond<'a>(
+        &'a self,
+        call: &'a ApiRequest,
+        caller: Option<&'a Identity>,
+    ) -> Pin<Box<dyn Future<Output = Result<ResponseBody, RegistryError>> + Send + 'a>> {
+        Box::pin(async move {
+            let mut position = self.position.subscribe();
+            // Cannot fail, because `self` owns the sender.
+            let _ = position.wait_for(Option::is_some).await;
+            // The reader sleeps while the topic is missing, and another instance may have created it.
+            let is_empty = *position.borrow() == Some(Offset::ZERO);
+            if is_empty {
+                self.catch_up().await;
             }
-        }
+
+            match self.decide(call, caller).await.0 {
+                Ok(plan) if plan.records.is_empty() => return Ok(plan.answer),
+                Err(error) if !error.reason.depends_on_state() => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+            let _write_guard = self.write_lock.lock().await;
+            // Another instance may have just written what this state lacks.
+            self.catch_up().await;
+            loop {
+                let (plan, at) = self.decide(call, caller).await;
+                let RequestOutcome { records, answer } = plan?;
+                if records.is_empty() || self.write(at, &records).await? {
+                    return Ok(answer);
+                }
+            }
+        })
     }
 
     /// Evaluates a request against the current registry state, without writing. Also returns the

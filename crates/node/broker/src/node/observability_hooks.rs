@@ -7,6 +7,7 @@ use crate::node::Node;
 use crate::observability::metrics::{
     KafkaSnapshot, MetricsFormat, RaftStats, ReplicaStats, Snapshot,
 };
+use futures_util::future::BoxFuture;
 use keld_diagnostics::Request;
 use keld_diagnostics::otlp::{Span, SpanId};
 use keld_metadata::MetadataVersion;
@@ -142,14 +143,14 @@ impl Node {
 
     /// Measures the lag of the groups that this node coordinates, and renders it as text that is
     /// valid in both exposition formats. Waits a few seconds at most for other brokers.
-    pub async fn lag_metrics(&self) -> String {
-        self.diagnostics.lag().metrics().await
+    pub fn lag_metrics(&self) -> BoxFuture<'_, String> {
+        Box::pin(async move { self.diagnostics.lag().metrics().await })
     }
 
     /// Renders this node's share of the metrics of `kafka_exporter`: consumer lag and the state of
     /// topics. Includes per-partition metrics only if `has_partitions` is set.
-    pub async fn kafka_exporter_metrics(&self, has_partitions: bool) -> String {
-        self.diagnostics.lag().kafka_exporter_metrics(has_partitions).await
+    pub fn kafka_exporter_metrics(&self, has_partitions: bool) -> BoxFuture<'_, String> {
+        Box::pin(async move { self.diagnostics.lag().kafka_exporter_metrics(has_partitions).await })
     }
 
     fn kafka_snapshot(&self, has_partitions: bool) -> KafkaSnapshot {

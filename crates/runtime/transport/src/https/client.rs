@@ -1,6 +1,7 @@
 //! An HTTP client with a connection pool, a deadline per request and a limit on response size.
 
 use super::connector::{EnvConnector, EnvExecutor, IsReused};
+use crate::boxed_future::BoxFuture;
 use crate::timer;
 use crate::tls::{InvalidSecurityConfig, TlsConnector};
 use bytes::Bytes;
@@ -56,19 +57,21 @@ impl HttpClient {
     ///
     /// A server may close an idle connection just as a request is sent. So a request that fails on a
     /// reused connection is sent again, and must be safe to repeat.
-    pub async fn send(
+    pub fn send(
         &self,
         request: Request<Bytes>,
         limits: RequestLimits,
-    ) -> io::Result<Response<Bytes>> {
-        let exchange = async {
-            let (head, body) = self.response_head(request).await?.into_parts();
-            Ok(Response::from_parts(head, read_body(body, limits.body_bytes_max).await?))
-        };
-        let deadline = self.clock.monotonic() + limits.timeout;
-        timer::until(&*self.clock, deadline, exchange).await.unwrap_or_else(|timer::Elapsed| {
-            let text = format!("no response within {} ms", limits.timeout.as_millis());
-            Err(io::Error::new(io::ErrorKind::TimedOut, text))
+    ) -> BoxFuture<'_, io::Result<Response<Bytes>>> {
+        Box::pin(async move {
+            let exchange = async {
+                let (head, body) = self.response_head(request).await?.into_parts();
+                Ok(Response::from_parts(head, read_body(body, limits.body_bytes_max).await?))
+            };
+            let deadline = self.clock.monotonic() + limits.timeout;
+            timer::until(&*self.clock, deadline, exchange).await.unwrap_or_else(|timer::Elapsed| {
+                let text = format!("no response within {} ms", limits.timeout.as_millis());
+                Err(io::Error::new(io::ErrorKind::TimedOut, text))
+            })
         })
     }
 

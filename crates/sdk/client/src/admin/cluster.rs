@@ -2,6 +2,7 @@
 
 use super::{Admin, ApiResult, by_topic, check};
 use crate::error::{ApiError, ClientError};
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use keld_types::{BrokerId, TopicPartition};
 use keld_wire::messages::alter_replica_log_dirs_request::{
@@ -43,13 +44,22 @@ impl Admin {
         &self,
         fenced: bool,
     ) -> Result<DescribeClusterResponse, ClientError> {
-        let request = DescribeClusterRequest {
-            include_fenced_brokers: fenced,
-            ..DescribeClusterRequest::default()
-        };
-        let response = self.client.call_any(request).await?;
-        check("DescribeCluster", response.error_code, response.error_message.as_ref())?;
-        Ok(response)
+        self.describe_cluster_boxed(fenced).await
+    }
+
+    fn describe_cluster_boxed(
+        &self,
+        fenced: bool,
+    ) -> BoxFuture<'_, Result<DescribeClusterResponse, ClientError>> {
+        Box::pin(async move {
+            let request = DescribeClusterRequest {
+                include_fenced_brokers: fenced,
+                ..DescribeClusterRequest::default()
+            };
+            let response = self.client.call_any(request).await?;
+            check("DescribeCluster", response.error_code, response.error_message.as_ref())?;
+            Ok(response)
+        })
     }
 
     /// Describes the controllers. The client must be bootstrapped with controller addresses.
@@ -69,34 +79,48 @@ impl Admin {
         brokers: &[BrokerId],
         partitions: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<BrokerId, Vec<DescribeLogDirsResult>>, ClientError> {
-        self.client.refresh_topics([], false).await?;
-        let brokers = if brokers.is_empty() {
-            self.client.metadata().brokers.keys().copied().collect()
-        } else {
-            brokers.to_vec()
-        };
-        let request = DescribeLogDirsRequest {
-            topics: partitions.map(|partitions| {
-                by_topic(partitions)
-                    .into_iter()
-                    .map(|(topic, partitions)| DescribableLogDirTopic {
-                        topic: Str::from(topic),
-                        partitions,
-                        ..DescribableLogDirTopic::default()
-                    })
-                    .collect()
-            }),
-            ..DescribeLogDirsRequest::default()
-        };
-        let calls = brokers.into_iter().map(|broker| {
-            let request = request.clone();
-            async move {
-                let response = self.call_any_or_broker(Some(broker), request).await?;
-                check(&format!("log directories of broker {broker}"), response.error_code, None)?;
-                Ok((broker, response.results))
-            }
-        });
-        join_all(calls).await.into_iter().collect()
+        self.describe_log_dirs_boxed(brokers, partitions).await
+    }
+
+    fn describe_log_dirs_boxed<'a>(
+        &'a self,
+        brokers: &'a [BrokerId],
+        partitions: Option<&'a [TopicPartition]>,
+    ) -> BoxFuture<'a, Result<BTreeMap<BrokerId, Vec<DescribeLogDirsResult>>, ClientError>> {
+        Box::pin(async move {
+            self.client.refresh_topics([], false).await?;
+            let brokers = if brokers.is_empty() {
+                self.client.metadata().brokers.keys().copied().collect()
+            } else {
+                brokers.to_vec()
+            };
+            let request = DescribeLogDirsRequest {
+                topics: partitions.map(|partitions| {
+                    by_topic(partitions)
+                        .into_iter()
+                        .map(|(topic, partitions)| DescribableLogDirTopic {
+                            topic: Str::from(topic),
+                            partitions,
+                            ..DescribableLogDirTopic::default()
+                        })
+                        .collect()
+                }),
+                ..DescribeLogDirsRequest::default()
+            };
+            let calls = brokers.into_iter().map(|broker| {
+                let request = request.clone();
+                async move {
+                    let response = self.call_any_or_broker(Some(broker), request).await?;
+                    check(
+                        &format!("log directories of broker {broker}"),
+                        response.error_code,
+                        None,
+                    )?;
+                    Ok((broker, response.results))
+                }
+            });
+            join_all(calls).await.into_iter().collect()
+        })
     }
 
     /// Moves replicas between the log directories of one broker. `moves` is keyed by target path.

@@ -2,6 +2,7 @@
 
 use super::{Admin, ApiResult, check, text};
 use crate::error::{ApiError, ClientError};
+use futures_util::future::BoxFuture;
 use keld_types::BrokerId;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use keld_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -190,55 +191,30 @@ impl Admin {
         synonyms: bool,
         documentation: bool,
     ) -> Result<DescribedConfigs, ClientError> {
-        let mut described = DescribedConfigs::new();
-        for (broker, resources) in by_broker(resources.iter()) {
-            let request = DescribeConfigsRequest {
-                resources: resources
-                    .into_iter()
-                    .map(|resource| DescribeConfigsResource {
-                        resource_type: resource.resource_type.id(),
-                        resource_name: Str::from(&resource.name),
-                        configuration_keys: None,
-                        ..DescribeConfigsResource::default()
-                    })
-                    .collect(),
-                include_synonyms: synonyms,
-                include_documentation: documentation,
-                ..DescribeConfigsRequest::default()
-            };
-            let response = self.call_any_or_broker(broker, request).await?;
-            for result in &response.results {
-                let resource = ConfigResource::new(
-                    ConfigResourceType::from_id(result.resource_type),
-                    result.resource_name.as_str(),
-                );
-                let entries = ApiError::check(result.error_code, result.error_message.as_deref())
-                    .map(|()| result.configs.iter().map(entry).collect());
-                described.insert(resource, entries);
-            }
-        }
-        Ok(described)
+        self.describe_configs_boxed(resources, synonyms, documentation).await
     }
 
-    /// Returns the config `name` of each resource. Resources that fail or lack it are omitted.
-    pub async fn describe_config(
-        &self,
-        resources: &[ConfigResource],
-        name: &str,
-    ) -> Result<BTreeMap<ConfigResource, ConfigEntry>, ClientError> {
-        let mut described = BTreeMap::new();
-        for (broker, resources) in by_broker(resources.iter()) {
-            for resources in resources.chunks(DESCRIBE_RESOURCES_MAX) {
+    fn describe_configs_boxed<'a>(
+        &'a self,
+        resources: &'a [ConfigResource],
+        synonyms: bool,
+        documentation: bool,
+    ) -> BoxFuture<'a, Result<DescribedConfigs, ClientError>> {
+        Box::pin(async move {
+            let mut described = DescribedConfigs::new();
+            for (broker, resources) in by_broker(resources.iter()) {
                 let request = DescribeConfigsRequest {
                     resources: resources
-                        .iter()
+                        .into_iter()
                         .map(|resource| DescribeConfigsResource {
                             resource_type: resource.resource_type.id(),
                             resource_name: Str::from(&resource.name),
-                            configuration_keys: Some(vec![Str::from(name)]),
+                            configuration_keys: None,
                             ..DescribeConfigsResource::default()
                         })
                         .collect(),
+                    include_synonyms: synonyms,
+                    include_documentation: documentation,
                     ..DescribeConfigsRequest::default()
                 };
                 let response = self.call_any_or_broker(broker, request).await?;
@@ -247,14 +223,61 @@ impl Admin {
                         ConfigResourceType::from_id(result.resource_type),
                         result.resource_name.as_str(),
                     );
-                    // A resource that was deleted in the meantime has no configs.
-                    if let Some(config) = result.configs.first() {
-                        described.insert(resource, entry(config));
+                    let entries =
+                        ApiError::check(result.error_code, result.error_message.as_deref())
+                            .map(|()| result.configs.iter().map(entry).collect());
+                    described.insert(resource, entries);
+                }
+            }
+            Ok(described)
+        })
+    }
+
+    /// Returns the config `name` of each resource. Resources that fail or lack it are omitted.
+    pub async fn describe_config(
+        &self,
+        resources: &[ConfigResource],
+        name: &str,
+    ) -> Result<BTreeMap<ConfigResource, ConfigEntry>, ClientError> {
+        self.describe_config_boxed(resources, name).await
+    }
+
+    fn describe_config_boxed<'a>(
+        &'a self,
+        resources: &'a [ConfigResource],
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<BTreeMap<ConfigResource, ConfigEntry>, ClientError>> {
+        Box::pin(async move {
+            let mut described = BTreeMap::new();
+            for (broker, resources) in by_broker(resources.iter()) {
+                for resources in resources.chunks(DESCRIBE_RESOURCES_MAX) {
+                    let request = DescribeConfigsRequest {
+                        resources: resources
+                            .iter()
+                            .map(|resource| DescribeConfigsResource {
+                                resource_type: resource.resource_type.id(),
+                                resource_name: Str::from(&resource.name),
+                                configuration_keys: Some(vec![Str::from(name)]),
+                                ..DescribeConfigsResource::default()
+                            })
+                            .collect(),
+                        ..DescribeConfigsRequest::default()
+                    };
+                    let response = self.call_any_or_broker(broker, request).await?;
+                    for result in &response.results {
+                        let resource = ConfigResource::new(
+                            ConfigResourceType::from_id(result.resource_type),
+                            result.resource_name.as_str(),
+                        );
+                        // A resource that was deleted in the meantime has no configs.
+                        if let Some(config) = result.configs.first() {
+                            described.insert(resource, entry(config));
+                        }
                     }
                 }
             }
-        }
-        Ok(described)
+            Ok(described)
+        })
     }
 
     /// Reads a multi-line text report from a Keld broker, which serves it as the hidden broker
@@ -267,19 +290,29 @@ impl Admin {
         broker: BrokerId,
         name: &str,
     ) -> Result<Vec<String>, ClientError> {
-        let request = DescribeConfigsRequest {
-            resources: vec![DescribeConfigsResource {
-                resource_type: ConfigResourceType::Broker.id(),
-                resource_name: Str::from(broker.to_string()),
-                configuration_keys: Some(vec![Str::from(name)]),
-                ..DescribeConfigsResource::default()
-            }],
-            ..DescribeConfigsRequest::default()
-        };
-        let response = self.call_any_or_broker(Some(broker), request).await?;
-        let Some(result) = response.results.into_iter().next() else { return Ok(Vec::new()) };
-        check(name, result.error_code, result.error_message.as_ref())?;
-        Ok(result.configs.iter().filter_map(|entry| text(entry.value.as_ref())).collect())
+        self.describe_lines_boxed(broker, name).await
+    }
+
+    fn describe_lines_boxed<'a>(
+        &'a self,
+        broker: BrokerId,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, ClientError>> {
+        Box::pin(async move {
+            let request = DescribeConfigsRequest {
+                resources: vec![DescribeConfigsResource {
+                    resource_type: ConfigResourceType::Broker.id(),
+                    resource_name: Str::from(broker.to_string()),
+                    configuration_keys: Some(vec![Str::from(name)]),
+                    ..DescribeConfigsResource::default()
+                }],
+                ..DescribeConfigsRequest::default()
+            };
+            let response = self.call_any_or_broker(Some(broker), request).await?;
+            let Some(result) = response.results.into_iter().next() else { return Ok(Vec::new()) };
+            check(name, result.error_code, result.error_message.as_ref())?;
+            Ok(result.configs.iter().filter_map(|entry| text(entry.value.as_ref())).collect())
+        })
     }
 
     /// Alters configs incrementally. With `validate_only`, only checks the changes.
@@ -288,32 +321,43 @@ impl Admin {
         changes: &BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>,
         validate_only: bool,
     ) -> Result<BTreeMap<ConfigResource, ApiResult<()>>, ClientError> {
-        let mut altered = BTreeMap::new();
-        for (broker, resources) in by_broker(changes.keys()) {
-            let request = IncrementalAlterConfigsRequest {
-                resources: resources
-                    .into_iter()
-                    .map(|resource| AlterConfigsResource {
-                        resource_type: resource.resource_type.id(),
-                        resource_name: Str::from(&resource.name),
-                        configs: changes[resource].iter().map(alterable).collect(),
-                        ..AlterConfigsResource::default()
-                    })
-                    .collect(),
-                validate_only,
-                ..IncrementalAlterConfigsRequest::default()
-            };
-            let response = self.call_any_or_broker(broker, request).await?;
-            for result in &response.responses {
-                let resource = ConfigResource::new(
-                    ConfigResourceType::from_id(result.resource_type),
-                    result.resource_name.as_str(),
-                );
-                let message = text(result.error_message.as_ref());
-                altered.insert(resource, ApiError::check(result.error_code, message.as_deref()));
+        self.alter_configs_boxed(changes, validate_only).await
+    }
+
+    fn alter_configs_boxed<'a>(
+        &'a self,
+        changes: &'a BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>,
+        validate_only: bool,
+    ) -> BoxFuture<'a, Result<BTreeMap<ConfigResource, ApiResult<()>>, ClientError>> {
+        Box::pin(async move {
+            let mut altered = BTreeMap::new();
+            for (broker, resources) in by_broker(changes.keys()) {
+                let request = IncrementalAlterConfigsRequest {
+                    resources: resources
+                        .into_iter()
+                        .map(|resource| AlterConfigsResource {
+                            resource_type: resource.resource_type.id(),
+                            resource_name: Str::from(&resource.name),
+                            configs: changes[resource].iter().map(alterable).collect(),
+                            ..AlterConfigsResource::default()
+                        })
+                        .collect(),
+                    validate_only,
+                    ..IncrementalAlterConfigsRequest::default()
+                };
+                let response = self.call_any_or_broker(broker, request).await?;
+                for result in &response.responses {
+                    let resource = ConfigResource::new(
+                        ConfigResourceType::from_id(result.resource_type),
+                        result.resource_name.as_str(),
+                    );
+                    let message = text(result.error_message.as_ref());
+                    altered
+                        .insert(resource, ApiError::check(result.error_code, message.as_deref()));
+                }
             }
-        }
-        Ok(altered)
+            Ok(altered)
+        })
     }
 
     /// Lists the config resources of the given types, or of all types if `types` is empty.

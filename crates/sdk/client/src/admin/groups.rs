@@ -3,6 +3,7 @@
 use super::{Admin, ApiResult, by_topic, check, text};
 use crate::error::{ApiError, ClientError};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use keld_types::{
     BrokerId, ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
 };
@@ -103,38 +104,50 @@ impl Admin {
         states: &[String],
         types: &[String],
     ) -> Result<Vec<GroupListing>, ClientError> {
-        self.client.refresh_topics([], false).await?;
-        let brokers: Vec<BrokerId> = self.client.metadata().brokers.keys().copied().collect();
-        let mut groups = BTreeMap::new();
-        for broker in brokers {
-            let request = ListGroupsRequest {
-                states_filter: states.iter().map(Str::from).collect(),
-                types_filter: types.iter().map(Str::from).collect(),
-                ..ListGroupsRequest::default()
-            };
-            let response = self
-                .client
-                .retrying("ListGroups", || async {
-                    let timeout = self.client.config().request_timeout;
-                    let version = ListGroupsRequest::LATEST_STABLE_VERSION;
-                    let response =
-                        self.client.call_broker(broker, request.clone(), version, timeout).await?;
-                    let what = format!("listing the groups of broker {broker}");
-                    check(&what, response.error_code, None)?;
-                    Ok(response)
-                })
-                .await?;
-            for group in &response.groups {
-                let listing = GroupListing {
-                    group: GroupId::new(group.group_id.as_str()),
-                    protocol_type: group.protocol_type.to_string(),
-                    state: group.group_state.to_string(),
-                    group_type: group.group_type.to_string(),
+        self.list_groups_boxed(states, types).await
+    }
+
+    fn list_groups_boxed<'a>(
+        &'a self,
+        states: &'a [String],
+        types: &'a [String],
+    ) -> BoxFuture<'a, Result<Vec<GroupListing>, ClientError>> {
+        Box::pin(async move {
+            self.client.refresh_topics([], false).await?;
+            let brokers: Vec<BrokerId> = self.client.metadata().brokers.keys().copied().collect();
+            let mut groups = BTreeMap::new();
+            for broker in brokers {
+                let request = ListGroupsRequest {
+                    states_filter: states.iter().map(Str::from).collect(),
+                    types_filter: types.iter().map(Str::from).collect(),
+                    ..ListGroupsRequest::default()
                 };
-                groups.insert(listing.group.clone(), listing);
+                let response = self
+                    .client
+                    .retrying("ListGroups", || async {
+                        let timeout = self.client.config().request_timeout;
+                        let version = ListGroupsRequest::LATEST_STABLE_VERSION;
+                        let response = self
+                            .client
+                            .call_broker(broker, request.clone(), version, timeout)
+                            .await?;
+                        let what = format!("listing the groups of broker {broker}");
+                        check(&what, response.error_code, None)?;
+                        Ok(response)
+                    })
+                    .await?;
+                for group in &response.groups {
+                    let listing = GroupListing {
+                        group: GroupId::new(group.group_id.as_str()),
+                        protocol_type: group.protocol_type.to_string(),
+                        state: group.group_state.to_string(),
+                        group_type: group.group_type.to_string(),
+                    };
+                    groups.insert(listing.group.clone(), listing);
+                }
             }
-        }
-        Ok(groups.into_values().collect())
+            Ok(groups.into_values().collect())
+        })
     }
 
     /// Describes consumer groups of the classic or the KIP-848 protocol.
@@ -155,77 +168,82 @@ impl Admin {
 
     /// Describes a group that uses the KIP-848 consumer protocol. Returns `None` for other groups,
     /// or if the broker does not support ConsumerGroupDescribe.
-    async fn describe_consumer_group(
-        &self,
-        group: &GroupId,
-    ) -> Result<Option<ApiResult<GroupDescription>>, ClientError> {
-        let request = ConsumerGroupDescribeRequest {
-            group_ids: vec![Str::from(group.as_str())],
-            ..ConsumerGroupDescribeRequest::default()
-        };
-        let version = ConsumerGroupDescribeRequest::LATEST_STABLE_VERSION;
-        let response = self
-            .at_coordinator(group, request, version, |response| {
-                response.groups.first().map_or(ErrorCode::NONE, |group| group.error_code)
-            })
-            .await;
-        let response = match response {
-            Err(ClientError::Unsupported { .. }) => return Ok(None),
-            response => response?,
-        };
-        let is_other =
-            |code| matches!(code, ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION);
-        let found = response.groups.into_iter().next();
-        let Some(found) = found.filter(|found| !is_other(found.error_code)) else {
-            return Ok(None);
-        };
-        let coordinator = self.client.coordinator(group).await?;
-        let message = text(found.error_message.as_ref());
-        let checked = ApiError::check(found.error_code, message.as_deref());
-        Ok(Some(checked.map(|()| {
-            GroupDescription {
-                group: group.clone(),
-                state: found.group_state.to_string(),
-                protocol_type: "consumer".to_owned(),
-                protocol: found.assignor_name.to_string(),
-                coordinator,
-                epochs: Some((found.group_epoch, found.assignment_epoch)),
-                members: found
-                    .members
-                    .iter()
-                    .map(|member| consumer_group_member(member, found.assignment_epoch))
-                    .collect(),
-            }
-        })))
+    fn describe_consumer_group<'a>(
+        &'a self,
+        group: &'a GroupId,
+    ) -> BoxFuture<'a, Result<Option<ApiResult<GroupDescription>>, ClientError>> {
+        Box::pin(async move {
+            let request = ConsumerGroupDescribeRequest {
+                group_ids: vec![Str::from(group.as_str())],
+                ..ConsumerGroupDescribeRequest::default()
+            };
+            let version = ConsumerGroupDescribeRequest::LATEST_STABLE_VERSION;
+            let response = self
+                .at_coordinator(group, request, version, |response| {
+                    response.groups.first().map_or(ErrorCode::NONE, |group| group.error_code)
+                })
+                .await;
+            let response = match response {
+                Err(ClientError::Unsupported { .. }) => return Ok(None),
+                response => response?,
+            };
+            let is_other = |code| {
+                matches!(code, ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION)
+            };
+            let found = response.groups.into_iter().next();
+            let Some(found) = found.filter(|found| !is_other(found.error_code)) else {
+                return Ok(None);
+            };
+            let coordinator = self.client.coordinator(group).await?;
+            let message = text(found.error_message.as_ref());
+            let checked = ApiError::check(found.error_code, message.as_deref());
+            Ok(Some(checked.map(|()| {
+                GroupDescription {
+                    group: group.clone(),
+                    state: found.group_state.to_string(),
+                    protocol_type: "consumer".to_owned(),
+                    protocol: found.assignor_name.to_string(),
+                    coordinator,
+                    epochs: Some((found.group_epoch, found.assignment_epoch)),
+                    members: found
+                        .members
+                        .iter()
+                        .map(|member| consumer_group_member(member, found.assignment_epoch))
+                        .collect(),
+                }
+            })))
+        })
     }
 
-    async fn describe_classic_group(
-        &self,
-        group: &GroupId,
-    ) -> Result<ApiResult<GroupDescription>, ClientError> {
-        let request = DescribeGroupsRequest {
-            groups: vec![Str::from(group.as_str())],
-            ..DescribeGroupsRequest::default()
-        };
-        let version = DescribeGroupsRequest::LATEST_STABLE_VERSION;
-        let response = self
-            .at_coordinator(group, request, version, |response| {
-                response.groups.first().map_or(ErrorCode::NONE, |group| group.error_code)
-            })
-            .await?;
-        let coordinator = self.client.coordinator(group).await?;
-        let found = response.groups.into_iter().next().unwrap_or_default();
-        let message = text(found.error_message.as_ref());
-        let checked = ApiError::check(found.error_code, message.as_deref());
-        Ok(checked.map(|()| GroupDescription {
-            group: group.clone(),
-            state: found.group_state.to_string(),
-            protocol_type: found.protocol_type.to_string(),
-            protocol: found.protocol_data.to_string(),
-            coordinator,
-            epochs: None,
-            members: found.members.iter().map(classic_group_member).collect(),
-        }))
+    fn describe_classic_group<'a>(
+        &'a self,
+        group: &'a GroupId,
+    ) -> BoxFuture<'a, Result<ApiResult<GroupDescription>, ClientError>> {
+        Box::pin(async move {
+            let request = DescribeGroupsRequest {
+                groups: vec![Str::from(group.as_str())],
+                ..DescribeGroupsRequest::default()
+            };
+            let version = DescribeGroupsRequest::LATEST_STABLE_VERSION;
+            let response = self
+                .at_coordinator(group, request, version, |response| {
+                    response.groups.first().map_or(ErrorCode::NONE, |group| group.error_code)
+                })
+                .await?;
+            let coordinator = self.client.coordinator(group).await?;
+            let found = response.groups.into_iter().next().unwrap_or_default();
+            let message = text(found.error_message.as_ref());
+            let checked = ApiError::check(found.error_code, message.as_deref());
+            Ok(checked.map(|()| GroupDescription {
+                group: group.clone(),
+                state: found.group_state.to_string(),
+                protocol_type: found.protocol_type.to_string(),
+                protocol: found.protocol_data.to_string(),
+                coordinator,
+                epochs: None,
+                members: found.members.iter().map(classic_group_member).collect(),
+            }))
+        })
     }
 
     /// Deletes groups without members, with their offsets.
@@ -268,23 +286,33 @@ impl Admin {
         group: &GroupId,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
     ) -> Result<BTreeMap<TopicPartition, ApiResult<()>>, ClientError> {
-        let request = commit_request(group, offsets);
-        let response = self
-            .at_coordinator(group, request, OFFSETS_BY_NAME_VERSION, |response| {
-                let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-                partitions.next().map_or(ErrorCode::NONE, |partition| partition.error_code)
-            })
-            .await?;
-        let mut committed = BTreeMap::new();
-        for topic in &response.topics {
-            for partition in &topic.partitions {
-                let name = TopicName::new(topic.name.as_str());
-                let index = PartitionIndex::new(partition.partition_index);
-                let result = ApiError::check(partition.error_code, None);
-                committed.insert(TopicPartition::new(name, index), result);
+        self.alter_group_offsets_boxed(group, offsets).await
+    }
+
+    fn alter_group_offsets_boxed<'a>(
+        &'a self,
+        group: &'a GroupId,
+        offsets: &'a BTreeMap<TopicPartition, GroupOffset>,
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, ApiResult<()>>, ClientError>> {
+        Box::pin(async move {
+            let request = commit_request(group, offsets);
+            let response = self
+                .at_coordinator(group, request, OFFSETS_BY_NAME_VERSION, |response| {
+                    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                    partitions.next().map_or(ErrorCode::NONE, |partition| partition.error_code)
+                })
+                .await?;
+            let mut committed = BTreeMap::new();
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let name = TopicName::new(topic.name.as_str());
+                    let index = PartitionIndex::new(partition.partition_index);
+                    let result = ApiError::check(partition.error_code, None);
+                    committed.insert(TopicPartition::new(name, index), result);
+                }
             }
-        }
-        Ok(committed)
+            Ok(committed)
+        })
     }
 
     /// Deletes committed offsets of topics that the group is not subscribed to.
@@ -469,88 +497,74 @@ pub(crate) fn commit_request(
 
 /// Fetches a group's committed offsets. If `stable` is set and an open transaction has pending
 /// offset commits for the group, waits until that transaction ends.
-pub(crate) async fn fetch_offsets(
-    admin: &Admin,
-    group: &GroupId,
-    partitions: Option<&[TopicPartition]>,
+pub(crate) fn fetch_offsets<'a>(
+    admin: &'a Admin,
+    group: &'a GroupId,
+    partitions: Option<&'a [TopicPartition]>,
     stable: bool,
-) -> Result<BTreeMap<TopicPartition, ApiResult<GroupOffset>>, ClientError> {
-    let client = &admin.client;
-    let timeout = client.config().request_timeout;
-    let topics = partitions.map(by_topic);
-    let old = OffsetFetchRequest {
-        group_id: Str::from(group.as_str()),
-        topics: topics.as_ref().map(|topics| {
-            topics
-                .iter()
-                .map(|(name, partitions)| OffsetFetchRequestTopic {
-                    name: Str::from(*name),
-                    partition_indexes: partitions.clone(),
-                    ..OffsetFetchRequestTopic::default()
-                })
-                .collect()
-        }),
-        ..OffsetFetchRequest::default()
-    };
-    let new = OffsetFetchRequest {
-        groups: vec![OffsetFetchRequestGroup {
+) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, ApiResult<GroupOffset>>, ClientError>> {
+    Box::pin(async move {
+        let client = &admin.client;
+        let timeout = client.config().request_timeout;
+        let topics = partitions.map(by_topic);
+        let old = OffsetFetchRequest {
             group_id: Str::from(group.as_str()),
-            topics: topics.map(|topics| {
+            topics: topics.as_ref().map(|topics| {
                 topics
-                    .into_iter()
-                    .map(|(name, partition_indexes)| OffsetFetchRequestTopics {
-                        name: Str::from(name),
-                        partition_indexes,
-                        ..OffsetFetchRequestTopics::default()
+                    .iter()
+                    .map(|(name, partitions)| OffsetFetchRequestTopic {
+                        name: Str::from(*name),
+                        partition_indexes: partitions.clone(),
+                        ..OffsetFetchRequestTopic::default()
                     })
                     .collect()
             }),
-            ..OffsetFetchRequestGroup::default()
-        }],
-        require_stable: stable,
-        ..OffsetFetchRequest::default()
-    };
-    client
-        .retrying("OffsetFetch", || async {
-            let is_old =
-                !client.coordinator_versions(group, ApiKey::OffsetFetch).await?.contains(8);
-            let (request, version_max) =
-                if is_old { (old.clone(), 7) } else { (new.clone(), OFFSETS_BY_NAME_VERSION) };
-            let response = client.call_coordinator(group, request, version_max, timeout).await?;
-            let mut offsets = BTreeMap::new();
-            let mut add =
-                |topic: &Str, index: i32, offset: i64, epoch: i32, metadata: Option<&Str>, code| {
-                    let partition = TopicPartition::new(
-                        TopicName::new(topic.as_str()),
-                        PartitionIndex::new(index),
-                    );
-                    let result = ApiError::check(code, None).map(|()| GroupOffset {
-                        offset: Offset::new(offset),
-                        leader_epoch: LeaderEpoch::new(epoch),
-                        metadata: metadata.map(Str::to_string).unwrap_or_default(),
-                    });
-                    // Offset −1 means that nothing is committed.
-                    if offset >= 0 || result.is_err() {
-                        offsets.insert(partition, result);
-                    }
-                };
-            let mut code = response.error_code;
-            for topic in &response.topics {
-                for p in &topic.partitions {
-                    let metadata = p.metadata.as_ref();
-                    add(
-                        &topic.name,
-                        p.partition_index,
-                        p.committed_offset,
-                        p.committed_leader_epoch,
-                        metadata,
-                        p.error_code,
-                    );
-                }
-            }
-            for found in &response.groups {
-                code = found.error_code;
-                for topic in &found.topics {
+            ..OffsetFetchRequest::default()
+        };
+        let new = OffsetFetchRequest {
+            groups: vec![OffsetFetchRequestGroup {
+                group_id: Str::from(group.as_str()),
+                topics: topics.map(|topics| {
+                    topics
+                        .into_iter()
+                        .map(|(name, partition_indexes)| OffsetFetchRequestTopics {
+                            name: Str::from(name),
+                            partition_indexes,
+                            ..OffsetFetchRequestTopics::default()
+                        })
+                        .collect()
+                }),
+                ..OffsetFetchRequestGroup::default()
+            }],
+            require_stable: stable,
+            ..OffsetFetchRequest::default()
+        };
+        client
+            .retrying("OffsetFetch", || async {
+                let is_old =
+                    !client.coordinator_versions(group, ApiKey::OffsetFetch).await?.contains(8);
+                let (request, version_max) =
+                    if is_old { (old.clone(), 7) } else { (new.clone(), OFFSETS_BY_NAME_VERSION) };
+                let response = client.call_coordinator(group, request, version_max, timeout).await?;
+                let mut offsets = BTreeMap::new();
+                let mut add =
+                    |topic: &Str, index: i32, offset: i64, epoch: i32, metadata: Option<&Str>, code| {
+                        let partition = TopicPartition::new(
+                            TopicName::new(topic.as_str()),
+                            PartitionIndex::new(index),
+                        );
+                        let result = ApiError::check(code, None).map(|()| GroupOffset {
+                            offset: Offset::new(offset),
+                            leader_epoch: LeaderEpoch::new(epoch),
+                            metadata: metadata.map(Str::to_string).unwrap_or_default(),
+                        });
+                        // Offset −1 means that nothing is committed.
+                        if offset >= 0 || result.is_err() {
+                            offsets.insert(partition, result);
+                        }
+                    };
+                let mut code = response.error_code;
+                for topic in &response.topics {
                     for p in &topic.partitions {
                         let metadata = p.metadata.as_ref();
                         add(
@@ -563,16 +577,32 @@ pub(crate) async fn fetch_offsets(
                         );
                     }
                 }
-            }
-            client.check_coordinator(group, code);
-            check(&format!("fetching offsets of group {group}"), code, None)?;
-            if let Some(Err(error)) = offsets.values().find(
-                |result| matches!(result, Err(e) if e.code == ErrorCode::UNSTABLE_OFFSET_COMMIT),
-            ) {
-                let what = format!("fetching offsets of group {group}");
-                return Err(ClientError::Api { what, error: error.clone() });
-            }
-            Ok(offsets)
-        })
-        .await
+                for found in &response.groups {
+                    code = found.error_code;
+                    for topic in &found.topics {
+                        for p in &topic.partitions {
+                            let metadata = p.metadata.as_ref();
+                            add(
+                                &topic.name,
+                                p.partition_index,
+                                p.committed_offset,
+                                p.committed_leader_epoch,
+                                metadata,
+                                p.error_code,
+                            );
+                        }
+                    }
+                }
+                client.check_coordinator(group, code);
+                check(&format!("fetching offsets of group {group}"), code, None)?;
+                if let Some(Err(error)) = offsets.values().find(
+                    |result| matches!(result, Err(e) if e.code == ErrorCode::UNSTABLE_OFFSET_COMMIT),
+                ) {
+                    let what = format!("fetching offsets of group {group}");
+                    return Err(ClientError::Api { what, error: error.clone() });
+                }
+                Ok(offsets)
+            })
+            .await
+    })
 }

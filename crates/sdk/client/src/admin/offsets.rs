@@ -2,6 +2,7 @@
 
 use super::{Admin, ApiResult};
 use crate::error::{ApiError, ClientError};
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use keld_transport::timer;
 use keld_types::{
@@ -73,54 +74,57 @@ impl Admin {
         self.at_leaders(wanted, |leader, part| self.list_offsets_at(leader, part, isolation)).await
     }
 
-    async fn list_offsets_at(
+    fn list_offsets_at(
         &self,
         leader: BrokerId,
         wanted: BTreeMap<TopicPartition, OffsetSpec>,
         isolation: IsolationLevel,
-    ) -> Result<BTreeMap<TopicPartition, ApiResult<ListedOffset>>, ClientError> {
-        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (partition, spec) in &wanted {
-            topics.entry(partition.topic.as_str()).or_default().push(ListOffsetsPartition {
-                partition_index: partition.partition.get(),
-                timestamp: spec.timestamp(),
-                ..ListOffsetsPartition::default()
-            });
-        }
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            isolation_level: match isolation {
-                IsolationLevel::ReadUncommitted => 0,
-                IsolationLevel::ReadCommitted => 1,
-            },
-            topics: topics
-                .into_iter()
-                .map(|(name, partitions)| ListOffsetsTopic {
-                    name: Str::from(name),
-                    partitions,
-                    ..ListOffsetsTopic::default()
-                })
-                .collect(),
-            timeout_ms: self.timeout_ms(),
-            ..ListOffsetsRequest::default()
-        };
-        let timeout = self.client.config().request_timeout;
-        let version_max = ListOffsetsRequest::LATEST_STABLE_VERSION;
-        let response = self.client.call_broker(leader, request, version_max, timeout).await?;
-        let mut listed = BTreeMap::new();
-        for topic in &response.topics {
-            for partition in &topic.partitions {
-                let name = TopicName::new(topic.name.as_str());
-                let index = PartitionIndex::new(partition.partition_index);
-                let offset = ApiError::check(partition.error_code, None).map(|()| ListedOffset {
-                    offset: Offset::new(partition.offset),
-                    timestamp: partition.timestamp,
-                    leader_epoch: LeaderEpoch::new(partition.leader_epoch),
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, ApiResult<ListedOffset>>, ClientError>> {
+        Box::pin(async move {
+            let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+            for (partition, spec) in &wanted {
+                topics.entry(partition.topic.as_str()).or_default().push(ListOffsetsPartition {
+                    partition_index: partition.partition.get(),
+                    timestamp: spec.timestamp(),
+                    ..ListOffsetsPartition::default()
                 });
-                listed.insert(TopicPartition::new(name, index), offset);
             }
-        }
-        Ok(listed)
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: match isolation {
+                    IsolationLevel::ReadUncommitted => 0,
+                    IsolationLevel::ReadCommitted => 1,
+                },
+                topics: topics
+                    .into_iter()
+                    .map(|(name, partitions)| ListOffsetsTopic {
+                        name: Str::from(name),
+                        partitions,
+                        ..ListOffsetsTopic::default()
+                    })
+                    .collect(),
+                timeout_ms: self.timeout_ms(),
+                ..ListOffsetsRequest::default()
+            };
+            let timeout = self.client.config().request_timeout;
+            let version_max = ListOffsetsRequest::LATEST_STABLE_VERSION;
+            let response = self.client.call_broker(leader, request, version_max, timeout).await?;
+            let mut listed = BTreeMap::new();
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let name = TopicName::new(topic.name.as_str());
+                    let index = PartitionIndex::new(partition.partition_index);
+                    let offset =
+                        ApiError::check(partition.error_code, None).map(|()| ListedOffset {
+                            offset: Offset::new(partition.offset),
+                            timestamp: partition.timestamp,
+                            leader_epoch: LeaderEpoch::new(partition.leader_epoch),
+                        });
+                    listed.insert(TopicPartition::new(name, index), offset);
+                }
+            }
+            Ok(listed)
+        })
     }
 
     /// Deletes each partition's records below the given offset, or all its records if the offset is
@@ -132,45 +136,47 @@ impl Admin {
         self.at_leaders(before, |leader, part| self.delete_records_at(leader, part)).await
     }
 
-    async fn delete_records_at(
+    fn delete_records_at(
         &self,
         leader: BrokerId,
         before: BTreeMap<TopicPartition, Offset>,
-    ) -> Result<BTreeMap<TopicPartition, ApiResult<Offset>>, ClientError> {
-        let mut topics: BTreeMap<&str, Vec<DeleteRecordsPartition>> = BTreeMap::new();
-        for (partition, offset) in &before {
-            topics.entry(partition.topic.as_str()).or_default().push(DeleteRecordsPartition {
-                partition_index: partition.partition.get(),
-                offset: offset.get(),
-                ..DeleteRecordsPartition::default()
-            });
-        }
-        let request = DeleteRecordsRequest {
-            topics: topics
-                .into_iter()
-                .map(|(name, partitions)| DeleteRecordsTopic {
-                    name: Str::from(name),
-                    partitions,
-                    ..DeleteRecordsTopic::default()
-                })
-                .collect(),
-            timeout_ms: self.timeout_ms(),
-            ..DeleteRecordsRequest::default()
-        };
-        let timeout = self.client.config().api_timeout;
-        let version_max = DeleteRecordsRequest::LATEST_STABLE_VERSION;
-        let response = self.client.call_broker(leader, request, version_max, timeout).await?;
-        let mut deleted = BTreeMap::new();
-        for topic in &response.topics {
-            for partition in &topic.partitions {
-                let name = TopicName::new(topic.name.as_str());
-                let index = PartitionIndex::new(partition.partition_index);
-                let low = ApiError::check(partition.error_code, None)
-                    .map(|()| Offset::new(partition.low_watermark));
-                deleted.insert(TopicPartition::new(name, index), low);
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, ApiResult<Offset>>, ClientError>> {
+        Box::pin(async move {
+            let mut topics: BTreeMap<&str, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+            for (partition, offset) in &before {
+                topics.entry(partition.topic.as_str()).or_default().push(DeleteRecordsPartition {
+                    partition_index: partition.partition.get(),
+                    offset: offset.get(),
+                    ..DeleteRecordsPartition::default()
+                });
             }
-        }
-        Ok(deleted)
+            let request = DeleteRecordsRequest {
+                topics: topics
+                    .into_iter()
+                    .map(|(name, partitions)| DeleteRecordsTopic {
+                        name: Str::from(name),
+                        partitions,
+                        ..DeleteRecordsTopic::default()
+                    })
+                    .collect(),
+                timeout_ms: self.timeout_ms(),
+                ..DeleteRecordsRequest::default()
+            };
+            let timeout = self.client.config().api_timeout;
+            let version_max = DeleteRecordsRequest::LATEST_STABLE_VERSION;
+            let response = self.client.call_broker(leader, request, version_max, timeout).await?;
+            let mut deleted = BTreeMap::new();
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let name = TopicName::new(topic.name.as_str());
+                    let index = PartitionIndex::new(partition.partition_index);
+                    let low = ApiError::check(partition.error_code, None)
+                        .map(|()| Offset::new(partition.low_watermark));
+                    deleted.insert(TopicPartition::new(name, index), low);
+                }
+            }
+            Ok(deleted)
+        })
     }
 
     /// Groups partitions by their leader and runs `call` to send a request to each leader.

@@ -3,6 +3,7 @@
 use super::{Admin, ApiResult, by_topic, check};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::broker_ids;
+use futures_util::future::BoxFuture;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -60,44 +61,50 @@ impl Admin {
         self.alter_assignments(targets, false).await
     }
 
-    async fn alter_assignments(
-        &self,
-        targets: &BTreeMap<TopicPartition, Option<Vec<BrokerId>>>,
+    fn alter_assignments<'a>(
+        &'a self,
+        targets: &'a BTreeMap<TopicPartition, Option<Vec<BrokerId>>>,
         allow_replication_factor_change: bool,
-    ) -> Result<BTreeMap<TopicPartition, ApiResult<()>>, ClientError> {
-        let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
-        for (partition, replicas) in targets {
-            let replicas = replicas.as_ref();
-            topics.entry(partition.topic.as_str()).or_default().push(ReassignablePartition {
-                partition_index: partition.partition.get(),
-                replicas: replicas.map(|ids| ids.iter().map(|id| id.get()).collect()),
-                ..ReassignablePartition::default()
-            });
-        }
-        let request = AlterPartitionReassignmentsRequest {
-            timeout_ms: self.timeout_ms(),
-            allow_replication_factor_change,
-            topics: topics
-                .into_iter()
-                .map(|(name, partitions)| ReassignableTopic {
-                    name: Str::from(name),
-                    partitions,
-                    ..ReassignableTopic::default()
-                })
-                .collect(),
-            ..AlterPartitionReassignmentsRequest::default()
-        };
-        let response = self.client.call_any(request).await?;
-        check("AlterPartitionReassignments", response.error_code, response.error_message.as_ref())?;
-        let mut altered = BTreeMap::new();
-        for topic in &response.responses {
-            for partition in &topic.partitions {
-                let message = partition.error_message.as_deref();
-                let result = ApiError::check(partition.error_code, message);
-                altered.insert(name(&topic.name, partition.partition_index), result);
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, ApiResult<()>>, ClientError>> {
+        Box::pin(async move {
+            let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
+            for (partition, replicas) in targets {
+                let replicas = replicas.as_ref();
+                topics.entry(partition.topic.as_str()).or_default().push(ReassignablePartition {
+                    partition_index: partition.partition.get(),
+                    replicas: replicas.map(|ids| ids.iter().map(|id| id.get()).collect()),
+                    ..ReassignablePartition::default()
+                });
             }
-        }
-        Ok(altered)
+            let request = AlterPartitionReassignmentsRequest {
+                timeout_ms: self.timeout_ms(),
+                allow_replication_factor_change,
+                topics: topics
+                    .into_iter()
+                    .map(|(name, partitions)| ReassignableTopic {
+                        name: Str::from(name),
+                        partitions,
+                        ..ReassignableTopic::default()
+                    })
+                    .collect(),
+                ..AlterPartitionReassignmentsRequest::default()
+            };
+            let response = self.client.call_any(request).await?;
+            check(
+                "AlterPartitionReassignments",
+                response.error_code,
+                response.error_message.as_ref(),
+            )?;
+            let mut altered = BTreeMap::new();
+            for topic in &response.responses {
+                for partition in &topic.partitions {
+                    let message = partition.error_message.as_deref();
+                    let result = ApiError::check(partition.error_code, message);
+                    altered.insert(name(&topic.name, partition.partition_index), result);
+                }
+            }
+            Ok(altered)
+        })
     }
 
     /// Lists the reassignments in progress for `partitions` (all if `None`).
@@ -105,34 +112,47 @@ impl Admin {
         &self,
         partitions: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, Reassignment>, ClientError> {
-        let request = ListPartitionReassignmentsRequest {
-            timeout_ms: self.timeout_ms(),
-            topics: partitions.map(|partitions| {
-                by_topic(partitions)
-                    .into_iter()
-                    .map(|(name, partition_indexes)| ListPartitionReassignmentsTopics {
-                        name: Str::from(name),
-                        partition_indexes,
-                        ..ListPartitionReassignmentsTopics::default()
-                    })
-                    .collect()
-            }),
-            ..ListPartitionReassignmentsRequest::default()
-        };
-        let response = self.client.call_any(request).await?;
-        check("ListPartitionReassignments", response.error_code, response.error_message.as_ref())?;
-        let mut listed = BTreeMap::new();
-        for topic in &response.topics {
-            for partition in &topic.partitions {
-                let reassignment = Reassignment {
-                    replicas: broker_ids(&partition.replicas),
-                    adding: broker_ids(&partition.adding_replicas),
-                    removing: broker_ids(&partition.removing_replicas),
-                };
-                listed.insert(name(&topic.name, partition.partition_index), reassignment);
+        self.list_reassignments_boxed(partitions).await
+    }
+
+    fn list_reassignments_boxed<'a>(
+        &'a self,
+        partitions: Option<&'a [TopicPartition]>,
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, Reassignment>, ClientError>> {
+        Box::pin(async move {
+            let request = ListPartitionReassignmentsRequest {
+                timeout_ms: self.timeout_ms(),
+                topics: partitions.map(|partitions| {
+                    by_topic(partitions)
+                        .into_iter()
+                        .map(|(name, partition_indexes)| ListPartitionReassignmentsTopics {
+                            name: Str::from(name),
+                            partition_indexes,
+                            ..ListPartitionReassignmentsTopics::default()
+                        })
+                        .collect()
+                }),
+                ..ListPartitionReassignmentsRequest::default()
+            };
+            let response = self.client.call_any(request).await?;
+            check(
+                "ListPartitionReassignments",
+                response.error_code,
+                response.error_message.as_ref(),
+            )?;
+            let mut listed = BTreeMap::new();
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let reassignment = Reassignment {
+                        replicas: broker_ids(&partition.replicas),
+                        adding: broker_ids(&partition.adding_replicas),
+                        removing: broker_ids(&partition.removing_replicas),
+                    };
+                    listed.insert(name(&topic.name, partition.partition_index), reassignment);
+                }
             }
-        }
-        Ok(listed)
+            Ok(listed)
+        })
     }
 
     /// Elects leaders for `partitions` (all if `None`).

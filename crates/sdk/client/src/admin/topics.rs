@@ -3,6 +3,7 @@
 use super::{Admin, ApiResult, text};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::{broker_id, broker_ids};
+use futures_util::future::BoxFuture;
 use keld_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::create_partitions_request::{
@@ -133,28 +134,36 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<BTreeMap<TopicName, ApiResult<CreatedTopic>>, ClientError> {
-        let request = CreateTopicsRequest {
-            topics: topics.iter().map(creatable).collect(),
-            timeout_ms: self.timeout_ms(),
-            validate_only,
-            ..CreateTopicsRequest::default()
-        };
-        let response = self.client.call_any(request).await?;
-        Ok(response
-            .topics
-            .iter()
-            .map(|topic| {
-                let made =
-                    ApiError::check(topic.error_code, topic.error_message.as_deref()).map(|()| {
-                        CreatedTopic {
+        self.create_topics_boxed(topics, validate_only).await
+    }
+
+    fn create_topics_boxed<'a>(
+        &'a self,
+        topics: &'a [NewTopic],
+        validate_only: bool,
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicName, ApiResult<CreatedTopic>>, ClientError>> {
+        Box::pin(async move {
+            let request = CreateTopicsRequest {
+                topics: topics.iter().map(creatable).collect(),
+                timeout_ms: self.timeout_ms(),
+                validate_only,
+                ..CreateTopicsRequest::default()
+            };
+            let response = self.client.call_any(request).await?;
+            Ok(response
+                .topics
+                .iter()
+                .map(|topic| {
+                    let made = ApiError::check(topic.error_code, topic.error_message.as_deref())
+                        .map(|()| CreatedTopic {
                             id: TopicId::new(topic.topic_id),
                             partitions: topic.num_partitions,
                             replication_factor: topic.replication_factor,
-                        }
-                    });
-                (TopicName::new(topic.name.as_str()), made)
-            })
-            .collect())
+                        });
+                    (TopicName::new(topic.name.as_str()), made)
+                })
+                .collect())
+        })
     }
 
     /// Deletes topics by name.
@@ -162,26 +171,35 @@ impl Admin {
         &self,
         names: &[TopicName],
     ) -> Result<BTreeMap<TopicName, ApiResult<()>>, ClientError> {
-        let by_state = DeleteTopicsRequest {
-            topics: names
+        self.delete_topics_boxed(names).await
+    }
+
+    fn delete_topics_boxed<'a>(
+        &'a self,
+        names: &'a [TopicName],
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicName, ApiResult<()>>, ClientError>> {
+        Box::pin(async move {
+            let by_state = DeleteTopicsRequest {
+                topics: names
+                    .iter()
+                    .map(|name| DeleteTopicState {
+                        name: Some(Str::from(name.as_str())),
+                        ..DeleteTopicState::default()
+                    })
+                    .collect(),
+                timeout_ms: self.timeout_ms(),
+                ..DeleteTopicsRequest::default()
+            };
+            let response = self.client.call_any(by_state).await?;
+            Ok(response
+                .responses
                 .iter()
-                .map(|name| DeleteTopicState {
-                    name: Some(Str::from(name.as_str())),
-                    ..DeleteTopicState::default()
+                .filter_map(|topic| {
+                    let name = TopicName::new(topic.name.as_ref()?.as_str());
+                    Some((name, ApiError::check(topic.error_code, topic.error_message.as_deref())))
                 })
-                .collect(),
-            timeout_ms: self.timeout_ms(),
-            ..DeleteTopicsRequest::default()
-        };
-        let response = self.client.call_any(by_state).await?;
-        Ok(response
-            .responses
-            .iter()
-            .filter_map(|topic| {
-                let name = TopicName::new(topic.name.as_ref()?.as_str());
-                Some((name, ApiError::check(topic.error_code, topic.error_message.as_deref())))
-            })
-            .collect())
+                .collect())
+        })
     }
 
     /// Increases a topic's partition count to `total`. `assignments` optionally lists the replicas
@@ -222,18 +240,27 @@ impl Admin {
 
     /// Lists topics, sorted by name. `internal` includes internal topics.
     pub async fn list_topics(&self, internal: bool) -> Result<Vec<TopicListing>, ClientError> {
-        let metadata = self.client.refresh_all().await?;
-        Ok(metadata
-            .topics
-            .values()
-            .filter(|topic| internal || !topic.is_internal)
-            .map(|topic| TopicListing {
-                name: topic.name.clone(),
-                id: topic.id,
-                is_internal: topic.is_internal,
-                partitions: topic.partitions.len(),
-            })
-            .collect())
+        self.list_topics_boxed(internal).await
+    }
+
+    fn list_topics_boxed(
+        &self,
+        internal: bool,
+    ) -> BoxFuture<'_, Result<Vec<TopicListing>, ClientError>> {
+        Box::pin(async move {
+            let metadata = self.client.refresh_all().await?;
+            Ok(metadata
+                .topics
+                .values()
+                .filter(|topic| internal || !topic.is_internal)
+                .map(|topic| TopicListing {
+                    name: topic.name.clone(),
+                    id: topic.id,
+                    is_internal: topic.is_internal,
+                    partitions: topic.partitions.len(),
+                })
+                .collect())
+        })
     }
 
     /// Describes topics. Falls back to Metadata on brokers without DescribeTopicPartitions.
@@ -262,105 +289,116 @@ impl Admin {
         Ok(errors.find(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
     }
 
-    async fn describe_by_partitions(
-        &self,
-        names: &[TopicName],
-    ) -> Result<BTreeMap<TopicName, ApiResult<TopicDescription>>, ClientError> {
-        let mut described: BTreeMap<TopicName, ApiResult<TopicDescription>> = BTreeMap::new();
-        let mut names: Vec<&str> = names.iter().map(TopicName::as_str).collect();
-        names.sort_unstable();
-        let mut cursor: Option<Cursor> = None;
-        loop {
-            let from = cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str()).to_owned();
-            let request = DescribeTopicPartitionsRequest {
-                topics: names
-                    .iter()
-                    .filter(|name| **name >= from.as_str())
-                    .map(|name| TopicRequest { name: Str::from(*name), ..TopicRequest::default() })
-                    .collect(),
-                response_partition_limit: DESCRIBE_PARTITIONS_MAX,
-                cursor: cursor.take(),
-                ..DescribeTopicPartitionsRequest::default()
-            };
-            let response = self.client.call_any(request).await?;
-            for topic in &response.topics {
-                let Some(name) = topic.name.as_ref().map(|name| TopicName::new(name.as_str()))
-                else {
-                    continue;
+    fn describe_by_partitions<'a>(
+        &'a self,
+        names: &'a [TopicName],
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicName, ApiResult<TopicDescription>>, ClientError>> {
+        Box::pin(async move {
+            let mut described: BTreeMap<TopicName, ApiResult<TopicDescription>> = BTreeMap::new();
+            let mut names: Vec<&str> = names.iter().map(TopicName::as_str).collect();
+            names.sort_unstable();
+            let mut cursor: Option<Cursor> = None;
+            loop {
+                let from =
+                    cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str()).to_owned();
+                let request = DescribeTopicPartitionsRequest {
+                    topics: names
+                        .iter()
+                        .filter(|name| **name >= from.as_str())
+                        .map(|name| TopicRequest {
+                            name: Str::from(*name),
+                            ..TopicRequest::default()
+                        })
+                        .collect(),
+                    response_partition_limit: DESCRIBE_PARTITIONS_MAX,
+                    cursor: cursor.take(),
+                    ..DescribeTopicPartitionsRequest::default()
                 };
-                if let Err(error) = ApiError::check(topic.error_code, None) {
-                    described.insert(name, Err(error));
-                    continue;
-                }
-                let entry = described.entry(name.clone()).or_insert_with(|| {
-                    Ok(TopicDescription {
-                        name,
-                        id: TopicId::new(topic.topic_id),
-                        is_internal: topic.is_internal,
-                        partitions: Vec::new(),
-                    })
-                });
-                let Ok(entry) = entry else { continue };
-                entry.partitions.extend(topic.partitions.iter().map(|partition| {
-                    PartitionDescription {
-                        index: PartitionIndex::new(partition.partition_index),
-                        leader: broker_id(partition.leader_id),
-                        leader_epoch: LeaderEpoch::new(partition.leader_epoch),
-                        replicas: broker_ids(&partition.replica_nodes),
-                        isr: broker_ids(&partition.isr_nodes),
-                        eligible_leader_replicas: partition
-                            .eligible_leader_replicas
-                            .as_deref()
-                            .map(broker_ids),
-                        last_known_eligible: partition.last_known_elr.as_deref().map(broker_ids),
-                        offline: broker_ids(&partition.offline_replicas),
+                let response = self.client.call_any(request).await?;
+                for topic in &response.topics {
+                    let Some(name) = topic.name.as_ref().map(|name| TopicName::new(name.as_str()))
+                    else {
+                        continue;
+                    };
+                    if let Err(error) = ApiError::check(topic.error_code, None) {
+                        described.insert(name, Err(error));
+                        continue;
                     }
-                }));
-            }
-            match response.next_cursor {
-                Some(next) if next.topic_name.as_str() >= from.as_str() => {
-                    cursor = Some(Cursor {
-                        topic_name: next.topic_name,
-                        partition_index: next.partition_index,
-                        ..Cursor::default()
+                    let entry = described.entry(name.clone()).or_insert_with(|| {
+                        Ok(TopicDescription {
+                            name,
+                            id: TopicId::new(topic.topic_id),
+                            is_internal: topic.is_internal,
+                            partitions: Vec::new(),
+                        })
                     });
+                    let Ok(entry) = entry else { continue };
+                    entry.partitions.extend(topic.partitions.iter().map(|partition| {
+                        PartitionDescription {
+                            index: PartitionIndex::new(partition.partition_index),
+                            leader: broker_id(partition.leader_id),
+                            leader_epoch: LeaderEpoch::new(partition.leader_epoch),
+                            replicas: broker_ids(&partition.replica_nodes),
+                            isr: broker_ids(&partition.isr_nodes),
+                            eligible_leader_replicas: partition
+                                .eligible_leader_replicas
+                                .as_deref()
+                                .map(broker_ids),
+                            last_known_eligible: partition
+                                .last_known_elr
+                                .as_deref()
+                                .map(broker_ids),
+                            offline: broker_ids(&partition.offline_replicas),
+                        }
+                    }));
                 }
-                // A cursor that moves backwards would loop forever.
-                Some(_) | None => return Ok(described),
+                match response.next_cursor {
+                    Some(next) if next.topic_name.as_str() >= from.as_str() => {
+                        cursor = Some(Cursor {
+                            topic_name: next.topic_name,
+                            partition_index: next.partition_index,
+                            ..Cursor::default()
+                        });
+                    }
+                    // A cursor that moves backwards would loop forever.
+                    Some(_) | None => return Ok(described),
+                }
             }
-        }
+        })
     }
 
-    async fn describe_by_metadata(
-        &self,
-        names: &[TopicName],
-    ) -> Result<BTreeMap<TopicName, ApiResult<TopicDescription>>, ClientError> {
-        let metadata = self.client.refresh_topics(names.iter().cloned(), false).await?;
-        let mut described = BTreeMap::new();
-        for name in names {
-            if let Some(error) = metadata.refused.get(name) {
-                described.insert(name.clone(), Err(error.clone()));
+    fn describe_by_metadata<'a>(
+        &'a self,
+        names: &'a [TopicName],
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicName, ApiResult<TopicDescription>>, ClientError>> {
+        Box::pin(async move {
+            let metadata = self.client.refresh_topics(names.iter().cloned(), false).await?;
+            let mut described = BTreeMap::new();
+            for name in names {
+                if let Some(error) = metadata.refused.get(name) {
+                    described.insert(name.clone(), Err(error.clone()));
+                }
+                let Some(topic) = metadata.topics.get(name) else { continue };
+                let partitions = topic.partitions.iter().map(|partition| PartitionDescription {
+                    index: partition.index,
+                    leader: partition.leader,
+                    leader_epoch: partition.leader_epoch,
+                    replicas: partition.replicas.clone(),
+                    isr: partition.isr.clone(),
+                    eligible_leader_replicas: None,
+                    last_known_eligible: None,
+                    offline: partition.offline.clone(),
+                });
+                let description = TopicDescription {
+                    name: name.clone(),
+                    id: topic.id,
+                    is_internal: topic.is_internal,
+                    partitions: partitions.collect(),
+                };
+                described.insert(name.clone(), Ok(description));
             }
-            let Some(topic) = metadata.topics.get(name) else { continue };
-            let partitions = topic.partitions.iter().map(|partition| PartitionDescription {
-                index: partition.index,
-                leader: partition.leader,
-                leader_epoch: partition.leader_epoch,
-                replicas: partition.replicas.clone(),
-                isr: partition.isr.clone(),
-                eligible_leader_replicas: None,
-                last_known_eligible: None,
-                offline: partition.offline.clone(),
-            });
-            let description = TopicDescription {
-                name: name.clone(),
-                id: topic.id,
-                is_internal: topic.is_internal,
-                partitions: partitions.collect(),
-            };
-            described.insert(name.clone(), Ok(description));
-        }
-        Ok(described)
+            Ok(described)
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use super::{Admin, ApiResult, by_topic, check};
 use crate::client::CoordinatorKey;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use keld_types::{
     BrokerId, ErrorCode, Offset, PartitionIndex, ProducerId, TopicName, TopicPartition,
@@ -98,6 +99,9 @@ pub struct AbortedTransaction {
     pub coordinator_epoch: i32,
 }
 
+/// The active producers of each partition, or the partition's error.
+type ProducersByPartition = BTreeMap<TopicPartition, ApiResult<Vec<ActiveProducer>>>;
+
 impl Admin {
     /// Lists transactional ids of all brokers.
     pub async fn list_transactions(
@@ -131,24 +135,26 @@ impl Admin {
         Ok(listings)
     }
 
-    async fn list_transactions_of(
+    fn list_transactions_of(
         &self,
         broker: BrokerId,
         request: ListTransactionsRequest,
-    ) -> Result<ListTransactionsResponse, ClientError> {
-        let timeout = self.client.config().request_timeout;
-        let version = ListTransactionsRequest::LATEST_STABLE_VERSION;
-        let call = || async {
-            let response =
-                self.client.call_broker(broker, request.clone(), version, timeout).await?;
-            check(
-                &format!("listing the transactions of broker {broker}"),
-                response.error_code,
-                None,
-            )?;
-            Ok(response)
-        };
-        self.client.retrying("ListTransactions", call).await
+    ) -> BoxFuture<'_, Result<ListTransactionsResponse, ClientError>> {
+        Box::pin(async move {
+            let timeout = self.client.config().request_timeout;
+            let version = ListTransactionsRequest::LATEST_STABLE_VERSION;
+            let call = || async {
+                let response =
+                    self.client.call_broker(broker, request.clone(), version, timeout).await?;
+                check(
+                    &format!("listing the transactions of broker {broker}"),
+                    response.error_code,
+                    None,
+                )?;
+                Ok(response)
+            };
+            self.client.retrying("ListTransactions", call).await
+        })
     }
 
     /// Describes transactional ids.
@@ -163,42 +169,48 @@ impl Admin {
         join_all(calls).await.into_iter().collect()
     }
 
-    async fn describe_transaction(
-        &self,
-        id: &TransactionalId,
-    ) -> Result<ApiResult<TransactionDescription>, ClientError> {
-        let request = DescribeTransactionsRequest {
-            transactional_ids: vec![Str::from(id.as_str())],
-            ..DescribeTransactionsRequest::default()
-        };
-        let timeout = self.client.config().request_timeout;
-        let version = DescribeTransactionsRequest::LATEST_STABLE_VERSION;
-        let call = || async {
-            let coordinator = self.client.coordinator(id).await?;
-            let response =
-                self.client.call_coordinator(id, request.clone(), version, timeout).await?;
-            let found = response.transaction_states.into_iter().next().unwrap_or_default();
-            if found.error_code.is_retriable() {
-                self.client.check_coordinator(id, found.error_code);
-                check(&format!("describing {}", CoordinatorKey::from(id)), found.error_code, None)?;
-            }
-            Ok(ApiError::check(found.error_code, None).map(|()| TransactionDescription {
-                coordinator,
-                producer_id: ProducerId::new(found.producer_id),
-                producer_epoch: found.producer_epoch,
-                state: found.transaction_state.to_string(),
-                timeout_ms: found.transaction_timeout_ms,
-                started_ms: Some(found.transaction_start_time_ms).filter(|time| *time >= 0),
-                partitions: found
-                    .topics
-                    .iter()
-                    .flat_map(|topic| {
-                        topic.partitions.iter().map(|index| named(&topic.topic, *index))
-                    })
-                    .collect(),
-            }))
-        };
-        self.client.retrying("DescribeTransactions", call).await
+    fn describe_transaction<'a>(
+        &'a self,
+        id: &'a TransactionalId,
+    ) -> BoxFuture<'a, Result<ApiResult<TransactionDescription>, ClientError>> {
+        Box::pin(async move {
+            let request = DescribeTransactionsRequest {
+                transactional_ids: vec![Str::from(id.as_str())],
+                ..DescribeTransactionsRequest::default()
+            };
+            let timeout = self.client.config().request_timeout;
+            let version = DescribeTransactionsRequest::LATEST_STABLE_VERSION;
+            let call = || async {
+                let coordinator = self.client.coordinator(id).await?;
+                let response =
+                    self.client.call_coordinator(id, request.clone(), version, timeout).await?;
+                let found = response.transaction_states.into_iter().next().unwrap_or_default();
+                if found.error_code.is_retriable() {
+                    self.client.check_coordinator(id, found.error_code);
+                    check(
+                        &format!("describing {}", CoordinatorKey::from(id)),
+                        found.error_code,
+                        None,
+                    )?;
+                }
+                Ok(ApiError::check(found.error_code, None).map(|()| TransactionDescription {
+                    coordinator,
+                    producer_id: ProducerId::new(found.producer_id),
+                    producer_epoch: found.producer_epoch,
+                    state: found.transaction_state.to_string(),
+                    timeout_ms: found.transaction_timeout_ms,
+                    started_ms: Some(found.transaction_start_time_ms).filter(|time| *time >= 0),
+                    partitions: found
+                        .topics
+                        .iter()
+                        .flat_map(|topic| {
+                            topic.partitions.iter().map(|index| named(&topic.topic, *index))
+                        })
+                        .collect(),
+                }))
+            };
+            self.client.retrying("DescribeTransactions", call).await
+        })
     }
 
     /// Returns the active producers of `partitions`, from `broker` or, if `None`, from the leaders.
@@ -222,43 +234,46 @@ impl Admin {
         Ok(found)
     }
 
-    async fn active_producers_at(
+    fn active_producers_at(
         &self,
         broker: BrokerId,
         partitions: BTreeMap<TopicPartition, ()>,
-    ) -> Result<BTreeMap<TopicPartition, ApiResult<Vec<ActiveProducer>>>, ClientError> {
-        let topics = by_topic(partitions.keys()).into_iter().map(|(name, partition_indexes)| {
-            let name = Str::from(name);
-            TopicRequest { name, partition_indexes, ..TopicRequest::default() }
-        });
-        let request = DescribeProducersRequest {
-            topics: topics.collect(),
-            ..DescribeProducersRequest::default()
-        };
-        let timeout = self.client.config().request_timeout;
-        let version = DescribeProducersRequest::LATEST_STABLE_VERSION;
-        let response = self.client.call_broker(broker, request, version, timeout).await?;
-        let mut found = BTreeMap::new();
-        for topic in &response.topics {
-            for partition in &topic.partitions {
-                let message = partition.error_message.as_deref();
-                let producers = ApiError::check(partition.error_code, message).map(|()| {
-                    let states = partition.active_producers.iter();
-                    let producers = states.map(|state| ActiveProducer {
-                        id: ProducerId::new(state.producer_id),
-                        epoch: state.producer_epoch,
-                        last_sequence: state.last_sequence,
-                        last_timestamp: state.last_timestamp,
-                        coordinator_epoch: state.coordinator_epoch,
-                        transaction_start: Some(Offset::new(state.current_txn_start_offset))
-                            .filter(|offset| *offset >= Offset::ZERO),
-                    });
-                    producers.collect()
+    ) -> BoxFuture<'_, Result<ProducersByPartition, ClientError>> {
+        Box::pin(async move {
+            let topics =
+                by_topic(partitions.keys()).into_iter().map(|(name, partition_indexes)| {
+                    let name = Str::from(name);
+                    TopicRequest { name, partition_indexes, ..TopicRequest::default() }
                 });
-                found.insert(named(&topic.name, partition.partition_index), producers);
+            let request = DescribeProducersRequest {
+                topics: topics.collect(),
+                ..DescribeProducersRequest::default()
+            };
+            let timeout = self.client.config().request_timeout;
+            let version = DescribeProducersRequest::LATEST_STABLE_VERSION;
+            let response = self.client.call_broker(broker, request, version, timeout).await?;
+            let mut found = BTreeMap::new();
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let message = partition.error_message.as_deref();
+                    let producers = ApiError::check(partition.error_code, message).map(|()| {
+                        let states = partition.active_producers.iter();
+                        let producers = states.map(|state| ActiveProducer {
+                            id: ProducerId::new(state.producer_id),
+                            epoch: state.producer_epoch,
+                            last_sequence: state.last_sequence,
+                            last_timestamp: state.last_timestamp,
+                            coordinator_epoch: state.coordinator_epoch,
+                            transaction_start: Some(Offset::new(state.current_txn_start_offset))
+                                .filter(|offset| *offset >= Offset::ZERO),
+                        });
+                        producers.collect()
+                    });
+                    found.insert(named(&topic.name, partition.partition_index), producers);
+                }
             }
-        }
-        Ok(found)
+            Ok(found)
+        })
     }
 
     /// Aborts a hanging transaction by writing an abort marker directly to one partition.

@@ -2,6 +2,7 @@
 
 use super::{Admin, ApiResult, check};
 use crate::error::{ApiError, ClientError};
+use futures_util::future::BoxFuture;
 use keld_security::sasl::scram::ScramHash;
 use keld_types::ErrorCode;
 use keld_wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -47,6 +48,9 @@ pub enum ScramChange {
     /// Deletes the user's SCRAM credential for the mechanism with the given hash function.
     Delete(ScramHash),
 }
+
+/// The mechanism and the iterations of each user's credentials.
+type CredentialsByUser = BTreeMap<String, Vec<(i8, i32)>>;
 
 impl Admin {
     /// Returns the client quotas of the entities (users, client IDs or IP addresses) that match the
@@ -120,23 +124,34 @@ impl Admin {
         &self,
         users: &[String],
     ) -> Result<BTreeMap<String, Vec<(i8, i32)>>, ClientError> {
-        let named = users.iter().map(|user| UserName { name: user.into(), ..UserName::default() });
-        let request = DescribeUserScramCredentialsRequest {
-            users: (!users.is_empty()).then(|| named.collect()),
-            ..DescribeUserScramCredentialsRequest::default()
-        };
-        let response = self.client.call_any(request).await?;
-        let what = "DescribeUserScramCredentials";
-        check(what, response.error_code, response.error_message.as_ref())?;
-        let mut known = BTreeMap::new();
-        for result in response.results {
-            if result.error_code != ErrorCode::RESOURCE_NOT_FOUND {
-                check(what, result.error_code, result.error_message.as_ref())?;
-                let infos = result.credential_infos.iter().map(|it| (it.mechanism, it.iterations));
-                known.insert(result.user.to_string(), infos.collect());
+        self.describe_scram_credentials_boxed(users).await
+    }
+
+    fn describe_scram_credentials_boxed<'a>(
+        &'a self,
+        users: &'a [String],
+    ) -> BoxFuture<'a, Result<CredentialsByUser, ClientError>> {
+        Box::pin(async move {
+            let named =
+                users.iter().map(|user| UserName { name: user.into(), ..UserName::default() });
+            let request = DescribeUserScramCredentialsRequest {
+                users: (!users.is_empty()).then(|| named.collect()),
+                ..DescribeUserScramCredentialsRequest::default()
+            };
+            let response = self.client.call_any(request).await?;
+            let what = "DescribeUserScramCredentials";
+            check(what, response.error_code, response.error_message.as_ref())?;
+            let mut known = BTreeMap::new();
+            for result in response.results {
+                if result.error_code != ErrorCode::RESOURCE_NOT_FOUND {
+                    check(what, result.error_code, result.error_message.as_ref())?;
+                    let infos =
+                        result.credential_infos.iter().map(|it| (it.mechanism, it.iterations));
+                    known.insert(result.user.to_string(), infos.collect());
+                }
             }
-        }
-        Ok(known)
+            Ok(known)
+        })
     }
 
     /// Creates, replaces or deletes a user's SCRAM credentials.
@@ -145,30 +160,43 @@ impl Admin {
         user: &str,
         changes: &[ScramChange],
     ) -> Result<ApiResult<()>, ClientError> {
-        let mut request = AlterUserScramCredentialsRequest::default();
-        for change in changes {
-            match change {
-                ScramChange::Delete(hash) => request.deletions.push(ScramCredentialDeletion {
-                    name: user.into(),
-                    mechanism: hash.id(),
-                    ..ScramCredentialDeletion::default()
-                }),
-                ScramChange::Set { hash, iterations, password } => {
-                    let random = &self.client.env().random;
-                    let salt = [random.bytes16(), random.bytes16()].concat();
-                    request.upsertions.push(ScramCredentialUpsertion {
+        self.alter_scram_credentials_boxed(user, changes).await
+    }
+
+    fn alter_scram_credentials_boxed<'a>(
+        &'a self,
+        user: &'a str,
+        changes: &'a [ScramChange],
+    ) -> BoxFuture<'a, Result<ApiResult<()>, ClientError>> {
+        Box::pin(async move {
+            let mut request = AlterUserScramCredentialsRequest::default();
+            for change in changes {
+                match change {
+                    ScramChange::Delete(hash) => request.deletions.push(ScramCredentialDeletion {
                         name: user.into(),
                         mechanism: hash.id(),
-                        iterations: i32::try_from(iterations.get()).unwrap_or(i32::MAX),
-                        salted_password: hash.salted_password(password, &salt, *iterations).into(),
-                        salt: salt.into(),
-                        ..ScramCredentialUpsertion::default()
-                    });
+                        ..ScramCredentialDeletion::default()
+                    }),
+                    ScramChange::Set { hash, iterations, password } => {
+                        let random = &self.client.env().random;
+                        let salt = [random.bytes16(), random.bytes16()].concat();
+                        request.upsertions.push(ScramCredentialUpsertion {
+                            name: user.into(),
+                            mechanism: hash.id(),
+                            iterations: i32::try_from(iterations.get()).unwrap_or(i32::MAX),
+                            salted_password: hash
+                                .salted_password(password, &salt, *iterations)
+                                .into(),
+                            salt: salt.into(),
+                            ..ScramCredentialUpsertion::default()
+                        });
+                    }
                 }
             }
-        }
-        let response = self.client.call_any(request).await?;
-        let mut results = response.results.iter();
-        Ok(results.try_for_each(|it| ApiError::check(it.error_code, it.error_message.as_deref())))
+            let response = self.client.call_any(request).await?;
+            let mut results = response.results.iter();
+            Ok(results
+                .try_for_each(|it| ApiError::check(it.error_code, it.error_message.as_deref())))
+        })
     }
 }

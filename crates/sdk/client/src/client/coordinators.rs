@@ -2,6 +2,7 @@
 
 use super::Client;
 use crate::error::ClientError;
+use futures_util::future::BoxFuture;
 use keld_types::{BrokerId, ErrorCode, GroupId, TransactionalId};
 use keld_wire::messages::FindCoordinatorRequest;
 use keld_wire::{ApiKey, Rpc, Str, VersionRange};
@@ -68,38 +69,44 @@ impl Client {
         if let Some(broker) = self.state().coordinators.get(&of) {
             return Ok(*broker);
         }
-        let (address, connection) = self.any().await?;
-        let timeout = self.config().request_timeout;
-        let what = || format!("finding the coordinator of {of}");
-        let takes_several =
-            connection.versions(ApiKey::FindCoordinator).contains(ONE_KEY_VERSION + 1);
-        let node = if takes_several {
-            let request = FindCoordinatorRequest {
-                key_type: of.key_type(),
-                coordinator_keys: vec![of.key()],
-                ..FindCoordinatorRequest::default()
+        self.find_coordinator(of).await
+    }
+
+    fn find_coordinator(&self, of: CoordinatorKey) -> BoxFuture<'_, Result<BrokerId, ClientError>> {
+        Box::pin(async move {
+            let (address, connection) = self.any().await?;
+            let timeout = self.config().request_timeout;
+            let what = || format!("finding the coordinator of {of}");
+            let takes_several =
+                connection.versions(ApiKey::FindCoordinator).contains(ONE_KEY_VERSION + 1);
+            let node = if takes_several {
+                let request = FindCoordinatorRequest {
+                    key_type: of.key_type(),
+                    coordinator_keys: vec![of.key()],
+                    ..FindCoordinatorRequest::default()
+                };
+                let answer = connection.call(request, timeout).await;
+                let answer = self.drop_if_lost(&address, &connection, answer);
+                let response = self.check_sasl(&address, answer).await?;
+                let found = response.coordinators.into_iter().next().unwrap_or_default();
+                ClientError::check(what, found.error_code, found.error_message.as_deref())?;
+                found.node_id
+            } else {
+                let request = FindCoordinatorRequest {
+                    key: of.key(),
+                    key_type: of.key_type(),
+                    ..FindCoordinatorRequest::default()
+                };
+                let answer = connection.call_up_to(request, ONE_KEY_VERSION, timeout).await;
+                let answer = self.drop_if_lost(&address, &connection, answer);
+                let response = self.check_sasl(&address, answer).await?;
+                ClientError::check(what, response.error_code, response.error_message.as_deref())?;
+                response.node_id
             };
-            let answer = connection.call(request, timeout).await;
-            let answer = self.drop_if_lost(&address, &connection, answer);
-            let response = self.check_sasl(&address, answer).await?;
-            let found = response.coordinators.into_iter().next().unwrap_or_default();
-            ClientError::check(what, found.error_code, found.error_message.as_deref())?;
-            found.node_id
-        } else {
-            let request = FindCoordinatorRequest {
-                key: of.key(),
-                key_type: of.key_type(),
-                ..FindCoordinatorRequest::default()
-            };
-            let answer = connection.call_up_to(request, ONE_KEY_VERSION, timeout).await;
-            let answer = self.drop_if_lost(&address, &connection, answer);
-            let response = self.check_sasl(&address, answer).await?;
-            ClientError::check(what, response.error_code, response.error_message.as_deref())?;
-            response.node_id
-        };
-        let broker = BrokerId::new(node);
-        self.state().coordinators.insert(of, broker);
-        Ok(broker)
+            let broker = BrokerId::new(node);
+            self.state().coordinators.insert(of, broker);
+            Ok(broker)
+        })
     }
 
     /// The versions of `api` that both the client and the coordinator support. A failure evicts

@@ -10,6 +10,7 @@ use crate::client::Client;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use keld_record::{BatchBuilder, Compression, RecordBatch};
 use keld_types::{BrokerId, ErrorCode, IsolationLevel, Offset, ProducerId, TopicPartition};
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -200,75 +201,81 @@ impl SharedLog {
         Ok((StoredBatches { batches, next }, fetched.sifted))
     }
 
-    async fn fetch(
-        &self,
+    fn fetch<'a>(
+        &'a self,
         from: Offset,
         wait: Duration,
         isolation: IsolationLevel,
-        sought: Option<(&FetchFilter, Offset)>,
-    ) -> Result<Fetched, ClientError> {
-        let leader = self.leader(&self.reader).await?;
-        let mut request = FetchRequest {
-            replica_id: -1,
-            max_wait_ms: in_ms(wait),
-            min_bytes: 1,
-            max_bytes: self.read_bytes_max,
-            isolation_level: i8::from(isolation == IsolationLevel::ReadCommitted),
-            session_epoch: -1,
-            topics: vec![FetchTopic {
-                topic: Str::from(self.partition.topic.as_str()),
-                partitions: vec![FetchPartition {
-                    partition: self.partition.partition.get(),
-                    fetch_offset: from.get(),
-                    partition_max_bytes: self.read_bytes_max,
-                    ..FetchPartition::default()
+        sought: Option<(&'a FetchFilter, Offset)>,
+    ) -> BoxFuture<'a, Result<Fetched, ClientError>> {
+        Box::pin(async move {
+            let leader = self.leader(&self.reader).await?;
+            let mut request = FetchRequest {
+                replica_id: -1,
+                max_wait_ms: in_ms(wait),
+                min_bytes: 1,
+                max_bytes: self.read_bytes_max,
+                isolation_level: i8::from(isolation == IsolationLevel::ReadCommitted),
+                session_epoch: -1,
+                topics: vec![FetchTopic {
+                    topic: Str::from(self.partition.topic.as_str()),
+                    partitions: vec![FetchPartition {
+                        partition: self.partition.partition.get(),
+                        fetch_offset: from.get(),
+                        partition_max_bytes: self.read_bytes_max,
+                        ..FetchPartition::default()
+                    }],
+                    ..FetchTopic::default()
                 }],
-                ..FetchTopic::default()
-            }],
-            ..FetchRequest::default()
-        };
-        if let Some((sought, until)) = sought {
-            request.seek(sought, until);
-        }
-        let timeout = self.reader.config().request_timeout + wait;
-        let clock = &*self.reader.env().clock;
-        let after = self.reader.config().api_timeout + wait;
-        let deadline = clock.monotonic() + after;
-        let response = loop {
-            let call =
-                self.reader.call_broker(leader, request.clone(), FETCH_BY_NAME_VERSION, timeout);
-            let answer = call.await;
-            let response = self.noted(&self.reader, answer)?;
-            self.checked(&self.reader, response.error_code)?;
-            if response.throttle_time_ms <= 0 || !response.responses.is_empty() {
-                break response;
+                ..FetchRequest::default()
+            };
+            if let Some((sought, until)) = sought {
+                request.seek(sought, until);
             }
+            let timeout = self.reader.config().request_timeout + wait;
+            let clock = &*self.reader.env().clock;
+            let after = self.reader.config().api_timeout + wait;
+            let deadline = clock.monotonic() + after;
+            let response = loop {
+                let call = self.reader.call_broker(
+                    leader,
+                    request.clone(),
+                    FETCH_BY_NAME_VERSION,
+                    timeout,
+                );
+                let answer = call.await;
+                let response = self.noted(&self.reader, answer)?;
+                self.checked(&self.reader, response.error_code)?;
+                if response.throttle_time_ms <= 0 || !response.responses.is_empty() {
+                    break response;
+                }
 
-            // A throttled Fetch has no partitions, and must be repeated after its throttle time.
-            let throttle =
-                Duration::from_millis(u64::from(response.throttle_time_ms.unsigned_abs()));
-            let end = clock.monotonic() + throttle;
-            clock.sleep_until(end.min(deadline)).await;
-            if end > deadline {
-                let what = format!("reading {}, which a quota throttles,", self.partition);
-                return Err(ClientError::Timeout { what, after });
-            }
-        };
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        let data = data.ok_or_else(|| self.silent(leader))?;
-        self.checked(&self.reader, data.error_code)?;
-        let sifted = data.sifted();
-        let aborted = data.aborted_transactions.unwrap_or_default();
-        let aborted = aborted.iter().map(|aborted| AbortedRange {
-            first_offset: Offset::new(aborted.first_offset),
-            producer_id: ProducerId::new(aborted.producer_id),
-        });
-        Ok(Fetched {
-            bytes: data.records.as_ref().and_then(Records::to_bytes).unwrap_or_default(),
-            high_watermark: Offset::new(data.high_watermark),
-            last_stable: Offset::new(data.last_stable_offset),
-            aborted: aborted.collect(),
-            sifted,
+                // A throttled Fetch has no partitions, and must be repeated after its throttle time.
+                let throttle =
+                    Duration::from_millis(u64::from(response.throttle_time_ms.unsigned_abs()));
+                let end = clock.monotonic() + throttle;
+                clock.sleep_until(end.min(deadline)).await;
+                if end > deadline {
+                    let what = format!("reading {}, which a quota throttles,", self.partition);
+                    return Err(ClientError::Timeout { what, after });
+                }
+            };
+            let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+            let data = data.ok_or_else(|| self.silent(leader))?;
+            self.checked(&self.reader, data.error_code)?;
+            let sifted = data.sifted();
+            let aborted = data.aborted_transactions.unwrap_or_default();
+            let aborted = aborted.iter().map(|aborted| AbortedRange {
+                first_offset: Offset::new(aborted.first_offset),
+                producer_id: ProducerId::new(aborted.producer_id),
+            });
+            Ok(Fetched {
+                bytes: data.records.as_ref().and_then(Records::to_bytes).unwrap_or_default(),
+                high_watermark: Offset::new(data.high_watermark),
+                last_stable: Offset::new(data.last_stable_offset),
+                aborted: aborted.collect(),
+                sifted,
+            })
         })
     }
 
@@ -296,29 +303,31 @@ impl SharedLog {
         }
     }
 
-    async fn offset(&self, place: i64) -> Result<Offset, ClientError> {
-        let leader = self.leader(&self.writer).await?;
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name: Str::from(self.partition.topic.as_str()),
-                partitions: vec![ListOffsetsPartition {
-                    partition_index: self.partition.partition.get(),
-                    timestamp: place,
-                    ..ListOffsetsPartition::default()
+    fn offset(&self, place: i64) -> BoxFuture<'_, Result<Offset, ClientError>> {
+        Box::pin(async move {
+            let leader = self.leader(&self.writer).await?;
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                topics: vec![ListOffsetsTopic {
+                    name: Str::from(self.partition.topic.as_str()),
+                    partitions: vec![ListOffsetsPartition {
+                        partition_index: self.partition.partition.get(),
+                        timestamp: place,
+                        ..ListOffsetsPartition::default()
+                    }],
+                    ..ListOffsetsTopic::default()
                 }],
-                ..ListOffsetsTopic::default()
-            }],
-            ..ListOffsetsRequest::default()
-        };
-        let timeout = self.writer.config().request_timeout;
-        let version_max = <ListOffsetsRequest as keld_wire::Message>::LATEST_STABLE_VERSION;
-        let answer = self.writer.call_broker(leader, request, version_max, timeout).await;
-        let response = self.noted(&self.writer, answer)?;
-        let data = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-        let data = data.ok_or_else(|| self.silent(leader))?;
-        self.checked(&self.writer, data.error_code)?;
-        Ok(Offset::new(data.offset))
+                ..ListOffsetsRequest::default()
+            };
+            let timeout = self.writer.config().request_timeout;
+            let version_max = <ListOffsetsRequest as keld_wire::Message>::LATEST_STABLE_VERSION;
+            let answer = self.writer.call_broker(leader, request, version_max, timeout).await;
+            let response = self.noted(&self.writer, answer)?;
+            let data = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+            let data = data.ok_or_else(|| self.silent(leader))?;
+            self.checked(&self.writer, data.error_code)?;
+            Ok(Offset::new(data.offset))
+        })
     }
 
     /// Appends `(key, value)` records as one batch, if the log end offset equals `expected`.

@@ -7,6 +7,7 @@ use super::consumer_protocol::Member;
 use crate::admin::GroupOffset;
 use crate::client::Client;
 use crate::error::ClientError;
+use futures_util::future::BoxFuture;
 use keld_env::Monotonic;
 use keld_types::{GroupId, TopicPartition};
 use std::collections::BTreeMap;
@@ -82,17 +83,21 @@ impl Group {
     }
 
     /// Commits offsets. A [`Committer::Member`] commit fails if the membership is lost.
-    pub(super) async fn commit(
-        &self,
-        offsets: &BTreeMap<TopicPartition, GroupOffset>,
+    pub(super) fn commit<'a>(
+        &'a self,
+        offsets: &'a BTreeMap<TopicPartition, GroupOffset>,
         committer: Committer,
-    ) -> Result<(), ClientError> {
-        let on_error = |code| match self {
-            Self::Classic(member) => member.commit_failed(code),
-            Self::Consumer(member) if committer == Committer::Member => member.commit_failed(code),
-            Self::Consumer(_) => {}
-        };
-        commit(self.client(), offsets, || self.metadata(committer), on_error).await
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let on_error = |code| match self {
+                Self::Classic(member) => member.commit_failed(code),
+                Self::Consumer(member) if committer == Committer::Member => {
+                    member.commit_failed(code)
+                }
+                Self::Consumer(_) => {}
+            };
+            commit(self.client(), offsets, || self.metadata(committer), on_error).await
+        })
     }
 
     /// Leaves the group. A static member keeps its partitions until its session times out, since it

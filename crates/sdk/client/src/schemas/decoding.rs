@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use keld_schemas::{
     Format, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, Schema, SchemaId,
     VALUE_SCHEMA_HEADER, schema_guid,
@@ -73,31 +74,34 @@ impl Schemas {
         }
     }
 
-    async fn id_of_guid(&mut self, guid: [u8; 16]) -> Result<i32, SchemaFault> {
-        if let Some(id) = self.ids_by_guid.get(&guid) {
-            return Ok(*id);
-        }
+    fn id_of_guid(&mut self, guid: [u8; 16]) -> BoxFuture<'_, Result<i32, SchemaFault>> {
+        Box::pin(async move {
+            if let Some(id) = self.ids_by_guid.get(&guid) {
+                return Ok(*id);
+            }
 
-        if self.external.is_none() {
-            self.catch_up().await?;
-        }
-        let text = SchemaId::Guid(guid).to_string();
-        let id = if let Some(registry) = self.external.clone() {
-            let ids = fetch(&*registry, &["schemas", "guids", &text, "ids"], &[]).await?;
-            let mut ids = ids.iter().filter_map(Value::as_array).flatten();
-            ids.find(|it| it["context"] == ".").and_then(|it| it["id"].as_i64())
-        } else {
-            let own = self.versions.iter().filter(|((subject, _), _)| !subject.starts_with(":."));
-            let mut records = own.map(|(_, record)| record);
-            // Another registry stores the GUID, and may compute it differently.
-            let found = records.find(|it| it["guid"] == text.as_str() || guid_of(it) == guid);
-            found.and_then(|record| record["id"].as_i64())
-        };
+            if self.external.is_none() {
+                self.catch_up().await?;
+            }
+            let text = SchemaId::Guid(guid).to_string();
+            let id = if let Some(registry) = self.external.clone() {
+                let ids = fetch(&*registry, &["schemas", "guids", &text, "ids"], &[]).await?;
+                let mut ids = ids.iter().filter_map(Value::as_array).flatten();
+                ids.find(|it| it["context"] == ".").and_then(|it| it["id"].as_i64())
+            } else {
+                let own =
+                    self.versions.iter().filter(|((subject, _), _)| !subject.starts_with(":."));
+                let mut records = own.map(|(_, record)| record);
+                // Another registry stores the GUID, and may compute it differently.
+                let found = records.find(|it| it["guid"] == text.as_str() || guid_of(it) == guid);
+                found.and_then(|record| record["id"].as_i64())
+            };
 
-        let id = id.and_then(|id| i32::try_from(id).ok());
-        let id = id.ok_or_else(|| SchemaFault::Value(format!("schema {text} is not known")))?;
-        self.ids_by_guid.insert(guid, id);
-        Ok(id)
+            let id = id.and_then(|id| i32::try_from(id).ok());
+            let id = id.ok_or_else(|| SchemaFault::Value(format!("schema {text} is not known")))?;
+            self.ids_by_guid.insert(guid, id);
+            Ok(id)
+        })
     }
 }
 

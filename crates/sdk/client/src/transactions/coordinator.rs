@@ -9,6 +9,7 @@ use crate::config::in_ms;
 use crate::consumer::{GroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
 use crate::producer::{PartitionRegistration, ProducerIdentity};
+use futures_util::future::BoxFuture;
 use keld_transport::timer;
 use keld_types::{Backoff, ErrorCode, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use keld_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -68,95 +69,102 @@ impl Coordinator {
     /// Requests a producer ID and epoch with InitProducerId. A producer that already has an ID and
     /// epoch passes them as `known`, and gets the next epoch (KIP-360). If `known` is `None`, the
     /// request fences other producers with the same transactional ID.
-    pub(super) async fn init_producer_id(
+    pub(super) fn init_producer_id(
         &self,
         known: Option<ProducerIdentity>,
-    ) -> Result<ProducerIdentity, TransactionError> {
-        let known =
-            known.unwrap_or(ProducerIdentity { id: ProducerId::NONE, epoch: ProducerEpoch::NONE });
-        let request = InitProducerIdRequest {
-            transactional_id: Some(self.name()),
-            transaction_timeout_ms: in_ms(self.transaction_timeout),
-            producer_id: known.id.get(),
-            producer_epoch: known.epoch.get(),
-            ..InitProducerIdRequest::default()
-        };
-        let version_max = InitProducerIdRequest::LATEST_STABLE_VERSION;
-        let at = CoordinatorKey::from(&self.id);
-        let response = self.ask(at, request, version_max, |response| response.error_code).await?;
-        Ok(ProducerIdentity {
-            id: ProducerId::new(response.producer_id),
-            epoch: ProducerEpoch::new(response.producer_epoch),
+    ) -> BoxFuture<'_, Result<ProducerIdentity, TransactionError>> {
+        Box::pin(async move {
+            let known = known
+                .unwrap_or(ProducerIdentity { id: ProducerId::NONE, epoch: ProducerEpoch::NONE });
+            let request = InitProducerIdRequest {
+                transactional_id: Some(self.name()),
+                transaction_timeout_ms: in_ms(self.transaction_timeout),
+                producer_id: known.id.get(),
+                producer_epoch: known.epoch.get(),
+                ..InitProducerIdRequest::default()
+            };
+            let version_max = InitProducerIdRequest::LATEST_STABLE_VERSION;
+            let at = CoordinatorKey::from(&self.id);
+            let response =
+                self.ask(at, request, version_max, |response| response.error_code).await?;
+            Ok(ProducerIdentity {
+                id: ProducerId::new(response.producer_id),
+                epoch: ProducerEpoch::new(response.producer_epoch),
+            })
         })
     }
 
     /// Adds `partition` to the producer's open transaction with an AddPartitionsToTxn request.
-    pub(super) async fn add_partition(
-        &self,
+    pub(super) fn add_partition<'a>(
+        &'a self,
         identity: ProducerIdentity,
-        partition: &TopicPartition,
-    ) -> Result<(), TransactionError> {
-        let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: self.name(),
-            v3_and_below_producer_id: identity.id.get(),
-            v3_and_below_producer_epoch: identity.epoch.get(),
-            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
-                name: Str::from(partition.topic.as_str()),
-                partitions: vec![partition.partition.get()],
-                ..AddPartitionsToTxnTopic::default()
-            }],
-            ..AddPartitionsToTxnRequest::default()
-        };
-        let at = CoordinatorKey::from(&self.id);
-        let answer = self.ask(at, request, ADD_PARTITIONS_VERSION, |response| {
-            let topics = response.results_by_topic_v3_and_below.iter();
-            let partitions = topics.flat_map(|topic| &topic.results_by_partition);
-            worst(partitions.map(|partition| partition.partition_error_code))
-        });
-        answer.await.map(drop)
+        partition: &'a TopicPartition,
+    ) -> BoxFuture<'a, Result<(), TransactionError>> {
+        Box::pin(async move {
+            let request = AddPartitionsToTxnRequest {
+                v3_and_below_transactional_id: self.name(),
+                v3_and_below_producer_id: identity.id.get(),
+                v3_and_below_producer_epoch: identity.epoch.get(),
+                v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                    name: Str::from(partition.topic.as_str()),
+                    partitions: vec![partition.partition.get()],
+                    ..AddPartitionsToTxnTopic::default()
+                }],
+                ..AddPartitionsToTxnRequest::default()
+            };
+            let at = CoordinatorKey::from(&self.id);
+            let answer = self.ask(at, request, ADD_PARTITIONS_VERSION, |response| {
+                let topics = response.results_by_topic_v3_and_below.iter();
+                let partitions = topics.flat_map(|topic| &topic.results_by_partition);
+                worst(partitions.map(|partition| partition.partition_error_code))
+            });
+            answer.await.map(drop)
+        })
     }
 
     /// Commits a group's offsets as part of the transaction.
-    pub(super) async fn commit_offsets(
-        &self,
+    pub(super) fn commit_offsets<'a>(
+        &'a self,
         (identity, registration): (ProducerIdentity, PartitionRegistration),
-        offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
-        group: &GroupMetadata,
-    ) -> Result<(), TransactionError> {
-        let group_id = Str::from(group.group.as_str());
-        let version_max = match registration {
-            PartitionRegistration::Implicit => OFFSETS_BY_NAME_VERSION,
-            PartitionRegistration::Explicit => {
-                let request = AddOffsetsToTxnRequest {
-                    transactional_id: self.name(),
-                    producer_id: identity.id.get(),
-                    producer_epoch: identity.epoch.get(),
-                    group_id: group_id.clone(),
-                    ..AddOffsetsToTxnRequest::default()
-                };
-                let version_max = AddOffsetsToTxnRequest::LATEST_STABLE_VERSION;
-                let at = CoordinatorKey::from(&self.id);
-                self.ask(at, request, version_max, |response| response.error_code).await?;
-                OFFSETS_EXPLICIT_VERSION
-            }
-        };
-        let request = TxnOffsetCommitRequest {
-            transactional_id: self.name(),
-            group_id,
-            producer_id: identity.id.get(),
-            producer_epoch: identity.epoch.get(),
-            generation_id_or_member_epoch: group.generation,
-            member_id: Str::from(&group.member_id),
-            group_instance_id: group.instance_id.as_ref().map(Str::from),
-            topics: by_topic(offsets),
-            ..TxnOffsetCommitRequest::default()
-        };
-        let at = CoordinatorKey::from(&group.group);
-        let answer = self.ask(at, request, version_max, |response| {
-            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            worst(partitions.map(|partition| partition.error_code))
-        });
-        answer.await.map(drop)
+        offsets: &'a BTreeMap<TopicPartition, OffsetAndMetadata>,
+        group: &'a GroupMetadata,
+    ) -> BoxFuture<'a, Result<(), TransactionError>> {
+        Box::pin(async move {
+            let group_id = Str::from(group.group.as_str());
+            let version_max = match registration {
+                PartitionRegistration::Implicit => OFFSETS_BY_NAME_VERSION,
+                PartitionRegistration::Explicit => {
+                    let request = AddOffsetsToTxnRequest {
+                        transactional_id: self.name(),
+                        producer_id: identity.id.get(),
+                        producer_epoch: identity.epoch.get(),
+                        group_id: group_id.clone(),
+                        ..AddOffsetsToTxnRequest::default()
+                    };
+                    let version_max = AddOffsetsToTxnRequest::LATEST_STABLE_VERSION;
+                    let at = CoordinatorKey::from(&self.id);
+                    self.ask(at, request, version_max, |response| response.error_code).await?;
+                    OFFSETS_EXPLICIT_VERSION
+                }
+            };
+            let request = TxnOffsetCommitRequest {
+                transactional_id: self.name(),
+                group_id,
+                producer_id: identity.id.get(),
+                producer_epoch: identity.epoch.get(),
+                generation_id_or_member_epoch: group.generation,
+                member_id: Str::from(&group.member_id),
+                group_instance_id: group.instance_id.as_ref().map(Str::from),
+                topics: by_topic(offsets),
+                ..TxnOffsetCommitRequest::default()
+            };
+            let at = CoordinatorKey::from(&group.group);
+            let answer = self.ask(at, request, version_max, |response| {
+                let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                worst(partitions.map(|partition| partition.error_code))
+            });
+            answer.await.map(drop)
+        })
     }
 
     /// Sends EndTxn. Returns the producer ID and epoch for the next transaction, if the response
