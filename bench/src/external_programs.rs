@@ -126,11 +126,11 @@ impl Tools {
         Ok(command)
     }
 
-    /// Builds the command that runs a standalone Kafka Connect worker with Debezium. The caller
-    /// adds the two config files.
-    pub(crate) fn debezium(&self) -> anyhow::Result<Command> {
+    /// Builds the command that runs a standalone Kafka Connect worker with the Debezium connector
+    /// in the directory `jars`. The caller adds the two config files.
+    pub(crate) fn debezium(&self, jars: &str) -> anyhow::Result<Command> {
         let [worker, connector] =
-            ["kafka-connectors", "debezium"].map(|name| self.kafka.with_file_name(name));
+            ["kafka-connectors", jars].map(|name| self.kafka.with_file_name(name));
         let is_there = worker.is_dir() && connector.is_dir();
         ensure!(
             is_there,

@@ -3,6 +3,7 @@
 mod acl_overhead;
 mod admin;
 mod catch_up;
+mod cdc;
 mod cluster_restart;
 mod compaction;
 mod compression;
@@ -75,6 +76,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         lag_metrics::SCENARIO,
         links::SCENARIO,
         pipes::SCENARIO,
+        cdc::SCENARIO,
         soak::SCENARIO,
     ]
 }

@@ -107,6 +107,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     setup::aiven_plugin()?;
     setup::connector_jars()?;
     setup::debezium_jars()?;
+    setup::debezium_mysql_jars()?;
+    setup::mysql()?;
     if first == Some("node") {
         let node = ["node", "--keld", keld, "--kafka", JARS, "--out", "docs/benchmarks/data"];
         return bench(&node, &arguments[1..]);

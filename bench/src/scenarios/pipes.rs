@@ -1,7 +1,5 @@
 //! Benchmarks pipes, Keld's built-in connectors. It measures the latency of high-priority events
-//! under overload, and compares source connectors with Debezium and rsyslog.
-
-mod database;
+//! under overload, and compares the file source with rsyslog.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -15,7 +13,6 @@ use hdrhistogram::Histogram;
 use keld_env::os::free_port;
 use serde_json::Value;
 
-use self::database::Database;
 use super::support::{left, put};
 use crate::footprint_broker_process::complete;
 use crate::http::{Connection, post};
@@ -31,39 +28,27 @@ use crate::topic_admin::Admin;
 /// The benchmark scenario for pipes, Keld's built-in connectors.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "events", title: "Connectors", cases };
 
-const DEBEZIUM: [Comparison; 1] =
-    [Comparison { ours: Subject::KeldFsync, theirs: Subject::Debezium }];
 const RSYSLOG: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::Rsyslog }];
 
 /// The longest time that the connector benchmark waits for any one step.
-const TIMEOUT: Duration = Duration::from_mins(5);
+pub(super) const TIMEOUT: Duration = Duration::from_mins(5);
 const STEP: Duration = Duration::from_millis(2);
 
 fn cases(plan: Plan) -> Vec<Case> {
     let seconds = plan.seconds(15);
-    let (rows, lines) = (plan.amount(400_000), plan.amount(2_000_000));
+    let lines = plan.amount(2_000_000);
     let metrics = &["records_s", "cpu_us_record", "peak_rss_mb"];
     let chatter = case(
         "critical events under 3× overload",
         false,
-        &DEBEZIUM,
+        &RSYSLOG,
         &["p50_ms", "p99_ms", "max_ms", "lost", "overload", "offered_s", "kept_s", "taken_s"],
         move |testbed, _| critical(testbed, seconds),
     )
     .only(Subject::KeldFsync);
-    let database = |name: &str, is_snapshot: bool| {
-        case(name, false, &DEBEZIUM, metrics, move |testbed, subject| {
-            tables(testbed, subject, rows, is_snapshot)
-        })
-        .goal("records_s", 5.0)
-        .goal("cpu_us_record", 0.25)
-        .goal("peak_rss_mb", 0.1)
-    };
     let cases = vec![
         chatter.limit("p99_ms", 20.0).limit("lost", 0.0),
-        database("PostgreSQL, snapshot", true),
-        database("PostgreSQL, changes", false),
         case("log file", false, &RSYSLOG, metrics, move |testbed, subject| {
             file(testbed, subject, lines)
         }),
@@ -72,7 +57,7 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 /// A helper process, killed when dropped.
-struct ChildProcess(Child);
+pub(super) struct ChildProcess(pub(super) Child);
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
@@ -83,20 +68,20 @@ impl Drop for ChildProcess {
 }
 
 impl ChildProcess {
-    fn start(mut command: Command) -> anyhow::Result<Self> {
+    pub(super) fn start(mut command: Command) -> anyhow::Result<Self> {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         Ok(Self(command.spawn().with_context(|| format!("cannot start {command:?}"))?))
     }
 }
 
-fn node(testbed: &mut Testbed) -> anyhow::Result<Server> {
+pub(super) fn node(testbed: &mut Testbed) -> anyhow::Result<Server> {
     let folders = testbed.tools().scratch.display().to_string();
     let options = [("keld.pipes.enable", "true"), ("keld.pipes.folders", &folders)];
     Server::start(Program::Keld, testbed.tools(), &options)
 }
 
 /// Creates a pipe (a built-in connector) on the node.
-fn declare(
+pub(super) fn declare(
     testbed: &Testbed,
     node: &Server,
     name: &str,
@@ -111,14 +96,14 @@ fn declare(
 }
 
 /// The end offset of a single-partition topic, or 0 if it does not exist yet.
-fn end(client: &mut Client, topic: &str) -> u64 {
+pub(super) fn end(client: &mut Client, topic: &str) -> u64 {
     let ends = client.ends(topic, 1).ok().flatten().unwrap_or_default();
     ends.into_iter().next().and_then(|end| u64::try_from(end).ok()).unwrap_or_default()
 }
 
 /// Measures a connector's ingestion into a topic, from the first record after offset `from` until
 /// `records` records have been added.
-fn measure_ingestion(
+pub(super) fn measure_ingestion(
     node: &Server,
     worker: u32,
     topic: &str,
@@ -300,84 +285,6 @@ fn critical(testbed: &mut Testbed, seconds: u64) -> anyhow::Result<Metrics> {
     figures.insert("kept_s".to_owned(), offered.written as f64 / seconds as f64);
     figures.insert("overload".to_owned(), offered_s / taken_s);
     Ok(figures)
-}
-
-fn tables(
-    testbed: &mut Testbed,
-    subject: Subject,
-    rows: u64,
-    is_snapshot: bool,
-) -> anyhow::Result<Metrics> {
-    let node = node(testbed)?;
-    let database = Database::start(&testbed.tools().scratch)?;
-    database.ask("CREATE TABLE items (id int PRIMARY KEY, name text, price numeric(9,2), stock int, seen timestamp)")?;
-    let inserted = |range: &str| {
-        format!(
-            "INSERT INTO items SELECT n, 'item number ' || n, n / 4.0, n % 100, now() \
-             FROM generate_series({range}) n"
-        )
-    };
-    let insert = |from: u64, to: u64| database.ask(&inserted(&format!("{from}, {to}")));
-    let there = if is_snapshot { rows } else { 1000 };
-    insert(1, there)?;
-    let mut beside = None;
-    if subject == Subject::Debezium {
-        let folder = database.folder();
-        let worker = format!(
-            "bootstrap.servers={}\nkey.converter=org.apache.kafka.connect.json.JsonConverter\n\
-             value.converter=org.apache.kafka.connect.json.JsonConverter\nkey.converter.schemas.enable=false\n\
-             value.converter.schemas.enable=false\nlisteners=http://127.0.0.1:0\n\
-             offset.storage.file.filename={}\n",
-            node.address(),
-            folder.join("offsets").display()
-        );
-        let connector = format!(
-            "name=shop\nconnector.class=io.debezium.connector.postgresql.PostgresConnector\ntasks.max=1\n\
-             plugin.name=pgoutput\ntopic.prefix=shop\ndecimal.handling.mode=string\n{}",
-            database.settings("database.", ["hostname", "port", "user", "password", "dbname"])
-        );
-        let files = [("worker.properties", worker), ("connector.properties", connector)];
-        let mut command = testbed.tools().debezium()?;
-        for (name, text) in files {
-            let path = folder.join(name);
-            fs::write(&path, text)?;
-            command.arg(path);
-        }
-        beside = Some(ChildProcess::start(command)?);
-    } else {
-        let settings =
-            database.settings("source.", ["host", "port", "user", "password", "database"]);
-        let settings = settings.lines().map(str::to_owned).chain(["source=postgres".to_owned()]);
-        declare(testbed, &node, "shop", &settings.collect::<Vec<_>>())?;
-    }
-    let worker = beside.as_ref().map_or_else(|| node.pid(), |beside| Ok(beside.0.id()))?;
-    let topic = "shop.public.items";
-    if is_snapshot {
-        return measure_ingestion(&node, worker, topic, (0, rows));
-    }
-    measure_ingestion(&node, worker, topic, (0, there))?;
-    // Wait for one change after the snapshot, which proves that the replication slot exists.
-    let (mut client, waited) = (Client::connect(node.address())?, now());
-    insert(there + 1, there + 1)?;
-    while end(&mut client, topic) <= there {
-        left(waited, TIMEOUT).context("no change arrived")?;
-        pause(STEP);
-    }
-    pause(Duration::from_secs(1));
-    let from = end(&mut client, topic);
-    thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            // Use one connection, or authentication for each transaction would dominate the
-            // measurement.
-            let (first, last, each) = (there + 2, there + 1 + rows, inserted("at, at + 999"));
-            database.ask(&format!(
-                "DO $$ BEGIN FOR at IN {first}..{last} BY 1000 LOOP {each}; COMMIT; END LOOP; END $$"
-            ))
-        });
-        let figures = measure_ingestion(&node, worker, topic, (from, rows / 1000 * 1000));
-        writer.join().map_err(|_| anyhow::anyhow!("the writer panicked"))??;
-        figures
-    })
 }
 
 fn file(testbed: &mut Testbed, subject: Subject, lines: u64) -> anyhow::Result<Metrics> {

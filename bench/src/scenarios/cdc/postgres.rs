@@ -1,6 +1,7 @@
 //! A temporary PostgreSQL server with logical replication enabled.
 
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -10,8 +11,9 @@ use keld_env::os::free_port;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::ChildProcess;
+use super::sources::{SourceDatabase, TRANSACTION_ROWS};
 use crate::footprint_broker_process::complete;
+use crate::scenarios::pipes::ChildProcess;
 use crate::server_process::{now, pause};
 
 const PASSWORD: &str = "measured";
@@ -20,7 +22,7 @@ const PASSWORD: &str = "measured";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running PostgreSQL server and its data directory.
-pub(super) struct Database {
+pub(super) struct Postgres {
     /// The PostgreSQL process. This field is declared first, so that the server stops before its
     /// directory is deleted.
     server: Option<ChildProcess>,
@@ -29,7 +31,7 @@ pub(super) struct Database {
     port: u16,
 }
 
-impl Drop for Database {
+impl Drop for Postgres {
     /// Stops PostgreSQL with SIGQUIT. It then reaps its children, so their CPU time is not counted
     /// as noise from other processes.
     fn drop(&mut self) {
@@ -41,7 +43,7 @@ impl Drop for Database {
     }
 }
 
-impl Database {
+impl Postgres {
     pub(super) fn start(scratch: &Path) -> anyhow::Result<Self> {
         let releases = fs::read_dir("/usr/lib/postgresql").context("apt install postgresql")?;
         let folders = releases.flatten().map(|release| release.path().join("bin"));
@@ -75,7 +77,7 @@ impl Database {
         Ok(database)
     }
 
-    pub(super) fn folder(&self) -> &Path {
+    fn folder(&self) -> &Path {
         self.folder.path()
     }
 
@@ -93,24 +95,71 @@ impl Database {
         command
     }
 
-    pub(super) fn ask(&self, sql: &str) -> anyhow::Result<()> {
-        let output = Command::new(self.programs.join("psql"))
-            .args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "keld", "-d", "postgres"])
-            .args(["-qAt", "-v", "ON_ERROR_STOP=1", "-c", sql])
+    /// Runs one of PostgreSQL's clients, and returns its output.
+    fn client(&self, name: &str, arguments: &[&str]) -> anyhow::Result<String> {
+        let output = Command::new(self.programs.join(name))
+            .args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "keld"])
+            .args(arguments)
+            .env("PGDATABASE", "postgres")
             .env("PGPASSWORD", PASSWORD)
             .output()?;
         if !output.status.success() {
-            bail!("{sql}: {}", String::from_utf8_lossy(&output.stderr));
+            bail!("{name} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         }
-        Ok(())
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    pub(super) fn ask(&self, sql: &str) -> anyhow::Result<String> {
+        self.client("psql", &["-qAt", "-v", "ON_ERROR_STOP=1", "-c", sql])
+    }
+
+    pub(super) fn pgbench(&self, arguments: &[&str]) -> anyhow::Result<String> {
+        self.client("pgbench", arguments)
     }
 
     /// Formats the properties that a connector needs to connect to this database. `names` holds the
     /// property names for host, port, user, password and database, and `prefix` is put before each.
-    pub(super) fn settings(&self, prefix: &str, names: [&str; 5]) -> String {
+    pub(super) fn settings(&self, prefix: &str, names: [&str; 5]) -> Vec<String> {
         let port = self.port.to_string();
         let values = ["127.0.0.1", &port, "keld", PASSWORD, "postgres"];
-        let line = |(name, value): (&str, &str)| format!("{prefix}{name}={value}\n");
+        let line = |(name, value): (&str, &str)| format!("{prefix}{name}={value}");
         names.into_iter().zip(values).map(line).collect()
+    }
+}
+
+impl SourceDatabase for Postgres {
+    fn create_table(&self) -> anyhow::Result<()> {
+        let columns =
+            "id int PRIMARY KEY, name text, price numeric(9,2), stock int, seen timestamp";
+        self.ask(&format!("CREATE TABLE items ({columns})")).map(drop)
+    }
+
+    fn insert(&self, keys: Range<u64>) -> anyhow::Result<()> {
+        let Range { start, end } = keys;
+        let statement = format!(
+            "DO $$ BEGIN FOR at IN {start}..{end} - 1 BY {TRANSACTION_ROWS} LOOP \
+             INSERT INTO items SELECT n, 'item number ' || n, n / 4.0, n % 100, now() \
+             FROM generate_series(at, at + {TRANSACTION_ROWS} - 1) n; COMMIT; END LOOP; END $$"
+        );
+        self.ask(&statement).map(drop)
+    }
+
+    fn schema(&self) -> &'static str {
+        "public"
+    }
+
+    fn pipe_settings(&self) -> Vec<String> {
+        let mut settings =
+            self.settings("source.", ["host", "port", "user", "password", "database"]);
+        settings.push("source=postgres".to_owned());
+        settings
+    }
+
+    fn debezium(&self, _directory: &Path) -> (&'static str, String) {
+        let class = "io.debezium.connector.postgresql.PostgresConnector";
+        let settings =
+            self.settings("database.", ["hostname", "port", "user", "password", "dbname"]);
+        let settings = settings.join("\n");
+        ("debezium", format!("connector.class={class}\nplugin.name=pgoutput\n{settings}\n"))
     }
 }
