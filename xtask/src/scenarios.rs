@@ -13,11 +13,12 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 /// The test name filters that select the multi-node tests if the command line gives none.
-const DEFAULT: [&str; 7] = [
+const DEFAULT: [&str; 8] = [
     "cluster::",
     "quorum::",
     "ecosystem_applications::",
     "pipes::postgres_random_",
+    "pipes::random_histories::",
     "spark::",
     "security::overload::",
     "crash_recovery::",

@@ -17,20 +17,6 @@ fn other_cluster(folder: &Path, id: &str) -> TestNode {
     alone_with(id, options.with("keld.pipes.folders", &folder.display().to_string()))
 }
 
-/// Replaces `node` with a standby that mirrors it, and resumes the pipes `db`, `copy` and `lake`
-/// there. `write` changes the source database just before the node is killed.
-pub(super) fn fail_over(node: &mut TestNode, folder: &Path, write: impl FnOnce()) {
-    let standby = start_standby(node, folder, "pipe/lake");
-    write();
-    node.kill();
-    *node = standby;
-
-    keld(node, &["link", "failover", "west"], "").expect("failed over");
-    for pipe in ["db", "copy", "lake"] {
-        keld(node, &["pipe", "resume", pipe], "").expect("resumed");
-    }
-}
-
 /// Starts a node that mirrors `node` over the link `west`. Waits until it has the record `last_pipe`
 /// and a table of the source `db`.
 fn start_standby(node: &TestNode, folder: &Path, last_pipe: &str) -> TestNode {

@@ -12,8 +12,6 @@ use tempfile::TempDir;
 pub(super) struct Fixture {
     pub(super) node: TestNode,
     pub(super) database: Database,
-    /// The server of the database `copy`, if it is not that of the source.
-    pub(super) target: Option<Database>,
     pub(super) root: TempDir,
     _data: TempDir,
 }
@@ -35,7 +33,7 @@ impl Fixture {
         database.script("copy", schema);
         database.script("postgres", &format!("{schema}; {rows}"));
 
-        let test = Self { node: node(root.path()), database, target: None, root, _data: data };
+        let test = Self { node: node(root.path()), database, root, _data: data };
         for table in spread {
             test.keld(&["topic", "create", &format!("db.public.{table}"), "--partitions", "3"]);
         }
@@ -51,10 +49,6 @@ impl Fixture {
     pub(super) fn restart(&self, pipe: &str) {
         self.keld(&["pipe", "pause", pipe]);
         self.keld(&["pipe", "resume", pipe]);
-    }
-
-    fn target(&self) -> &Database {
-        self.target.as_ref().unwrap_or(&self.database)
     }
 
     /// Creates a sink for `tables` once their topics exist.
@@ -80,7 +74,7 @@ impl Fixture {
         tables: &[&str],
         more: &[&str],
     ) -> Result<String, String> {
-        let sink = self.target().sink_settings("copy");
+        let sink = self.database.sink_settings("copy");
         self.sink(name, tables, &[&sink.each_ref().map(String::as_str)[..], more].concat())
     }
 
@@ -116,7 +110,7 @@ impl Fixture {
             let query = format!("SELECT ROW({})::text FROM {table} ORDER BY 1", columns.trim());
             let expected = self.database.sql(&query);
             eventually(&format!("{table} is copied"), || {
-                let copy = self.target().ask_in("copy", &query)?;
+                let copy = self.database.ask_in("copy", &query)?;
                 let status = || self.keld(&["pipe", "list"]);
                 (copy == expected)
                     .then_some(())

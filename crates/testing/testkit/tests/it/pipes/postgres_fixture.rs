@@ -99,33 +99,6 @@ impl Database {
         standby
     }
 
-    /// Copies the files of the stopped server, and starts it again.
-    pub(super) fn back_up(&mut self) {
-        self.stop();
-        succeed(Command::new("cp").args(["-a", "data", "backup"]).current_dir(&self.folder));
-        self.run();
-    }
-
-    /// Restarts the server with the files of [`Self::back_up`].
-    pub(super) fn restore(&mut self) {
-        self.stop();
-        std::fs::remove_dir_all(self.folder.join("data")).expect("removed");
-        std::fs::rename(self.folder.join("backup"), self.folder.join("data")).expect("restored");
-        self.run();
-    }
-
-    /// Becomes a promoted standby, which has a new timeline and no replication slots.
-    pub(super) fn fail_over(&mut self) {
-        self.stop();
-        let data = self.folder.join("data");
-        for slot in std::fs::read_dir(data.join("pg_replslot")).expect("a directory") {
-            std::fs::remove_dir_all(slot.expect("a slot").path()).expect("removed");
-        }
-        std::fs::write(data.join("standby.signal"), "").expect("written");
-        self.run();
-        self.sql("SELECT pg_promote()");
-    }
-
     /// Builds a command that runs the PostgreSQL program `name` on this database's data directory.
     /// PostgreSQL's programs refuse to run as root.
     fn program(&self, name: &str) -> Command {

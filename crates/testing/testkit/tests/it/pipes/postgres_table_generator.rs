@@ -12,13 +12,8 @@ pub(super) struct Random(u64);
 
 impl Random {
     pub(super) fn seeded() -> Self {
-        Self::seeded_or(RandomState::new().hash_one(0))
-    }
-
-    /// Uses `KELD_SEED`, or else `default`.
-    pub(super) fn seeded_or(default: u64) -> Self {
         let given = std::env::var("KELD_SEED").ok().map(|seed| seed.parse().expect("a number"));
-        let seed = given.unwrap_or(default);
+        let seed = given.unwrap_or_else(|| RandomState::new().hash_one(0));
         println!("KELD_SEED={seed}");
         Self(seed)
     }
