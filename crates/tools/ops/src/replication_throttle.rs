@@ -112,17 +112,83 @@ pub async fn limit_directories(
 
 /// Lists the topics that override a throttled-replicas config.
 pub async fn throttled_topics(admin: &Admin) -> Result<BTreeSet<TopicName>, Failure> {
+    Ok(throttled_replicas(admin).await?.into_keys().collect())
+}
+
+/// A partition's index and a broker.
+type Replica = (i32, BrokerId);
+
+/// The replicas that the throttled-replicas configs of each topic list. `*` lists none.
+async fn throttled_replicas(admin: &Admin) -> Result<BTreeMap<TopicName, Vec<Replica>>, Failure> {
     let topics = admin.list_topics(true).await?.into_iter();
     let resources: Vec<ConfigResource> = topics
         .map(|topic| ConfigResource::new(ConfigResourceType::Topic, topic.name.as_str()))
         .collect();
-    let mut throttled = BTreeSet::new();
+    let mut throttled: BTreeMap<TopicName, Vec<Replica>> = BTreeMap::new();
     for name in [LEADER_REPLICAS, FOLLOWER_REPLICAS] {
         let described = admin.describe_config(&resources, name).await?;
         let own = described.into_iter().filter(|(_, entry)| entry.source == SOURCE_TOPIC);
-        throttled.extend(own.map(|(topic, _)| TopicName::new(topic.name)));
+        for (topic, entry) in own {
+            let replicas = throttled.entry(TopicName::new(topic.name)).or_default();
+            replicas.extend(entry.value.unwrap_or_default().split(',').filter_map(parse_replica));
+        }
     }
     Ok(throttled)
+}
+
+fn parse_replica(pair: &str) -> Option<Replica> {
+    let (partition, broker) = pair.split_once(':')?;
+    Some((partition.trim().parse().ok()?, BrokerId::new(broker.trim().parse().ok()?)))
+}
+
+/// The throttles of reassignments that have ended.
+#[derive(Debug, Default)]
+pub(crate) struct LeftoverThrottles {
+    pub(crate) topics: BTreeSet<TopicName>,
+    /// The brokers that took part, unless another topic's throttle needs their rates.
+    brokers: BTreeSet<BrokerId>,
+}
+
+impl LeftoverThrottles {
+    /// Finds the topics whose throttle lists a replica that does not exist: the destination of a
+    /// cancelled reassignment, or the source of a completed one. An operator's standing throttle
+    /// lists `*` or existing replicas.
+    pub(crate) async fn find(admin: &Admin) -> Result<Self, Failure> {
+        let throttled = throttled_replicas(admin).await?;
+        let names: Vec<TopicName> = throttled.keys().cloned().collect();
+        let described = admin.describe_topics(&names).await?;
+
+        let mut leftovers = Self::default();
+        for (name, listed) in throttled {
+            let Some(Ok(topic)) = described.get(&name) else { continue };
+            let is_gone = |(index, broker): &Replica| {
+                let partition = topic.partitions.iter().find(|it| it.index.get() == *index);
+                partition.is_some_and(|it| !it.replicas.contains(broker))
+            };
+            if listed.iter().any(is_gone) {
+                leftovers.brokers.extend(listed.iter().map(|(_, broker)| *broker));
+                leftovers.topics.insert(name);
+            }
+        }
+
+        if leftovers.topics.len() < names.len() {
+            leftovers.brokers.clear();
+        }
+        Ok(leftovers)
+    }
+
+    /// Removes the throttles. Brokers that are not `live` keep their rates.
+    pub(crate) async fn clear(
+        &self,
+        admin: &Admin,
+        live: &BTreeSet<BrokerId>,
+    ) -> Result<(), Failure> {
+        let rates = [LEADER_RATE, FOLLOWER_RATE].map(|name| (name, ConfigOperation::Delete));
+        apply(admin, &at_brokers(&(&self.brokers & live), &rates)).await?;
+
+        // The topics go last, because a later run finds the throttles by them.
+        clear_topics(admin, &self.topics).await
+    }
 }
 
 /// Removes all replication throttle configs from the given brokers.

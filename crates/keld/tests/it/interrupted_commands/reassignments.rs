@@ -5,7 +5,9 @@ use serde_json::Value;
 
 use super::is_full_sweep;
 use super::request_gate::RequestGate;
+use crate::Dev;
 use crate::multi_node_dev::Nodes;
+use crate::record_search::ok;
 
 /// The step that is tried by default: the first throttle is set by then.
 const DEFAULT_STEP: usize = 2;
@@ -62,4 +64,31 @@ fn a_second_run_completes_a_reassignment() {
             break;
         }
     }
+}
+
+#[test]
+fn a_cancellation_without_moves_keeps_an_operators_throttles() {
+    const REPLICAS: &str = "follower.replication.throttled.replicas";
+    const RATE: &str = "follower.replication.throttled.rate";
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    let keld = |line: &str| ok(&dev, line, "");
+    let has = |resource: &str, setting: &str| {
+        let line =
+            format!("kafka-configs --bootstrap-server {} --describe {resource}", dev.address);
+        let output = std::process::Command::new(crate::KELD).args(line.split(' ')).output();
+        crate::text(&output.expect("keld runs").stdout).contains(&format!("{setting}="))
+    };
+
+    // Broker 7 has no replica, like the destination of a cancelled reassignment.
+    for (topic, replicas) in [("all", "*"), ("listed", "0:1"), ("moved", "0:1,0:7")] {
+        keld(&format!("topic create {topic} -p 1 -c {REPLICAS}={replicas}"));
+    }
+    keld(&format!("config set broker:1 {RATE}=1000000"));
+
+    assert!(keld("cluster moves --cancel").contains("removed the throttles"));
+    assert!(!keld("cluster moves --cancel").contains("removed the throttles"));
+    assert!(!has("--topic moved", REPLICAS));
+    assert!(has("--topic all", REPLICAS) && has("--topic listed", REPLICAS));
+    assert!(has("--broker 1", RATE), "the other topics' throttles need the rate");
 }

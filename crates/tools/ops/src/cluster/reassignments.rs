@@ -1,6 +1,6 @@
 //! Lists or cancels ongoing partition reassignments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::Admin;
 use keld_types::{BrokerId, ErrorCode, TopicPartition};
@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::state_snapshot::sizes;
 use crate::command_error::Failure;
 use crate::kafka_error_messages::kafka_message;
-use crate::replication_throttle;
+use crate::replication_throttle::{self, LeftoverThrottles};
 use crate::shared_reports::Done;
 use crate::text_formatting::plural;
 
@@ -58,7 +58,7 @@ pub async fn list(admin: &Admin) -> Result<Vec<ReassignmentProgress>, Failure> {
 /// The original replicas remain and the partial copies are deleted.
 pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
     let moving = admin.list_reassignments(None).await?;
-    if moving.is_empty() && clear_throttles(admin, wanted).await? {
+    if moving.is_empty() && clear_leftovers(admin, wanted).await? {
         // An interrupted run may have cancelled the reassignments and left their throttles.
         return Ok(Done::new(format!("{NONE_IN_PROGRESS}; removed the throttles that were left")));
     }
@@ -86,29 +86,42 @@ pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
         }
     }
     if admin.list_reassignments(None).await?.is_empty() {
-        clear_throttles(admin, &[]).await?;
+        clear_throttles(admin).await?;
     }
     Ok(Done::new(format!("cancelled {}", plural(ended.len(), "reassignment"))))
 }
 
-/// Removes all replication throttles, unless the topic of a partition in `named` has none. Returns
-/// whether it removed any.
-async fn clear_throttles(admin: &Admin, named: &[String]) -> Result<bool, Failure> {
+/// Removes all replication throttles, if a topic has one.
+async fn clear_throttles(admin: &Admin) -> Result<(), Failure> {
     let topics = replication_throttle::throttled_topics(admin).await?;
-    let is_throttled = |partition: &String| {
-        let topic = partition.rsplit_once('-').map(|(topic, _)| topic);
-        topics.iter().any(|it| Some(it.as_str()) == topic)
-    };
-    if topics.is_empty() || !named.iter().all(is_throttled) {
-        return Ok(false);
+    if topics.is_empty() {
+        return Ok(());
     }
 
     // The topics go last, because a later run finds the throttles by them.
-    let cluster = admin.describe_cluster(false).await?;
-    let live = cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id));
-    replication_throttle::clear_brokers(admin, &live.collect()).await?;
-    replication_throttle::clear_topics(admin, &topics).await?;
+    replication_throttle::clear_brokers(admin, &live_brokers(admin).await?).await?;
+    replication_throttle::clear_topics(admin, &topics).await
+}
+
+/// Removes the throttles of ended reassignments, unless the topic of a partition in `named` has
+/// none. Returns whether it removed any.
+async fn clear_leftovers(admin: &Admin, named: &[String]) -> Result<bool, Failure> {
+    let leftovers = LeftoverThrottles::find(admin).await?;
+    let has_leftover = |partition: &String| {
+        let topic = partition.rsplit_once('-').map(|(topic, _)| topic);
+        leftovers.topics.iter().any(|it| Some(it.as_str()) == topic)
+    };
+    if leftovers.topics.is_empty() || !named.iter().all(has_leftover) {
+        return Ok(false);
+    }
+
+    leftovers.clear(admin, &live_brokers(admin).await?).await?;
     Ok(true)
+}
+
+async fn live_brokers(admin: &Admin) -> Result<BTreeSet<BrokerId>, Failure> {
+    let cluster = admin.describe_cluster(false).await?;
+    Ok(cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id)).collect())
 }
 
 /// Returns the progress of one partition's reassignment: the size in bytes of its largest replica,
