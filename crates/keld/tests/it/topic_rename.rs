@@ -112,7 +112,11 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
 fn a_tenants_rename_is_refused_only_if_a_hidden_group_would_lose_its_offsets() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start_with(dir.path(), &[WITH_RIGHTS[0], "allow.everyone.if.no.acl.found=true"]);
-    ok(&dev, "topic create orders unread -p 1", "");
+    let schema = dir.path().join("order.avsc");
+    std::fs::write(&schema, "\"string\"").expect("written");
+    ok(&dev, &format!("schema register typed-value {}", schema.display()), "");
+    ok(&dev, "acl add ANONYMOUS read -t _schemas", "");
+    ok(&dev, "topic create orders unread typed -p 1", "");
     ok(&dev, "produce orders", "first\n");
     ok(&dev, "group reset billing orders --to latest --execute", "");
     ok(&dev, "acl add anna read -g *", "");
@@ -127,6 +131,11 @@ fn a_tenants_rename_is_refused_only_if_a_hidden_group_would_lose_its_offsets() {
     let notes = text(&output.stderr);
     assert!(output.status.success() && !notes.contains("may not describe"), "{notes}");
     ok(&dev, "topic rename orders purchases --allow-lost-offsets", "");
+
+    // This user may read the schemas, but not register them under the new name.
+    let output = run(&dev, &["topic", "rename", "typed", "retyped"], b"");
+    let notes = text(&output.stderr);
+    assert!(output.status.success() && notes.contains("not authorized to register"), "{notes}");
 }
 
 #[test]

@@ -52,11 +52,13 @@ async fn look_up(client: Client, key: String) -> Result<Value, RegistryCallError
     let entries = response.results.iter().flat_map(|result| &result.configs);
     let mut values = entries.filter_map(|entry| entry.value.as_deref());
     let Some(status) = values.next().and_then(|status| status.parse::<u16>().ok()) else {
-        return Err(RegistryCallError::Unavailable(
-            "not authorized to read the topic _schemas, which stores the schemas: grant the user \
-             READ on it, set schema.registry.url, or use raw values"
-                .to_owned(),
-        ));
+        let message = "not authorized to read the topic _schemas, which stores the schemas: grant \
+                       the user READ on it, set schema.registry.url, or use raw values";
+        return Err(RegistryCallError::Rejected {
+            status: 403,
+            code: 403,
+            message: message.to_owned(),
+        });
     };
     let body: String = values.collect();
     match status {

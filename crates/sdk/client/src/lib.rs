@@ -95,7 +95,7 @@ pub use producer::{
     Delivery, Producer, ProducerConfig, ProducerRecord, RecordMetadata, partition_for_key,
 };
 #[cfg(feature = "schemas")]
-pub use schemas::{AbsentFields, SchemaFault, Schemas};
+pub use schemas::{AbsentFields, SchemaFault, SchemaLookupError, Schemas};
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerConfig, ShareRecord};
 pub use streams::{StreamsMember, StreamsMemberConfig, SubtopologySpec};
 pub use transactions::{TransactionConfig, TransactionError, TransactionalProducer};

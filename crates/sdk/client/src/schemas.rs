@@ -45,6 +45,42 @@ impl From<RegistryCallError> for SchemaFault {
     }
 }
 
+/// An error from looking up a schema. Unlike [`SchemaFault`], it tells a denial apart.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SchemaLookupError {
+    /// The registry denied the user the schema or its subject.
+    #[error("{0}")]
+    Denied(String),
+    /// The lookup failed for another reason.
+    #[error(transparent)]
+    Failed(#[from] SchemaFault),
+}
+
+impl From<ClientError> for SchemaLookupError {
+    fn from(error: ClientError) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl From<RegistryCallError> for SchemaLookupError {
+    fn from(error: RegistryCallError) -> Self {
+        match error {
+            RegistryCallError::Rejected { status: 403, message, .. } => Self::Denied(message),
+            other => Self::Failed(other.into()),
+        }
+    }
+}
+
+impl From<SchemaLookupError> for SchemaFault {
+    fn from(error: SchemaLookupError) -> Self {
+        match error {
+            SchemaLookupError::Denied(reason) => Self::Value(reason),
+            SchemaLookupError::Failed(fault) => fault,
+        }
+    }
+}
+
 /// The registered schema versions: the JSON value of each record in the `_schemas` topic, by
 /// subject and version number.
 type Versions = BTreeMap<(String, i64), Value>;
@@ -135,6 +171,11 @@ impl Schemas {
 
     /// Returns the schema with the given ID.
     pub async fn schema(&mut self, id: i64) -> Result<Arc<Schema>, SchemaFault> {
+        Ok(self.try_schema(id).await?)
+    }
+
+    /// Like [`schema`](Self::schema), with a separate error for a denial.
+    pub async fn try_schema(&mut self, id: i64) -> Result<Arc<Schema>, SchemaLookupError> {
         if let Some(schema) = self.parsed.get(&id) {
             return Ok(Arc::clone(schema));
         }
@@ -159,6 +200,11 @@ impl Schemas {
 
     /// Returns the schema ID of the latest cached version of `subject`, or `None` if there is none.
     pub async fn latest(&mut self, subject: &str) -> Result<Option<i64>, SchemaFault> {
+        Ok(self.try_latest(subject).await?)
+    }
+
+    /// Like [`latest`](Self::latest), with a separate error for a denial.
+    pub async fn try_latest(&mut self, subject: &str) -> Result<Option<i64>, SchemaLookupError> {
         if self.external.is_none() && self.next == Offset::ZERO {
             self.catch_up().await?;
         }
@@ -182,11 +228,11 @@ impl Schemas {
         &'a mut self,
         registry: &'a dyn ExternalRegistry,
         id: i64,
-    ) -> BoxFuture<'a, Result<Value, SchemaFault>> {
+    ) -> BoxFuture<'a, Result<Value, SchemaLookupError>> {
         Box::pin(async move {
             let found = fetch(registry, &["schemas", "ids", &id.to_string()], &[]).await?;
             let Some(Value::Object(mut record)) = found else {
-                return Err(SchemaFault::Value(Self::not_known(id)));
+                return Err(SchemaFault::Value(Self::not_known(id)).into());
             };
             record.insert("id".to_owned(), id.into());
             let record = Value::Object(record);
@@ -198,14 +244,14 @@ impl Schemas {
                 }
                 if fetched.len() >= REFERENCES_MAX {
                     let reason = format!("schema {id} has more than {REFERENCES_MAX} references");
-                    return Err(SchemaFault::Value(reason));
+                    return Err(SchemaFault::Value(reason).into());
                 }
                 let (subject, version) = (key.0.as_str(), key.1.to_string());
                 let path = ["subjects", subject, "versions", version.as_str()];
                 let Some(found) = fetch(registry, &path, &[("deleted", "true")]).await? else {
                     return Err(SchemaFault::Value(format!(
                         "schema {id} references version {version} of {subject}, which does not exist"
-                    )));
+                    )).into());
                 };
                 pending.extend(referenced(&found));
                 fetched.insert(key, found);

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use keld_client::{Client, RegistryCallError, RegistryRequest, SchemaFault, Schemas};
+use keld_client::{
+    Client, RegistryCallError, RegistryRequest, SchemaFault, SchemaLookupError, Schemas,
+};
 use keld_http::access::{AclOperation, Identity, on_topic};
 use keld_registry::{ApiRequest, Registry, ResponseBody, ServerInfo};
 use keld_schemas::json::Json;
@@ -93,12 +95,11 @@ pub(crate) fn invalid_schema(message: impl Into<String>) -> RestError {
     RestError::unprocessable(42205, message)
 }
 
-fn lookup_error(fault: SchemaFault) -> RestError {
-    match fault {
-        SchemaFault::Client(error) => error.into(),
-        // `SchemaFault` has no variant for a denial.
-        SchemaFault::Value(reason) if reason.starts_with("not authorized") => denied(reason),
-        SchemaFault::Value(reason) => invalid_schema(reason),
+fn lookup_error(error: SchemaLookupError) -> RestError {
+    match error {
+        SchemaLookupError::Denied(reason) => denied(reason),
+        SchemaLookupError::Failed(SchemaFault::Client(error)) => error.into(),
+        other => invalid_schema(other.to_string()),
     }
 }
 
@@ -136,7 +137,7 @@ impl SchemaCaches {
 impl SchemaCache {
     /// Returns a serializer for the registered schema with the ID `id`.
     pub(crate) async fn by_id(&self, id: i32) -> Result<Serializer> {
-        let schema = self.schemas.lock().await.schema(id.into()).await.map_err(lookup_error)?;
+        let schema = self.schemas.lock().await.try_schema(id.into()).await.map_err(lookup_error)?;
         Ok(Serializer { id, schema })
     }
 
@@ -153,7 +154,7 @@ impl SchemaCache {
         let id = {
             let mut schemas = self.schemas.lock().await;
             schemas.catch_up().await?;
-            schemas.latest(subject).await.map_err(lookup_error)?
+            schemas.try_latest(subject).await.map_err(lookup_error)?
         };
         match id.and_then(|id| i32::try_from(id).ok()) {
             Some(id) => self.by_id(id).await.map(Some),
@@ -301,7 +302,7 @@ impl SchemaCache {
             };
             RestError::unprocessable(42203, format!("{reason}: consume it in the binary format"))
         })?;
-        let id = self.schemas.lock().await.numeric_id(framed.id).await.map_err(lookup_error)?;
+        let id = self.schemas.lock().await.try_numeric_id(framed.id).await.map_err(lookup_error)?;
 
         let form = match protobuf == ProtobufJson::Legacy {
             true => JsonForm::NamedBranches,

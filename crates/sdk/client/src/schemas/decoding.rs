@@ -9,7 +9,7 @@ use keld_schemas::{
 };
 use serde_json::{Value, json};
 
-use super::{AbsentFields, SchemaFault, Schemas};
+use super::{AbsentFields, SchemaFault, SchemaLookupError, Schemas};
 use crate::external_registry::fetch;
 
 impl Schemas {
@@ -68,13 +68,18 @@ impl Schemas {
 
     /// Returns the registry's ID of the schema that a record names by its ID or its GUID.
     pub async fn numeric_id(&mut self, id: SchemaId) -> Result<i32, SchemaFault> {
+        Ok(self.try_numeric_id(id).await?)
+    }
+
+    /// Like [`numeric_id`](Self::numeric_id), with a separate error for a denial.
+    pub async fn try_numeric_id(&mut self, id: SchemaId) -> Result<i32, SchemaLookupError> {
         match id {
             SchemaId::Id(id) => Ok(id),
             SchemaId::Guid(guid) => self.id_of_guid(guid).await,
         }
     }
 
-    fn id_of_guid(&mut self, guid: [u8; 16]) -> BoxFuture<'_, Result<i32, SchemaFault>> {
+    fn id_of_guid(&mut self, guid: [u8; 16]) -> BoxFuture<'_, Result<i32, SchemaLookupError>> {
         Box::pin(async move {
             if let Some(id) = self.ids_by_guid.get(&guid) {
                 return Ok(*id);

@@ -7,7 +7,7 @@ mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use keld_client::{Admin, GroupOffset, NewTopic, OffsetSpec};
+use keld_client::{Admin, ApiResult, ClientError, GroupOffset, NewTopic, OffsetSpec};
 use keld_config::Undelete;
 use keld_diagnostics::DeletedTopic;
 use keld_links::{Origins, REMOTE_ORIGIN};
@@ -324,26 +324,29 @@ async fn restore_offsets(admin: &Admin, name: &TopicName, records: &Records) -> 
     }
     let (mut restored, mut outcome) = (0, Ok(()));
     for (group, offsets) in by_group {
-        match restore_group(admin, &GroupId::new(group), offsets).await {
-            Ok(()) => restored += 1,
+        let (code, why) = match restore_group(admin, &GroupId::new(group), offsets).await {
+            Ok(Ok(())) => {
+                restored += 1;
+                continue;
+            }
+            Ok(Err(error)) => (Some(error.code), kafka_message(&error)),
+            Err(error) => (error.code(), error.to_string()),
+        };
+
+        let group = shell_quote(group);
+        let failure = if code == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) {
             // The coordinators restore offsets themselves, unless they have moved meanwhile.
-            Err(failure) if failure.message().contains("GROUP_AUTHORIZATION_FAILED") => {
-                let message = format!(
-                    "not authorized to check that group {} has its offsets back",
-                    shell_quote(group)
-                );
-                outcome = Err(Failure::failed(message).with_hint(
-                    "the brokers usually restore them; to confirm that, run this command again as \
-                     a user with READ on the group",
-                ));
-            }
-            Err(failure) => {
-                let (group, why) = (shell_quote(group), failure.message());
-                let message = format!("cannot restore the offsets of group {group}: {why}");
-                outcome = Err(Failure::failed(message)
-                    .with_hint("stop the group's consumers, then run this command again"));
-            }
-        }
+            let message =
+                format!("not authorized to check that group {group} has its offsets back");
+            Failure::failed(message).with_hint(
+                "the brokers usually restore them; to confirm that, run this command again as a \
+                 user with READ on the group",
+            )
+        } else {
+            Failure::failed(format!("cannot restore the offsets of group {group}: {why}"))
+                .with_hint("stop the group's consumers, then run this command again")
+        };
+        outcome = Err(failure);
     }
     (restored, outcome)
 }
@@ -352,15 +355,12 @@ async fn restore_group(
     admin: &Admin,
     group: &GroupId,
     mut offsets: BTreeMap<TopicPartition, GroupOffset>,
-) -> Outcome {
+) -> Result<ApiResult<()>, ClientError> {
     let partitions: Vec<TopicPartition> = offsets.keys().cloned().collect();
     let present = admin.list_group_offsets(group, Some(&partitions)).await?;
     offsets.retain(|partition, _| !present.get(partition).is_some_and(Result::is_ok));
     if offsets.is_empty() {
-        return Ok(());
+        return Ok(Ok(()));
     }
-    for result in admin.alter_group_offsets(group, &offsets).await?.into_values() {
-        result.map_err(|error| Failure::failed(kafka_message(&error)))?;
-    }
-    Ok(())
+    Ok(admin.alter_group_offsets(group, &offsets).await?.into_values().collect())
 }
