@@ -9,7 +9,7 @@
 //! Comments may use any encoding, but a key or value with an uncertain encoding is rejected,
 //! because a misread path would name a different directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::text_encoding::{InvalidText, Text, is_invisible};
 
@@ -63,17 +63,25 @@ impl Properties {
 
     /// Detects the text encoding of a properties file's `bytes`, and parses the properties.
     pub fn read(bytes: Vec<u8>) -> Result<Self, InvalidProperties> {
-        let text = Text::decode(bytes)?;
+        Ok(Self::from_text(&Text::decode(bytes)?)?.0)
+    }
+
+    /// Parses a decoded properties file. Also returns the keys that it has more than once.
+    pub fn from_text(text: &Text) -> Result<(Self, BTreeSet<String>), InvalidProperties> {
         Self::from_lines(&text.text, &text.guessed_lines)
     }
 
     /// Parses properties from text.
     pub fn parse(text: &str) -> Result<Self, InvalidProperties> {
-        Self::from_lines(text, &[])
+        Ok(Self::from_lines(text, &[])?.0)
     }
 
-    fn from_lines(text: &str, guessed_lines: &[usize]) -> Result<Self, InvalidProperties> {
+    fn from_lines(
+        text: &str,
+        guessed_lines: &[usize],
+    ) -> Result<(Self, BTreeSet<String>), InvalidProperties> {
         let mut properties = BTreeMap::new();
+        let mut repeated = BTreeSet::new();
         for LogicalLine { lines, text } in logical_lines(text) {
             let line = *lines.start();
             let (key, value) = split(&text);
@@ -87,9 +95,11 @@ impl Properties {
             if name.contains(is_invisible) {
                 return Err(InvalidProperties::Invisible { line, name });
             }
-            properties.insert(name, value);
+            if properties.insert(name.clone(), value).is_some() {
+                repeated.insert(name);
+            }
         }
-        Ok(Self(properties))
+        Ok((Self(properties), repeated))
     }
 
     /// The value of a key.

@@ -1,7 +1,7 @@
 //! Reads user-written files such as configs, plans and lists. The text encoding is detected, and
 //! errors name the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use keld_config::{ConfigProviderEnv, Properties, Text, resolve};
@@ -48,16 +48,31 @@ pub fn properties(path: Option<&str>) -> Result<Properties, Failure> {
     resolve(&properties, &SURROUNDINGS).map_err(|error| Failure::failed(format!("{path}: {error}")))
 }
 
+/// The contents of a pipe's file.
+#[derive(Debug, Default)]
+pub struct PipeFile {
+    /// The last value of each setting.
+    pub settings: BTreeMap<String, String>,
+    /// The settings that the file has more than once.
+    pub repeated: BTreeSet<String>,
+}
+
+/// The settings of [`pipe_file`].
+pub fn pipe_settings(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    Ok(pipe_file(path)?.settings)
+}
+
 /// Reads a pipe's file like [`properties`]. But the settings that hold regular expressions keep
 /// backslashes such as those of `\d` and `\.`, which Java's rules drop.
-pub fn pipe_settings(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
+pub fn pipe_file(path: &Path) -> Result<PipeFile, Failure> {
     let invalid =
         |error: &dyn std::fmt::Display| Failure::failed(format!("{}: {error}", path.display()));
-    let bytes = bytes(&path.to_string_lossy())?;
-    let mut properties = Properties::read(bytes.clone()).map_err(|error| invalid(&error))?;
+    let text = Text::decode(bytes(&path.to_string_lossy())?).map_err(|error| invalid(&error))?;
+    let (mut properties, repeated) =
+        Properties::from_text(&text).map_err(|error| invalid(&error))?;
 
-    let text = Text::decode(bytes).map_err(|error| invalid(&error))?.text;
-    let literal = Properties::parse(&escape_patterns(&text)).map_err(|error| invalid(&error))?;
+    let literal =
+        Properties::parse(&escape_patterns(&text.text)).map_err(|error| invalid(&error))?;
     for (name, value) in literal.iter() {
         if name.starts_with("step.") || name == "source.events" {
             properties.set(name, value);
@@ -65,7 +80,7 @@ pub fn pipe_settings(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
     }
 
     let resolved = resolve(&properties, &SURROUNDINGS).map_err(|error| invalid(&error))?;
-    Ok(resolved.as_map().clone())
+    Ok(PipeFile { settings: resolved.as_map().clone(), repeated })
 }
 
 /// Doubles each backslash that has a meaning in a regular expression, and none in a properties file.

@@ -10,6 +10,7 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use crate::command_error::Failure;
 use crate::kafka_error_messages::kafka_message;
+use crate::shared_reports::Note;
 use crate::start_positions::{Start, out_of_range, within};
 use crate::time_spec;
 
@@ -33,7 +34,7 @@ pub(crate) struct ResolvedPosition {
     /// The log start offsets.
     pub(crate) starts: Offsets,
     /// The time that the position stands for, and warnings about it.
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
 }
 
 /// Resolves `text`. Fails if a partition is unavailable, so that none is silently left out.
@@ -63,7 +64,9 @@ pub(crate) async fn resolve(
                 )));
             }
             if text.starts_with('+') {
-                notes.push(format!("warning: `{text}` is offset {number}, not a step forward"));
+                notes.push(Note::Warning(format!(
+                    "`{text}` is offset {number}, not a step forward"
+                )));
             }
             if number >= 0 {
                 let bounds = offsets.iter().zip(starts.values());
@@ -84,9 +87,11 @@ pub(crate) async fn resolve(
                 if is_epoch_time(ms / 1_000_000) {
                     return Err(wrong_unit(format!("`{text}` is thousands of years ahead")));
                 }
-                notes.push(format!("warning: `{text}` is in the future; the end is used instead"));
+                notes.push(Note::Warning(format!(
+                    "`{text}` is in the future; the end is used instead"
+                )));
             } else {
-                notes.push(format!("`{text}` is {time}"));
+                notes.push(Note::Info(format!("`{text}` is {time}")));
             }
             offsets.extend(found);
         }

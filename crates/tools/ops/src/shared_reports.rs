@@ -1,5 +1,7 @@
 //! Report types that several operations return.
 
+use std::fmt;
+
 use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
@@ -15,6 +17,24 @@ impl Done {
     /// Creates a command's result from the confirmation message `text`.
     pub fn new(text: impl Into<String>) -> Self {
         Self { done: text.into() }
+    }
+}
+
+/// A message that a command shows before it changes something.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Note {
+    /// Says how the arguments were understood.
+    Info(String),
+    /// Says that the arguments are probably a mistake. With `--strict`, it stops the command.
+    Warning(String),
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Info(text) => f.write_str(text),
+            Self::Warning(text) => write!(f, "warning: {text}"),
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartiti
 
 use crate::command_error::{Failure, Outcome};
 use crate::shared_arguments::joined;
+use crate::shared_reports::Note;
 use crate::text_formatting::plural;
 use crate::time_spec::{TimeSpec, utc_ms};
 
@@ -54,17 +55,17 @@ impl Start {
 pub fn out_of_range<'a>(
     offset: i64,
     bounds: impl Iterator<Item = (&'a TopicPartition, (i64, i64))>,
-) -> Option<String> {
+) -> Option<Note> {
     let mut outside = bounds.filter(|(_, (start, end))| !(*start..=*end).contains(&offset));
     let (partition, (start, end)) = outside.next()?;
     let others = match outside.count() {
         0 => String::new(),
         count => format!(", and outside {}", plural(count, "more partition")),
     };
-    Some(format!(
-        "warning: offset {offset} is outside {partition}, which has offsets {start} to {end}\
+    Some(Note::Warning(format!(
+        "offset {offset} is outside {partition}, which has offsets {start} to {end}\
          {others}; the nearest offset is used instead"
-    ))
+    )))
 }
 
 /// Returns the partitions of `topics`. If `only` is given, returns just the partition with that

@@ -16,8 +16,9 @@ use serde_json::json;
 use super::strict::{StrictArgs, has_warning};
 use super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::input_files;
+use keld_ops::input_files::{self, PipeFile};
 use keld_ops::pipes::{self, ClassCounts, Explanation, NewPipe, PipeDetails, Pipes};
+use keld_ops::shared_reports::Note;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::time_spec;
 use keld_terminal::output::{OutputFormat, ReportTable, print_list};
@@ -147,41 +148,57 @@ pub(super) struct Run {
     shown: OutputArgs,
 }
 
+/// A pipe as the arguments define it.
+struct Definition {
+    name: String,
+    settings: BTreeMap<String, String>,
+    /// A warning for each setting that the file, or `-c`, has twice. Only the last one counts, so a
+    /// copied `step.1` would silently replace a `mask`.
+    warnings: Vec<Note>,
+}
+
 /// Resolves the arguments to a pipe name and its settings.
-fn definition(
-    file: &str,
-    settings: &[String],
-    may_be_file: bool,
-) -> Result<(String, BTreeMap<String, String>), Failure> {
+fn definition(file: &str, settings: &[String], may_be_file: bool) -> Result<Definition, Failure> {
     let path = Path::new(file);
     let exists = path.exists() && !path.is_dir();
     let is_file = may_be_file && (exists || file.contains('/') || file.ends_with(".properties"));
-    let (name, mut all) = match is_file {
+    let (name, PipeFile { settings: mut all, mut repeated }) = match is_file {
         true => {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            (name, input_files::pipe_settings(path)?)
+            (name, input_files::pipe_file(path)?)
         }
         false if settings.is_empty() => {
             return Err(Failure::failed(format!("file {file} does not exist"))
                 .with_hint("create it, or pass a pipe name with settings: -c source=http"));
         }
-        false => (file.to_owned(), BTreeMap::new()),
+        false => (file.to_owned(), PipeFile::default()),
     };
-    all.extend(pipes::parse_settings(settings)?);
-    Ok((name, all))
+
+    let mut given = BTreeSet::new();
+    for pair in settings.chunks(1) {
+        for (key, value) in pipes::parse_settings(pair)? {
+            if !given.insert(key.clone()) {
+                repeated.insert(key.clone());
+            }
+            all.insert(key, value);
+        }
+    }
+
+    let warning = |key| Note::Warning(format!("{key} is set twice, and only the last one counts"));
+    Ok(Definition { name, settings: all, warnings: repeated.into_iter().map(warning).collect() })
 }
 
-/// Parses a pipe's file. Errors include the file name.
+/// Parses a pipe's file, and returns its warnings too. Errors include the file name.
 fn read(
     pipes: &Pipes,
     file: &str,
     settings: &[String],
     classes: &Classes,
-) -> Result<Pipe, Failure> {
-    let (name, settings) = definition(file, settings, true)?;
+) -> Result<(Pipe, Vec<Note>), Failure> {
+    let Definition { name, settings, warnings } = definition(file, settings, true)?;
     let pipe = Pipe::parse(&name, &settings, pipes.kinds());
     let pipe = pipe.and_then(|pipe| pipe.check_classes(classes).map(|()| pipe));
-    pipe.map_err(|reason| Failure::failed(format!("{file}: {reason}")))
+    Ok((pipe.map_err(|reason| Failure::failed(format!("{file}: {reason}")))?, warnings))
 }
 
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> Outcome {
@@ -190,8 +207,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
             let Create { pipe, settings, named, replace, no_check, strict, connect, shown } =
                 create;
             let admin = connect.admin(env)?;
-            let mut warnings = repetition_warnings((!named).then_some(pipe.as_str()), &settings);
-            let (name, settings) = definition(&pipe, &settings, !named)?;
+            let Definition { name, settings, mut warnings } = definition(&pipe, &settings, !named)?;
             if !no_check {
                 postgres::check(terminal, &admin, &name, &settings).await?;
             }
@@ -255,33 +271,6 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
     Ok(())
 }
 
-/// Warns about each setting that `file` has twice, or that two `pairs` of `-c` have. Only the last
-/// one counts, so a copied `step.1` would silently replace a `mask`.
-fn repetition_warnings(file: Option<&str>, pairs: &[String]) -> Vec<String> {
-    // Reading the definition reports a file that cannot be read. A FIFO can be read only once.
-    let file = file.filter(|file| Path::new(file).is_file());
-    let bytes = file.and_then(|file| std::fs::read(file).ok()).unwrap_or_default();
-    let text = keld_config::Text::decode(bytes).map(|it| it.text).unwrap_or_default();
-    let mut lines = Vec::new();
-    let mut is_continued = false;
-    for line in text.lines().map(str::trim_start) {
-        if !is_continued && !line.is_empty() && !line.starts_with(['#', '!']) {
-            lines.push(line);
-        }
-        is_continued = line.ends_with('\\');
-    }
-
-    let mut repeated = BTreeSet::new();
-    for settings in [lines, pairs.iter().map(String::as_str).collect()] {
-        let mut seen = BTreeSet::new();
-        let names = settings.into_iter().filter_map(|it| it.split(['=', ':', ' ', '\t']).next());
-        repeated.extend(names.filter(|name| !seen.insert(*name)));
-    }
-    let warning =
-        |name: &str| format!("warning: {name} is set twice, and only the last one counts");
-    repeated.into_iter().map(warning).collect()
-}
-
 async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
     let admin = run.connect.admin(env)?;
     // Fail fast if no broker is reachable.
@@ -295,12 +284,12 @@ async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
         }
         state => state?.classes,
     };
+    let mut local = Vec::new();
     for file in &run.files {
-        repetition_warnings(Some(file), &[]).iter().for_each(|warning| terminal.error(warning));
+        let (pipe, warnings) = read(&pipes, file, &[], &classes)?;
+        warnings.iter().for_each(|warning| terminal.error(warning.to_string()));
+        local.push(pipe);
     }
-    let files = run.files.iter();
-    let local =
-        files.map(|file| read(&pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;
     let names: Vec<&str> = local.iter().map(|pipe| &*pipe.name).collect();
     let name = run.name.or_else(keld_env::os::platform::host_name).unwrap_or_default();
     let is_valid = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);

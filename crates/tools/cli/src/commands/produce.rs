@@ -27,6 +27,7 @@ use keld_ops::kcat_format::unescape;
 use keld_ops::partitioners::Partitioner;
 use keld_ops::schema_serde::{Schemas, ValueFormat};
 use keld_ops::shared_arguments::number;
+use keld_ops::shared_reports::Note;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::text_formatting::plural;
 use keld_terminal::delivery_tracker::DeliveryTracker;
@@ -163,7 +164,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
     };
     let partitioner = verb.connect.given("partitioner").map(Partitioner::parse).transpose();
     if let Err(failure) = &partitioner {
-        let warning = format!("warning: -X partitioner has no effect: {}", failure.message());
+        let warning = Note::Warning(format!("-X partitioner has no effect: {}", failure.message()));
         verb.strict.report(terminal, &[warning])?;
     }
     let partitioner = partitioner.ok().flatten();

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_reports::Note;
 use keld_terminal::stdio::Terminal;
 
 use super::Connect;
@@ -15,8 +16,8 @@ pub(super) struct StrictArgs {
 
 impl StrictArgs {
     /// Prints `notes`. With `--strict`, fails if one of them is a warning.
-    pub(super) fn report(self, terminal: &mut Terminal, notes: &[String]) -> Outcome {
-        notes.iter().for_each(|note| terminal.error(note));
+    pub(super) fn report(self, terminal: &mut Terminal, notes: &[Note]) -> Outcome {
+        notes.iter().for_each(|note| terminal.error(note.to_string()));
         if self.strict && has_warning(notes) {
             return Err(Failure::failed("nothing was changed, because --strict allows no warning")
                 .with_hint("correct the command, or run it without --strict"));
@@ -29,7 +30,7 @@ impl StrictArgs {
 pub(super) fn confirm(
     terminal: &mut Terminal,
     connect: &Connect,
-    notes: &[String],
+    notes: &[Note],
     what: &str,
 ) -> Outcome {
     if has_warning(notes) {
@@ -39,6 +40,6 @@ pub(super) fn confirm(
     }
 }
 
-pub(super) fn has_warning(notes: &[String]) -> bool {
-    notes.iter().any(|note| note.starts_with("warning:"))
+pub(super) fn has_warning(notes: &[Note]) -> bool {
+    notes.iter().any(|note| matches!(note, Note::Warning(_)))
 }

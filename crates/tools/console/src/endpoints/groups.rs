@@ -93,7 +93,8 @@ async fn reset(Call { admin, params }: Call) -> Handled {
     };
     let plan = groups::plan_reset(&admin, &request).await?;
     if !params.flag("execute")? {
-        let notes = [plan.notes.clone(), vec![RESET_PREVIEW_NOTE.to_owned()]].concat();
+        let mut notes: Vec<String> = plan.notes.iter().map(ToString::to_string).collect();
+        notes.push(RESET_PREVIEW_NOTE.to_owned());
         return reply_with_notes(plan.changes(), notes);
     }
     plan.apply(&admin).await?;

@@ -177,7 +177,8 @@ async fn trim(Call { admin, params }: Call) -> Handled {
     };
     let plan = TrimPlan::new(&admin, &request).await?;
     if !params.flag("execute")? {
-        let notes = [plan.notes.clone(), vec![TrimPlan::PREVIEW_NOTE.to_owned()]].concat();
+        let mut notes: Vec<String> = plan.notes.iter().map(ToString::to_string).collect();
+        notes.push(TrimPlan::PREVIEW_NOTE.to_owned());
         return reply_with_notes(plan.partitions(), notes);
     }
     plan.execute(&admin).await?;

@@ -8,6 +8,7 @@ use super::group_types::{Offsets, committed, described, set_offsets};
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::position_resolution::{ResolvedPosition, record_times, resolve};
+use crate::shared_reports::Note;
 use crate::text_formatting::shell_quote;
 
 /// The note shown to the user when an offset reset was only previewed and not executed.
@@ -44,7 +45,7 @@ pub struct ResetPlan {
     current: Offsets,
     new: Offsets,
     /// The time that the position stands for, and warnings about it or the group.
-    pub notes: Vec<String>,
+    pub notes: Vec<Note>,
 }
 
 impl ResetPlan {
@@ -127,10 +128,10 @@ pub async fn plan_reset(admin: &Admin, request: &ResetRequest) -> Result<ResetPl
     Ok(ResetPlan { group: group.clone(), described, current, new, notes })
 }
 
-async fn new_group_warning(admin: &Admin, group: &GroupId) -> String {
+async fn new_group_warning(admin: &Admin, group: &GroupId) -> Note {
     // The list only improves the warning.
     let groups = admin.list_groups(&[], &[]).await.unwrap_or_default();
     let near = nearest(group.as_str(), groups.iter().map(|it| it.group.as_str()));
     let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-    format!("warning: group {group} does not exist yet, so the reset creates it{near}")
+    Note::Warning(format!("group {group} does not exist yet, so the reset creates it{near}"))
 }

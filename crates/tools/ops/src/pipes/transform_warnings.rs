@@ -6,10 +6,11 @@ use keld_pipes::{Item, LookupTables, Pipe, Transform};
 
 use super::test_with_sample::newest_items;
 use super::validation::NewPipe;
+use crate::shared_reports::Note;
 
 /// Warns about doubtful transforms, and about each `mask` or `remove` that receives some of `items`
 /// and changes none.
-pub fn transform_warnings(pipe: &Pipe, latest: &LookupTables, items: &[Item]) -> Vec<String> {
+pub fn transform_warnings(pipe: &Pipe, latest: &LookupTables, items: &[Item]) -> Vec<Note> {
     let mut warnings = Vec::new();
     let mut items = items.to_vec();
     for step in &pipe.steps {
@@ -22,20 +23,20 @@ pub fn transform_warnings(pipe: &Pipe, latest: &LookupTables, items: &[Item]) ->
         });
 
         if let Some(warning) = step.mistake().or_else(|| step.warning()) {
-            warnings.push(format!("warning: {warning}"));
+            warnings.push(Note::Warning(warning));
         } else if step.is_protective() && !is_changed && !items.is_empty() {
-            warnings.push(format!(
-                "warning: `{}` hides nothing in the sampled records; check its field name, which \
+            warnings.push(Note::Warning(format!(
+                "`{}` hides nothing in the sampled records; check its field name, which \
                  is case-sensitive, and its pattern",
                 step.text
-            ));
+            )));
         }
     }
     warnings
 }
 
 /// The warnings for a new pipe. One that reads topics is tried on the newest records of the first.
-pub async fn new_pipe_warnings(admin: &Admin, new: &NewPipe) -> Vec<String> {
+pub async fn new_pipe_warnings(admin: &Admin, new: &NewPipe) -> Vec<Note> {
     // `create` reports invalid settings.
     let Ok(pipe) = Pipe::parse(&new.name, &new.settings, KINDS) else { return Vec::new() };
     if pipe.steps.iter().any(|step| step.mistake().is_some()) {

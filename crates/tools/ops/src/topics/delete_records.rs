@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::position_resolution::{ResolvedPosition, record_times, resolve};
+use crate::shared_reports::Note;
 use crate::start_positions;
 use crate::text_formatting::plural;
 
@@ -46,7 +47,7 @@ pub struct TrimPlan {
     offsets: BTreeMap<TopicPartition, Offset>,
     partitions: Vec<PartitionTrim>,
     /// The time that the position stands for, and warnings about it.
-    pub notes: Vec<String>,
+    pub notes: Vec<Note>,
 }
 
 impl TrimPlan {
@@ -75,7 +76,7 @@ impl TrimPlan {
         let policy = admin.describe_config(&[resource], "cleanup.policy").await?;
         let policy = policy.into_values().find_map(|entry| entry.value);
         if policy.is_some_and(|policy| !policy.contains("delete")) {
-            plan.notes.push(format!("warning: {topic} cannot be trimmed: {POLICY_NEEDED}"));
+            plan.notes.push(Note::Warning(format!("{topic} cannot be trimmed: {POLICY_NEEDED}")));
         }
 
         for (partition, to) in offsets {

@@ -27,7 +27,7 @@ pub(super) async fn keep_in_range(
     ranges.retain(|partition, _| assigned.contains(partition));
 
     if let Some(warning) = out_of_range(offset, ranges.iter().map(|(name, range)| (name, *range))) {
-        terminal.error(warning);
+        terminal.error(warning.to_string());
         for (partition, range) in &ranges {
             consumer.seek(partition, Offset::new(within(offset, *range)))?;
         }

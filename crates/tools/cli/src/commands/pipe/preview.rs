@@ -92,7 +92,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: TestArgs) -> O
         Some(file) => Classes::parse(input_files::properties(Some(file))?.as_map())
             .map_err(|reason| Failure::failed(format!("{file}: {reason}")))?,
     };
-    let pipe = super::read(&pipes, &args.file, &args.settings, &classes)?;
+    let (pipe, mut warnings) = super::read(&pipes, &args.file, &args.settings, &classes)?;
     let latest = latest(env, &args, &pipe).await?;
     let mut sample = Vec::new();
     match &args.sample {
@@ -112,14 +112,13 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: TestArgs) -> O
     if items.is_empty() {
         return Err(Failure::failed("the sample is empty"));
     }
-    let mut warnings = super::repetition_warnings(Some(&args.file), &args.settings);
     warnings.extend(transform_warnings(&pipe, &latest, &items));
     let traces = items.into_iter().map(|item| trace(&pipe, &classes, &latest, item));
     match args.shown.form() {
         OutputFormat::Table => traces.for_each(|trace| print(terminal, &trace)),
         OutputFormat::Json => terminal.report(&traces.collect::<Vec<_>>()),
     }
-    warnings.iter().for_each(|warning| terminal.error(warning));
+    warnings.iter().for_each(|warning| terminal.error(warning.to_string()));
     if pipe.steps.iter().any(|step| step.mistake().is_some()) {
         terminal.error("note: `keld pipe create` refuses a pipe with an invalid transform");
     }

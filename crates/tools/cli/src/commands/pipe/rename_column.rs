@@ -45,7 +45,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: RenameColumnAr
     let pipes = Pipes::of(&connect.admin(env)?);
     // A directory of the same name is likely to be the pipe's `sink.location`.
     let pipe = if Path::new(&name).is_file() || name.ends_with(".properties") {
-        super::read(&pipes, &name, &[], &Classes::default())?
+        super::read(&pipes, &name, &[], &Classes::default())?.0
     } else {
         let definition = pipes.state().await?.pipes.remove(&name).ok_or_else(|| {
             Failure::failed(format!("pipe {name} does not exist")).with_hint("see `keld pipe list`")

@@ -6,6 +6,7 @@ use std::time::Duration;
 use keld_client::{Admin, ConfigResource, ConfigResourceType, ProducerRecord};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::partitioners::{Partitioner, mismatch_warning};
+use keld_ops::shared_reports::Note;
 use keld_terminal::stdio::Terminal;
 use keld_types::{ErrorCode, TopicName, nearest};
 
@@ -85,12 +86,12 @@ impl Destination {
         let mut notes = Vec::new();
         if self.was_missing == Some(true) {
             if self.checks.strict {
-                notes.push(format!("warning: topic {topic} does not exist"));
+                notes.push(Note::Warning(format!("topic {topic} does not exist")));
             } else if !self.is_created().await && self.is_missing().await {
-                notes.push(format!(
+                notes.push(Note::Info(format!(
                     "note: topic {topic} does not exist, and the broker does not create it: it may \
                      have been renamed, or automatic creation is off; waiting for it"
-                ));
+                )));
             }
         }
 
@@ -99,9 +100,9 @@ impl Destination {
             let described = self.admin.describe_config(&resources, CONDITIONAL_APPEND);
             let entries = self.briefly(described).await.unwrap_or_default();
             if entries.values().any(|entry| entry.value.as_deref() == Some("false")) {
-                notes.push(format!(
-                    "warning: {topic} ignores {EXPECTED_OFFSET}, because {CONDITIONAL_APPEND} is off"
-                ));
+                notes.push(Note::Warning(format!(
+                    "{topic} ignores {EXPECTED_OFFSET}, because {CONDITIONAL_APPEND} is off"
+                )));
             }
         }
         self.checks.report(terminal, &notes)

@@ -9,6 +9,7 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::input_files;
 use keld_ops::search::Search;
 use keld_ops::shared_arguments::topic_name;
+use keld_ops::shared_reports::Note;
 use keld_ops::text_formatting::{grouped_plural, plural};
 use keld_ops::time_spec::duration_ms;
 use keld_ops::topics::erase::{EraseOptions, ErasePlan, EraseReport, Selection};
@@ -103,30 +104,30 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, arguments: Erase) ->
 
 /// Warns about the parts of the selection that match nothing. It names keys only by their number,
 /// because the output may be logged.
-fn selection_warnings(plan: &ErasePlan, keys: &[Bytes]) -> Vec<String> {
+fn selection_warnings(plan: &ErasePlan, keys: &[Bytes]) -> Vec<Note> {
     let report = plan.report();
     let mut warnings = Vec::new();
     if report.records == 0 {
-        warnings.push(
-            "warning: no record matches. Either they are erased already, or the selection is \
+        warnings.push(Note::Warning(
+            "no record matches. Either they are erased already, or the selection is \
              wrong: keys are compared byte for byte, and `keld consume` shows them"
                 .to_owned(),
-        );
+        ));
     } else if report.unmatched_keys > 0 {
         let unmatched = (1_usize..).zip(keys).filter(|(_, key)| plan.is_unmatched(key));
         let numbers: Vec<String> = unmatched.map(|(number, _)| number.to_string()).collect();
         let listed = numbers[..numbers.len().min(LISTED_KEYS_MAX)].join(", ");
         let more = if numbers.len() > LISTED_KEYS_MAX { " and more" } else { "" };
-        warnings.push(format!(
-            "warning: {} of {} keys match no record (number {listed}{more}); keys are compared \
+        warnings.push(Note::Warning(format!(
+            "{} of {} keys match no record (number {listed}{more}); keys are compared \
              byte for byte, including spaces and quotes",
             numbers.len(),
             keys.len()
-        ));
+        )));
     }
 
     warnings.extend(report.unknown_fields.iter().map(|field| {
-        format!("warning: no record has the field {field}, so it equals null in all of them")
+        Note::Warning(format!("no record has the field {field}, so it equals null in all of them"))
     }));
     warnings
 }
