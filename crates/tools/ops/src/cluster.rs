@@ -15,6 +15,5 @@ mod state_snapshot;
 use keld_balancer::{placement_plan, planned_change};
 
 pub use self::execute_reassignment::ExecutionReport;
-pub use self::hidden_topics::{
-    PARTIAL_LAG_WARNING, is_any_denied, marked_partial, may_miss_topics,
-};
+pub use self::hidden_topics::{PARTIAL_LAG_WARNING, marked_partial};
+pub use crate::topic_visibility::{is_any_denied, may_miss_topics};

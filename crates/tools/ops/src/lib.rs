@@ -38,6 +38,7 @@ pub mod storage_tasks;
 pub mod subjects;
 mod tiering_status;
 pub mod time_spec;
+mod topic_visibility;
 pub mod topics;
 pub mod transactions;
 pub mod users;

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use keld_client::{Admin, OffsetSpec, SharedLog};
+use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use crate::command_error::Failure;
@@ -108,10 +109,9 @@ pub(crate) async fn record_times(admin: &Admin, offsets: &Offsets) -> Vec<String
     let first: Vec<(&TopicPartition, &i64)> = offsets.iter().take(TIMED_PARTITIONS_MAX).collect();
     for (partition, offset) in first {
         let log = SharedLog::sharing(admin.client(), partition.clone(), TIMED_BYTES_MAX);
-        let read = tokio::select! {
-            read = log.read(Offset::new(*offset), Duration::ZERO) => read,
-            () = clock.sleep_until(clock.monotonic() + TIMED_READ_TIMEOUT) => break,
-        };
+        let reading = log.read(Offset::new(*offset), Duration::ZERO);
+        let deadline = clock.monotonic() + TIMED_READ_TIMEOUT;
+        let Ok(read) = timer::until(&**clock, deadline, reading).await else { break };
         if let Some(record) = read.ok().and_then(|read| read.records.into_iter().next()) {
             let time = time_spec::shown(record.timestamp, &now);
             notes.push(format!("offset {} of {partition} has the time {time}", record.offset));

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::state_snapshot::{ClusterSnapshot, replicas};
 use crate::command_error::Failure;
 use crate::text_formatting::plural;
+use crate::topic_visibility::{is_any_denied, may_miss_topics};
 
 /// The remedy for a partial view.
 pub(super) const GRANT_HINT: &str = "have a super user run `keld acl add NAME describe -t '*'`";
@@ -100,12 +101,6 @@ fn stored_topics(snapshot: &ClusterSnapshot, broker: BrokerId) -> Option<BTreeSe
     Some(directories.iter().flat_map(replicas).map(|(partition, _)| partition.topic).collect())
 }
 
-/// Whether a list of all topics may omit some, because the user has no wildcard ACL or is denied
-/// a topic. Apache Kafka reveals only the former.
-pub async fn may_miss_topics(admin: &Admin) -> Result<bool, ClientError> {
-    is_any_denied(admin, &[TopicName::new(TopicName::ACCESS_PROBE)]).await
-}
-
 /// `report` as JSON, with `"partial":true` in the object, or in each object of a list.
 pub fn marked_partial(report: &impl Serialize) -> Value {
     let mut json = json!(report);
@@ -117,9 +112,4 @@ pub fn marked_partial(report: &impl Serialize) -> Value {
         object.insert("partial".to_owned(), Value::Bool(true));
     }
     json
-}
-
-/// Whether the user may not describe one of `topics`, whether it exists or not.
-pub async fn is_any_denied(admin: &Admin, topics: &[TopicName]) -> Result<bool, ClientError> {
-    Ok(admin.topic_denial(topics).await?.is_some())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 use keld_client::{Admin, OffsetSpec};
-use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, TopicPartition};
 use serde::Serialize;
 
 use super::group_types::{
@@ -16,6 +16,7 @@ use super::lag_sampling::{
 };
 use crate::command_error::Failure;
 use crate::text_formatting::plural;
+use crate::topic_visibility::may_miss_topics;
 
 /// The options for measuring a consumer group's lag.
 #[derive(Clone, Copy, Debug)]
@@ -275,8 +276,7 @@ pub async fn lag(admin: &Admin, group: &GroupId) -> Result<OffsetLags, Failure> 
     let uncommitted: BTreeSet<TopicPartition> =
         assigned.filter(|partition| !committed.contains_key(partition)).collect();
     let is_empty = committed.is_empty() && uncommitted.is_empty();
-    let probe = [TopicName::new(TopicName::ACCESS_PROBE)];
-    let is_partial = is_empty && admin.topic_denial(&probe).await?.is_some();
+    let is_partial = is_empty && may_miss_topics(admin).await?;
     let note = is_empty.then(|| match members.len() {
         _ if is_partial => {
             format!("group {group} has no offsets in the topics that this user may describe")

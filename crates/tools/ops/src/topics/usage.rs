@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::command_error::Failure;
 use crate::diagnostics;
+use crate::topic_visibility::may_miss_topics;
 
 /// The default time in seconds between the two samples from which topics' write and growth rates
 /// are computed.
@@ -74,8 +75,7 @@ pub async fn measure(admin: &Admin, request: &UsageRequest) -> Result<UsageRepor
 
     let topics = compare(&before, &now);
     let mut warnings = now.warnings;
-    let probe = [TopicName::new(TopicName::ACCESS_PROBE)];
-    if request.names.is_empty() && admin.topic_denial(&probe).await?.is_some() {
+    if request.names.is_empty() && may_miss_topics(admin).await? {
         warnings.push("the list is partial: this user may not describe all topics".to_owned());
     }
     Ok(UsageReport { topics, warnings })

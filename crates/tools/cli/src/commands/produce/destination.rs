@@ -8,6 +8,7 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::partitioners::{Partitioner, mismatch_warning};
 use keld_ops::shared_reports::Note;
 use keld_terminal::stdio::Terminal;
+use keld_transport::timer;
 use keld_types::{ErrorCode, TopicName, nearest};
 
 use crate::commands::strict::StrictArgs;
@@ -131,12 +132,8 @@ impl Destination {
     }
 
     async fn is_created(&self) -> bool {
-        let client = self.admin.client();
-        let clock = &client.env().clock;
-        tokio::select! {
-            created = client.topic(&self.topic, true) => created.is_ok(),
-            () = clock.sleep_until(clock.monotonic() + CREATION_TIMEOUT) => false,
-        }
+        let creation = self.admin.client().topic(&self.topic, true);
+        self.within(CREATION_TIMEOUT, creation).await.is_some()
     }
 
     /// The producer reports any other error.
@@ -159,11 +156,16 @@ impl Destination {
     }
 
     async fn briefly<T, E>(&self, lookup: impl Future<Output = Result<T, E>>) -> Option<T> {
-        let clock = &self.admin.client().env().clock;
-        let deadline = clock.monotonic() + LOOKUP_TIMEOUT;
-        tokio::select! {
-            result = lookup => result.ok(),
-            () = clock.sleep_until(deadline) => None,
-        }
+        self.within(LOOKUP_TIMEOUT, lookup).await
+    }
+
+    /// The result of `lookup`, or `None` if it fails or takes longer than `timeout`.
+    async fn within<T, E>(
+        &self,
+        timeout: Duration,
+        lookup: impl Future<Output = Result<T, E>>,
+    ) -> Option<T> {
+        let clock = &*self.admin.client().env().clock;
+        timer::until(clock, clock.monotonic() + timeout, lookup).await.ok()?.ok()
     }
 }
