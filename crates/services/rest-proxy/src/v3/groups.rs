@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::response::Response;
+use futures_util::future::join_all;
 use keld_client::{GroupDescription, GroupMember};
 use keld_types::{ErrorCode, GroupId, TopicPartition};
 use serde::Serialize;
@@ -11,6 +12,9 @@ use super::partitions::PartitionId;
 use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::request::{Request, ok};
+
+/// The most groups that a list describes at the same time.
+const DESCRIPTIONS_IN_FLIGHT_MAX: usize = 32;
 
 #[derive(Serialize)]
 struct Group {
@@ -150,11 +154,17 @@ pub(crate) async fn list(request: &Request) -> Result<Response> {
 
     // DESCRIBE on the cluster also lists the groups that the user may not describe.
     let mut described = BTreeMap::new();
-    for group in &listed {
-        match admin.describe_groups(std::slice::from_ref(&group.group)).await {
-            Ok(found) => described.extend(found),
-            Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {}
-            Err(error) => return Err(error.into()),
+    for batch in listed.chunks(DESCRIPTIONS_IN_FLIGHT_MAX) {
+        let mut calls = Vec::new();
+        for group in batch {
+            calls.push(admin.describe_groups(std::slice::from_ref(&group.group)));
+        }
+        for result in join_all(calls).await {
+            match result {
+                Ok(found) => described.extend(found),
+                Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
     }
 

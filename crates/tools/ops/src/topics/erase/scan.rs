@@ -332,12 +332,13 @@ impl ReplicaScan<'_> {
             headers: record.headers.clone(),
         };
         let [key_header, value_header] = schema_headers(&tested);
+        let mut parsed_value: Option<serde_json::Value> = None;
         let parts = [
-            (&mut tested.key, key_header, search.reads_key_fields()),
-            (&mut tested.value, value_header, search.reads_value_fields()),
+            (&mut tested.key, key_header, search.reads_key_fields(), &mut None),
+            (&mut tested.value, value_header, search.reads_value_fields(), &mut parsed_value),
         ];
         let is_counted = u64::from(self.follower.is_none());
-        for (data, schema, is_read) in parts {
+        for (data, schema, is_read, parsed) in parts {
             let Some(data) = data.as_mut().filter(|_| is_read) else { continue };
             let has_schema = schema.is_some() || Schemas::id_of(data).is_some();
             if let Some(schemas) = self.schemas.as_mut().filter(|_| has_schema) {
@@ -349,7 +350,9 @@ impl ReplicaScan<'_> {
                     }
                     Err(failure) => return Err(failure),
                 }
-            } else if serde_json::from_slice::<serde_json::Value>(data).is_err() {
+            } else if let Ok(json) = serde_json::from_slice(data) {
+                *parsed = Some(json);
+            } else {
                 // A negated condition would otherwise erase every record that it cannot read.
                 self.matches.unstructured += is_counted;
                 return Ok(false);
@@ -358,7 +361,7 @@ impl ReplicaScan<'_> {
 
         if !self.matches.unseen_fields.is_empty()
             && let Some(value) = &tested.value
-            && let Ok(json) = serde_json::from_slice::<serde_json::Value>(value)
+            && let Some(json) = parsed_value.or_else(|| serde_json::from_slice(value).ok())
         {
             self.matches.unseen_fields.retain(|(_, path)| path.get(&json).is_none());
         }
