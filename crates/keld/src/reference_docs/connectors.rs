@@ -31,8 +31,10 @@ fn title(name: &str) -> String {
 }
 
 fn row(role: &str, setting: &Setting) -> String {
-    let suffix = if setting.name.ends_with('.') { "NAME" } else { "" };
+    let is_prefix = setting.name.ends_with('.');
+    let suffix = if is_prefix { "NAME" } else { "" };
     let default = match setting.default {
+        None if is_prefix => "none".to_owned(),
         None => "required".to_owned(),
         Some("") => "none".to_owned(),
         Some(value) => escape(&format!("`{value}`")),
