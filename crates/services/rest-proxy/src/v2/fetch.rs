@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use keld_client::{Consumer, ConsumerConfig, ConsumerRecord, Header, Schemas};
+use keld_client::{
+    ClientError, Consumer, ConsumerConfig, ConsumerRecord, Header, Schemas, SharedLog,
+};
 use keld_types::{Offset, TopicPartition};
-use keld_wire::messages::FetchRequest;
-use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use serde::Serialize;
 
 use crate::embedded_format::{Decoder, Embedded, Format};
@@ -22,9 +22,6 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// How long a fetch waits beyond its timeout for records that exist, but that a quota delays.
 const THROTTLE_WAIT: Duration = Duration::from_secs(10);
-
-/// The last Fetch version that names topics.
-const FETCH_BY_NAME_VERSION: i16 = 12;
 
 /// The default limit on the total size of the keys and values in a fetch response, in bytes.
 const BYTES_DEFAULT: usize = 1 << 20;
@@ -126,65 +123,53 @@ pub(crate) async fn records(request: &Request) -> Result<Response> {
         let message = format!("offset {offset} is out of range: {partition} has {start} to {end}");
         return Err(RestError::not_found(40402, message));
     }
+    let bytes_max = i32::try_from(limits.bytes_max).unwrap_or(i32::MAX);
     let config = ConsumerConfig {
         auto_commit: false,
         create_topics: false,
-        partition_fetch_bytes_max: i32::try_from(limits.bytes_max).unwrap_or(i32::MAX),
+        partition_fetch_bytes_max: bytes_max,
         ..ConsumerConfig::default()
     };
+    let records_max = config.poll_records_max;
     let mut consumer = Consumer::new(&request.client, config)?;
     consumer.assign([partition.clone()])?;
     consumer.seek(&partition, Offset::new(offset))?;
     let mut records = consumer.poll(limits.timeout).await?;
 
     // An empty page would tell the client that it has read everything.
-    if records.is_empty()
-        && offset < end
-        && consumer.position(&partition).await?.get() == offset
-        && is_delayed(request, &partition, offset).await?
-    {
-        records = consumer.poll(THROTTLE_WAIT).await?;
-        if records.is_empty() && consumer.position(&partition).await?.get() == offset {
-            let message = format!(
-                "{partition} has records from offset {offset}, but a consumer quota delays them: \
-                 retry later"
-            );
-            return Err(RestError::new(StatusCode::TOO_MANY_REQUESTS, 42901, message));
-        }
+    if records.is_empty() && offset < end && consumer.position(&partition).await?.get() == offset {
+        records = delayed_records(request, &partition, Offset::new(offset), bytes_max).await?;
+        records.truncate(records_max);
     }
 
     let decoder = Decoder { schemas: &request.schemas, protobuf };
     ok(page(&records, format, limits.bytes_max, decoder).await?)
 }
 
-/// Whether the leader throttles this user or has a batch at `offset`. Otherwise compaction has
-/// removed the rest of the partition.
-async fn is_delayed(request: &Request, id: &TopicPartition, offset: i64) -> Result<bool> {
-    let described = topic_lookup::partition(&request.admin(), id).await?;
-    let Some(leader) = described.leader else { return Ok(false) };
-    let partition = FetchPartition {
-        partition: id.partition.get(),
-        fetch_offset: offset,
-        partition_max_bytes: 1,
-        ..FetchPartition::default()
-    };
-    let topic = FetchTopic {
-        topic: id.topic.as_str().into(),
-        partitions: vec![partition],
-        ..FetchTopic::default()
-    };
-    let probe = FetchRequest {
-        replica_id: -1,
-        max_bytes: 1,
-        session_epoch: -1,
-        topics: vec![topic],
-        ..FetchRequest::default()
+/// Reads records that a quota may delay. Returns none if compaction has removed the rest of the
+/// partition.
+async fn delayed_records(
+    request: &Request,
+    partition: &TopicPartition,
+    offset: Offset,
+    bytes_max: i32,
+) -> Result<Vec<ConsumerRecord>> {
+    // The broker may not be reading the connections that the consumer has used.
+    let log = SharedLog::sharing(&request.client.separate(), partition.clone(), bytes_max);
+    let clock = &request.client.env().clock;
+    let read = tokio::select! {
+        read = log.read(offset, Duration::ZERO) => Some(read),
+        () = clock.sleep_until(clock.monotonic() + THROTTLE_WAIT) => None,
     };
 
-    // The broker may not be reading the connections that the consumer has used.
-    let client = request.client.separate();
-    let response = client.call_broker(leader, probe, FETCH_BY_NAME_VERSION, THROTTLE_WAIT).await?;
-    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    let has_batch = partitions.any(|data| data.records.as_ref().is_some_and(|it| it.length() > 0));
-    Ok(has_batch || response.throttle_time_ms > 0)
+    match read {
+        None | Some(Err(ClientError::Timeout { .. })) => {
+            let message = format!(
+                "{partition} has records from offset {offset}, but a consumer quota delays them: \
+                 retry later"
+            );
+            Err(RestError::new(StatusCode::TOO_MANY_REQUESTS, 42901, message))
+        }
+        Some(read) => Ok(read?.records),
+    }
 }
