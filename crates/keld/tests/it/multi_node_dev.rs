@@ -178,7 +178,7 @@ fn three_node_cluster_reports_a_killed_broker_and_loses_no_records() {
     kill_process(nodes.all[2].process, Signal::KILL).expect("killed");
     let health = nodes.until("cluster health", |ok, text| !ok && text.contains("is fenced"));
     assert!(health.contains("broker 3 is fenced"), "{health}");
-    assert!(health.contains("do: start it, or check its log"), "{health}");
+    assert!(health.contains("fix: start it, or check its log"), "{health}");
     nodes.produce("orders", 300);
     assert_eq!(nodes.consumed("orders"), 600);
 

@@ -177,7 +177,7 @@ mod tests {
             "warning the volume is nearly\n        full, so say what may\n        go"
         );
         let long = "a-word-that-is-longer-than-all-the-room-there-is";
-        assert_eq!(beside("do:", long, Some(10)), format!("do: {long}"));
+        assert_eq!(beside("fix:", long, Some(10)), format!("fix: {long}"));
     }
 
     #[test]

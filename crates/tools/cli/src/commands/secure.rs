@@ -61,7 +61,7 @@ fn print(terminal: &mut Terminal, report: &SecurityReport) {
         };
         terminal.line(beside(&format!("{:<9}", level.name()), &text, columns));
         for (index, line) in remedy.lines().enumerate() {
-            let word = if index == 0 { "do:" } else { "   " };
+            let word = if index == 0 { "fix:" } else { "    " };
             terminal.line(format!("{:9} {word} {line}", ""));
         }
     }

@@ -62,7 +62,7 @@ fn print(terminal: &mut Terminal, diagnosis: &Diagnosis, wall_ms: i64) {
     for cause in causes {
         let since = cause.since_ms.map(|ms| format!(", since {}", time_spec::shown(ms, &now)));
         terminal.line(format!("{}{}", cause.what, since.unwrap_or_default()));
-        terminal.line(beside("  do:", &cause.next, columns));
+        terminal.line(beside("  fix:", &cause.next, columns));
     }
     if let Some(report) = slow.first() {
         let request = &report.request;

@@ -233,7 +233,7 @@ fn an_unlisted_endpoint_stays_open_with_a_warning() {
     let warning = output.lines().find(|line| line.contains("set keld.http.access.control=all"));
     assert!(warning.is_some_and(|line| line.contains("connect,metrics,sources")), "{output}");
     let report = node.run(&["secure"]);
-    assert_eq!(report.matches("do: keld.http.access.control=all").count(), 3, "{report}");
+    assert_eq!(report.matches("fix: keld.http.access.control=all").count(), 3, "{report}");
 
     // An ACL on either the subject or its topic ends the default that allows everyone.
     node.allow("admin", "Write", &["--topic", "payroll", "--topic", "/subjects/audit-value"]);

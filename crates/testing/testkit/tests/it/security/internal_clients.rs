@@ -140,5 +140,5 @@ fn gives_a_role_to_strangers(node: &TestNode, inner: &str) {
     assert!(told.contains("no security problems found"), "{told}");
     let file = node.properties_file().display().to_string();
     let (is_secure, told) = keld(&["secure", &file]);
-    assert!(!is_secure && told.contains(&format!("do: chmod 640 {file}")), "{told}");
+    assert!(!is_secure && told.contains(&format!("fix: chmod 640 {file}")), "{told}");
 }

@@ -102,7 +102,7 @@ fn print_status(terminal: &mut Terminal, form: OutputFormat, status: &BalancerSt
     print_moves(terminal, form, "planned", &status.plan, status.planned_moves);
     print_moves(terminal, form, "finished, newest first", &recent, finished);
     for Problem { message, remedy, .. } in &status.problems {
-        terminal.line(format!("\n{message}\n  do: {remedy}"));
+        terminal.line(format!("\n{message}\n  fix: {remedy}"));
     }
     if status.state == BalancerState::Advising {
         terminal.line("\nnothing is moved in mode advise: run `keld cluster rebalance --advised --execute`, or `keld cluster balancer on`");

@@ -82,7 +82,7 @@ fn print(terminal: &mut Terminal, report: &HealthReport) {
             let more = if more == 0 { String::new() } else { format!(" and {more} more") };
             terminal.line(beside(&" ".repeat(9), &format!("{}{more}", named.join(", ")), columns));
         }
-        terminal.line(beside(&format!("{:9} do:", ""), &finding.remedy, columns));
+        terminal.line(beside(&format!("{:9} fix:", ""), &finding.remedy, columns));
     }
 }
 
@@ -128,7 +128,7 @@ mod tests {
                 "warning   broker 3 is fenced; its replicas of 8 partitions",
                 "          are out of sync",
                 "          t-0, t-1, t-2, t-3, t-4 and 3 more",
-                "          do: start it",
+                "          fix: start it",
             ]
         );
     }
