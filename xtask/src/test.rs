@@ -30,7 +30,7 @@ pub(crate) use job::SKIP_PREFIX;
 const SEEDS: [(&str, &str); 3] =
     [("KELD_SIM_SEEDS", "150"), ("KELD_SIM_LINK_SEEDS", "40"), ("KELD_SIM_TIERING_SEEDS", "20")];
 
-/// The default tier runs only the first of those seeds.
+/// The default tier runs this many of those seeds, and the extended tier the rest.
 const DEFAULT_TIER_SEEDS: &str = "4";
 
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
@@ -86,6 +86,10 @@ fn test_job(test: &executables::Test<'_>, marks: plan::Marks, selection: &Select
     let mut job = Job::test(test, marks);
     let unset = SEEDS.into_iter().filter(|(name, _)| std::env::var_os(name).is_none());
     if selection.is_extended {
+        let unset: Vec<_> = unset.collect();
+        if selection.is_whole_tier() && unset.len() == SEEDS.len() {
+            job.command.env("KELD_SIM_SKIP", DEFAULT_TIER_SEEDS);
+        }
         job.command.envs(unset);
     } else if selection.filters.is_empty() {
         job.command.envs(unset.map(|(name, _)| (name, DEFAULT_TIER_SEEDS)));

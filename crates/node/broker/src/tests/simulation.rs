@@ -106,10 +106,14 @@ fn a_transaction_completes_after_its_coordinator_was_paused() {
 /// Runs `count` seeds of `scenario`, or the one that `KELD_SIM_SEED` names, and panics if one fails.
 fn check_seeds(scenario: Scenario, count: u64) {
     let alone = variable("KELD_SIM_SEED");
-    let base = alone.or(variable("KELD_SIM_BASE")).unwrap_or(BASE);
-    let count = if alone.is_some() { 1 } else { count };
-    println!("seeds {base} to {}", base + count - 1);
-    let (reports, failures) = run_seeds(scenario, base..base + count);
+    let base = variable("KELD_SIM_BASE").unwrap_or(BASE);
+    let seeds = match alone {
+        Some(seed) => seed..seed + 1,
+        None => base + variable("KELD_SIM_SKIP").unwrap_or(0)..base + count,
+    };
+    assert!(!seeds.is_empty(), "no seed is left to run");
+    println!("seeds {} to {}", seeds.start, seeds.end - 1);
+    let (reports, failures) = run_seeds(scenario, seeds);
     let simulated: Duration = reports.iter().map(|report| report.simulated).sum();
     println!(
         "{} seeds held: {} simulated seconds, {} faults, {} records acknowledged, \
