@@ -17,7 +17,7 @@ use crate::key_positions::{
 };
 use crate::parquet_reader::{FileParts, Projection};
 use crate::row_stages::{Change, ChangeOrder, Origin, PendingRow, Row, StoredRow};
-use crate::source_snapshot::{FirstOffsets, SOURCE_SNAPSHOT, SourceSnapshot};
+use crate::source_snapshot::{SOURCE_SNAPSHOT, SnapshotStart, SourceSnapshot};
 use crate::table::{Isolation, Table, TableChange};
 
 /// The table property that stores the last `TRUNCATE`, as `PARTITION TIMESTAMP [LSN]`.
@@ -69,8 +69,8 @@ pub struct ChangeSet {
     truncations: Vec<Truncation>,
     /// The state of the source table's repeated snapshot, if this commit changes it.
     snapshot: Option<SourceSnapshot>,
-    /// If this commit completes that snapshot, the offsets before which it deletes all rows.
-    replaced_before: Option<FirstOffsets>,
+    /// If this commit completes that snapshot, the start before which it deletes all rows.
+    replaced_before: Option<SnapshotStart>,
     /// The existing table rows from which new rows take their unchanged TOAST values, by the hash
     /// of their key.
     origins: BTreeMap<KeyHash, BTreeSet<StoredRow>>,
@@ -320,9 +320,8 @@ impl ChangeSet {
                 long(PARTITION) == Some(truncation.partition.into())
                     || order.precedes(truncation.order)
             };
-            let is_replaced = self.replaced_before.as_ref().is_some_and(|first_offsets| {
-                let first = long(PARTITION).and_then(|partition| first_offsets.get(&partition));
-                first.zip(long(OFFSET)).is_none_or(|(first, offset)| offset < *first)
+            let is_replaced = self.replaced_before.as_ref().is_some_and(|start| {
+                start.replaces(long(PARTITION).zip(long(OFFSET)), long(TIME).map(|_| time_ms))
             });
             if is_live && (is_replaced || self.truncations.iter().any(removes)) {
                 deletes.push(position);

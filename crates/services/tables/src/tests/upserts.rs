@@ -128,6 +128,22 @@ fn the_table_equals_the_source_however_far_a_partition_lags() {
 }
 
 #[test]
+fn a_snapshot_replaces_rows_whose_offsets_a_failover_has_reused() {
+    let mut source = Source::default();
+    let mut table = MemoryTable::new(rules(Mode::Upsert));
+    (0..9).for_each(|id| source.change([90, id, 0], false));
+    table.next_offset = 100;
+    assert_eq!(table.write(std::mem::take(&mut source.topic)), []);
+
+    table.next_offset = 0;
+    source.repeat_snapshot();
+    for record in std::mem::take(&mut source.topic) {
+        assert_eq!(table.write([record]), []);
+    }
+    source.assert_equal(&table, 0);
+}
+
+#[test]
 fn key_changes_keep_unchanged_values_wherever_a_commit_falls() {
     for seed in 0..2 {
         let (mut random, mut source) = (random(seed), Source::default());
