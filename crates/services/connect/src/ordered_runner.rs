@@ -20,9 +20,9 @@ use crate::connector_traits::SinkContext;
 use crate::leader_election::run_as_leader;
 use crate::lookup_table_loader::Lookups;
 use crate::ordered_records::OrderedRecords;
-use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, rejection};
+use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError, rejection};
 use crate::pipe_context::{PipeContext, group_id};
-use crate::postgres::captured_tables::KEY_PREFIX;
+use crate::postgres::captured_tables::{self, KEY_PREFIX};
 use crate::schema_decoding::decode;
 use crate::sink_positions::{Offsets, PartitionIdentity, position_note};
 use crate::sinks::{iceberg, postgres};
@@ -53,6 +53,8 @@ enum RunError {
     Gap { partition: TopicPartition, stored: Offset, start: Offset, group: GroupId },
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error(transparent)]
+    Write(#[from] WriteError),
     #[error("{0}")]
     Other(String),
 }
@@ -70,10 +72,27 @@ pub(crate) async fn run(job: &PipeContext, lookups: &Lookups, ctx: SinkContext) 
     let start = move || -> BoxFuture<'_, Result<Infallible, String>> {
         Box::pin(async move {
             lookups.ready().await;
+            let mut skips_to = BTreeMap::new();
             loop {
-                let run = async { Runner::open(job, lookups, ctx, commits).await?.run().await };
-                if let Err(error) = run.await {
-                    return Err(error.to_string());
+                let run = async {
+                    let mut runner = Runner::open(job, lookups, ctx, commits).await?;
+                    runner.skips_to.clone_from(&skips_to);
+                    runner.run().await
+                };
+                let ended = run.await;
+                match ended {
+                    Ok(()) => {}
+                    // After a cluster failover, the changes before a snapshot have gaps, so they
+                    // need not fit the table. That snapshot replaces them.
+                    Err(RunError::Write(WriteError::Rejected { topic, reason })) => {
+                        let table =
+                            captured_tables::table(&job.place.client, topic.as_str()).await?;
+                        let newest = table.map_or(0, |table| table.snapshot);
+                        if skips_to.insert(topic, newest).unwrap_or(0) >= newest {
+                            return Err(reason);
+                        }
+                    }
+                    Err(error) => return Err(error.to_string()),
                 }
             }
         })
@@ -93,6 +112,8 @@ struct Runner<'a> {
     buffer: OrderedBatch,
     /// The records of the open transaction, by topic.
     counts: BTreeMap<String, Counts>,
+    /// For each topic with a rejected record, the ID of the snapshot up to which it is skipped.
+    skips_to: BTreeMap<TopicName, i64>,
 }
 
 impl<'a> Runner<'a> {
@@ -149,6 +170,7 @@ impl<'a> Runner<'a> {
             records: OrderedRecords::new(client, starts),
             buffer: OrderedBatch::default(),
             counts: BTreeMap::new(),
+            skips_to: BTreeMap::new(),
         })
     }
 
@@ -222,6 +244,13 @@ impl<'a> Runner<'a> {
     /// Decodes, transforms and buffers a record.
     async fn add(&mut self, mut item: Item) -> Result<(), RunError> {
         let topic = TopicName::new(item.topic.as_str());
+        if let Some(snapshot) = self.skips_to.get(&topic)
+            && SnapshotMark::of(&item.headers).is_replaced_by(*snapshot, item.timestamp_ms)
+        {
+            self.counts.entry(topic.to_string()).or_default().filtered += 1;
+            return Ok(());
+        }
+
         let decoding = self.sink.decoding();
         let decoded = decode(&mut self.schemas, &mut item, decoding)
             .await

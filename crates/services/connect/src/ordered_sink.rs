@@ -28,6 +28,16 @@ pub(crate) struct OrderedBatch {
     pub(crate) ends_unit: bool,
 }
 
+/// The reason why a sink did not take a batch.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WriteError {
+    /// The destination's rows or constraints do not admit a record of `topic`.
+    #[error("{reason}")]
+    Rejected { topic: TopicName, reason: String },
+    #[error("{0}")]
+    Other(String),
+}
+
 /// A destination for `sink.transactions=true`. It is dropped after an error.
 pub(crate) trait OrderedSink: Send {
     /// How the sink needs values that have a registered schema.
@@ -41,7 +51,7 @@ pub(crate) trait OrderedSink: Send {
     ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, String>>;
 
     /// Takes the next records. The sink commits them only at the end of a unit.
-    fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), String>>;
+    fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>>;
 
     /// Whether some records have been written but not committed.
     fn has_uncommitted(&self) -> bool;

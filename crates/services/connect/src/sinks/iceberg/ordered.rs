@@ -8,7 +8,7 @@ use keld_types::{Offset, TopicName, TopicPartition};
 
 use super::TableSink;
 use crate::connector_traits::{Batch, Review, Sink as _, SinkContext};
-use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, rejection};
+use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError, rejection};
 use crate::schema_decoding::Decoding;
 
 const RESTORED: &str = "a table has lost records that it had: writing them again";
@@ -134,8 +134,8 @@ impl OrderedSink for OrderedTables {
         })
     }
 
-    fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(self.apply(batch))
+    fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>> {
+        Box::pin(async move { self.apply(batch).await.map_err(WriteError::Other) })
     }
 
     fn has_uncommitted(&self) -> bool {

@@ -9,7 +9,7 @@ use keld_types::{Offset, TopicPartition};
 use super::PostgresSink;
 use super::transactions::TransactionError;
 use crate::connector_traits::{Review, Sink as _, SinkContext};
-use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink};
+use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError};
 use crate::postgres::PgConnection;
 use crate::schema_decoding::Decoding;
 
@@ -68,8 +68,15 @@ impl OrderedSink for OrderedPostgres {
         })
     }
 
-    fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move { self.apply(batch).await.map_err(|error| error.to_string()) })
+    fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>> {
+        Box::pin(async move {
+            self.apply(batch).await.map_err(|error| match error {
+                TransactionError::Rejected { topic, reason } => {
+                    WriteError::Rejected { topic, reason }
+                }
+                other => WriteError::Other(other.to_string()),
+            })
+        })
     }
 
     fn has_uncommitted(&self) -> bool {

@@ -24,8 +24,8 @@ pub(super) const REPLICA_ROLE: &str = "SELECT set_config('session_replication_ro
 /// The reason why a transaction of the source was not written.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TransactionError {
-    #[error("{0}")]
-    Rejected(String),
+    #[error("{reason}")]
+    Rejected { topic: TopicName, reason: String },
     #[error("{0}")]
     UnfitTable(String),
     #[error("keld_offsets has changed: the database was restored, or another pipe has this name")]
@@ -42,7 +42,7 @@ impl From<String> for TransactionError {
 
 impl TransactionError {
     pub(super) fn rejected(topic: &TopicName, item: &Item, reason: String) -> Self {
-        Self::Rejected(rejection(topic, item, &reason))
+        Self::Rejected { topic: topic.clone(), reason: rejection(topic, item, &reason) }
     }
 }
 

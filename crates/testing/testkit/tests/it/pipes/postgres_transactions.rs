@@ -114,4 +114,19 @@ fn transactions_are_applied_whole_and_in_commit_order() {
     std::fs::create_dir(test.root.path().join("parts")).expect("created");
     super::create(&test.node, "parts", &[&small[..], &["from=db.public.bulk", &location]].concat());
     test.await_status("parts", "running", "it was committed in parts to db.public.bulk");
+
+    // A resync repairs a copy that a change does not fit, however far behind it the snapshot is.
+    test.keld(&["pipe", "pause", "lake"]);
+    test.keld(&["pipe", "pause", "parts"]);
+    test.database.script("copy", "UPDATE owners SET code = 77 WHERE id = 9");
+    test.database.script(
+        "postgres",
+        "INSERT INTO owners VALUES (77, 77);
+         INSERT INTO bulk SELECT generate_series(2, 45), repeat('x', 100000);
+         UPDATE owners SET code = 78 WHERE id = 77",
+    );
+    test.await_status("copy", "failed", "so its transaction is not applied");
+    test.keld(&["pipe", "resync", "owners"]);
+    test.restart("copy");
+    test.await_copies(&tables);
 }
