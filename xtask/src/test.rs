@@ -69,13 +69,18 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         plan.check_against(&tests)?;
     }
     let mut jobs = Vec::new();
+    let mut needs_sql = false;
     for test in tests {
         let marks = plan.marks(&test);
         if selection.includes(&test.name, marks) {
             jobs.push(test_job(&test, marks, &selection));
+            needs_sql |= marks.starts_sql;
         }
     }
     ensure!(!jobs.is_empty(), "no test matches; a filter is a part of a test's name");
+    if needs_sql && selection.package.is_some() {
+        report.step("compile keld-sql", || cargo::cargo(&["build", "--package=keld-sql"]))?;
+    }
     jobs.extend(other_jobs(&selection, &built)?);
 
     runner::run(jobs, &mut report)?;

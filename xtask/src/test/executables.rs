@@ -14,8 +14,9 @@ use crate::cargo;
 /// another crate selects anything in them.
 const FEATURE_ANCHORS: [&str; 2] = ["keld", "keld-sql"];
 
-/// The crates whose integration tests start `keld-sql`, without being its own.
-const SQL_USERS: [&str; 3] = ["keld", "keld-endurance", "keld-testkit"];
+/// The crates whose tests start `keld`, without being its own.
+const KELD_USERS: [&str; 5] =
+    ["keld-client", "keld-endurance", "keld-sql", "keld-streams", "keld-testkit"];
 
 #[derive(Default, Debug)]
 pub(super) struct Built {
@@ -60,10 +61,7 @@ pub(super) fn build(package: Option<&str>) -> Result<Built> {
     let selected = FEATURE_ANCHORS.into_iter().chain([name]);
     built.package_flags = selected.map(|name| format!("--package={name}")).collect();
 
-    let mut dependencies = package["dependencies"].as_array().into_iter().flatten();
-    if SQL_USERS.contains(&name) {
-        cargo::cargo(&["build", "--package=keld", "--package=keld-sql"])?;
-    } else if dependencies.any(|dependency| dependency["name"] == "keld-testkit") {
+    if KELD_USERS.contains(&name) {
         cargo::cargo(&["build", "--package=keld"])?;
     }
 

@@ -14,6 +14,7 @@ pub(super) struct Marks {
     pub(super) is_simulation: bool,
     pub(super) is_serial: bool,
     pub(super) is_alone: bool,
+    pub(super) starts_sql: bool,
 }
 
 #[derive(Debug)]
@@ -43,6 +44,7 @@ impl Plan {
                 "simulation" => |marks| marks.is_simulation = true,
                 "serial" => |marks| marks.is_serial = true,
                 "alone" => |marks| marks.is_alone = true,
+                "sql" => |marks| marks.starts_sql = true,
                 _ => bail!("{FILE}: unknown mark `{mark}`; the top of the file lists the marks"),
             };
             rules.push(Rule { mark, package: package.to_owned(), prefix: prefix.to_owned() });
