@@ -13,7 +13,17 @@ from pathlib import Path
 
 import psycopg
 from confluent_kafka import Producer
-from support import BOOTSTRAP, KELD, TIMEOUT_S, Server, create, eventually, topics
+from support import (
+    BOOTSTRAP,
+    KELD,
+    TIMEOUT_S,
+    Server,
+    create,
+    eventually,
+    flush,
+    send,
+    topics,
+)
 
 ELSEWHERE = "127.0.0.2"
 
@@ -131,7 +141,7 @@ class Access(unittest.TestCase):
         assert_denied("create or replace view report as select 0 as n")
         assert_denied("drop view report")
         assert_denied("drop table typed")
-        self.assertEqual(anna.execute("select n from report").fetchall(), [(1,)])
+        self.assertEqual(anna.execute("select distinct n from report").fetchall(), [(1,)])
         anna.execute("create view mine3 as select n from open")
         anna.execute("drop view mine3")
 
@@ -217,11 +227,13 @@ class Access(unittest.TestCase):
         service.execute("wait for salaries")
         self.assertEqual([view(name)["owner"] for name in ["mine2", "salaries"]], ["User:anna", "User:service"])
 
-        # Her session is idle, so only her view can use this new quota.
+        # Her session is idle, so only her view can use this new quota, once a record wakes it.
         quota = ["--alter", "--user", "anna", "--add-config", "request_percentage=10000"]
         configs = [KELD, "kafka-configs", "--bootstrap-server", BOOTSTRAP]
         subprocess.run([*configs, *quota], check=True, capture_output=True)
         usage = 'keld_quota_used_ratio{quota="request_percentage",user="anna",'
+        send("open", {"n": 1})
+        flush()
         eventually("the view to count against her quota", lambda: usage in metrics())
 
         # The broker refuses the definitions that her statements could not have made.

@@ -17,7 +17,7 @@ use keld_transport::{protected, protected_later, timer};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
 use keld_wire::messages::{ApiVersionsResponse, MetadataRequest};
-use keld_wire::{Rpc, Str};
+use keld_wire::{ApiKey, Rpc, Str};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -43,6 +43,8 @@ pub struct Client {
     /// `in_order`.
     handover: Arc<Mutex<()>>,
     schema_registry: Option<Arc<dyn ExternalRegistry>>,
+    /// The client whose connections carry this one's Heartbeat requests.
+    heartbeat_client: Option<Arc<Client>>,
 }
 
 #[derive(Debug)]
@@ -162,6 +164,7 @@ impl Client {
             lane: 0,
             handover: Arc::default(),
             schema_registry: None,
+            heartbeat_client: None,
         }
     }
 
@@ -173,6 +176,22 @@ impl Client {
     pub fn separate(&self) -> Self {
         let lane = self.inner.lanes.fetch_add(1, Ordering::Relaxed);
         Self { lane, handover: Arc::default(), ..self.clone() }
+    }
+
+    /// Sends the heartbeats of this client's classic consumer groups over the connections of
+    /// `shared`, so that many idle consumers need only one connection per broker.
+    ///
+    /// `shared` must have the same cluster and credentials, and send no request that waits.
+    #[must_use]
+    pub fn with_heartbeats_through(self, shared: &Self) -> Self {
+        Self { heartbeat_client: Some(Arc::new(shared.clone())), ..self }
+    }
+
+    /// Closes the connections of this client, and of its producers, consumers and
+    /// [`separate`](Self::separate) clients. Requests in flight complete, and the next request opens
+    /// a new connection. Flush producers first, because two connections do not keep their order.
+    pub fn close_connections(&self) {
+        self.slots().retain(|_, slot| matches!(slot, Slot::Connecting(_)));
     }
 
     /// Sets the registry in which [`Schemas`](crate::Schemas) looks up schemas. By default it reads
@@ -361,9 +380,13 @@ impl Client {
         version_max: i16,
         timeout: Duration,
     ) -> Result<R::Response, ClientError> {
-        let (address, connection) = self.broker(broker).await?;
+        let shared = self.heartbeat_client.as_deref().filter(|_| R::API_KEY == ApiKey::Heartbeat);
+        let pool = shared.unwrap_or(self);
+        let address = self.address(broker).await?;
+        let connection = pool.open(&address).await?;
+
         let answer = connection.call_up_to(request, version_max, timeout).await;
-        self.drop_if_lost(&address, &connection, answer)
+        pool.drop_if_lost(&address, &connection, answer)
     }
 
     /// Sends a request that has no response (Produce with `acks=0`).

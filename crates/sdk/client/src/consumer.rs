@@ -13,6 +13,7 @@ mod consumer_protocol;
 mod fetch;
 mod fetch_buffer;
 mod group;
+mod idle;
 mod positions;
 mod reconcile_assignment;
 mod record_stream;

@@ -9,7 +9,9 @@ mod builder;
 mod changelog_reader;
 mod events;
 mod global_tables;
+mod host;
 mod http_server;
+mod idleness;
 mod instance_state;
 mod manifest;
 pub(crate) mod partition_counts;
@@ -26,6 +28,7 @@ mod worker;
 
 pub use builder::{InvalidSettings, SettingsBuilder};
 pub use events::Event;
+pub use host::Host;
 pub use queries::QueryError;
 pub use settings::{GroupProtocol, Guarantee, Settings, StartPosition, Updates};
 
@@ -34,8 +37,10 @@ use crate::serdes::Data;
 use crate::task_state::{Counts, StateError};
 use crate::topology_graph::Plan;
 use futures_util::FutureExt as _;
+use host::WorkerThreads;
 use instance_state::Process;
 use keld_client::{Client, ClientError, TransactionError};
+use keld_env::Env;
 use keld_env::os::OsRuntime;
 use queries::QueryRouter;
 use std::future::Future;
@@ -138,7 +143,37 @@ pub struct Application {
     /// can wait for that without blocking.
     has_ended: watch::Sender<bool>,
     threads: usize,
-    runtime: OsRuntime,
+    runtime: Runtime,
+}
+
+/// The threads of an application, which stop when this is dropped.
+#[derive(Debug)]
+enum Runtime {
+    Own(OsRuntime),
+    Hosted(WorkerThreads),
+}
+
+impl Runtime {
+    fn env(&self) -> Env {
+        match self {
+            Self::Own(runtime) => runtime.env(),
+            Self::Hosted(threads) => threads.env(),
+        }
+    }
+}
+
+/// Runs `future` on the first thread of `env`, and blocks until it ends. `None` if it panicked.
+fn block_on<T: Send + 'static>(
+    env: &Env,
+    future: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    let (sender, result) = mpsc::sync_channel(1);
+    let task = async move {
+        // The receiver waits for as long as this task lives.
+        sender.send(future.await).ok();
+    };
+    env.spawn.spawn_on(0, "streams block_on", Box::pin(task));
+    result.recv().ok()
 }
 
 impl Application {
@@ -164,8 +199,11 @@ impl Application {
         settings: Settings,
     ) -> Result<Self, ApplicationError> {
         let threads = settings.threads.max(1);
-        // Extra blocking threads, because state writers spend half their time waiting for the disk.
-        let runtime = OsRuntime::start(threads, 4)?;
+        let runtime = match &settings.host {
+            Some(host) => Runtime::Hosted(host.start_threads(threads)?),
+            // Extra blocking threads, because state writers spend half their time waiting for the disk.
+            None => Runtime::Own(OsRuntime::start(threads, 4)?),
+        };
         let env = runtime.env();
         let prepare = {
             let (env, settings) = (env.clone(), settings.clone());
@@ -177,12 +215,15 @@ impl Application {
                 Ok::<_, ApplicationError>((client, layout))
             }
         };
-        let (client, layout) = runtime.block_on(prepare).ok_or(ApplicationError::Panic)??;
+        let (client, layout) = block_on(&env, prepare).ok_or(ApplicationError::Panic)??;
+        if settings.host.is_some() {
+            client.close_connections();
+        }
         let process = Arc::new(Process::new(env.clone(), settings, layout, description)?);
         let router = QueryRouter { process: Arc::clone(&process), client: client.clone() };
         if let Some(at) = process.settings.serve_at.clone() {
             let opening = router.clone();
-            let opened = runtime.block_on(async move { http_server::open(opening, &at).await });
+            let opened = block_on(&env, async move { http_server::open(opening, &at).await });
             // This is the only place that sets the endpoint.
             process.endpoint.set(opened.ok_or(ApplicationError::Panic)??).ok();
         }
@@ -268,6 +309,16 @@ impl Application {
         self.router.process.watermark()
     }
 
+    /// Whether all threads are asleep until they have work. That needs a [`Host`].
+    pub fn is_idle(&self) -> bool {
+        self.router.process.idleness.is_idle()
+    }
+
+    /// Waits until the application is not [idle](Self::is_idle). Cancel safe.
+    pub async fn wait_until_active(&self) {
+        self.router.process.idleness.wait_until_active().await;
+    }
+
     /// Returns the address of the HTTP query server, if [`Settings::serve_at`] is set.
     pub fn address(&self) -> Option<String> {
         self.router.process.endpoint.get().cloned()
@@ -336,7 +387,7 @@ impl Application {
         &self,
         query: impl Future<Output = Result<T, QueryError>> + Send + 'static,
     ) -> Result<T, QueryError> {
-        self.runtime.block_on(query).unwrap_or_else(|| Err(query_panicked()))
+        block_on(&self.router.process.env, query).unwrap_or_else(|| Err(query_panicked()))
     }
 
     async fn query_async<T: Send + 'static>(

@@ -46,8 +46,8 @@ mod watermark;
 mod window;
 
 pub use application::{
-    Application, ApplicationError, Event, GroupProtocol, Guarantee, InvalidSettings, QueryError,
-    Settings, SettingsBuilder, StartPosition, UnreadableState, Updates,
+    Application, ApplicationError, Event, GroupProtocol, Guarantee, Host, InvalidSettings,
+    QueryError, Settings, SettingsBuilder, StartPosition, UnreadableState, Updates,
 };
 pub use dsl::{
     BatchError, BatchInput, BatchOutput, Cogrouped, CogroupedSessions, CogroupedWindows, Context,

@@ -15,7 +15,7 @@ mod state_db;
 
 pub(crate) use entry::{Entry, Kind, StoreOptions};
 pub(crate) use key_layout::{Raw, session_key, session_of, window_key, window_of};
-pub(crate) use state_db::{DiskError, Keyspace, OpenError, Snapshot, StateDb};
+pub(crate) use state_db::{Caches, DiskError, Keyspace, OpenError, Snapshot, StateDb};
 
 use memory_entries::{CommittedEntry, Slot, Slots};
 use restore_buffer::RestoreBuffer;
@@ -381,6 +381,16 @@ impl Store {
         let before = self.counters.watermark.unwrap_or(self.counters.seen);
         self.counters.watermark = Some(before.max(watermark));
         (before, before.max(watermark))
+    }
+
+    /// The watermark at which the next open window of this store closes. It is too low if that
+    /// window has been rolled back.
+    pub(crate) fn next_window_close(&self) -> Option<i64> {
+        // The retention of fixed windows is their size plus the grace period.
+        let Kind::Windows { retention } = self.shape.kind else { return None };
+        let closed_start = self.counters.watermark?.saturating_sub(retention);
+        let (start, _) = self.by_time.range(closed_start.saturating_add(1)..).next()?;
+        Some(start.saturating_add(retention))
     }
 
     /// Returns a sequence number that distinguishes records with equal key and timestamp.

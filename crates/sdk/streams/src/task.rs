@@ -152,6 +152,19 @@ impl Task {
         Ok(())
     }
 
+    /// The time of the next punctuation by the wall clock, in Unix milliseconds.
+    pub(crate) fn next_wall_clock_punctuation(&self) -> Option<i64> {
+        let scheduled = self.plan.punctuations.iter().zip(&self.due);
+        let by_clock = scheduled.filter(|(it, _)| matches!(it.every, Every::WallClock(_)));
+        by_clock.filter_map(|(_, due)| *due).min()
+    }
+
+    /// The lowest watermark that closes one of the task's windows.
+    pub(crate) fn next_window_close(&self) -> Option<i64> {
+        let stores = self.plan.fixed_windows.iter().map(|it| &self.state.stores[it.store.0]);
+        stores.filter_map(Store::next_window_close).min()
+    }
+
     /// Passes the buffered records of all batch operators to their functions. Call before every
     /// commit, because the records' offsets already count as processed.
     pub(crate) fn flush_batches(&mut self) -> Result<(), StateError> {

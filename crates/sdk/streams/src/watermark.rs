@@ -138,6 +138,17 @@ impl WatermarkTracker {
         }
     }
 
+    /// The earliest wall-clock time since which an input partition has had no record, or `i64::MAX`.
+    pub(crate) fn quiet_since_ms(&self) -> i64 {
+        self.partitions.values().map(|partition| partition.active_ms).min().unwrap_or(i64::MAX)
+    }
+
+    /// The lowest watermark that a partition with only old records gets once it is idle.
+    pub(crate) fn backfill_end_ms(&self) -> Option<i64> {
+        let behind = self.partitions.values().filter(|it| it.watermark < it.active_ms);
+        behind.map(|partition| partition.active_ms).min()
+    }
+
     /// Forgets all observations, because the task will read its uncommitted records again.
     pub(crate) fn reset(&mut self, wall_ms: i64) {
         for partition in self.partitions.values_mut() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use keld_client::{Client, Offset, SharedLog};
 use keld_sql_engine::definitions::{self, Definition, Entries};
 use keld_sql_engine::{Engine, ErrorKind, Result, Settings, StatementContext};
+use keld_streams::Host;
 use keld_transport::timer;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -15,7 +16,7 @@ use tokio::task::JoinHandle;
 use crate::statements::APPLICATION_PREFIX;
 use owner_acls::OwnerAcls;
 use suspension::InputWatcher;
-use view_task::{Job, StopReason, ViewTask};
+use view_task::{Job, StopReason, ViewTask, application_error};
 
 mod owner_acls;
 mod suspension;
@@ -53,6 +54,7 @@ pub struct Runner {
     settings: RunnerSettings,
     /// The connections on which all views check their topics and write their status.
     monitoring: Arc<StatementContext>,
+    host: Host,
     owner_acls: OwnerAcls,
     inputs: InputWatcher,
 }
@@ -61,16 +63,17 @@ pub struct Runner {
 type Running = BTreeMap<String, (Job, watch::Sender<StopReason>, JoinHandle<()>)>;
 
 impl Runner {
-    /// Creates a runner.
-    pub fn new(engine: Engine, client: Client, settings: RunnerSettings) -> Arc<Self> {
-        Arc::new(Self {
+    /// Creates a runner. Fails if it cannot start a thread.
+    pub fn new(engine: Engine, client: Client, settings: RunnerSettings) -> Result<Arc<Self>> {
+        Ok(Arc::new(Self {
             monitoring: StatementContext::new(&client, Settings::default()),
+            host: Host::start(client.config().clone()).map_err(application_error)?,
             owner_acls: OwnerAcls::default(),
             inputs: InputWatcher::default(),
             engine,
             client,
             settings,
-        })
+        }))
     }
 
     /// Runs the views until `shutdown` completes, then hands their tasks to the other runners.

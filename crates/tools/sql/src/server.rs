@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::level_filters::LevelFilter;
 
 use crate::postgres::{self, Server};
-use crate::query_process;
+use crate::{failure, query_process};
 
 const CONNECT_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -73,7 +73,7 @@ pub(crate) async fn run(
         suspend_after: Some(Duration::from_secs(options.suspend_after.into()))
             .filter(|it| !it.is_zero()),
     };
-    Runner::new(engine, client, settings).run(shutdown).await;
+    Runner::new(engine, client, settings).map_err(failure)?.run(shutdown).await;
     Ok(())
 }
 

@@ -208,6 +208,21 @@ impl ClassicMember {
         membership.needs_join && !membership.is_joining && self.joining.is_none()
     }
 
+    /// Whether the member has its assignment, and no poll is needed to keep it.
+    pub(super) fn is_settled(&self) -> bool {
+        let membership = self.shared.membership();
+        membership.is_stable
+            && membership.is_member()
+            && !membership.needs_join
+            && membership.fatal.is_none()
+            && self.joining.is_none()
+    }
+
+    /// Waits until the membership may have changed.
+    pub(super) async fn changed(&self) {
+        self.shared.changed.notified().await;
+    }
+
     pub(super) fn join_not_before(&self) -> Option<Monotonic> {
         self.shared.membership().join_not_before
     }

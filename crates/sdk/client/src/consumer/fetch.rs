@@ -104,6 +104,13 @@ impl Fetches {
         }
     }
 
+    /// Forgets the fetches that have not been handled. The next poll repeats them.
+    pub(super) fn cancel(&mut self) {
+        in_flight(&mut self.in_flight).clear();
+        self.asked.clear();
+        self.returned.clear();
+    }
+
     /// Whether an in-flight fetch to `broker` covers `partition` at `from`.
     fn is_requested(
         &self,

@@ -1,6 +1,7 @@
 //! The validating builder of an application's [`Settings`].
 
 use super::events::{Event, Listener};
+use super::host::Host;
 use super::settings::{GroupProtocol, Guarantee, Settings, StartPosition, Updates};
 use keld_client::{ClientBuilder, Compression, parse_addresses};
 use keld_types::TopicName;
@@ -195,6 +196,14 @@ impl SettingsBuilder {
         self
     }
 
+    /// Shares `host` with other applications of this process, so that this one needs almost no CPU
+    /// time and no connection while it is idle. It excludes [`serve_at`](Self::serve_at). Default:
+    /// none.
+    pub fn host(mut self, host: &Host) -> Self {
+        self.settings.host = Some(host.clone());
+        self
+    }
+
     /// Calls `listen` when tasks are assigned, restore their state and start to run. It runs on the
     /// processing threads, so it must not block or query the application. Default: no listener.
     pub fn on_event(mut self, listen: impl Fn(&Event) + Send + Sync + 'static) -> Self {
@@ -229,6 +238,10 @@ impl SettingsBuilder {
             (
                 !matches!(settings.start_at, StartPosition::Timestamp(..0)),
                 "the timestamp of `start_at` must not be negative",
+            ),
+            (
+                settings.host.is_none() || settings.serve_at.is_none(),
+                "an application with a `host` cannot have `serve_at`",
             ),
             (!settings.session_timeout.is_zero(), "`session.timeout.ms` must be positive"),
             (

@@ -1,8 +1,9 @@
 //! State shared by the threads of one application instance.
 
+use super::idleness::Idleness;
 use super::topic_layout::{Layout, TaskId};
 use super::{ApplicationError, Event, Settings};
-use crate::store::{AfterSave, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
+use crate::store::{AfterSave, Caches, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
 use crate::task_state::{Counts, Globals, StoreId, TaskConfig};
 use keld_env::Env;
 use keld_types::{Offset, TopicPartition};
@@ -109,6 +110,7 @@ pub(super) struct Process {
     pub(super) endpoint: OnceLock<String>,
     /// The human-readable topology description.
     pub(super) description: String,
+    pub(super) idleness: Idleness,
     is_stopping: AtomicBool,
     counts: Mutex<Counts>,
     /// The number of records that each operator of the topology has forwarded.
@@ -145,7 +147,8 @@ impl Process {
         layout: Layout,
         description: String,
     ) -> Result<Self, ApplicationError> {
-        let state_db = open(&env, &settings)?;
+        let needs_files = settings.host.is_none() || !layout.plan.stores.is_empty();
+        let state_db = if needs_files { open(&env, &settings)? } else { None };
         let globals = Globals::new(layout.plan.globals.len());
         Ok(Self {
             id: env.random.uuid().to_string(),
@@ -155,6 +158,7 @@ impl Process {
             endpoint: OnceLock::new(),
             description,
             reports: Mutex::default(),
+            idleness: Idleness::new(settings.threads.max(1), env.clock.monotonic()),
             is_stopping: AtomicBool::new(false),
             counts: Mutex::default(),
             steps: Mutex::new(vec![0; layout.plan.nodes.len()]),
@@ -333,9 +337,13 @@ impl Process {
 fn open(env: &Env, settings: &Settings) -> Result<Option<StateDb>, ApplicationError> {
     let Some(directory) = &settings.directory else { return Ok(None) };
     let directory = directory.join(&settings.application);
+    let caches = Caches {
+        block_bytes: settings.memory_bytes as u64 / 8,
+        keeps_files_open: settings.host.is_none(),
+    };
     for number in 0..PROCESSES_MAX {
         let path = directory.join(number.to_string());
-        match StateDb::open(&*env.disk, &path, settings.memory_bytes as u64 / 8) {
+        match StateDb::open(&*env.disk, &path, caches) {
             Ok(state_db) => return Ok(Some(state_db)),
             Err(OpenError::Taken) => {}
             Err(OpenError::Disk(error)) => {

@@ -1,6 +1,7 @@
 //! Application configuration.
 
 use super::events::Listener;
+use super::host::Host;
 use keld_client::{ClientConfig, Compression, InvalidAddress, parse_addresses};
 use keld_env::Address;
 use std::path::PathBuf;
@@ -125,6 +126,9 @@ pub struct Settings {
     pub start_at: StartPosition,
     /// `processing.guarantee`. Default: [`Guarantee::ExactlyOnce`].
     pub guarantee: Guarantee,
+    /// The host that the application shares with others in this process. It excludes `serve_at`.
+    /// Default: none.
+    pub host: Option<Host>,
     pub(super) listener: Listener,
 }
 
@@ -162,6 +166,7 @@ impl Settings {
             batch_bytes: 64 << 10,
             start_at: StartPosition::default(),
             guarantee: Guarantee::default(),
+            host: None,
             listener: Listener::default(),
         }
     }

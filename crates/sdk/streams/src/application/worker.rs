@@ -9,6 +9,7 @@
 
 mod changelog_trim;
 mod commit;
+mod idle;
 mod input_order;
 mod input_partitions;
 mod membership;
@@ -17,6 +18,7 @@ mod rewinds;
 mod upstream_wait;
 mod watermarks;
 
+use super::idleness::IDLE_AFTER;
 use super::instance_state::{Process, StateQuery};
 use super::restore::{Restored, Restorer};
 use super::topic_layout::TaskId;
@@ -187,6 +189,8 @@ pub(super) struct Worker {
     trim_at: Monotonic,
     save_at: Monotonic,
     topic_check_at: Monotonic,
+    /// The earliest time at which the worker of an application with a host sleeps.
+    idle_at: Monotonic,
     /// A topic of the application that was missing from the cluster at the last periodic check. If
     /// the next check misses the same topic, the application fails.
     missing: Option<TopicName>,
@@ -265,7 +269,10 @@ impl Worker {
 
     async fn begin(process: &Arc<Process>, thread: usize) -> Result<Self, WorkerError> {
         let (env, settings) = (&process.env, &process.settings);
-        let client = Client::connect(env.clone(), settings.client.clone()).await?;
+        let mut client = Client::connect(env.clone(), settings.client.clone()).await?;
+        if let Some(host) = &settings.host {
+            client = client.with_heartbeats_through(host.heartbeat_client());
+        }
         let id = format!("{}-{}", settings.application, env.random.uuid());
         let mut transactions = TransactionConfig::new(TransactionalId::new(id));
         transactions.timeout = settings.transaction_timeout;
@@ -299,6 +306,7 @@ impl Worker {
             trim_at: now,
             save_at: now + SAVE_INTERVAL,
             topic_check_at: now + TOPIC_CHECK_INTERVAL,
+            idle_at: now + IDLE_AFTER,
             missing: None,
             tasks: BTreeMap::new(),
             standbys: BTreeMap::new(),
@@ -337,6 +345,7 @@ impl Worker {
                         return Err(WorkerError::Fatal(ApplicationError::Stuck(reason)));
                     }
                     self.roll_back().await?;
+                    self.note_work();
                     let settings = &self.process.settings.client;
                     let pause = settings.retry_backoff * self.aborts.saturating_sub(1).min(10);
                     timer::sleep(&*self.process.env.clock, pause).await;
@@ -377,6 +386,9 @@ impl Worker {
         self.apply_assignment(&records).await?;
         self.enqueue_records(records);
         self.apply_backpressure()?;
+        if self.tasks.values().any(|work| matches!(work.phase, Phase::Restoring(_))) {
+            self.note_work();
+        }
         self.take_restored()?;
         self.answer();
         self.process_records().await?;
@@ -391,6 +403,8 @@ impl Worker {
             self.purge();
             self.trim_changelogs();
             self.enforce_memory_budget().await?;
+            self.report_watermark_needs();
+            self.sleep_if_idle().await?;
         }
         Ok(false)
     }
@@ -576,6 +590,7 @@ impl Worker {
         let positions = self.consumer.next_offsets();
         let clock = Arc::clone(&self.process.env.clock);
         let (mut left, mut until) = (TURN_RECORDS, clock.monotonic() + TURN_MAX);
+        let mut has_processed = false;
         for work in self.tasks.values_mut() {
             let Phase::Running(task, _) = &mut work.phase else { continue };
             work.inputs.see(|partition| positions.get(partition).map(|it| it.offset));
@@ -586,6 +601,7 @@ impl Worker {
                     && work.watermark.as_mut().is_none_or(|it| it.observe(task, &source, wall_ms))
                 {
                     task.process(readers, source, wall_ms)?;
+                    has_processed = true;
                 }
                 task.punctuate(wall_ms)?;
                 if !task.written().is_empty() {
@@ -601,6 +617,9 @@ impl Worker {
                     break;
                 }
             }
+        }
+        if has_processed {
+            self.note_work();
         }
         Ok(())
     }

@@ -123,6 +123,15 @@ impl fmt::Debug for StateDb {
     }
 }
 
+/// What the state database keeps between reads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caches {
+    pub(crate) block_bytes: u64,
+    /// If `false`, each block that is not cached costs an `open`, and an idle database holds only
+    /// two descriptors.
+    pub(crate) keeps_files_open: bool,
+}
+
 /// An error from opening the state database.
 #[derive(Debug)]
 pub(crate) enum OpenError {
@@ -134,18 +143,18 @@ pub(crate) enum OpenError {
 impl StateDb {
     /// Opens or creates the database at `path`, discarding it if it is unreadable. Blocks the
     /// thread.
-    pub(crate) fn open(disk: &dyn Disk, path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
-        match Self::try_open(path, cache_bytes) {
+    pub(crate) fn open(disk: &dyn Disk, path: &Path, caches: Caches) -> Result<Self, OpenError> {
+        match Self::try_open(path, caches) {
             Err(OpenError::Disk(error)) => {
                 tracing::warn!(%error, path = %path.display(), "discarding local state and restoring it from the changelog");
                 disk.remove_dir_all(path).map_err(|error| OpenError::Disk(unwritable(error)))?;
-                Self::try_open(path, cache_bytes)
+                Self::try_open(path, caches)
             }
             opened => opened,
         }
     }
 
-    fn try_open(path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
+    fn try_open(path: &Path, caches: Caches) -> Result<Self, OpenError> {
         let horizons: Arc<Horizons> = Arc::default();
         let compaction: Arc<CompactionGate> = Arc::default();
         let of_filters = (Arc::clone(&horizons), Arc::clone(&compaction));
@@ -158,8 +167,12 @@ impl StateDb {
                     compaction,
                 }))
             };
-            Database::builder(path)
-                .cache_size(cache_bytes)
+            let mut builder = Database::builder(path);
+            if !caches.keeps_files_open {
+                builder = builder.max_cached_files(Some(0));
+            }
+            builder
+                .cache_size(caches.block_bytes)
                 .worker_threads(1)
                 .with_compaction_filter_factories(Arc::new(filters))
                 .open()

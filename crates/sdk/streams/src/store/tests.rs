@@ -3,6 +3,9 @@
 use super::*;
 use keld_env::os::OsDisk;
 
+const CACHES: Caches = Caches { block_bytes: 1 << 20, keeps_files_open: true };
+const NO_CACHES: Caches = Caches { block_bytes: 0, keeps_files_open: false };
+
 fn value(time: i64) -> Vec<u8> {
     time.to_string().into_bytes()
 }
@@ -144,7 +147,7 @@ fn a_store_matches_the_model_with_entries_in_memory_or_on_disk() {
         let kind = Kind::Keys { kept: None };
         let shape =
             if is_sorted { StoreOptions::new(kind).sorted() } else { StoreOptions::new(kind) };
-        let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20)
+        let state_db = StateDb::open(&OsDisk, folder.path(), CACHES)
             .unwrap_or_else(|error| panic!("{error:?}"));
         let mut it = Compared {
             store: Store::new(shape),
@@ -190,7 +193,7 @@ fn a_store_matches_the_model_with_entries_in_memory_or_on_disk() {
         drop(state_db);
 
         // Another process reads the same contents, whether or not they fit in memory.
-        let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20)
+        let state_db = StateDb::open(&OsDisk, folder.path(), CACHES)
             .unwrap_or_else(|error| panic!("{error:?}"));
         for bytes_max in [0, usize::MAX] {
             let keyspace = state_db.keyspace(name, kind).expect("a drawer");
@@ -216,7 +219,7 @@ fn with_keyspace(state_db: &StateDb, kind: Kind) -> Store {
 #[test]
 fn a_restore_that_spills_to_disk_keeps_the_last_value_of_each_key() {
     let folder = tempfile::tempdir().expect("a folder");
-    let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20).expect("it opens");
+    let state_db = StateDb::open(&OsDisk, folder.path(), CACHES).expect("it opens");
     let mut store = with_keyspace(&state_db, Kind::Keys { kept: Some(1_000_000) });
     let mut model = BTreeMap::new();
     for time in 0..3_500_i64 {
@@ -246,7 +249,7 @@ fn a_restore_that_spills_to_disk_keeps_the_last_value_of_each_key() {
 #[test]
 fn the_snapshot_timestamp_of_an_idle_store_is_renewed_periodically() {
     let folder = tempfile::tempdir().expect("a folder");
-    let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20).expect("it opens");
+    let state_db = StateDb::open(&OsDisk, folder.path(), CACHES).expect("it opens");
     let mut store = with_keyspace(&state_db, Kind::Keys { kept: None });
     put(&mut store, b"a", 1);
     store.commit();
@@ -264,10 +267,11 @@ fn the_snapshot_timestamp_of_an_idle_store_is_renewed_periodically() {
 fn corrupt_files_are_an_error_or_discarded() {
     let folder = tempfile::tempdir().expect("a folder");
     let kind = Kind::Keys { kept: None };
-    let open =
-        || StateDb::open(&OsDisk, folder.path(), 0).unwrap_or_else(|error| panic!("{error:?}"));
+    let open = || {
+        StateDb::open(&OsDisk, folder.path(), NO_CACHES).unwrap_or_else(|error| panic!("{error:?}"))
+    };
     let state_db = open();
-    assert!(matches!(StateDb::open(&OsDisk, folder.path(), 0), Err(OpenError::Taken)));
+    assert!(matches!(StateDb::open(&OsDisk, folder.path(), NO_CACHES), Err(OpenError::Taken)));
     let keyspace = state_db.keyspace("a-0", kind).expect("a drawer");
     let write = |keyspace: &Keyspace| {
         let changes =

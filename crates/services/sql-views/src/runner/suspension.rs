@@ -1,5 +1,5 @@
-//! Suspends idle views. A running application has its own threads, connections and files, and polls
-//! all the time. A suspended one is stopped, and one request watches the inputs of all of them.
+//! Suspends idle views, with `--suspend-after`. An idle application keeps its threads and its state
+//! in memory. A suspended one is stopped, and one request watches the inputs of all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -70,6 +70,10 @@ impl InputWatcher {
             timer::sleep(&*context.client().env().clock, WATCH_INTERVAL).await;
             let watched =
                 std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+            if watched.is_empty() {
+                continue;
+            }
+
             let mut topics = BTreeSet::new();
             for (ends, _) in &watched {
                 topics.extend(ends.keys().map(String::as_str));
@@ -116,7 +120,10 @@ impl IdleCheck<'_> {
         if let Some(hold_ms) = self.hold_ms {
             let Some(newest_ms) = self.newest_event_ms(busy_ms).await? else { return Ok(false) };
             let closed_ms = newest_ms.saturating_add(hold_ms + self.view.grace_ms + MARGIN_MS);
-            if application.watermark().is_none_or(|watermark| watermark <= closed_ms) {
+            // The watermark of an idle application stands still, and would otherwise be here.
+            let by_clock = self.context.client().env().clock.wall_ms() - self.view.idle_timeout_ms;
+            let watermark = application.is_idle().then_some(by_clock).max(application.watermark());
+            if watermark.is_none_or(|watermark| watermark <= closed_ms) {
                 return Ok(false);
             }
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use keld_client::{ClientError, ErrorCode, TopicName};
 use keld_sql_engine::definitions::{Owner, View};
 use keld_sql_engine::statement::Query;
 use keld_sql_engine::{ErrorKind, Result, Settings as SessionSettings, SqlError, StatementContext};
@@ -75,7 +76,7 @@ pub(super) struct ViewTask {
     stop: watch::Receiver<StopReason>,
 }
 
-fn application_error(error: ApplicationError) -> SqlError {
+pub(super) fn application_error(error: ApplicationError) -> SqlError {
     ErrorKind::Cluster.error(error.to_string())
 }
 
@@ -188,7 +189,7 @@ impl ViewTask {
                 }
                 ended => ended.map(|()| RunEnd::Stopped).map_err(application_error),
             },
-            error = self.monitor(&self.runner.monitoring, &application, &lookups, counted) => Err(error),
+            error = self.monitor(context, &application, &lookups, counted) => Err(error),
             ends = self.await_idle(&application, &lookups, hold_ms, activity) => {
                 Ok(RunEnd::Idle(ends, lookups.bad_records.load(Ordering::Relaxed)))
             }
@@ -262,6 +263,7 @@ impl ViewTask {
     fn settings(&self, has_windows: bool, client_id: Option<String>) -> Result<Settings> {
         let own = &self.runner.settings;
         let mut builder = Settings::builder(&self.view.application, "localhost:9092")
+            .host(&self.runner.host)
             .threads(own.threads)
             .state_directory(&own.state_directory)
             .session_timeout(own.failover_timeout)
@@ -283,17 +285,20 @@ impl ViewTask {
     }
 
     /// Writes the status when it changes. Returns only if a topic has been replaced, or the owner
-    /// has lost a permission.
+    /// has lost a permission. `own` has the connections for the view's schemas and lookup tables.
     async fn monitor(
         &self,
-        context: &StatementContext,
+        own: &StatementContext,
         application: &Application,
         lookups: &LookupMetrics,
         counted: &Status,
     ) -> SqlError {
+        let context = &*self.runner.monitoring;
         let clock = &*context.client().env().clock;
         let (mut written, mut repeat_at) = (None, clock.monotonic());
         loop {
+            // An application that is idle now has no changes that the status below lacks.
+            let is_idle = application.is_idle();
             let counts = application.counts();
             let status = Status {
                 watermark_ms: application.watermark(),
@@ -318,7 +323,13 @@ impl ViewTask {
                 self.report(context, &status).await;
                 (written, repeat_at) = (Some(status), clock.monotonic() + HEARTBEAT_INTERVAL);
             }
-            timer::sleep(clock, STATUS_INTERVAL).await;
+
+            if is_idle {
+                own.client().close_connections();
+                timer::until(clock, repeat_at, application.wait_until_active()).await.ok();
+            } else {
+                timer::sleep(clock, STATUS_INTERVAL).await;
+            }
         }
     }
 
@@ -328,8 +339,18 @@ impl ViewTask {
     }
 
     async fn check_topics(&self, context: &StatementContext) -> Result<()> {
-        for (topic, id) in &self.view.topic_ids {
-            if context.describe(topic).await?.is_none_or(|now| now.id.to_string() != *id) {
+        let names: Vec<TopicName> =
+            self.view.topic_ids.keys().map(|topic| TopicName::new(topic.as_str())).collect();
+        for (topic, described) in context.admin().describe_topics(&names).await? {
+            let id = match described {
+                Ok(described) => Some(described.id.to_string()),
+                Err(error) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => None,
+                Err(error) => {
+                    let what = format!("describing topic {topic}");
+                    return Err(ClientError::Api { what, error }.into());
+                }
+            };
+            if id.as_ref() != self.view.topic_ids.get(topic.as_str()) {
                 return Err(ErrorKind::UnknownTable.error(format!(
                     "topic {topic} was deleted or recreated: drop the view and create it again"
                 )));

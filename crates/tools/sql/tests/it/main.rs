@@ -185,8 +185,13 @@ fn views_are_replaced_without_a_gap() {
 }
 
 #[test]
+fn idle_views_close_their_connections_and_continue() {
+    run(&keld(), &["test_idle_views.IdleViews"], &[]);
+}
+
+#[test]
 fn idle_views_are_suspended_and_resume() {
-    run(&keld(), &["test_idle_views"], &[]);
+    run(&keld(), &["test_idle_views.SuspendedViews"], &[]);
 }
 
 #[test]

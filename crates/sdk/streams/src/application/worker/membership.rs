@@ -187,8 +187,9 @@ impl Worker {
         }
     }
 
-    fn note_tasks(&self) {
+    fn note_tasks(&mut self) {
         self.process.set_tasks(self.thread, self.tasks.keys().copied());
+        self.note_work();
     }
 
     /// Applies a streams protocol assignment: revokes old tasks and starts new active and standby

@@ -86,6 +86,10 @@ impl TaskWatermark {
         true
     }
 
+    pub(super) fn tracker(&self) -> &WatermarkTracker {
+        &self.tracker
+    }
+
     pub(super) fn roll_back(&mut self, wall_ms: i64) {
         self.tracker.reset(wall_ms);
         self.previous = UNKNOWN;
@@ -105,7 +109,9 @@ impl Worker {
         if self.process.layout.plan.idle_timeout_ms.is_none() {
             return Ok(());
         }
-        self.detect_idle_partitions();
+        if self.watermark_rest().is_none() {
+            self.detect_idle_partitions();
+        }
         for (id, work) in &mut self.tasks {
             let (Phase::Running(task, _), Some(state)) = (&mut work.phase, &work.watermark) else {
                 continue;
@@ -124,12 +130,15 @@ impl Worker {
     /// Writes each task's watermark to all partitions of its repartition topics. Call after the
     /// transaction's last output record.
     pub(super) async fn send_watermarks(&mut self) -> Result<(), WorkerError> {
+        let is_resting = self.watermark_rest().is_some();
         let (layout, clock) = (&self.process.layout, &self.process.env.clock);
         for (id, work) in &mut self.tasks {
             let Some(state) = &mut work.watermark else { continue };
             let (watermark, now) = (state.tracker.watermark(), clock.monotonic());
             let previous = std::mem::replace(&mut state.previous, watermark);
-            if watermark == UNKNOWN || watermark == previous && now < state.repeat_at {
+            if watermark == UNKNOWN
+                || watermark == previous && (is_resting || now < state.repeat_at)
+            {
                 continue;
             }
             state.repeat_at = now + REPEAT_INTERVAL;
