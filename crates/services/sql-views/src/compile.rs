@@ -20,7 +20,7 @@ use keld_streams::{BatchOutput, Topology};
 
 use crate::changes::{Change, RowCodec, json_array, schema_of};
 use crate::operators::latest::{Latest, Version, truncation_keys};
-use crate::operators::lookup::LookupMetrics;
+use crate::operators::lookup::Lookups;
 use crate::operators::source::{self, BlockingClient, TopicSource};
 use crate::operators::stateless::{Projection, Step};
 use flow::{BATCH_RECORDS, Flow, TopicStream, Upstream, batch_error};
@@ -74,7 +74,7 @@ pub(crate) struct Compiled {
     pub(crate) hold_ms: i64,
     /// The records that the view has before any input.
     pub(crate) initial: Vec<OutputRecord>,
-    pub(crate) lookup_metrics: Arc<LookupMetrics>,
+    pub(crate) lookups: Arc<Lookups>,
     pub(crate) notices: Vec<String>,
 }
 
@@ -98,7 +98,7 @@ struct Compiler<'t, 's> {
     layout: String,
     has_windows: bool,
     hold_ms: i64,
-    lookup_metrics: Arc<LookupMetrics>,
+    lookups: Arc<Lookups>,
     notices: Vec<String>,
 }
 
@@ -131,7 +131,7 @@ pub(crate) fn compile(
         layout: version(view).0.to_owned(),
         has_windows: false,
         hold_ms: 0,
-        lookup_metrics: Arc::default(),
+        lookups: Arc::default(),
         notices: Vec::new(),
     };
     let mut plan = planned.plan.clone();
@@ -160,8 +160,7 @@ pub(crate) fn compile(
         }
     };
     records.to(topic);
-    let Compiler { stages, layout, has_windows, hold_ms, lookup_metrics, notices, topics, .. } =
-        compiler;
+    let Compiler { stages, layout, has_windows, hold_ms, lookups, notices, topics, .. } = compiler;
     drop(topics);
     if has_windows {
         topology.chain_windows();
@@ -176,7 +175,7 @@ pub(crate) fn compile(
         has_windows,
         hold_ms,
         initial,
-        lookup_metrics,
+        lookups,
         notices,
     })
 }

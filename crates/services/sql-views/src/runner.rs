@@ -40,6 +40,8 @@ pub struct RunnerSettings {
     pub state_directory: PathBuf,
     /// The processing threads per view.
     pub threads: usize,
+    /// The most memory of a stream's lookup table. A larger one moves to the state directory.
+    pub lookup_memory_bytes: u64,
     /// The time after which other runners take over the tasks of an unresponsive one.
     pub failover_timeout: Duration,
     /// The time without input after which a view is stopped until its next record, if at all.

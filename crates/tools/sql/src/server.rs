@@ -69,6 +69,7 @@ pub(crate) async fn run(
     let settings = RunnerSettings {
         state_directory,
         threads: options.threads.into(),
+        lookup_memory_bytes: u64::from(options.lookup_memory) << 20,
         failover_timeout: Duration::from_secs(options.failover_timeout.into()),
         suspend_after: Some(Duration::from_secs(options.suspend_after.into()))
             .filter(|it| !it.is_zero()),

@@ -74,6 +74,9 @@ pub struct ServeArgs {
     /// Directory for the state of views [default: keld-sql in the temporary directory].
     #[arg(long, value_name = "DIRECTORY", requires = "serve")]
     pub state_dir: Option<PathBuf>,
+    /// Memory for each table that a stream joins, in MiB; a larger one moves to --state-dir.
+    #[arg(long, value_name = "MIB", default_value_t = 1024, requires = "serve")]
+    pub lookup_memory: u32,
     /// Processing threads per view.
     #[arg(long, default_value_t = 1, requires = "serve", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub threads: u16,

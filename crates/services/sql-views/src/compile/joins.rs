@@ -140,7 +140,7 @@ impl<'t> Compiler<'t, '_> {
             steps,
             key: self.join_key(right)?,
             codec: RowCodec::numbered(&schema_of(right.plan.schema()), "")?,
-            metrics: Arc::clone(&self.lookup_metrics),
+            lookups: Arc::clone(&self.lookups),
             contents: Mutex::default(),
         };
         let mut flow = self.input(left.plan)?;

@@ -76,6 +76,13 @@ impl<T> Versions<T> {
         self.0.iter().max_by_key(|version| (version.timestamp, version.partition))?.row.as_ref()
     }
 
+    pub(crate) fn map<U>(self, convert: impl Fn(T) -> U) -> Versions<U> {
+        let versions = self.0.into_iter().map(|Version { partition, timestamp, lsn, row }| {
+            Version { partition, timestamp, lsn, row: row.map(&convert) }
+        });
+        Versions(versions.collect())
+    }
+
     pub(crate) fn update(&mut self, version: Version<T>) {
         self.0.retain(|known| known.partition != version.partition);
         self.0.push(version);

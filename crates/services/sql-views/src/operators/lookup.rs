@@ -1,11 +1,11 @@
 //! The join of a stream: each record is matched with the table's rows at that moment.
 //!
-//! Every process holds the whole table in memory, and reads it to its end before each batch. So a
+//! Every process holds the whole table, and reads it to its end before each batch. So a
 //! record always sees the rows that were committed before it, also in a backfill.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use datafusion::arrow::array::{RecordBatch, UInt32Array};
@@ -19,12 +19,11 @@ use super::latest::{Version, Versions};
 use super::source::TopicSource;
 use super::stateless::{self, Projection, Step};
 use crate::changes::{Changes, RowCodec, batch_of};
+use rows::Rows;
+pub(crate) use rows::Spill;
 
-/// The most memory of one table.
-const TABLE_BYTES_MAX: u64 = 1 << 30;
-
-/// The memory of a key's map entries and allocations, besides its data.
-const ENTRY_BYTES: usize = 300;
+mod disk_rows;
+mod rows;
 
 /// The join key and the row of a table entry, as JSON.
 type Entry = (Bytes, Bytes);
@@ -36,11 +35,15 @@ pub(crate) struct JoinKey {
     pub(crate) codec: RowCodec,
 }
 
-/// The size of a view's lookup tables, and the records that they could not decode.
+/// The part of a view's lookup tables that its runner sees.
 #[derive(Debug, Default)]
-pub(crate) struct LookupMetrics {
+pub(crate) struct Lookups {
+    /// The memory of their rows.
     pub(crate) bytes: AtomicU64,
+    /// The records that they could not decode.
     pub(crate) bad_records: AtomicU64,
+    /// The runner sets it before the view starts.
+    pub(crate) spill: OnceLock<Spill>,
 }
 
 pub(crate) struct LookupJoin {
@@ -58,17 +61,17 @@ pub(crate) struct LookupTable {
     pub(crate) steps: Vec<Arc<Step>>,
     pub(crate) key: JoinKey,
     pub(crate) codec: RowCodec,
-    pub(crate) metrics: Arc<LookupMetrics>,
+    pub(crate) lookups: Arc<Lookups>,
     pub(crate) contents: Mutex<TableContents>,
 }
 
 #[derive(Default)]
 pub(crate) struct TableContents {
     next_offsets: BTreeMap<TopicPartition, i64>,
-    versions: HashMap<String, Versions<Entry>>,
+    rows: Rows,
     truncations: Versions<Entry>,
-    /// The current rows by join key and record key.
-    index: HashMap<Bytes, BTreeMap<String, Bytes>>,
+    /// This table's part of [`Lookups::bytes`].
+    reported_bytes: u64,
 }
 
 impl JoinKey {
@@ -89,10 +92,11 @@ impl LookupJoin {
             let mut contents = self.table.contents.lock().unwrap_or_else(PoisonError::into_inner);
             self.table.catch_up(&mut contents)?;
             for (row, key) in (0_u32..).zip(&keys) {
-                match key.as_ref().and_then(|key| contents.index.get(key)) {
-                    Some(found) => matches.extend(found.values().cloned()),
-                    None if self.is_outer => matches.push(Bytes::from_static(b"{}")),
-                    None => {}
+                if let Some(key) = key {
+                    contents.rows.find(key, &mut matches)?;
+                }
+                if self.is_outer && matches.len() == rows.len() {
+                    matches.push(Bytes::from_static(b"{}"));
                 }
                 rows.resize(matches.len(), row);
             }
@@ -118,7 +122,6 @@ impl LookupTable {
             let mut reader = (start < end)
                 .then(|| RangeReader::new(client.context.client(), OffsetRange { start, ..range }));
             while let Some(mut taken) = reader.take() {
-                self.check_size()?;
                 let (records, returned) =
                     client.wait(async move { Ok((taken.next().await?, taken)) })?;
                 let Some(records) = records else { break };
@@ -127,6 +130,7 @@ impl LookupTable {
                     records.into_iter().map(|it| (partition.partition.get(), it)).collect();
                 self.load(contents, &records)?;
                 contents.next_offsets.insert(partition.clone(), next);
+                self.limit_memory(contents)?;
                 reader = Some(returned);
             }
             contents.next_offsets.insert(partition, end);
@@ -134,26 +138,23 @@ impl LookupTable {
         Ok(())
     }
 
-    fn check_size(&self) -> Result<()> {
-        if self.metrics.bytes.load(Ordering::Relaxed) <= TABLE_BYTES_MAX {
-            return Ok(());
+    fn limit_memory(&self, contents: &mut TableContents) -> Result<()> {
+        if let Some(spill) = self.lookups.spill.get() {
+            contents.rows.spill_if_full(spill)?;
         }
-        Err(ErrorKind::Cluster.error(format!(
-            "the lookup table {} needs more than {} MiB: select fewer of its columns, or use a \
-             materialized view, whose state is partitioned",
-            self.source.table.name,
-            TABLE_BYTES_MAX >> 20
-        )))
+
+        let bytes = contents.rows.memory_bytes();
+        let before = std::mem::replace(&mut contents.reported_bytes, bytes);
+        self.lookups.bytes.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        Ok(())
     }
 
     /// Applies records. One that cannot be decoded is logged and counted, and changes nothing.
     fn load(&self, contents: &mut TableContents, records: &[(i32, Record)]) -> Result<()> {
         if let Some(truncation) = self.source.truncation(records)? {
-            for key in contents.versions.keys().cloned().collect::<Vec<_>>() {
-                self.update(contents, key, |versions, _| {
-                    versions.truncate(&truncation);
-                });
-            }
+            contents.rows.update_all(|versions| {
+                versions.truncate(&truncation);
+            })?;
             contents.truncations.add_truncation(truncation);
             return Ok(());
         }
@@ -164,7 +165,7 @@ impl LookupTable {
             (Err(error), [(partition, record)]) => {
                 let (topic, offset) = (&self.source.table.topic, record.offset.get());
                 tracing::warn!(%error, topic, partition, offset, "a lookup table skips a bad record");
-                self.metrics.bad_records.fetch_add(1, Ordering::Relaxed);
+                self.lookups.bad_records.fetch_add(1, Ordering::Relaxed);
                 return Ok(());
             }
             (Err(_), _) => {
@@ -174,40 +175,10 @@ impl LookupTable {
         };
         for ((key, row), (partition, record)) in entries.into_iter().zip(records) {
             let version = Version { row, ..Version::of(&self.source.table, *partition, record) };
-            self.update(contents, key, |versions, truncations| {
-                versions.update_after(truncations, version);
-            });
+            let truncations = &contents.truncations;
+            contents.rows.update(key, |versions| versions.update_after(truncations, version))?;
         }
         Ok(())
-    }
-
-    /// Changes the versions of one key, and keeps the index current. `change` also gets the table's
-    /// `TRUNCATE` events.
-    fn update(
-        &self,
-        contents: &mut TableContents,
-        key: String,
-        change: impl FnOnce(&mut Versions<Entry>, &Versions<Entry>),
-    ) {
-        let size = |key: &str, (join_key, row): &Entry| {
-            (2 * key.len() + join_key.len() + row.len() + ENTRY_BYTES) as u64
-        };
-        let versions = contents.versions.entry(key.clone()).or_default();
-        if let Some(old) = versions.current()
-            && let Some(rows) = contents.index.get_mut(&old.0)
-        {
-            rows.remove(&key);
-            if rows.is_empty() {
-                contents.index.remove(&old.0);
-            }
-            self.metrics.bytes.fetch_sub(size(&key, old), Ordering::Relaxed);
-        }
-
-        change(versions, &contents.truncations);
-        if let Some(new) = versions.current() {
-            self.metrics.bytes.fetch_add(size(&key, new), Ordering::Relaxed);
-            contents.index.entry(new.0.clone()).or_default().insert(key, new.1.clone());
-        }
     }
 
     /// The key of each record, and its entry unless it is a deletion or can match nothing.

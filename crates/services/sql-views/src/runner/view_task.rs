@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::suspension::{Activity, IdleCheck, InputEnds, SUSPENSION_MAX, skip_watermarks};
 use super::{Runner, owner_acls};
 use crate::compile::{Compiled, compile, version};
-use crate::operators::lookup::LookupMetrics;
+use crate::operators::lookup::{Lookups, Spill};
 use crate::statements::wait_for_inputs;
 use crate::status::{self, HEARTBEAT_INTERVAL, Status};
 
@@ -80,7 +80,7 @@ pub(super) fn application_error(error: ApplicationError) -> SqlError {
     ErrorKind::Cluster.error(error.to_string())
 }
 
-fn state_bytes(application: &Application, lookups: &LookupMetrics) -> u64 {
+fn state_bytes(application: &Application, lookups: &Lookups) -> u64 {
     application.state_bytes() as u64 + lookups.bytes.load(Ordering::Relaxed)
 }
 
@@ -167,7 +167,7 @@ impl ViewTask {
         }
 
         let (starting, lookups, hold_ms) = {
-            let Compiled { topology, layout, has_windows, hold_ms, lookup_metrics, .. } =
+            let Compiled { topology, layout, has_windows, hold_ms, lookups, .. } =
                 compile(&planned, &self.view, &self.topic, context)?;
             if layout != self.view.layout {
                 return Err(ErrorKind::Unsupported.error(
@@ -175,9 +175,14 @@ impl ViewTask {
                      that created the view, or drop it and create it again",
                 ));
             }
+            let own = &self.runner.settings;
+            lookups.spill.get_or_init(|| Spill {
+                directory: own.state_directory.join(&self.view.application),
+                memory_bytes_max: own.lookup_memory_bytes,
+            });
             let starting =
                 Application::start_async(topology, self.settings(has_windows, client_id)?);
-            (starting, lookup_metrics, has_windows.then_some(hold_ms))
+            (starting, lookups, has_windows.then_some(hold_ms))
         };
         let application = starting.await.map_err(application_error)?;
         tracing::info!(view = self.name, "started a view");
@@ -211,7 +216,7 @@ impl ViewTask {
     async fn await_idle(
         &self,
         application: &Application,
-        lookups: &LookupMetrics,
+        lookups: &Lookups,
         hold_ms: Option<i64>,
         activity: &mut Activity,
     ) -> InputEnds {
@@ -290,7 +295,7 @@ impl ViewTask {
         &self,
         own: &StatementContext,
         application: &Application,
-        lookups: &LookupMetrics,
+        lookups: &Lookups,
         counted: &Status,
     ) -> SqlError {
         let context = &*self.runner.monitoring;

@@ -200,6 +200,11 @@ fn top_rows_aggregates_and_joins_equal_their_queries() {
 }
 
 #[test]
+fn a_large_lookup_table_moves_to_disk() {
+    run(&keld(), &["test_lookup_tables"], &[]);
+}
+
+#[test]
 fn streams_in_event_time_equal_their_queries() {
     run(&keld(), &["test_event_time"], &[]);
 }
