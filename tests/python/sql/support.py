@@ -117,6 +117,7 @@ class Server:
 
     def __init__(self, *arguments, bootstrap=BOOTSTRAP, stderr=None):
         self.stderr = stderr
+        self.environment = None
         self.directory = tempfile.TemporaryDirectory()
         self.command = [KELD_SQL, "-b", bootstrap, "--serve", "--listen", "127.0.0.1:0", "--exit-with-parent"]
         self.command += ["--state-dir", self.directory.name, *arguments]
@@ -124,7 +125,7 @@ class Server:
 
     def start(self):
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": self.stderr}
-        self.process = subprocess.Popen(self.command, text=True, **pipes)
+        self.process = subprocess.Popen(self.command, text=True, env=self.environment, **pipes)
         self.port = int(self.process.stdout.readline().rpartition(":")[2])
 
     def connect(self, **options):

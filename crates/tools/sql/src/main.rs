@@ -25,6 +25,7 @@ mod query_process;
 mod script;
 mod server;
 mod shell;
+mod state_directory;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

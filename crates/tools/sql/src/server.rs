@@ -1,12 +1,9 @@
 //! `keld sql --serve`: runs the views, and accepts PostgreSQL clients.
 
-use std::fs::Permissions;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use keld_client::Client;
-use keld_command::command_error::{Failure, Outcome};
+use keld_command::command_error::Outcome;
 use keld_sql_engine::{Engine, Settings};
 use keld_sql_views::{Runner, RunnerSettings};
 use keld_terminal::sql_arguments::SqlArgs;
@@ -15,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::level_filters::LevelFilter;
 
 use crate::postgres::{self, Server};
-use crate::{failure, query_process};
+use crate::{failure, query_process, state_directory};
 
 const CONNECT_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -60,14 +57,8 @@ pub(crate) async fn run(
         id = cluster_id(&client) => id?,
         () = &mut shutdown => return Ok(()),
     };
-    let name = cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
-    let state_directory = options.state_dir.clone().unwrap_or_else(default_root).join(name);
-    make_private(&state_directory).map_err(|error| {
-        Failure::failed(format!("cannot use {}: {error}", state_directory.display()))
-            .with_hint("choose a directory that belongs to this user with --state-dir")
-    })?;
     let settings = RunnerSettings {
-        state_directory,
+        state_directory: state_directory::prepare(options.state_dir.as_deref(), &cluster_id)?,
         threads: options.threads.into(),
         lookup_memory_bytes: u64::from(options.lookup_memory) << 20,
         failover_timeout: Duration::from_secs(options.failover_timeout.into()),
@@ -76,31 +67,6 @@ pub(crate) async fn run(
     };
     Runner::new(engine, client, settings).map_err(failure)?.run(shutdown).await;
     Ok(())
-}
-
-/// `keld-sql` in the temporary directory, with the user's ID appended if another user has that name.
-fn default_root() -> PathBuf {
-    let shared = std::env::temp_dir().join("keld-sql");
-    let user = tempfile::tempfile().and_then(|file| file.metadata()).map(|own| own.uid());
-    match (user, std::fs::metadata(&shared)) {
-        (Ok(user), Ok(existing)) if existing.uid() != user => {
-            shared.with_file_name(format!("keld-sql-{user}"))
-        }
-        _ => shared,
-    }
-}
-
-/// Creates a directory that only this user can read, because the state of views holds records.
-fn make_private(directory: &Path) -> std::io::Result<()> {
-    if let Err(error) = std::fs::create_dir_all(directory) {
-        // Queries need no state directory, and each view reports its own failure.
-        tracing::warn!(%error, path = %directory.display(), "cannot create the state directory");
-        return Ok(());
-    }
-    if std::fs::metadata(directory)?.permissions().mode() & 0o077 == 0 {
-        return Ok(());
-    }
-    std::fs::set_permissions(directory, Permissions::from_mode(0o700))
 }
 
 /// Waits for the cluster, which may start after this process.

@@ -71,7 +71,7 @@ pub struct ServeArgs {
     /// Accept clients from other hosts although the cluster has no authentication.
     #[arg(long, requires = "serve")]
     pub allow_anonymous: bool,
-    /// Directory for the state of views [default: keld-sql in the temporary directory].
+    /// Directory for the state of views [default: keld/sql in $XDG_STATE_HOME or ~/.local/state].
     #[arg(long, value_name = "DIRECTORY", requires = "serve")]
     pub state_dir: Option<PathBuf>,
     /// Memory for each table that a stream joins, in MiB; a larger one moves to --state-dir.

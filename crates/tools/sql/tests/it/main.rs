@@ -180,6 +180,11 @@ fn views_continue_after_later_events() {
 }
 
 #[test]
+fn the_default_state_directory_is_in_the_home_directory() {
+    run(&keld(), &["test_state_directory"], &[]);
+}
+
+#[test]
 fn views_are_replaced_without_a_gap() {
     run(&keld(), &["test_replace"], &[]);
 }
