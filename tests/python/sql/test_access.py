@@ -1,5 +1,6 @@
 """PostgreSQL clients have the identity and the ACLs of a cluster user."""
 
+import contextlib
 import http.client
 import json
 import os
@@ -28,12 +29,12 @@ from support import (
 ELSEWHERE = "127.0.0.2"
 
 
-def server_of(user):
+def server_of(user, bootstrap=None):
     """A SQL server that logs in to the brokers as `user`."""
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
     login = f'-Xsasl.jaas.config={module} required username="{user}" password="{user}-secret";'
     options = ["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", login]
-    return Server(*options, bootstrap=os.environ["SASL_BOOTSTRAP"])
+    return Server(*options, bootstrap=bootstrap or os.environ["SASL_BOOTSTRAP"])
 
 
 class Relay(socketserver.ThreadingTCPServer):
@@ -54,6 +55,38 @@ class Relay(socketserver.ThreadingTCPServer):
                 if not (data := source.recv(65536)):
                     return
                 peers[source].sendall(data)
+
+
+class OldBroker(socketserver.ThreadingTCPServer):
+    """Makes a listener ignore the address of a proxy's client, as earlier brokers do."""
+
+    daemon_threads = True
+    allow_reuse_address = True
+    # The tag 10,002 as a varint, and one that no broker knows.
+    CLAIM_TAG = b"\x92\x4e"
+    UNKNOWN_TAG = b"\xff\x4e"
+    API_VERSIONS = (18).to_bytes(2)
+
+    def __init__(self):
+        advertised, port = map(int, os.environ["OLD_PORTS"].split())
+        super().__init__(("127.0.0.1", advertised), socketserver.BaseRequestHandler)
+        self.target = ("127.0.0.1", port)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, request, _client_address):
+        with socket.create_connection(self.target) as upstream, contextlib.suppress(ConnectionError):
+            while True:
+                if upstream in select.select([request, upstream], [], [])[0]:
+                    if not (response := upstream.recv(65536)):
+                        return
+                    request.sendall(response)
+                elif size := request.recv(4, socket.MSG_WAITALL):
+                    frame = request.recv(int.from_bytes(size), socket.MSG_WAITALL)
+                    if frame.startswith(self.API_VERSIONS):
+                        frame = frame[:8] + frame[8:].replace(self.CLAIM_TAG, self.UNKNOWN_TAG, 1)
+                    upstream.sendall(size + frame)
+                else:
+                    return
 
 
 def allow(operations, name, kind="-t", verb="add"):
@@ -207,6 +240,14 @@ class Access(unittest.TestCase):
             connect(untrusted, is_elsewhere=True)
         self.assertEqual(connect(trusted, is_elsewhere=True).execute("select 1").fetchall(), [(1,)])
         self.assertEqual([read(connect(server, is_elsewhere=False)) for server in servers], [[(1,)], [(1,)]])
+
+        old_broker = self.enterContext(OldBroker())
+        self.addCleanup(old_broker.shutdown)
+        ahead = server_of("service", bootstrap=f"127.0.0.1:{old_broker.server_address[1]}")
+        self.addCleanup(ahead.close)
+        with self.assertRaisesRegex(psycopg.OperationalError, f"from {ELSEWHERE}, because the broker needs an upgrade"):
+            connect(ahead, is_elsewhere=True)
+        self.assertEqual(read(connect(ahead, is_elsewhere=False)), [(1,)])
 
         def denied_hosts():
             lines = Path(os.environ["AUDIT_LOG"]).read_text().splitlines(keepends=True)

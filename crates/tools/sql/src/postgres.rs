@@ -25,6 +25,7 @@ mod authentication;
 mod connection;
 mod copy;
 mod encoding;
+mod host_acls;
 mod portal;
 mod socket;
 mod startup;

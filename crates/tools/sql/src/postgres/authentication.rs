@@ -8,11 +8,13 @@ use std::net::IpAddr;
 use std::sync::Once;
 
 use keld_client::security::Secret;
-use keld_client::{Client, ClientError};
+use keld_client::{Admin, Client, ClientError};
 use keld_command::command_error::Failure;
 use keld_security::jaas::quote;
 use keld_transport::protected_later;
 use keld_transport::proxy_address::{AddressUse, ProxyNetwork};
+
+use super::host_acls::{self, Admission};
 
 const DEFAULT_MECHANISM: &str = "SCRAM-SHA-512";
 
@@ -73,6 +75,25 @@ impl Authentication {
         self.template.config().protection.protocol.has_login()
     }
 
+    /// Decides about `address` in place of a broker that does not know the claim.
+    async fn decide(&self, user: &str, address: IpAddr) -> Result<AddressUse, ClientError> {
+        UNSUPPORTED_WARNING.call_once(|| {
+            tracing::warn!(
+                "the broker matches ACL hosts against this server's address, not its clients': it \
+                 is Apache Kafka, or a Keld broker that needs an upgrade"
+            );
+        });
+
+        let admin = Admin::new(self.template.clone());
+        Ok(match host_acls::admit(&admin, user, address).await? {
+            Admission::Refused(acl) => AddressUse::Refused(format!(
+                "the broker needs an upgrade to apply the host of the ACL \"{acl}\""
+            )),
+            Admission::Admitted => AddressUse::Checked,
+            Admission::Unchecked => AddressUse::Ignored,
+        })
+    }
+
     /// Logs `user` in from `address`. Fails unless the broker accepts `password`.
     pub(super) async fn log_in(
         &self,
@@ -105,20 +126,16 @@ impl Authentication {
 
         if self.needs_password() {
             let connected = Client::connect(env.clone(), config.clone()).await.map(drop);
-            match network.last_use() {
+            let decision = match network.last_use() {
+                AddressUse::Unsupported if connected.is_ok() => self.decide(user, address).await?,
+                decision => decision,
+            };
+            match decision {
                 AddressUse::Refused(reason) => return Ok(Login::Refused(reason)),
                 // The audit log shows the client ID next to the server's address.
                 AddressUse::Checked => config.client_id = format!("{}@{address}", config.client_id),
                 AddressUse::Bypassed(reason) => {
                     tracing::warn!(%reason, "this session bypasses the host of an ACL: {TRUST_HINT}");
-                }
-                AddressUse::Unsupported if connected.is_ok() => {
-                    UNSUPPORTED_WARNING.call_once(|| {
-                        tracing::warn!(
-                            "the broker matches ACL hosts against this server's address, not its \
-                         clients': it is Apache Kafka, or a Keld broker that needs an upgrade"
-                        );
-                    })
                 }
                 AddressUse::Unsupported | AddressUse::Ignored | AddressUse::Applied => {}
             }

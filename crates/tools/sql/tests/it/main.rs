@@ -135,20 +135,27 @@ fn postgresql_clients_act_as_cluster_users() {
     let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
     let secured = format!("127.0.0.1:{}", free_port().expect("a port"));
     let clients = format!("PLAINTEXT://{},USERS://{secured}", node.bootstrap());
+    // The test listens on the advertised port of `OLD`, and hides the clients' addresses there.
+    let old_port = free_port().expect("a port");
+    let old_advertised_port = free_port().expect("a port");
+    let controller = node.controller();
+    let listeners = format!("{clients},OLD://127.0.0.1:{old_port},CONTROLLER://{controller}");
+    let advertised = format!("{clients},OLD://127.0.0.1:{old_advertised_port}");
     let http = format!("127.0.0.1:{}", free_port().expect("a port"));
     let audit_log = node.directory().join("audit.log").display().to_string();
     let users = "org.apache.kafka.common.security.plain.PlainLoginModule required \
         user_service=\"service-secret\" user_anna=\"anna-secret\" \
         user_bob=\"bob-secret\" user_proxy=\"proxy-secret\";";
     for (name, value) in [
-        ("listeners", &*format!("{clients},CONTROLLER://{}", node.controller())),
-        ("advertised.listeners", &clients),
+        ("listeners", listeners.as_str()),
+        ("advertised.listeners", &advertised),
         (
             "listener.security.protocol.map",
-            "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,USERS:SASL_PLAINTEXT",
+            "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,USERS:SASL_PLAINTEXT,OLD:SASL_PLAINTEXT",
         ),
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.users.plain.sasl.jaas.config", users),
+        ("listener.name.old.plain.sasl.jaas.config", users),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS;User:service"),
         ("keld.acl.sql.protection.enable", "true"),
@@ -165,7 +172,12 @@ fn postgresql_clients_act_as_cluster_users() {
     run(
         &node,
         &["test_access"],
-        &[("SASL_BOOTSTRAP", secured), ("AUDIT_LOG", audit_log), ("METRICS_ADDRESS", http)],
+        &[
+            ("SASL_BOOTSTRAP", secured),
+            ("AUDIT_LOG", audit_log),
+            ("METRICS_ADDRESS", http),
+            ("OLD_PORTS", format!("{old_advertised_port} {old_port}")),
+        ],
     );
 }
 
