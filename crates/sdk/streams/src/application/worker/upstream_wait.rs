@@ -9,7 +9,7 @@ use super::Worker;
 use super::input_order::PendingEnds;
 use crate::application::topic_layout::Layout;
 use crate::topology_graph::Topic;
-use keld_client::{Admin, Client, ClientError, OffsetSpec};
+use keld_client::{Admin, ApiResult, Client, ClientError, GroupOffset, OffsetSpec};
 use keld_transport::timer;
 use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,10 +148,7 @@ impl UpstreamWait {
         let partitions: Vec<TopicPartition> = targets.keys().cloned().collect();
         loop {
             let committed = admin.list_group_offsets(&self.group, Some(&partitions[..])).await?;
-            targets.retain(|partition, end| {
-                let offset = committed.get(partition).and_then(|it| it.as_ref().ok());
-                offset.map_or(Offset::ZERO, |it| it.offset.max(Offset::ZERO)) < *end
-            });
+            drop_reached(&mut targets, committed)?;
             if targets.is_empty() {
                 return Ok(());
             }
@@ -185,5 +182,44 @@ impl UpstreamWait {
             ends.insert(partition, end);
         }
         Ok(ends)
+    }
+}
+
+/// Removes the `targets` that the group has committed. A partition without an offset is at zero.
+fn drop_reached(
+    targets: &mut Offsets,
+    committed: BTreeMap<TopicPartition, ApiResult<GroupOffset>>,
+) -> Result<(), ClientError> {
+    let mut offsets = Offsets::new();
+    for (partition, found) in committed {
+        let what = format!("looking up the committed offset of {partition}");
+        let found = found.map_err(|error| ClientError::Api { what, error })?;
+        offsets.insert(partition, found.offset.max(Offset::ZERO));
+    }
+
+    targets.retain(|partition, end| offsets.get(partition).copied().unwrap_or(Offset::ZERO) < *end);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keld_client::ApiError;
+    use keld_types::ErrorCode;
+
+    #[test]
+    fn an_offset_error_fails_the_wait_instead_of_counting_as_zero() {
+        let partition =
+            |index| TopicPartition::new(TopicName::new("in"), PartitionIndex::new(index));
+        let mut targets =
+            Offsets::from([(partition(0), Offset::ZERO), (partition(1), Offset::new(5))]);
+
+        drop_reached(&mut targets, BTreeMap::new()).expect("no error");
+        assert_eq!(targets.keys().collect::<Vec<_>>(), [&partition(1)]);
+
+        let denied = ApiError { code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, message: None };
+        let failed = drop_reached(&mut targets, BTreeMap::from([(partition(1), Err(denied))]));
+        let code = failed.expect_err("an error").code();
+        assert_eq!(code, Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     }
 }
