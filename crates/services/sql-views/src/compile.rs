@@ -25,7 +25,8 @@ use crate::operators::source::{self, BlockingClient, TopicSource};
 use crate::operators::stateless::{Projection, Step};
 use flow::{BATCH_RECORDS, Flow, TopicStream, Upstream, batch_error};
 use prepare::unsupported;
-use sink::{OutputRecord, Sink};
+pub(crate) use sink::OutputRecord;
+use sink::Sink;
 use time_roles::{TimeRole, role_of};
 
 mod aggregates;

@@ -45,6 +45,14 @@ pub(crate) fn encode(
     Ok(values)
 }
 
+/// A result of [`encode`] with another schema ID.
+pub(crate) fn with_schema_id(value: &[u8], id: i32) -> Bytes {
+    let mut renamed = vec![0];
+    renamed.extend_from_slice(&id.to_be_bytes());
+    renamed.extend_from_slice(value.get(renamed.len()..).unwrap_or_default());
+    Bytes::from(renamed)
+}
+
 /// The name of a column, if both formats allow it.
 fn field_name(column: &Column) -> Result<&str> {
     let name = column.name.as_str();

@@ -13,8 +13,8 @@ use keld_sql_engine::{ErrorKind, Planned, Result, Session, StatementContext};
 
 use super::output_schema;
 use super::topic_configs::is_topic_config;
-use crate::compile::{Compiled, compile, repartition_topic};
-use crate::output_formats::schema_text;
+use crate::compile::{Compiled, OutputRecord, compile, repartition_topic};
+use crate::output_formats::{schema_text, with_schema_id};
 
 const DEFAULT_GRACE: &str = "5 seconds";
 const DEFAULT_IDLE_TIMEOUT: &str = "10 seconds";
@@ -22,7 +22,8 @@ const DEFAULT_IDLE_TIMEOUT: &str = "10 seconds";
 /// A view that has not been stored.
 pub(super) struct Draft {
     name: String,
-    planned: Planned,
+    /// The rows that the view has before any input, with the schema ID 0.
+    initial: Vec<OutputRecord>,
     /// It lacks the ID of its own topic, and that of its schema until that is registered.
     pub(super) view: View,
     pub(super) columns: Vec<Column>,
@@ -61,7 +62,14 @@ impl Draft {
 
         let mut view = view_of(create, &planned, application)?;
         let Compiled {
-            columns, stages, layout, state_expressions, has_windows, mut notices, ..
+            columns,
+            stages,
+            layout,
+            state_expressions,
+            has_windows,
+            initial,
+            mut notices,
+            ..
         } = compile(&planned, &view, name, context)?;
         let is_for_windows = |option: &&String| {
             !["partitions", "numbers", "format"].contains(&option.as_str())
@@ -89,7 +97,7 @@ impl Draft {
         let widest_input = check_inputs(context, &mut view).await?;
         Ok(Self {
             name: name.clone(),
-            planned,
+            initial,
             view,
             columns,
             state_expressions,
@@ -113,14 +121,14 @@ impl Draft {
         context: &Arc<StatementContext>,
         topic: &TopicName,
     ) -> Result<()> {
-        let Compiled { initial, .. } = compile(&self.planned, &self.view, &self.name, context)?;
-        for record in initial {
-            let producer = Producer::new(context.client(), ProducerConfig::default())?;
-            let record = ProducerRecord {
-                key: record.key,
-                value: record.value,
-                ..ProducerRecord::new(topic.clone(), "")
+        for record in &self.initial {
+            let value = match (&record.value, self.view.output) {
+                (Some(value), Some(schema)) => Some(with_schema_id(value, schema.id)),
+                (value, _) => value.clone(),
             };
+            let key = record.key.clone();
+            let record = ProducerRecord { key, value, ..ProducerRecord::new(topic.clone(), "") };
+            let producer = Producer::new(context.client(), ProducerConfig::default())?;
             producer.send(record).await?.await?;
         }
         Ok(())
