@@ -45,6 +45,8 @@ public final class SqlJdbc {
 
             DatabaseMetaData catalog = connection.getMetaData();
             print(catalog.getSchemas(null, "public"), "TABLE_SCHEM");
+            print(catalog.getTablePrivileges(null, null, "sal%"), "TABLE_NAME", "GRANTEE", "PRIVILEGE");
+            print(catalog.getColumnPrivileges(null, "public", "sales", "amount"), "COLUMN_NAME", "GRANTEE", "PRIVILEGE");
             try (ResultSet types = catalog.getTypeInfo()) {
                 System.out.println(types.next() + " " + catalog.getDefaultTransactionIsolation());
             }

@@ -142,6 +142,9 @@ class Access(unittest.TestCase):
         self.assertIn("you lack Read on topic _keld_sql", notices[0])
         listed = "select table_name from information_schema.tables where table_schema = 'public' order by 1"
         self.assertEqual(anna.execute(listed).fetchall(), [("listed",), ("open",)])
+        jdbc_privileges = """SELECT c.relname,r.rolname,c.relacl FROM pg_catalog.pg_namespace n,
+            pg_catalog.pg_class c, pg_catalog.pg_roles r WHERE c.relnamespace = n.oid AND c.relowner = r.oid"""
+        self.assertEqual(anna.execute(jdbc_privileges).fetchall(), [("open", "keld", "{anna=r/keld}")])
         for topic in ["payroll", "listed"]:
             assert_denied(f"select count(*) from {topic}")
         audit_log = Path(os.environ["AUDIT_LOG"])

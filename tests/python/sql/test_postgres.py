@@ -135,7 +135,8 @@ class Postgres(unittest.TestCase):
         columns = "name,text,amount,float8,at,timestamptz,tags,_text,_partition,int8,_value,text,_headers,text"
         found = [f"{n} {n}.5 2026-01-0{n}T12:00:00Z" for n in range(1, 8)]
         absent = "TABLE_CAT PKTABLE_CAT PKTABLE_CAT TABLE_CAT SCOPE FUNCTION_CAT PROCEDURE_CAT TYPE_CAT"
-        metadata = ["public", "true 2", *(f"{column} false" for column in absent.split())]
+        privileges = ["sales,anna,SELECT", "amount,anna,SELECT"]
+        metadata = ["public", *privileges, "true 2", *(f"{column} false" for column in absent.split())]
         self.assertEqual(
             done.stdout.splitlines(), ["sales", columns, *found, "1,2,3,4,5,6,7,8", *metadata], done.stderr
         )

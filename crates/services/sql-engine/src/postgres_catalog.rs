@@ -16,11 +16,12 @@ use datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider;
 use futures_util::{StreamExt as _, stream};
 
 use crate::name::DATABASE;
-use crate::statement::{LISTS_MATERIALIZED_VIEWS, Name};
+use crate::statement::{LISTS_MATERIALIZED_VIEWS, LISTS_PRIVILEGES, Name};
 use crate::table::{TableSpec, Tables};
 use crate::{ErrorKind, Result, SERVER_VERSION, Settings, StatementContext, catalog};
 
 mod information_schema;
+mod privileges;
 
 /// The number of topics that are sampled at a time to list their columns.
 const SAMPLES_IN_FLIGHT: usize = 8;
@@ -113,6 +114,9 @@ pub(crate) async fn tables(context: &StatementContext, text: &str) -> Result<Tab
     let mut listed = catalog::list(context).await?;
     if text.contains(LISTS_MATERIALIZED_VIEWS) {
         listed.retain(|_, kind| *kind == "materialized view");
+    }
+    if text.contains(LISTS_PRIVILEGES) {
+        privileges::keep_readable(context, &mut listed).await?;
     }
 
     let text = text.to_lowercase();

@@ -18,7 +18,7 @@ mod dialect;
 mod script;
 
 pub use crate::name::Name;
-pub(crate) use catalog_query::LISTS_MATERIALIZED_VIEWS;
+pub(crate) use catalog_query::{LISTS_MATERIALIZED_VIEWS, LISTS_PRIVILEGES};
 pub use copy::{CopyFormat, CopyOut};
 pub use script::is_complete;
 pub(crate) use script::parse_generated;

@@ -33,6 +33,20 @@ const UNKNOWN_FUNCTIONS: &[&str] = &[
 /// The condition of psql's `\dm`.
 pub(crate) const LISTS_MATERIALIZED_VIEWS: &str = "c.relkind IN ('m','')";
 
+/// The columns of JDBC's lists of table and column privileges.
+pub(crate) const LISTS_PRIVILEGES: &str = "r.rolname,c.relacl";
+
+/// Turns those lists into ones of `SELECT` for the session's user. They see only the tables that the
+/// user may read.
+const PRIVILEGE_EQUIVALENTS: &[(&str, &str)] = &[
+    (LISTS_PRIVILEGES, "'keld' AS rolname, '{' || session_user || '=r/keld}' AS relacl"),
+    // For a null, the driver would list all privileges of an owner.
+    ("a.attacl", "'{' || session_user || '=r/keld}' AS attacl"),
+    (",  pg_catalog.pg_roles r", ""),
+    (", pg_catalog.pg_roles r", ""),
+    ("c.relowner = r.oid", "n.nspname = 'public'"),
+];
+
 /// Parts of the queries of ADBC and JDBC that the catalog cannot evaluate, with their equivalents.
 /// It has the names of functions instead of their IDs, no composite types and few settings.
 const EQUIVALENTS: &[(&str, &str)] = &[
@@ -83,7 +97,8 @@ pub(super) fn parse(source: &Source<'_>) -> Result<ast::Statement> {
         text = text.replace(LISTS_MATERIALIZED_VIEWS, "c.relkind = 'r'");
         text = text.replace("'r' THEN 'table'", "'r' THEN 'materialized view'");
     }
-    for (part, equivalent) in EQUIVALENTS {
+    let privileges = if text.contains(LISTS_PRIVILEGES) { PRIVILEGE_EQUIVALENTS } else { &[] };
+    for (part, equivalent) in EQUIVALENTS.iter().chain(privileges) {
         text = text.replace(part, equivalent);
     }
     if ABSENT_OBJECTS.iter().any(|part| text.contains(part)) {
