@@ -153,6 +153,16 @@ class Access(unittest.TestCase):
             lambda: any("User:anna" in it and "payroll" in it for it in audit_log.read_text().splitlines()),
         )
 
+        module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+        login = f'-Xsasl.jaas.config={module} required username="anna" password="anna-secret";'
+        why = [KELD, "why", "open", "--is", "topic", "--watch", "0", "-b", os.environ["SASL_BOOTSTRAP"], "-o", "json"]
+        why += ["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", login]
+        diagnostics = ["anna", "describe-configs", "--cluster", "-b", BOOTSTRAP]
+        subprocess.run([KELD, "acl", "add", *diagnostics], check=True, capture_output=True)
+        diagnosed = subprocess.run(why, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
+        subprocess.run([KELD, "acl", "remove", *diagnostics], check=True, capture_output=True)
+        self.assertIn("not checked as a SQL view: that needs Read on _keld_sql", diagnosed.stdout, diagnosed.stderr)
+
         # The server may read everything, but runs a view only if its creator may.
         service.execute("create stream salaries as select n from payroll")
         allow("read", "_keld_sql")

@@ -133,6 +133,7 @@ class ViewLifecycle(unittest.TestCase):
         output("create materialized view revenue as select sum(total) total from paid")
         output("create materialized view doubled as select total * 2 total from revenue; wait for doubled")
         eventually("a view without problems", lambda: "warning" not in warnings("select * from doubled"))
+        eventually("the lag", lambda: "SQL view revenue has a lag of 0 offsets" in why("revenue"))
 
         send("paid", {"total": 19.5})
         flush()
@@ -140,6 +141,8 @@ class ViewLifecycle(unittest.TestCase):
         eventually("the count", lambda: status("revenue")["bad_records"] == 1)
         self.assertEqual(status("revenue")["state"], "incomplete")
         self.assertIn("SQL view revenue is incomplete", health())
+        self.assertIn("doubled depends on another view: SQL view revenue is incomplete", why("doubled"))
+        self.assertIn("doubled depends on view revenue, whose state is incomplete", warnings("show views"))
 
         self.server.process.terminate()
         # Closing its standard input first would make it exit without handing over its views.
@@ -148,6 +151,10 @@ class ViewLifecycle(unittest.TestCase):
         self.assertIn("no `keld sql --serve` process runs it", warnings("select * from revenue"))
         self.assertIn("SQL view revenue is out of date", health())
         eventually("the diagnosis", lambda: "SQL view revenue is out of date" in why("revenue"))
+        create("waiting", [{"n": 1}] * 10_000)
+        output("create stream behind as select n from waiting")
+        eventually("the lag", lambda: "SQL view behind has a lag of 10000 offsets" in why("behind"))
+        output("drop stream behind")
         self.server.start()
         self.assertEqual(
             eventually("the view", lambda: status("revenue")["servers"] and status("revenue"))["bad_records"], 1

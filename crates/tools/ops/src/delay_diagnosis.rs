@@ -27,7 +27,7 @@ pub use self::cause::Cause;
 use self::live_sampling::{Samples, topic_partition};
 use self::metric_history::Histories;
 pub use self::metric_history::MetricHistory;
-use crate::cluster::health::view_problem;
+use crate::cluster::health::view_report;
 use crate::cluster::{is_any_denied, may_miss_topics};
 use crate::command_error::Failure;
 use crate::groups::{self, LagOptions};
@@ -215,8 +215,8 @@ async fn of_topic(
         Some(hot) => hot_keys::most(admin, &topic_partition(&topic, hot)).await?,
         None => None,
     };
-    // An unresponsive leader of the views' topics must not hide the other causes.
-    let view = view_problem(admin, name).await.ok().flatten().map(|problem| Cause {
+    let view = view_report(admin, name).await;
+    let view_causes = view.problems.into_iter().map(|problem| Cause {
         kind: "sql-view",
         what: problem.what,
         next: problem.remedy.to_owned(),
@@ -230,7 +230,11 @@ async fn of_topic(
         wall_ms: admin.client().env().clock.wall_ms(),
         cluster,
     };
-    Ok((view.into_iter().chain(diagnose::topic(&evidence)).collect(), diagnose::writing(samples)))
+    let summary = match view.summary {
+        Some(of_view) => format!("{}; {of_view}", diagnose::writing(samples)),
+        None => diagnose::writing(samples),
+    };
+    Ok((view_causes.chain(diagnose::topic(&evidence)).collect(), summary))
 }
 
 async fn of_group(

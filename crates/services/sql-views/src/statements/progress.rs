@@ -86,8 +86,9 @@ pub(super) async fn lag(context: &StatementContext, view: &View) -> Result<u64> 
 pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
     let (statuses, now_ms) =
         (Statuses::read(context).await?, context.client().env().clock.wall_ms());
+    let definitions = context.definitions().await?;
     let mut views = Vec::new();
-    for (name, definition) in context.definitions().await? {
+    for (name, definition) in definitions {
         if let Some(view) = &definition.view {
             let lag = lag(context, view).await;
             let lag = lag.map_err(|error| {
@@ -134,12 +135,29 @@ pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
             .progress()
             .notice("a view runs only while a `keld sql --serve` process is running".to_owned());
     }
+    warn_about_inputs(context, definitions, &views);
     for (_, error) in context.invalid_definitions() {
         context.progress().notice(error.message.clone());
     }
     let batch =
         RecordBatch::try_from_iter_with_nullable(columns.map(|(name, array)| (name, array, true)))?;
     Ok(Rows::of_batch(context, batch))
+}
+
+/// A view that is `running` can still lack the rows that a view before it has left out.
+fn warn_about_inputs(context: &StatementContext, definitions: &Definitions, views: &[ViewRow<'_>]) {
+    for row in views.iter().filter(|row| row.state() == "running") {
+        let mut inputs = Vec::new();
+        add_with_inputs(definitions, row.name, &mut BTreeSet::new(), &mut inputs);
+        for input in views.iter().filter(|it| inputs.iter().any(|(name, _)| *name == it.name)) {
+            if let state @ ("failed" | "incomplete") = input.state() {
+                context.progress().notice(format!(
+                    "{} depends on view {}, whose state is {state}",
+                    row.name, input.name
+                ));
+            }
+        }
+    }
 }
 
 struct ViewRow<'v> {

@@ -38,7 +38,7 @@ pub use self::finding::{Area, Finding, Level};
 pub use self::lag::LagOverview;
 pub use self::quorum::{QuorumStatus, ReplicaLag};
 pub use self::storage::{ScrubAge, human_age};
-pub(crate) use self::views::view_problem;
+pub(crate) use self::views::view_report;
 use super::hidden_topics::{GRANT_HINT, HiddenTopics};
 use super::state_snapshot::ClusterSnapshot;
 use crate::command_error::Failure;
