@@ -1,7 +1,7 @@
 """librdkafka clients, for records whose timestamps, transactions or arrival times matter."""
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any, NamedTuple
 
@@ -37,16 +37,17 @@ def end_offsets(client: Any, topic: str) -> list[int]:
     return [client.get_watermark_offsets(partition, TIMEOUT_S)[1] for partition in partitions(topic)]
 
 
-def produce_atomically(testbed: Testbed, topic: str, records: Iterable[Record]) -> float:
-    """Writes `records` in one transaction, round-robin. Returns the Unix time at which the commit began."""
+def produce_atomically(testbed: Testbed, records_by_topic: dict[str, list[Record]]) -> float:
+    """Writes the records in one transaction, round-robin. Returns the Unix time at which the commit began."""
     settings: dict[str, str | int] = {"transactional.id": "bench", "transaction.timeout.ms": TIMEOUT_S * 1000}
     # The queue has no limit on the number of records, so `produce` never fails for lack of space.
     client = producer(testbed, {**settings, "queue.buffering.max.messages": 0, "linger.ms": 20})
     client.init_transactions(TIMEOUT_S)
     client.begin_transaction()
-    client.list_topics(topic, TIMEOUT_S)
-    for index, (key, value, timestamp_ms) in enumerate(records):
-        client.produce(topic, value, key, index % PARTITIONS, timestamp=timestamp_ms)
+    for topic, records in records_by_topic.items():
+        client.list_topics(topic, TIMEOUT_S)
+        for index, (key, value, timestamp_ms) in enumerate(records):
+            client.produce(topic, value, key, index % PARTITIONS, timestamp=timestamp_ms)
     client.flush(TIMEOUT_S)
     committed_at = time.time()
     client.commit_transaction(TIMEOUT_S)

@@ -79,7 +79,7 @@ def _append_last_minute(testbed: Testbed) -> Case:
         Record(None, line, start_s * 1000 + index * 60_000 // LAST_MINUTE_RECORDS)
         for index, line in enumerate(file.read_text().splitlines())
     )
-    produce_atomically(testbed, "page_views", records)
+    produce_atomically(testbed, {"page_views": list(records)})
     since = f"WHERE _time >= '{datetime.fromtimestamp(start_s, UTC).isoformat()}' AND"
     statement = page_views.QUERY.format(table="page_views").replace("WHERE", since)
     return statement, testbed.duckdb.execute(page_views.duckdb_query([file])).fetchall()

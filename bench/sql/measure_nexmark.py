@@ -21,9 +21,11 @@ BIDS = 1_000_000
 
 @dataclass(frozen=True)
 class Events:
-    auctions: list[Record]
-    warm_up_bids: list[Record]
-    bids: list[Record]
+    """The records of each topic. The measured ones cover the time of `bid_count` bids."""
+
+    warm_up: dict[str, list[Record]]
+    measured: dict[str, list[Record]]
+    bid_count: int
 
 
 @dataclass(frozen=True)
@@ -35,8 +37,10 @@ class Run:
 def measure(testbed: Testbed) -> Result:
     warm_up, count = testbed.options.scaled(WARM_UP_BIDS), testbed.options.scaled(BIDS)
     progress(f"generating {warm_up + count:,} bids")
-    auctions, bids = nexmark_events.generate(testbed, warm_up + count)
-    events = Events(auctions, bids[:warm_up], bids[warm_up:])
+    events = Events({}, {}, count)
+    for topic, records in nexmark_events.generate(testbed, warm_up + count).items():
+        split = len(records) * warm_up // (warm_up + count)
+        events.warm_up[topic], events.measured[topic] = records[:split], records[split:]
 
     rates, peaks, failures = [], [], []
     for query in (query for query in QUERIES if testbed.options.selects(query.name)):
@@ -49,7 +53,8 @@ def measure(testbed: Testbed) -> Result:
             failures.append(f"{query.name}: {error}")
             continue
         name = f"{query.name} ({query.kind})"
-        rates.append(Figure(f"{name}, 1,000 bids/s", keld.thousand_bids_per_s, flink.thousand_bids_per_s))
+        not_slower = Goal(1, is_minimum=True)
+        rates.append(Figure(f"{name}, 1,000 bids/s", keld.thousand_bids_per_s, flink.thousand_bids_per_s, not_slower))
         peaks.append(Figure(f"{name}, peak RSS MB", keld.peak_rss_mb, flink.peak_rss_mb))
     if failures or not rates:
         raise BenchmarkError("\n".join(failures) or "--query names no Nexmark query")
@@ -72,15 +77,15 @@ def _run(
     """Runs a query on a new broker, and leaves its result in the DuckDB table named `engine`."""
     file = testbed.directory / "results.tsv"
     with open_testbed(testbed.options) as own:
-        own.create_topic("bid")
-        own.create_topic("auction", "cleanup.policy=compact")
-        if query.reads_auctions:
-            produce_atomically(own, "auction", events.auctions)
+        for topic in nexmark_events.TABLES:
+            own.create_topic(topic, *(["cleanup.policy=compact"] if topic in query.lookups else []))
+        for topic in query.lookups:
+            produce_atomically(own, {topic: events.warm_up[topic] + events.measured[topic]})
         with job(own, query) as (process, wait):
-            produce_atomically(own, "bid", events.warm_up_bids)
+            produce_atomically(own, {topic: events.warm_up[topic] for topic in query.streams})
             wait()
-            # The commit releases all bids at once, so neither startup nor the producer is measured.
-            start_s = produce_atomically(own, "bid", events.bids)
+            # The commit releases all events at once, so neither startup nor the producer is measured.
+            start_s = produce_atomically(own, {topic: events.measured[topic] for topic in query.streams})
             wait()
             peak_rss_mb = process.peak_rss_mb()
         consume = ["consume", OUTPUT, "-b", own.bootstrap, "-o", "beginning", "-e", "--read-committed"]
@@ -90,7 +95,7 @@ def _run(
 
     columns = {"appended_ms": "BIGINT", "log_offset": "BIGINT", "key": "VARCHAR", "value": "VARCHAR"}
     records = f"read_csv('{file}', delim = '\t', quote = '', auto_detect = false, columns = {columns})"
-    if query.key:
+    if query.key or (engine == "keld" and query.is_materialized):
         newest = "row_number() OVER (PARTITION BY key ORDER BY log_offset DESC) = 1"
         records = f"(FROM (FROM {records} QUALIFY {newest}) WHERE value IS NOT NULL)"
     structure = str(query.columns).replace("'", '"')
@@ -101,7 +106,7 @@ def _run(
         raise BenchmarkError(f"{engine} wrote no result for the measured bids")
     elapsed_s = end_ms / 1000 - start_s
     progress(f"{query.name} in {engine}: {elapsed_s:.2f} s, {peak_rss_mb:.0f} MB, {rows:,} rows")
-    return Run(len(events.bids) / 1000 / elapsed_s, peak_rss_mb)
+    return Run(events.bid_count / 1000 / elapsed_s, peak_rss_mb)
 
 
 def _check_results(testbed: Testbed) -> None:

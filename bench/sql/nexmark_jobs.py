@@ -51,11 +51,10 @@ def keld_job(testbed: Testbed, query: Query) -> Iterator[Job]:
     with testbed.sql_server(threads=PARALLELISM) as server:
         for table, columns in TABLES.items():
             server.query(f"CREATE TABLE {table} ({columns})")
-        server.query(
-            f"CREATE {'MATERIALIZED VIEW' if query.key else 'STREAM'} {OUTPUT} WITH ({options}) AS {query.keld}"
-        )
+        kind = "MATERIALIZED VIEW" if query.is_materialized else "STREAM"
+        server.query(f"CREATE {kind} {OUTPUT} WITH ({options}) AS {query.keld}")
         testbed.keld("config", "set", f"topic:{OUTPUT}", OUTPUT_CONFIG)
-        # A look-up join must know every auction before the first bid, to equal Flink's regular join.
+        # A look-up join must know every row of its table before the first bid, to equal Flink's regular join.
         server.query(f"WAIT FOR {OUTPUT}")
         yield server.process, lambda: server.query(f"WAIT FOR {OUTPUT}")
 
@@ -124,8 +123,8 @@ def _flink_statements(testbed: Testbed, query: Query) -> list[str]:
         columns += f", PRIMARY KEY ({', '.join(query.key)}) NOT ENFORCED"
         sink |= {"connector": "upsert-kafka", "key.format": "json"}
     return [
-        table("auction", TABLES["auction"], source),
-        table("bid", TABLES["bid"] + (watermark if query.has_windows else ""), source),
+        *(table(name, TABLES[name], source) for name in query.lookups),
+        *(table(name, TABLES[name] + (watermark if query.has_windows else ""), source) for name in query.streams),
         table(OUTPUT, columns, sink),
         f"INSERT INTO {OUTPUT} SELECT {', '.join(query.columns)} FROM ({query.flink})",
     ]

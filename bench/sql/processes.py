@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,9 +27,17 @@ class Process:
     log: Path
 
     def cpu_s(self) -> float:
-        """User and system time of all threads."""
-        fields = Path(f"/proc/{self.child.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return cpu_s(self.child.pid)
+
+    def children(self) -> list[int]:
+        """The IDs of the processes that the server has started."""
+        found = []
+        for stat in Path("/proc").glob("[0-9]*/stat"):
+            # A process can end between the listing and the read.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if int(stat.read_text().rpartition(")")[2].split()[1]) == self.child.pid:
+                    found.append(int(stat.parent.name))
+        return found
 
     def peak_rss_mb(self) -> float:
         status = Path(f"/proc/{self.child.pid}/status").read_text()
@@ -49,6 +57,12 @@ class Process:
             if not line:
                 break
         raise BenchmarkError(f"{self.log.stem} printed no address: {self.log.read_text()[-4000:]}")
+
+
+def cpu_s(pid: int) -> float:
+    """User and system time of all threads of a process."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 @contextmanager

@@ -9,6 +9,7 @@ import sys
 import time
 from pathlib import Path
 
+import measure_idle
 import measure_latency
 import measure_lookup
 import measure_memory
@@ -27,6 +28,7 @@ MEASURES = {
     "tpch": measure_tpch.measure,
     "memory": measure_memory.measure,
     "nexmark": measure_nexmark.measure,
+    "idle": measure_idle.measure,
     "lookup": measure_lookup.measure,
 }
 

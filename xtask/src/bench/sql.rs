@@ -31,7 +31,8 @@ Measures:
   scan            CPU time per record of a filter and grouped count, beside DuckDB
   tpch            the 22 TPC-H queries, beside DuckDB
   memory          peak memory of a scan of ten times the data
-  nexmark         throughput and memory of six Nexmark queries, beside Flink SQL
+  nexmark         throughput and memory of 21 Nexmark queries, beside Flink SQL
+  idle            CPU time, descriptors and latency of 45 idle views
   lookup          one record by offset, and the last minute, in a topic of 10 GB
 
 Options:
@@ -50,7 +51,9 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     }
     let mut script = Command::new(python()?);
     script.args(["-B", "bench/sql/sql_bench.py", "--work-directory", DIRECTORY]);
-    if has("nexmark") || !["latency", "scan", "tpch", "memory", "lookup"].into_iter().any(has) {
+    if has("nexmark")
+        || !["latency", "scan", "tpch", "memory", "idle", "lookup"].into_iter().any(has)
+    {
         script.arg("--flink-class-path").arg(flink_class_path()?);
     }
     if !has("--binaries") {
