@@ -236,6 +236,35 @@ class ViewLifecycle(unittest.TestCase):
         self.assertNotIn("incomplete", warnings("select * from in_stock, found"))
         output("drop materialized view in_stock; drop stream found")
 
+    def test_a_view_fails_with_its_topics_and_tells_its_subscribers(self):
+        for name in ["source", "output"]:
+            create(f"for_{name}", [{"n": 1}])
+            output(f"create materialized view lost_{name} as select sum(n) n from for_{name}; wait for lost_{name}")
+        subscriber = self.enterContext(self.server.connect())
+        notices = []
+        subscriber.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        subscriber.pgconn.send_query(b"subscribe lost_source")
+
+        admin.delete_topics(["lost_output"])["lost_output"].result()
+        send("for_output", {"n": 2})
+        admin.delete_topics(["for_source"])["for_source"].result()
+        eventually("the deletion", lambda: "for_source" not in topics())
+        create("for_source")
+        subprocess.run([KELD, "produce", "for_source", "-b", BOOTSTRAP], input=b'{"n": 100}\n' * 3, check=True)
+
+        for name in ["lost_source", "lost_output"]:
+            self.assertIn("drop the view", eventually(name, lambda name=name: status(name)["error"]))
+        self.assertEqual(rows("select n from lost_source"), [(1,)])
+
+        def is_notified() -> bool:
+            subscriber.pgconn.consume_input()
+            # This parses the input, and so calls the handler.
+            subscriber.pgconn.is_busy()
+            return any("view lost_source has failed" in it for it in notices)
+
+        eventually("the subscriber's warning", is_notified)
+        subscriber.close()
+
     def test_rows_expire_from_a_view_with_keep(self):
         now_ms = int(time.time() * 1000)
         create("hits", partitions=2)

@@ -12,6 +12,7 @@ mod global_tables;
 mod host;
 mod http_server;
 mod idleness;
+mod input_ids;
 mod instance_state;
 mod manifest;
 pub(crate) mod partition_counts;
@@ -38,6 +39,7 @@ use crate::task_state::{Counts, StateError};
 use crate::topology_graph::Plan;
 use futures_util::FutureExt as _;
 use host::WorkerThreads;
+use input_ids::InputIds;
 use instance_state::Process;
 use keld_client::{Client, ClientError, TransactionError};
 use keld_env::Env;
@@ -46,6 +48,7 @@ use queries::QueryRouter;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use topic_layout::Layout;
 use worker::Worker;
@@ -219,7 +222,8 @@ impl Application {
         if settings.host.is_some() {
             client.close_connections();
         }
-        let process = Arc::new(Process::new(env.clone(), settings, layout, description)?);
+        let ids = InputIds::of(&layout, &client.metadata());
+        let process = Arc::new(Process::new(env.clone(), settings, layout, ids, description)?);
         let router = QueryRouter { process: Arc::clone(&process), client: client.clone() };
         if let Some(at) = process.settings.serve_at.clone() {
             let opening = router.clone();
@@ -283,6 +287,25 @@ impl Application {
     /// Like [`stop`](Self::stop), without blocking the current Tokio runtime.
     pub async fn stop_async(self) -> Result<(), ApplicationError> {
         unblock(move || self.stop()).await
+    }
+
+    /// Like [`stop_async`](Self::stop_async), but drops the application if a thread needs longer than
+    /// `timeout`, as one does that writes to a deleted topic.
+    pub async fn stop_within(self, timeout: Duration) -> Result<(), ApplicationError> {
+        unblock(move || self.stop_or_drop(timeout)).await
+    }
+
+    fn stop_or_drop(mut self, timeout: Duration) -> Result<(), ApplicationError> {
+        self.router.process.stop();
+        let ended = self.ended.get_mut().unwrap_or_else(PoisonError::into_inner);
+        for _ in 0..self.threads {
+            let Ok(end) = ended.recv_timeout(timeout) else {
+                let reason = format!("a thread did not stop within {timeout:?}");
+                return Err(ApplicationError::Stopped(reason));
+            };
+            end?;
+        }
+        Ok(())
     }
 
     /// Commits the work done so far and leaves the group, so that other instances can take over.

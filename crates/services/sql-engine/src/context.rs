@@ -10,7 +10,7 @@ use keld_client::{
     Producer, ProducerConfig, ProducerRecord, TopicDescription, TopicId, TopicName, TopicPartition,
 };
 use keld_transport::timer;
-use tokio::sync::OnceCell;
+use tokio::sync::{Notify, OnceCell};
 
 use crate::decode::SchemaCache;
 use crate::definitions::{self, Definition, Definitions, Entries, Owner};
@@ -67,6 +67,7 @@ pub struct Progress {
     pub bytes: AtomicU64,
     skipped: Mutex<BTreeMap<String, (u64, String)>>,
     notices: Mutex<BTreeSet<String>>,
+    pub(crate) has_notice: Notify,
 }
 
 impl OffsetRange {
@@ -80,6 +81,13 @@ impl Progress {
     /// Adds a warning that the user must see with the result.
     pub fn notice(&self, text: String) {
         self.notices.lock().unwrap_or_else(PoisonError::into_inner).insert(text);
+        self.has_notice.notify_one();
+    }
+
+    /// Removes and returns the warnings so far, for a result that never completes.
+    pub fn take_notices(&self) -> Vec<String> {
+        let mut notices = self.notices.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::take(&mut *notices).into_iter().collect()
     }
 
     /// The warnings so far, including the counts of skipped records.

@@ -332,8 +332,18 @@ impl Rows {
     }
 
     /// Returns the next rows, or `None` once the result is complete. It is cancel safe.
+    ///
+    /// An endless result has an empty batch whenever there is a new warning.
     pub async fn next(&mut self) -> Result<Option<RecordBatch>> {
-        let Self { batches, context, .. } = self;
-        context.within_timeout(async { Ok(batches.try_next().await?) }).await
+        let Self { batches, context, is_endless } = self;
+        let schema = batches.schema();
+        let next = context.within_timeout(async { Ok(batches.try_next().await?) });
+        tokio::select! {
+            biased;
+            batch = next => batch,
+            () = context.progress().has_notice.notified(), if *is_endless => {
+                Ok(Some(RecordBatch::new_empty(schema)))
+            }
+        }
     }
 }

@@ -13,4 +13,4 @@ mod statements;
 mod status;
 
 pub use runner::{Runner, RunnerSettings};
-pub use statements::{create, drop, show_views, wait_for, warn_about_views};
+pub use statements::{create, drop, show_views, wait_for, warn_about_views, watch_view};

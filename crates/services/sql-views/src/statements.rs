@@ -22,7 +22,7 @@ pub use create::create;
 pub use drop::drop;
 pub(crate) use progress::{consumed_inputs, unprocessed, wait_for_inputs, wait_until_caught_up};
 pub use progress::{show_views, wait_for};
-pub use warnings::warn_about_views;
+pub use warnings::{warn_about_views, watch_view};
 
 /// The start of every view's application ID, and so of its internal topics and its group.
 pub(crate) const APPLICATION_PREFIX: &str = keld_definitions::sql::APPLICATION_PREFIX;

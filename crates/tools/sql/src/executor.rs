@@ -139,7 +139,11 @@ impl Executor {
                 keld_sql_views::drop(context, kind, name, *if_exists).await?;
                 done(&format!("drop {kind}"))
             }
-            Statement::Subscribe(name) => Response::Rows(session.subscribe(context, name).await?),
+            Statement::Subscribe(name) => {
+                let rows = session.subscribe(context, name).await?;
+                keld_sql_views::watch_view(context, name).await;
+                Response::Rows(rows)
+            }
             Statement::WaitFor(name) => {
                 keld_sql_views::wait_for(context, name).await.map(|()| done("wait"))?
             }

@@ -142,8 +142,13 @@ impl ScriptRunner<'_> {
         let mut encoder =
             ResultEncoder::new(&rows.schema(), self.arguments.format()).map_err(failure)?;
         while let Some(batch) = watched(rows.next(), context, &mut watch, self.terminal).await? {
-            self.write(file, &encoder.push(&batch).map_err(failure)?)?;
+            if batch.num_rows() > 0 || !rows.is_endless() {
+                self.write(file, &encoder.push(&batch).map_err(failure)?)?;
+            }
             if rows.is_endless() {
+                for notice in rows.progress().take_notices() {
+                    self.terminal.error(format!("warning: {notice}"));
+                }
                 self.write(file, &encoder.flush())?;
                 self.terminal.flush();
             }

@@ -1,6 +1,7 @@
 //! State shared by the threads of one application instance.
 
 use super::idleness::Idleness;
+use super::input_ids::InputIds;
 use super::topic_layout::{Layout, TaskId};
 use super::{ApplicationError, Event, Settings};
 use crate::store::{AfterSave, Caches, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
@@ -100,6 +101,7 @@ pub(super) struct Process {
     pub(super) env: Env,
     pub(super) settings: Settings,
     pub(super) layout: Layout,
+    pub(super) input_ids: InputIds,
     pub(super) globals: Arc<Globals>,
     /// Whether the global tables, which every process holds in full, have been loaded up to the end
     /// of their topics.
@@ -145,6 +147,7 @@ impl Process {
         env: Env,
         settings: Settings,
         layout: Layout,
+        input_ids: InputIds,
         description: String,
     ) -> Result<Self, ApplicationError> {
         let needs_files = settings.host.is_none() || !layout.plan.stores.is_empty();
@@ -168,6 +171,7 @@ impl Process {
             env,
             settings,
             layout,
+            input_ids,
         })
     }
 

@@ -23,6 +23,9 @@ use crate::status::{self, HEARTBEAT_INTERVAL, Status};
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 const RESTART_BACKOFF: Duration = Duration::from_secs(5);
 
+/// How long a failed or dropped view gets to leave its group. It may be stuck on a deleted topic.
+const ABANDONED_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Results become visible at a commit, and each repartition topic adds one.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -204,10 +207,24 @@ impl ViewTask {
         let counts = application.counts();
         counted.late += counts.late;
         counted.bad_records += counts.dead;
-        if let Err(error) = application.stop_async().await
+        let is_abandoned = ended.is_err() || *stop.borrow() == StopReason::Dropped;
+        let stopped = if is_abandoned {
+            application.stop_within(ABANDONED_STOP_TIMEOUT).await
+        } else {
+            application.stop_async().await
+        };
+        if let Err(error) = stopped
             && matches!(ended, Ok(RunEnd::Stopped))
         {
             tracing::warn!(view = self.name, %error, "the view did not stop cleanly");
+        }
+
+        // The application's own advice for a deleted topic does not apply to a view.
+        if ended.is_err()
+            && let Err(error) = self.check_topics(&self.runner.monitoring).await
+            && error.kind == ErrorKind::UnknownTable
+        {
+            return Err(error);
         }
         ended
     }

@@ -1,26 +1,71 @@
 //! Warns the readers of a view whose rows may differ from the result of its query.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use keld_sql_engine::definitions::View;
+use keld_sql_engine::statement::Name;
 use keld_sql_engine::table::Tables;
-use keld_sql_engine::{ErrorKind, StatementContext};
+use keld_sql_engine::{ErrorKind, Settings, StatementContext};
+use keld_transport::timer;
 
+use super::find;
 use super::progress::{LAG_MAX, add_with_inputs, lag};
 use crate::status::{self, Statuses};
+
+/// How often a subscription checks its view.
+const SUBSCRIPTION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Adds a warning for each view among `tables` and their inputs that has stopped, lags or has left
 /// out records. It never fails the statement.
 pub async fn warn_about_views(context: &StatementContext, tables: &Tables) {
-    if tables.is_empty() {
+    let topics: Vec<String> = tables.values().map(|table| table.topic.clone()).collect();
+    warn_about_topics(context, &topics).await;
+}
+
+/// Keeps adding those warnings for the view `name` while `context` lives, each once while it applies.
+pub async fn watch_view(context: &Arc<StatementContext>, name: &Name) {
+    let Ok(definitions) = context.definitions().await else { return };
+    let Some((name, _)) = find(definitions, name).filter(|(_, it)| it.view.is_some()) else {
+        return;
+    };
+
+    let topics = [name.clone()];
+    let template = context.client().clone();
+    let subscription = Arc::downgrade(context);
+    tokio::spawn(async move {
+        let mut known: BTreeSet<String> = BTreeSet::new();
+        while subscription.strong_count() > 0 {
+            // A context reads the definitions only once.
+            let fresh = StatementContext::new(&template, Settings::default());
+            warn_about_topics(&fresh, &topics).await;
+
+            let before = std::mem::take(&mut known);
+            for notice in fresh.progress().notices() {
+                // A lag differs in every check.
+                let kind = notice.replace(|it: char| it.is_ascii_digit(), "");
+                if let Some(context) = subscription.upgrade().filter(|_| !before.contains(&kind)) {
+                    context.progress().notice(notice);
+                }
+                known.insert(kind);
+            }
+            std::mem::drop(fresh);
+            timer::sleep(&*template.env().clock, SUBSCRIPTION_CHECK_INTERVAL).await;
+        }
+    });
+}
+
+async fn warn_about_topics(context: &StatementContext, topics: &[String]) {
+    if topics.is_empty() {
         return;
     }
     // Resolving the tables has already reported unreadable definitions.
     let Ok(definitions) = context.definitions().await else { return };
     let mut seen = BTreeSet::new();
     let mut views = Vec::new();
-    for table in tables.values() {
-        add_with_inputs(definitions, &table.topic, &mut seen, &mut views);
+    for topic in topics {
+        add_with_inputs(definitions, topic, &mut seen, &mut views);
     }
     if views.is_empty() {
         return;
@@ -73,7 +118,8 @@ async fn problems(context: &StatementContext, view: &View, statuses: &Statuses) 
     {
         problems.push(format!(
             "is incomplete: it has left out bad records, such as values that do not fit the column \
-             types that it was created with. Topic {dead_letters} has those of its inputs"
+             types that it was created with. Topic {dead_letters} has those of its inputs. For \
+             fractions, declare the table or set numbers = 'double' in a new view"
         ));
     }
 

@@ -188,6 +188,7 @@ impl Portal {
             }
             sent += count;
             if rows.is_endless() {
+                socket.warn(rows.progress().take_notices()).await?;
                 socket.flush().await?;
             }
         }

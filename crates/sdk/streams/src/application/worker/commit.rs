@@ -166,6 +166,9 @@ impl Worker {
                 offsets.extend(first.map(|(partition, next)| (partition.clone(), next)));
             }
         }
+        if self.process.settings.fail_on_data_loss {
+            self.process.input_ids.check(&self.client.metadata()).map_err(WorkerError::Fatal)?;
+        }
         self.transaction.begin()?;
         let logged = self.log_changes().await?;
         for delivery in std::mem::take(&mut self.transaction.unacknowledged) {
