@@ -196,6 +196,9 @@ class Access(unittest.TestCase):
             return service.execute("select count(*) from _keld_sql").fetchall()
 
         service.execute("wait for salaries")
+        service.execute("create stream bonuses as select n from salaries")
+        assert_denied("drop stream salaries")
+        service.execute("drop stream bonuses")
         before = definitions()
         for operations, name, kind in [
             ("delete", "_keld-sql-salaries-*", "-g"),

@@ -289,6 +289,11 @@ class Postgres(unittest.TestCase):
     def test_a_query_that_outgrows_its_memory_stops_neither_the_server_nor_its_views(self):
         server = Server("--memory-limit", "16")
         self.addCleanup(server.close)
+        with server.connect() as connection:
+            with self.assertRaisesRegex(psycopg.Error, r"the results of replace\(\)"):
+                connection.execute("select length(replace(repeat('x', 30000), 'x', repeat('y', 30000)))")
+            unmatched = "select length(replace(repeat('x', 30000), 'z', repeat('y', 30000)))"
+            self.assertEqual(connection.execute(unmatched).fetchall(), [(30000,)])
         paths = "select string_agg(repeat('x', 200), ',') over (order by value) path from generate_series(1, 8000)"
         with self.assertRaises(psycopg.OperationalError), server.connect() as connection:
             before = query_process(server)

@@ -265,6 +265,16 @@ class ViewLifecycle(unittest.TestCase):
         eventually("the subscriber's warning", is_notified)
         subscriber.close()
 
+    def test_a_late_record_of_a_session_counts_once(self):
+        create("clicked", [{"who": "a"}])
+        query = "select who, window_end, count(*) n from session(clicked, _time, interval '1 second', who) group by 1, 2"
+        output(f"create stream stays with (grace = '1 second', idle_timeout = '1 second') as {query}")
+        eventually("the session", lambda: rows("select n from stays"))
+        send("clicked", {"who": "a"}, timestamp=int(time.time() - 600) * 1000)
+        flush()
+        self.assertEqual(eventually("the late record", lambda: status("stays")["late"]), 1)
+        output("drop stream stays")
+
     def test_rows_expire_from_a_view_with_keep(self):
         now_ms = int(time.time() * 1000)
         create("hits", partitions=2)
@@ -295,4 +305,8 @@ class ViewLifecycle(unittest.TestCase):
         send("priced", {"total": 19.5})
         flush()
         self.assertEqual(rows("wait for takings; select * from takings"), [(29.5,)])
+        trim = [KELD, "topic", "trim", "priced", "-p", "0", "--to", "1", "--execute", "-b", BOOTSTRAP]
+        subprocess.run(trim, check=True, capture_output=True)
+        replace = "create or replace materialized view takings as select sum(total) total, count(*) n from priced"
+        self.assertIn("priced no longer has its oldest records", warnings(replace))
         output("drop materialized view takings")

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::AsArray as _;
+use datafusion::arrow::array::{Array as _, AsArray as _};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::compute::kernels::length::length;
 use datafusion::arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNanoType, TimeUnit};
@@ -33,7 +33,31 @@ pub(crate) fn install(context: &SessionContext, bytes_max: usize) -> Result<()> 
     for name in FUNCTIONS {
         context.register_udf(Limited { function: context.udf(name)?, bytes_max }.into());
     }
+    // Up to twice the limit, a process survives the result.
+    let function = context.udf("replace")?;
+    context.register_udf(Limited { function, bytes_max: bytes_max.saturating_mul(2) }.into());
     Ok(())
+}
+
+/// The exact size of the results of `replace(text, from, to)`.
+fn replaced_bytes(arguments: &[ColumnarValue]) -> Result<f64> {
+    let mut columns = Vec::new();
+    for argument in arguments {
+        columns.push(cast(&argument.to_array(1)?, &DataType::Utf8View)?);
+    }
+
+    let mut bytes = 0.0;
+    for row in 0..columns.iter().map(|column| column.len()).max().unwrap_or(0) {
+        let values: Vec<&str> = columns
+            .iter()
+            .map(|column| column.as_string_view().value(row.min(column.len() - 1)))
+            .collect();
+        if let [text, from, to] = values[..] {
+            let count = if from.is_empty() { 0 } else { text.matches(from).count() };
+            bytes += text.len() as f64 + count as f64 * (to.len() as f64 - from.len() as f64);
+        }
+    }
+    Ok(bytes)
 }
 
 /// The size of each value: a number's value, a text's bytes, or microseconds. A scalar has one.
@@ -70,6 +94,7 @@ impl Limited {
             let (first, second) = (get(0).unwrap_or(0.0), get(1));
             match (self.name(), second) {
                 ("repeat", Some(count)) => first * count,
+                ("replace", Some(from)) => first / from.max(1.0) * get(2).unwrap_or(0.0),
                 ("lpad" | "rpad", Some(count)) => count,
                 ("array_repeat" | "array_resize", Some(count)) => count * ITEM_BYTES,
                 (_, Some(end)) => {
@@ -109,7 +134,11 @@ impl ScalarUDFImpl for Limited {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        if self.bytes(&call.args)? > self.bytes_max as f64 {
+        let bytes_max = self.bytes_max as f64;
+        // The estimate for `replace` assumes that all of the text matches.
+        if self.bytes(&call.args)? > bytes_max
+            && (self.name() != "replace" || replaced_bytes(&call.args)? > bytes_max)
+        {
             let (name, mib) = (self.name(), self.bytes_max >> 20);
             let error = ErrorKind::Limit.error(format!(
                 "the results of {name}() need more than the memory limit of {mib} MiB"

@@ -99,7 +99,8 @@ pub(crate) async fn run(
         accepting.abort();
         server.end_statements(format!(
             "the running queries need more than {mib_max} MiB of memory, so all sessions are \
-             closed: select fewer rows or columns, or raise --memory-limit"
+             closed: the cause may be another session's query, so connect again; if this repeats, \
+             select fewer rows or columns, or raise --memory-limit"
         ));
         std::thread::park_timeout(EXIT_DELAY);
         std::process::exit(1);

@@ -32,17 +32,25 @@ pub struct GroupedWindows<'t, K, V> {
     stream: Stream<'t, K, V>,
     windows: Windows,
     is_final: bool,
+    reports_late: bool,
 }
 
 impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
     pub(super) fn new(stream: Stream<'t, K, V>, windows: Windows) -> Self {
-        Self { stream, windows, is_final: false }
+        Self { stream, windows, is_final: false, reports_late: true }
     }
 
     /// Emits each window's result once, when the window closes, instead of on every update.
     #[must_use]
     pub fn on_close(self) -> Self {
         Self { is_final: true, ..self }
+    }
+
+    /// Drops the late records of tumbling or hopping windows without counting or keeping them, for
+    /// a stream whose late records another aggregation reports.
+    #[must_use]
+    pub fn ignore_late(self) -> Self {
+        Self { reports_late: false, ..self }
     }
 
     /// Counts the records of each key and window. `name` names the state store.
@@ -82,8 +90,9 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         let stream = self.stream.by_key(name);
         let topology = stream.topology;
         let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
-        let (table, place) =
+        let (table, mut place) =
             WindowAggregation::new(topology, node, name, self.windows, self.is_final);
+        place.reports_late = self.reports_late;
         place.feed(&stream, add);
         table
     }
@@ -95,6 +104,7 @@ pub(super) struct WindowAggregation<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
     is_final: bool,
+    reports_late: bool,
     windows: Windows,
     size: i64,
     advance: i64,
@@ -153,7 +163,7 @@ impl<K: Data, A: Data> WindowAggregation<K, A> {
             let windows = FixedWindowPlan { store, watermark_store: None, close };
             topology.plan().fixed_windows.push(windows);
         }
-        (table, Self { store, out, is_final, windows, size, advance, grace })
+        (table, Self { store, out, is_final, reports_late: true, windows, size, advance, grace })
     }
 
     /// Adds an operator to the topology that aggregates the records of `stream` into this
@@ -163,9 +173,9 @@ impl<K: Data, A: Data> WindowAggregation<K, A> {
         stream: &Stream<'_, K, V>,
         add: impl Fn(&K, &V, &mut Option<A>) + Send + Sync + 'static,
     ) {
-        let Self { store, is_final, size, grace, .. } = *self;
+        let Self { store, is_final, reports_late, size, grace, .. } = *self;
         let (out, add) = (Arc::clone(&self.out), Arc::new(add));
-        let windows = WindowOperator { store, out, add, is_final, size, grace };
+        let windows = WindowOperator { store, out, add, is_final, reports_late, size, grace };
         if let Windows::Sliding { .. } = self.windows {
             stream.attach(move |state, record| windows.slide(state, record));
         } else {
@@ -194,6 +204,7 @@ struct WindowOperator<K, V, A> {
     out: Arc<Results<K, A>>,
     add: Arc<Add<K, V, A>>,
     is_final: bool,
+    reports_late: bool,
     size: i64,
     grace: i64,
 }
@@ -210,7 +221,9 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         let closed = now - windows.grace;
         for window in windows.at(record.timestamp) {
             if window.end <= closed {
-                state.drop_late();
+                if self.reports_late {
+                    state.drop_late();
+                }
                 continue;
             }
             let old = state.get::<A>(self.store, &window_key(&key, window.start, 0))?;

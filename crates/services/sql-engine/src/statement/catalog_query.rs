@@ -20,11 +20,12 @@ const FUNCTIONS: &[&str] =
 /// The functions that are called without parentheses.
 const VARIABLES: &[&str] = &["current_catalog", "current_schema", "current_user", "session_user"];
 
-/// The functions that give null, because topics have no comments, and the catalog knows no sizes
-/// and no view definitions.
+/// The functions that give null, because topics have no comments, and the catalog knows no sizes,
+/// no owners and no view definitions.
 const UNKNOWN_FUNCTIONS: &[&str] = &[
     "col_description",
     "obj_description",
+    "pg_get_userbyid",
     "pg_get_viewdef",
     "pg_size_pretty",
     "shobj_description",

@@ -99,7 +99,7 @@ pub(crate) fn in_time_order<'t>(
 
     for (timer, after_ms) in timers_ms.iter().enumerate() {
         let pending = events.group_by_key().windowed(windows(grace_ms + after_ms)).on_close();
-        let expired = pending.count(&format!("{name}-timer{timer}")).to_stream();
+        let expired = pending.ignore_late().count(&format!("{name}-timer{timer}")).to_stream();
         let expired = expired.map(move |window, _| (window.key.clone(), Ordered::Timer(timer)));
         ordered = ordered.merge(&expired);
     }

@@ -28,6 +28,8 @@ pub async fn drop(
             .with_hint(format!("use DROP {}", actual.to_uppercase())));
     }
     if let Some(view) = &definition.view {
+        drop_permissions::check(context, &definition.topic, view).await?;
+
         let reads = |other: &View| {
             let next = other.replacement.iter().flat_map(|it| it.view.tables.values());
             other.tables.values().chain(next).any(|table| table.topic == definition.topic)
@@ -38,7 +40,6 @@ pub async fn drop(
             let error = ErrorKind::Invalid.error(format!("{} {reader} reads {name}", other.kind()));
             return Err(error.with_hint(format!("drop {reader} first")));
         }
-        drop_permissions::check(context, &definition.topic, view).await?;
 
         let dropped = Definition {
             view: Some(View { is_dropped: true, ..view.clone() }),

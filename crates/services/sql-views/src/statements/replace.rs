@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use keld_sql_engine::definitions::{self, Definition, View};
 use keld_sql_engine::statement::CreateView;
+use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::Column;
 use keld_sql_engine::{ErrorKind, Result, Session, SqlError, StatementContext};
 
@@ -54,7 +55,20 @@ pub(super) async fn replace(
     check_no_cycle(context, name, &draft.view).await?;
     draft.view.topic_ids.extend(topic_id.map(|id| (name.clone(), id)));
 
-    let notices = std::mem::take(&mut draft.notices);
+    let mut notices = std::mem::take(&mut draft.notices);
+    if view.is_materialized && draft.view.keep_ms.is_none() {
+        for table in draft.view.tables.values() {
+            if table.rows == RowSource::Records
+                && context.snapshot(&table.topic).await?.ranges.iter().any(|range| range.start > 0)
+            {
+                notices.push(format!(
+                    "topic {} no longer has its oldest records, so {name} now leaves them out, \
+                     even if its previous query had counted them",
+                    table.topic
+                ));
+            }
+        }
+    }
     let current = Stored { name: name.clone(), columns: columns.to_vec(), view: view.clone() };
     if view.is_materialized {
         materialized::replace(session, context, current, draft).await?;

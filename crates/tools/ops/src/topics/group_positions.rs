@@ -13,8 +13,12 @@ pub(super) fn is_share_group(reader: &Reader) -> bool {
 }
 
 pub(super) fn in_use(group: &GroupId, topic: &TopicName) -> Failure {
-    Failure::failed(format!("group {group} is consuming {topic}"))
-        .with_hint("stop or delete the group, then try again")
+    let hint = if group.as_str().starts_with(keld_definitions::sql::APPLICATION_PREFIX) {
+        "it is a SQL view, which cannot follow a rename: drop it, and create it again afterwards"
+    } else {
+        "stop or delete the group, then try again"
+    };
+    Failure::failed(format!("group {group} is consuming {topic}")).with_hint(hint)
 }
 
 pub(super) async fn commit(admin: &Admin, offsets: &Committed) -> Outcome {
