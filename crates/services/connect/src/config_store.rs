@@ -37,6 +37,7 @@ pub struct PipeStore {
     state: State,
     /// The offset of the next record of the topic `__keld_pipes` to apply to `state`.
     next: Offset,
+    has_statuses: bool,
 }
 
 impl PipeStore {
@@ -45,11 +46,23 @@ impl PipeStore {
         Self::of_topic(client, TOPIC)
     }
 
+    /// Like [`Self::new`], for a running pipe. Statuses are most of the topic, and every pipe would
+    /// otherwise parse those of all others.
+    pub(crate) fn without_statuses(client: &Client) -> Self {
+        Self { has_statuses: false, ..Self::new(client) }
+    }
+
     /// Like [`Self::new`], for a mirror of `__keld_pipes`.
     pub(crate) fn of_topic(client: &Client, topic: &str) -> Self {
         let partition = TopicPartition::new(TopicName::new(topic), PartitionIndex::new(0));
         let log = SharedLog::new(client, partition);
-        Self { client: client.clone(), log, state: State::default(), next: Offset::ZERO }
+        Self {
+            client: client.clone(),
+            log,
+            state: State::default(),
+            next: Offset::ZERO,
+            has_statuses: true,
+        }
     }
 
     /// Returns the pipe configurations and statuses as of the last read of `__keld_pipes`.
@@ -76,6 +89,11 @@ impl PipeStore {
                 read => read?,
             };
             for record in &read.records {
+                let is_status =
+                    record.key.as_deref().is_some_and(|key| key.starts_with(b"status/"));
+                if is_status && !self.has_statuses {
+                    continue;
+                }
                 let headers = record.headers.iter().map(|it| (&it.key[..], it.value.as_deref()));
                 let writer = Requester::from_headers(headers);
                 let (key, value) = (record.key.as_deref(), record.value.as_deref());

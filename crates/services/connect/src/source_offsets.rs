@@ -149,12 +149,23 @@ pub(crate) async fn read(
     Ok(reader.known)
 }
 
+/// Like [`read`], for the positions of all sources whose record keys end with `suffix`.
+pub(crate) async fn read_ending_with(
+    client: &Client,
+    suffix: String,
+) -> Result<BTreeMap<String, Value>, ClientError> {
+    let mut reader = PositionReader { suffix, ..PositionReader::new(client, "").await? };
+    reader.catch_up().await?;
+    Ok(reader.known)
+}
+
 /// Follows the committed source positions whose record keys start with a prefix.
 pub(crate) struct PositionReader {
     client: Client,
     partition: TopicPartition,
     log: SharedLog,
     prefix: String,
+    suffix: String,
     next: Offset,
     /// The positions, by their keys without the prefix.
     pub(crate) known: BTreeMap<String, Value>,
@@ -179,7 +190,15 @@ impl PositionReader {
         let log = SharedLog::new(client, partition.clone());
         let next = log.start().await?;
         let prefix = prefix.to_owned();
-        Ok(Self { client: client.clone(), partition, log, prefix, next, known: BTreeMap::new() })
+        Ok(Self {
+            client: client.clone(),
+            partition,
+            log,
+            prefix,
+            suffix: String::new(),
+            next,
+            known: BTreeMap::new(),
+        })
     }
 
     /// Waits up to `timeout` for a record that [`Self::catch_up`] has not read.
@@ -216,7 +235,8 @@ impl PositionReader {
         for record in batch.records()? {
             let record = record?;
             let key = record.key.as_ref().map(|key: &Bytes| String::from_utf8_lossy(key));
-            let Some(name) = key.as_deref().and_then(|key| key.strip_prefix(&self.prefix)) else {
+            let key = key.as_deref().filter(|key| key.ends_with(&self.suffix));
+            let Some(name) = key.and_then(|key| key.strip_prefix(&self.prefix)) else {
                 continue;
             };
             let value = record.value.and_then(|value| serde_json::from_slice(&value).ok());

@@ -164,7 +164,7 @@ async fn warn_of_missing_inputs(job: &PipeContext) -> Infallible {
 
 /// Reads which topics were mirrors. The user of `keld pipe run` need not have access to them.
 async fn topic_origins(job: &PipeContext) -> Result<TopicOrigins, ClientError> {
-    let mut store = PipeStore::new(&job.place.client);
+    let mut store = PipeStore::without_statuses(&job.place.client);
     match Box::pin(store.catch_up(Duration::ZERO)).await {
         Err(error) if !error.is_topic_denied() => Err(error),
         _ => Ok(store.state().origins.clone()),

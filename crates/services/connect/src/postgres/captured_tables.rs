@@ -67,13 +67,12 @@ pub(crate) async fn columns(client: &Client, topic: &str) -> Result<Vec<Column>,
 
 /// Returns the table whose changes go to `topic`, if a source has stored it.
 pub(crate) async fn table(client: &Client, topic: &str) -> Result<Option<CapturedTable>, String> {
-    let positions = match source_offsets::read(client, "").await {
+    let suffix = format!("/{KEY_PREFIX}{topic}");
+    let positions = match source_offsets::read_ending_with(client, suffix).await {
         Err(ClientError::Topic { .. }) => return Ok(None),
         positions => positions.map_err(|error| error.to_string())?,
     };
-    let suffix = format!("/{KEY_PREFIX}{topic}");
-    let stored = positions.iter().filter(|(key, _)| key.ends_with(&suffix));
-    let tables = stored.filter_map(|(_, table)| CapturedTable::deserialize(table).ok());
+    let tables = positions.values().filter_map(|table| CapturedTable::deserialize(table).ok());
     // A deleted pipe may have written to the same topic.
     Ok(tables.max_by_key(|table| table.since_ms))
 }

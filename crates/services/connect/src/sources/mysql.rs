@@ -170,7 +170,7 @@ impl<'a> Session<'a> {
             server_id,
             replica_id: u32::try_from(replica_id).unwrap_or(u32::MAX),
             checkpoint,
-            requests: PipeStore::new(&ctx.place.client),
+            requests: PipeStore::without_statuses(&ctx.place.client),
             refresh_at: env.clock.monotonic(),
             snapshot_at: env.clock.monotonic(),
             snapshot_backoff: SNAPSHOT_BACKOFF,

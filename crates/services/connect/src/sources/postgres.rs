@@ -218,7 +218,7 @@ impl<'a> Session<'a> {
         let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
         let changes =
             PgOutputDecoder::new(prefix.unwrap_or(&ctx.pipe.name), options.text("database"));
-        let requests = PipeStore::new(&ctx.place.client);
+        let requests = PipeStore::without_statuses(&ctx.place.client);
         let generated = GeneratedColumns::new();
         let mut session =
             Self { config, control, checkpoint, slot, publications, changes, generated, requests };
