@@ -7,11 +7,12 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_client::{ConsumerConfig, RebalanceEvent};
+use keld_client::{ClientError, ConsumerConfig, RebalanceEvent};
 use keld_pipes::TOPIC;
 use keld_types::TopicName;
 use tokio::sync::watch;
 
+use crate::config_store::make_topic;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, join};
 use crate::sink_positions::Offsets;
 
@@ -26,6 +27,12 @@ pub(crate) async fn run_as_leader<'a>(
     mut commits: Option<watch::Receiver<Offsets>>,
 ) -> Option<String> {
     let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
+    // A cluster whose pipes all run with `keld pipe run` lacks the topic.
+    if let Err(ClientError::Topic { .. }) = job.place.client.topic(&topics[0], false).await
+        && let Err(error) = make_topic(&job.place.client, TOPIC).await
+    {
+        return Some(format!("cannot create {TOPIC}, which elects the pipe's node: {error}"));
+    }
     let mut consumer = match join(&job.place.client, &job.pipe, topics, config) {
         Ok(consumer) => consumer,
         Err(error) => return Some(error.to_string()),
