@@ -52,7 +52,7 @@ pub struct TableChange {
 }
 
 /// The kinds of concurrent commits that conflict with a change.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Isolation {
     /// Only a concurrent commit to the same files or table properties conflicts.
     Files,
@@ -123,6 +123,26 @@ impl TableChange {
             referenced: BTreeSet::new(),
             watched: Vec::new(),
         })
+    }
+
+    /// Extends this change with `later`, which is based on its result. Returns the new files of this
+    /// change that `later` removes, to which no version of the table will refer.
+    pub fn absorb(&mut self, mut later: Self) -> Vec<DataFile> {
+        for file in &self.added {
+            later.referenced.remove(&file.path);
+        }
+        let unused = self.added.extract_if(.., |file| later.removed.remove(&file.path)).collect();
+
+        self.schema = later.schema;
+        self.spec = later.spec;
+        self.added.extend(later.added);
+        self.removed.extend(later.removed);
+        self.referenced.extend(later.referenced);
+        self.properties.extend(later.properties);
+        self.isolation = self.isolation.max(later.isolation);
+        self.watched.retain(|name| !later.watched.contains(name));
+        self.watched.extend(later.watched);
+        unused
     }
 
     fn conflicts_with(&self, table: &Table) -> bool {

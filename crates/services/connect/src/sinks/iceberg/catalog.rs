@@ -20,6 +20,15 @@ pub(super) struct Catalog {
     rest: Option<RestTable>,
     /// The version that was loaded last. Its manifests need not be read again.
     cached: Option<Arc<Table>>,
+    staged: Option<StagedChanges>,
+}
+
+/// Changes whose data files are stored, but which readers do not see yet.
+struct StagedChanges {
+    /// Their sum, based on the version from before the first.
+    change: TableChange,
+    /// The table as it would be with them. Its manifests exist only in memory.
+    table: Arc<Table>,
 }
 
 impl Catalog {
@@ -48,7 +57,7 @@ impl Catalog {
                     .await?
             }
         };
-        Ok(Self { settings: Arc::clone(settings), store, rest, cached: None })
+        Ok(Self { settings: Arc::clone(settings), store, rest, cached: None, staged: None })
     }
 
     pub(super) fn evict(&mut self) {
@@ -58,7 +67,7 @@ impl Catalog {
     /// Returns the cached version of the Iceberg table, which may be stale. If none is cached,
     /// loads the current version.
     pub(super) async fn recent(&mut self) -> Result<Arc<Table>, String> {
-        if let Some(table) = &self.cached {
+        if let Some(table) = self.staged.as_ref().map(|it| &it.table).or(self.cached.as_ref()) {
             return Ok(Arc::clone(table));
         }
         self.update_hint().await?;
@@ -97,6 +106,9 @@ impl Catalog {
         scope: ManifestScope,
     ) -> Result<Arc<Table>, String> {
         let mut table = self.metadata().await?;
+        if let Some(staged) = &self.staged {
+            return Ok(Arc::clone(&staged.table));
+        }
         loop {
             let list = table.list_path().map(str::to_owned);
             let reason = match self.load(table, scope).await {
@@ -142,9 +154,48 @@ impl Catalog {
         CommitContext { now_ms: env.clock.wall_ms(), random, history_ms: *history_ms }
     }
 
+    /// Makes [`Self::commit`] only stage changes, until [`Self::commit_staged`].
+    pub(super) async fn begin_staging(&mut self) -> Result<(), String> {
+        if self.staged.is_none() {
+            let table = self.current_with(ManifestScope::All).await?;
+            self.staged = Some(StagedChanges { change: TableChange::new(&table)?, table });
+        }
+        Ok(())
+    }
+
+    /// Commits the staged changes as one snapshot.
+    pub(super) async fn commit_staged(&mut self) -> Result<(), String> {
+        let Some(StagedChanges { change, .. }) = self.staged.take() else { return Ok(()) };
+        let is_empty = change.properties.is_empty() && change.added.is_empty();
+        if is_empty || self.commit(change).await? {
+            return Ok(());
+        }
+        Err(format!(
+            "another writer changed {} during a large transaction: writing that transaction again",
+            self.store.location
+        ))
+    }
+
+    async fn stage(&mut self, change: TableChange) -> Result<(), String> {
+        let context = self.context();
+        let apply = move || (change.base.next(&change, context), change);
+        let (commit, change) = self.settings.compute(apply).await?;
+        let table = commit.map_err(|error| error.to_string())?.table;
+
+        if let Some(staged) = &mut self.staged {
+            staged.table = Arc::new(table);
+            let unused = staged.change.absorb(change);
+            self.store.discard(&unused).await;
+        }
+        Ok(())
+    }
+
     /// Commits a change, and retries on conflicts. Returns false if a concurrent commit made the
     /// change outdated. Its files are then deleted, unless a version may refer to them.
     pub(super) async fn commit(&mut self, change: TableChange) -> Result<bool, String> {
+        if self.staged.is_some() {
+            return self.stage(change).await.map(|()| true);
+        }
         let change = Arc::new(change);
         let (mut table, mut result) = (Arc::clone(&change.base), Ok(false));
         for _ in 0..ATTEMPTS_MAX {

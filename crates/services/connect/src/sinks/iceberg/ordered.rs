@@ -1,10 +1,12 @@
 //! The `table` sink with `sink.transactions=true`: each commit of a table ends where a transaction of
 //! the source ends, and all tables commit up to the same transaction, one after the other.
+//!
+//! A transaction that exceeds `sink.transaction.bytes` is staged in parts, which become one commit.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use keld_types::{Offset, TopicName, TopicPartition};
+use keld_types::{Offset, TopicPartition};
 
 use super::TableSink;
 use crate::connector_traits::{Batch, Review, Sink as _, SinkContext};
@@ -19,9 +21,7 @@ struct OrderedTables {
     transaction_bytes_max: usize,
     /// The size of the buffered rows at the last end of a unit.
     whole_bytes: usize,
-    /// The tables that have had a part of a transaction since the pipe started.
-    split_tables: Vec<TopicName>,
-    /// Whether the tables have a part of a transaction now.
+    /// Whether a part of a transaction is staged.
     is_split: bool,
 }
 
@@ -31,7 +31,6 @@ pub(crate) async fn open_ordered(ctx: &SinkContext) -> Result<Box<dyn OrderedSin
         sink: TableSink { is_ordered: true, ..TableSink::open(ctx).await? },
         transaction_bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
         whole_bytes: 0,
-        split_tables: Vec::new(),
         is_split: false,
     }))
 }
@@ -62,7 +61,7 @@ impl OrderedTables {
         Ok(())
     }
 
-    /// Commits every table that has buffered rows.
+    /// Writes the buffered rows of every table, and commits them if they end a unit.
     async fn commit(&mut self, ends_unit: bool) -> Result<(), String> {
         let now = self.sink.settings.env.clock.monotonic();
         let mut committed = Vec::new();
@@ -70,9 +69,7 @@ impl OrderedTables {
             if !ends_unit {
                 // The two events of a key change stay together.
                 table.hold_key_changes(now, false);
-                if !self.split_tables.contains(topic) {
-                    self.split_tables.push(topic.clone());
-                }
+                table.writer.catalog.begin_staging().await?;
             }
             table.writer.flush(&mut table.partitions).await?;
             if table.partitions.values().any(|buffer| buffer.must_rewind) {
@@ -89,6 +86,12 @@ impl OrderedTables {
             committed.push((topic, table, flushed));
         }
         self.is_split = !ends_unit;
+        if !ends_unit {
+            return Ok(());
+        }
+        for (_, table, _) in &mut committed {
+            table.writer.catalog.commit_staged().await?;
+        }
 
         // Compaction comes last, so that the tables differ for as short a time as possible.
         for (topic, table, flushed) in committed {
@@ -148,16 +151,6 @@ impl OrderedSink for OrderedTables {
     }
 
     fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
-        Box::pin(async move {
-            let review = self.sink.review().await?;
-            let names: Vec<&str> = self.split_tables.iter().map(TopicName::as_str).collect();
-            let split = (!names.is_empty()).then(|| {
-                format!(
-                    "a transaction exceeded sink.transaction.bytes, so it was committed in parts to {}",
-                    names.join(", ")
-                )
-            });
-            Ok(Review { warning: review.warning.or(split), ..review })
-        })
+        self.sink.review()
     }
 }

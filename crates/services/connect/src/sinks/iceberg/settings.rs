@@ -47,7 +47,7 @@ pub(super) const KIND: Kind = Kind {
             name: "transaction.bytes",
             default: Some("134217728"),
             form: SettingType::Number(1 << 20, 1 << 40),
-            about: "with sink.transactions=true, the memory in bytes for one transaction; a larger one is committed in parts, with a warning",
+            about: "with sink.transactions=true, the memory in bytes for one transaction; a larger one is written to files in parts, and committed whole",
         },
         Setting {
             name: "file.bytes",

@@ -79,7 +79,7 @@ impl PartitionBuffer {
 /// Commits the buffered records of one topic to its Iceberg table.
 pub(super) struct TableWriter {
     settings: Arc<Settings>,
-    catalog: Catalog,
+    pub(super) catalog: Catalog,
     index: RowIndex,
     /// How many rows this writer has committed without one of their unchanged TOAST values, since
     /// the source table was last read again.

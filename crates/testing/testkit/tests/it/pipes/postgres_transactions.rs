@@ -1,11 +1,19 @@
 //! A copy in PostgreSQL or Iceberg with `sink.transactions=true` shows only states that its source
 //! has had.
+//!
+//! With `KELD_TEST_TRANSACTION_ROWS`, the test instead measures the memory for such a transaction.
 
 use super::postgres_copy_fixture::Fixture;
+use super::postgres_fixture::PASSWORD;
 use super::postgres_to_iceberg::ask_reader;
-use super::try_read;
-use keld_testkit::eventually;
+use super::{Killed, try_read};
+use keld_testkit::{eventually, setup};
 use serde_json::{Value, json};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// The limit for the peak memory of one pipe's process, whatever the size of a transaction.
+const PEAK_MIB_MAX: u64 = 1024;
 
 const SCHEMA: &str = "
     CREATE TABLE owners (id int PRIMARY KEY, code int UNIQUE, boss int REFERENCES owners, body text);
@@ -30,6 +38,9 @@ const WATCH: &str = "
 
 #[test]
 fn transactions_are_applied_whole_and_in_commit_order() {
+    if let Ok(rows) = std::env::var("KELD_TEST_TRANSACTION_ROWS") {
+        return measure_memory(rows.parse().expect("a number"));
+    }
     let tables = ["accounts", "bulk", "fees", "owners"];
     let mut test = Fixture::start(
         SCHEMA,
@@ -52,7 +63,7 @@ fn transactions_are_applied_whole_and_in_commit_order() {
     test.database.follow(&test.node, "db", &["source.transactions=true", "--replace"]);
     test.await_copies(&tables);
     let in_lake = ["accounts", "bulk", "owners"];
-    test.lake_with(&in_lake, &["sink.transactions=true"]);
+    test.lake_with(&in_lake, &["sink.transactions=true", "sink.transaction.bytes=1048576"]);
 
     test.database.script("copy", WATCH);
     let transfer = |n: i32| {
@@ -63,7 +74,7 @@ fn transactions_are_applied_whole_and_in_commit_order() {
         )
     };
     test.database.script("postgres", &(0..40).map(transfer).collect::<String>());
-    // The 5 MB of `bulk` exceed both a Kafka transaction of the source and the buffer of the sink.
+    // The 5 MB of `bulk` exceed both a Kafka transaction of the source and the buffers of the sinks.
     test.database.script(
         "postgres",
         "BEGIN; UPDATE accounts SET balance = balance - 1 WHERE id = 1;
@@ -109,15 +120,8 @@ fn transactions_are_applied_whole_and_in_commit_order() {
         assert!(snapshots.is_some_and(|rows| rows.iter().all(is_allowed)), "{response}");
     }
 
-    let location = format!("sink.location={}", test.root.path().join("parts").display());
-    let small = ["sink.transactions=true", "sink.transaction.bytes=1048576", "sink=table"];
-    std::fs::create_dir(test.root.path().join("parts")).expect("created");
-    super::create(&test.node, "parts", &[&small[..], &["from=db.public.bulk", &location]].concat());
-    test.await_status("parts", "running", "it was committed in parts to db.public.bulk");
-
     // A resync repairs a copy that a change does not fit, however far behind it the snapshot is.
     test.keld(&["pipe", "pause", "lake"]);
-    test.keld(&["pipe", "pause", "parts"]);
     test.database.script("copy", "UPDATE owners SET code = 77 WHERE id = 9");
     test.database.script(
         "postgres",
@@ -129,4 +133,58 @@ fn transactions_are_applied_whole_and_in_commit_order() {
     test.keld(&["pipe", "resync", "owners"]);
     test.restart("copy");
     test.await_copies(&tables);
+}
+
+/// Copies one transaction of `rows` rows, with each pipe in its own process.
+fn measure_memory(rows: u64) {
+    let schema = "CREATE TABLE bulk (id int PRIMARY KEY, n int)";
+    let test = Fixture::without_source(schema, "INSERT INTO bulk VALUES (0)", &["bulk"]);
+    let run = |name: &'static str, settings: String| {
+        let file = test.root.path().join(format!("{name}.properties"));
+        std::fs::write(&file, settings.replace(' ', "\n")).expect("written");
+        let mut command = Command::new(setup::keld_binary().expect("the binary"));
+        command.args(["pipe", "run", "-b", &test.node.bootstrap()]).arg(file);
+        (name, Killed(command.stdout(Stdio::null()).spawn().expect("keld runs")))
+    };
+    let source = format!(
+        "source=postgres source.database=postgres source.user=keld source.port={} \
+         source.password={PASSWORD} source.transactions=true",
+        test.database.port
+    );
+    let input = "from=db.public.bulk sink.transactions=true";
+    let copy = test.database.sink_settings("copy").join(" ");
+    let lake = "sink=table sink.mode=upsert sink.interval.ms=200";
+    let pipes = [
+        run("db", source),
+        run("copy", format!("{input} {copy}")),
+        run("lake", format!("{input} {lake} sink.location={}", test.root.path().display())),
+    ];
+    test.await_copies(&["bulk"]);
+    test.await_lake(&["bulk"]);
+
+    test.database.sql(&format!("INSERT INTO bulk SELECT n, n FROM generate_series(1, {rows}) n"));
+    let latest = test.directory("bulk").join("metadata/latest.metadata.json");
+    let timeout = Duration::from_secs(60 + rows / 1000);
+    keld_testkit::eventually_within("Iceberg has the transaction", timeout, || {
+        let text = std::fs::read_to_string(&latest).map_err(|error| error.to_string())?;
+        let metadata: Value = serde_json::from_str(&text).expect("JSON");
+        let snapshots = metadata["snapshots"].as_array().into_iter().flatten();
+        let total = |it: &Value| it["summary"]["total-records"].as_str()?.parse::<u64>().ok();
+        let totals: Vec<u64> = snapshots.filter_map(total).collect();
+        assert!(totals.iter().all(|total| [1, rows + 1].contains(total)), "{totals:?}");
+        totals.contains(&(rows + 1)).then_some(()).ok_or(format!("{totals:?}"))
+    });
+    let wait = "DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM bulk WHERE id = 1) LOOP \
+                PERFORM pg_sleep(0.1); END LOOP; END $$; SELECT count(*) FROM bulk";
+    let query = format!("SET statement_timeout = {}; {wait}", timeout.as_millis());
+    assert_eq!(test.database.ask_in("copy", &query), Ok(format!("{}\n", rows + 1)));
+
+    for (name, pipe) in pipes {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", pipe.0.id()));
+        let status = status.expect("the pipe runs");
+        let peak = status.split("VmHWM:").nth(1).and_then(|it| it.split_whitespace().next());
+        let peak_mib = peak.expect("a peak").parse::<u64>().expect("KiB") / 1024;
+        println!("{rows} rows: pipe {name} used at most {peak_mib} MiB");
+        assert!(peak_mib < PEAK_MIB_MAX);
+    }
 }
