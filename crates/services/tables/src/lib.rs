@@ -11,6 +11,7 @@ mod avro_container;
 mod change_event;
 mod column_mapping;
 mod compaction;
+mod copy_defects;
 mod data_file;
 mod datum;
 mod decimal;
@@ -33,6 +34,7 @@ mod upsert;
 
 pub use column_mapping::{ColumnRules, Evolution, Layout, Mode};
 pub use compaction::{FileRewriter, compaction_candidates};
+pub use copy_defects::CopyDefects;
 pub use data_file::{DataFile, EncodedFile, OffsetRange, relative_path};
 pub use error::{RecordError, TableError};
 pub use iceberg_schema::Schema;

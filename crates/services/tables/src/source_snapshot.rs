@@ -38,7 +38,7 @@ impl SnapshotStart {
 /// The newest repeated snapshot that the table has seen.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SourceSnapshot {
-    id: i64,
+    pub(crate) id: i64,
     /// `None` once the earlier rows are deleted.
     open: Option<SnapshotStart>,
 }

@@ -20,6 +20,7 @@ use serde_json::Value;
 
 pub use self::commit::{Commit, CommitContext, CommitError, Isolation, TableChange};
 use self::metadata::{Metadata, NO_PARTITION_ID, Snapshot, StoredSpec};
+use self::snapshot_expiry::REPLACED;
 use crate::data_file::{Content, DataFile, relative_path};
 use crate::error::TableError;
 use crate::iceberg_schema::{Field, Schema, is_free};
@@ -160,6 +161,27 @@ impl Table {
     fn snapshot(&self) -> Option<&Snapshot> {
         let id = self.document.current_snapshot_id?;
         self.document.snapshots.iter().rfind(|snapshot| snapshot.snapshot_id == id)
+    }
+
+    /// Whether the current snapshot is known not to descend from Keld's last change of rows.
+    pub(crate) fn is_rolled_back(&self) -> bool {
+        let snapshots = &self.document.snapshots;
+        let own = snapshots.iter().rfind(|it| {
+            it.summary_value(REPLACED).is_some() && it.summary_value("operation") != Some("replace")
+        });
+        let Some(own) = own else { return false };
+
+        let mut wanted = self.document.current_snapshot_id;
+        for snapshot in snapshots.iter().rev() {
+            if Some(snapshot.snapshot_id) != wanted {
+                continue;
+            }
+            if snapshot.sequence_number <= own.sequence_number {
+                return snapshot.snapshot_id != own.snapshot_id;
+            }
+            wanted = snapshot.parent_snapshot_id;
+        }
+        false
     }
 
     pub(crate) fn has_snapshot(&self) -> bool {

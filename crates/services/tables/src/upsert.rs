@@ -254,19 +254,20 @@ impl ChangeSet {
         &self.stored
     }
 
-    /// The number of rows to write whose unchanged TOAST values are in no earlier row. Call it
-    /// after [`Self::read`].
+    /// The number of rows to write whose unchanged TOAST values are in no earlier row, or in one
+    /// that may be outdated. Call it after [`Self::read`].
     pub fn incomplete_rows(&self) -> usize {
         let is_missing = |origin: &Origin| match origin {
             Origin::Buffered(_) => false,
-            Origin::Stored(row) => self.stored.get(row).is_none(),
+            // Another commit has the delete event of the key change, and may have newer values.
+            Origin::Stored(row) => row.before.is_some() || self.stored.get(row).is_none(),
             Origin::Unknown => true,
         };
         self.rows.iter().filter(|row| row.inherited.values().any(is_missing)).count()
     }
 
     /// Whether this commit deletes the rows that a repeated snapshot has replaced.
-    pub fn completes_snapshot(&self) -> bool {
+    fn completes_snapshot(&self) -> bool {
         self.replaced_before.is_some()
     }
 

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod compaction;
+mod defects;
 mod directory_commit;
 mod ordered;
 mod postgres_column_types;
@@ -24,7 +25,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_client::Client;
-use keld_pipes::change_event::SnapshotMark;
 use keld_tables::{Mode, Record, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
@@ -38,7 +38,6 @@ use super::schema_hints::SchemaHints;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
-use crate::dead_letters::rejected_changes;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, TopicOrigins, position_note};
 
@@ -91,8 +90,6 @@ struct BufferedTable {
     is_compaction_postponed: bool,
     /// The wait of the buffered rows for the other event of a key change, if there is one.
     wait: Option<KeyChangeWait>,
-    /// The ID of the source's snapshot during or after which an upsert was last rejected.
-    rejected_in: Option<i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -189,7 +186,6 @@ impl TableSink {
                 since: None,
                 is_compaction_postponed: false,
                 wait: None,
-                rejected_in: None,
             }),
         };
         let identity = PartitionIdentity::new(partition, topic_id, &self.origins);
@@ -297,11 +293,7 @@ impl TableSink {
                 Err(error) => refused.push((index, error.to_string())),
             }
         }
-        let snapshot = batch.items.last().map_or(0, |item| SnapshotMark::of(&item.headers).id);
-        table.rejected_in.take_if(|id| *id < snapshot);
-        if self.settings.rules.mode == Mode::Upsert && !refused.is_empty() {
-            table.rejected_in = Some(snapshot);
-        }
+        table.writer.defects.note_batch(&batch.items, &refused);
         (buffer.next, buffer.is_dirty) = (buffer.next.max(next), true);
         table.since.get_or_insert(self.settings.env.clock.monotonic());
         self.has_open_batch = true;
@@ -380,18 +372,23 @@ impl Sink for TableSink {
     }
 
     fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
-        let mut review = Review::default();
-        for (topic, table) in &mut self.tables {
-            let rejected = table.rejected_in.map(|_| rejected_changes(topic.as_str()));
-            review.warning = review.warning.or_else(|| table.writer.warning()).or(rejected);
-            for (partition, buffer) in &mut table.partitions {
+        Box::pin(async move {
+            let mut warnings = Vec::new();
+            for (topic, table) in &mut self.tables {
+                warnings.extend(table.writer.review(topic.as_str(), &mut table.partitions).await?);
+            }
+            let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
+
+            // This comes last, because an error would lose the rewinds.
+            let mut review = Review { warning, ..Review::default() };
+            for (partition, buffer) in self.tables.values_mut().flat_map(|it| &mut it.partitions) {
                 if std::mem::take(&mut buffer.must_rewind) {
                     self.durable.remove(partition);
                     review.rewinds.push((partition.clone(), Offset::new(buffer.next)));
                 }
             }
-        }
-        Box::pin(std::future::ready(Ok(review)))
+            Ok(review)
+        })
     }
 
     fn settled_note(&self, partition: &TopicPartition) -> String {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::{LOCATION, MemoryTable, record, rules};
-use crate::{CommitError, Evolution, Layout, Mode, Record, Table, TableChange};
+use crate::{CommitError, CopyDefects, Evolution, Layout, Mode, Record, Table, TableChange};
 
 #[test]
 fn compaction_and_expiry_keep_every_row() {
@@ -134,6 +134,28 @@ fn expiry_keeps_the_files_that_a_rollback_made_live_again() {
     }
     assert!(!table.table.includes(&base), "the old snapshots have expired");
     assert_eq!(table.rows().len(), 21);
+}
+
+#[test]
+fn a_rollback_is_a_defect_until_the_source_is_read_again() {
+    let mut table = MemoryTable::new(rules(Mode::Append));
+    table.append(&["{}"]);
+    let base = Arc::clone(&table.table);
+    table.append(&["{}"]);
+    assert_eq!(CopyDefects::of(&table.table, 0).property(&table.table), None);
+
+    let document =
+        |table: &Table| serde_json::from_slice::<Value>(&table.metadata()).expect("JSON");
+    let mut rolled_back = document(&table.table);
+    rolled_back["current-snapshot-id"] = document(&base)["current-snapshot-id"].clone();
+    table.files.insert(format!("{LOCATION}/{}", Table::path_of(3)), rolled_back.to_string().into());
+    table.table = Arc::new(table.load(LOCATION, 3));
+    for (snapshot, is_rolled_back) in [(0, true), (7, false)] {
+        let mut change = TableChange::new(&table.table).expect("a change");
+        change.properties.extend(CopyDefects::of(&table.table, snapshot).property(&table.table));
+        table.commit(&change);
+        assert_eq!(CopyDefects::of(&table.table, 0).is_rolled_back, is_rolled_back);
+    }
 }
 
 #[test]

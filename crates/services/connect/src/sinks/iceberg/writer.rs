@@ -2,18 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use keld_env::Monotonic;
 use keld_tables::{
-    ChangeSet, Evolution, FileKeys, Layout, Mode, PendingRow, Row, RowIndex, StoredValues,
-    TableChange, write_data_files,
+    ChangeSet, CopyDefects, Evolution, FileKeys, Layout, Mode, PendingRow, Row, RowIndex,
+    StoredValues, TableChange, write_data_files,
 };
 use keld_types::TopicPartition;
 
 use super::catalog::{ATTEMPTS_MAX, Catalog};
 use super::compaction::Compactor;
+use super::defects::DefectLog;
 use super::directory_commit;
 use super::settings::Settings;
 use crate::sink_positions::{PartitionIdentity, position_note};
+
+/// The least time after which an idle upsert table is loaded again, to notice a restore.
+const RELOAD_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// The buffered rows of one partition.
 pub(super) struct PartitionBuffer {
@@ -81,9 +87,9 @@ pub(super) struct TableWriter {
     settings: Arc<Settings>,
     pub(super) catalog: Catalog,
     index: RowIndex,
-    /// How many rows this writer has committed without one of their unchanged TOAST values, since
-    /// the source table was last read again.
-    incomplete_rows: usize,
+    pub(super) defects: DefectLog,
+    /// When the table was last compared with the buffers' offsets.
+    checked_at: Monotonic,
 }
 
 /// The rows that one Iceberg commit writes: plain rows in append mode, or the net changes in upsert
@@ -97,9 +103,13 @@ impl TableWriter {
     pub(super) async fn open(settings: &Arc<Settings>, topic: &str) -> Result<Self, String> {
         let catalog = Catalog::open(settings, topic, true).await?;
         directory_commit::remove_unwanted_latest_file(&catalog.store).await?;
-        let index = RowIndex::default();
-        let mut writer =
-            Self { settings: Arc::clone(settings), catalog, index, incomplete_rows: 0 };
+        let mut writer = Self {
+            settings: Arc::clone(settings),
+            catalog,
+            index: RowIndex::default(),
+            defects: DefectLog::default(),
+            checked_at: settings.env.clock.monotonic(),
+        };
         // Report a table that the pipe cannot write before the first record arrives.
         for column in writer.layout().await?.ignored_declarations() {
             tracing::warn!(
@@ -112,15 +122,26 @@ impl TableWriter {
         Ok(writer)
     }
 
-    /// A warning for the pipe's status if rows were written without a value.
-    pub(super) fn warning(&self) -> Option<String> {
-        (self.incomplete_rows > 0).then(|| {
-            format!(
-                "{} rows of {} lack an unchanged large value, which their column _other names: set \
-                 REPLICA IDENTITY FULL on the source table, and update those rows",
-                self.incomplete_rows, self.catalog.store.location
-            )
-        })
+    /// Checks whether an upsert table was restored. Returns why it may differ from its source.
+    pub(super) async fn review(
+        &mut self,
+        topic: &str,
+        buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
+    ) -> Result<Option<String>, String> {
+        if self.settings.rules.mode == Mode::Append || buffers.is_empty() {
+            return Ok(None);
+        }
+        let now = self.settings.env.clock.monotonic();
+        if now >= self.checked_at + self.settings.interval.max(RELOAD_INTERVAL_MIN) {
+            let table = self.catalog.current().await?;
+            self.checked_at = now;
+            for buffer in buffers.values_mut() {
+                buffer.detect_restore(&table, Mode::Upsert);
+            }
+        }
+
+        let table = self.catalog.recent().await?;
+        Ok(self.defects.warning(topic, &table))
     }
 
     pub(super) fn evict(&mut self) {
@@ -193,6 +214,11 @@ impl TableWriter {
         buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
     ) -> Result<bool, String> {
         let table = self.catalog.current().await?;
+        self.checked_at = self.settings.env.clock.monotonic();
+        let mut defects = match self.settings.rules.mode {
+            Mode::Upsert => self.defects.of(&table),
+            Mode::Append => CopyDefects::default(),
+        };
         let (mut partitions, mut offsets) = (Vec::new(), BTreeMap::new());
         for buffer in buffers.values_mut() {
             buffer.detect_restore(&table, self.settings.rules.mode);
@@ -204,7 +230,8 @@ impl TableWriter {
                 offsets.insert(buffer.property.clone(), position);
             }
         }
-        if partitions.is_empty() {
+        if partitions.is_empty() && defects.property(&table).is_none() {
+            self.defects.note_commit();
             // The writer that committed these rows may have stopped before it updated the hint.
             return self.catalog.update_hint().await.map(|()| true);
         }
@@ -236,11 +263,10 @@ impl TableWriter {
             PendingRows::Upsert(set) => PendingRows::Upsert(self.search(set, &change).await?),
             rows @ PendingRows::Append(_) => rows,
         };
-        let incomplete_rows = match &rows {
-            PendingRows::Upsert(set) if set.completes_snapshot() => set.incomplete_rows(),
-            PendingRows::Upsert(set) => self.incomplete_rows + set.incomplete_rows(),
-            PendingRows::Append(_) => 0,
-        };
+        if let PendingRows::Upsert(set) = &rows {
+            defects.incomplete_rows = defects.incomplete_rows.saturating_add(set.incomplete_rows());
+        }
+        change.properties.extend(defects.property(&change.base));
         let (index, token) = (self.index.clone(), self.settings.token());
         let encode = move || {
             let files = match rows {
@@ -262,7 +288,7 @@ impl TableWriter {
             return Ok(false);
         }
 
-        self.incomplete_rows = incomplete_rows;
+        self.defects.note_commit();
         for buffer in buffers.values_mut().filter(|it| offsets.contains_key(&it.property)) {
             buffer.stored = buffer.ready_end();
         }

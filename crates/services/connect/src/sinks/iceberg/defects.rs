@@ -1,0 +1,64 @@
+//! Collects the reasons why an upsert table may differ from its source, and words them for the status.
+
+use keld_pipes::Item;
+use keld_pipes::change_event::SnapshotMark;
+use keld_tables::{CopyDefects, Table};
+
+use crate::dead_letters::rejected_changes;
+
+/// What the records of one topic add to the defects that its table has stored.
+#[derive(Default)]
+pub(super) struct DefectLog {
+    /// The ID of the newest repeated snapshot among the records.
+    snapshot: i64,
+    /// The snapshot ID and the timestamp of the newest rejected record since the last commit.
+    rejected: Option<(i64, i64)>,
+}
+
+impl DefectLog {
+    /// Takes in a batch, of which the table has `refused` those with the given indexes.
+    pub(super) fn note_batch(&mut self, items: &[Item], refused: &[(usize, String)]) {
+        let snapshot = |item: &Item| SnapshotMark::of(&item.headers).id;
+        self.snapshot = self.snapshot.max(items.last().map_or(0, snapshot));
+        let rejected = refused.last().and_then(|(index, _)| items.get(*index));
+        self.rejected = self.rejected.max(rejected.map(|item| (snapshot(item), item.timestamp_ms)));
+    }
+
+    /// Notes that the table has stored the result of [`Self::of`].
+    pub(super) fn note_commit(&mut self) {
+        self.rejected = None;
+    }
+
+    /// The defects of `table`, including those that it has yet to store.
+    pub(super) fn of(&self, table: &Table) -> CopyDefects {
+        let mut defects = CopyDefects::of(table, self.snapshot);
+        if let Some((id, time_ms)) = self.rejected {
+            let mark = SnapshotMark { id, ..SnapshotMark::default() };
+            defects.has_rejected |= !mark.is_replaced_by(defects.snapshot, time_ms);
+        }
+        defects
+    }
+
+    /// The warning for the table of `topic`, if it has defects.
+    pub(super) fn warning(&self, topic: &str, table: &Table) -> Option<String> {
+        let CopyDefects { incomplete_rows, has_rejected, is_rolled_back, .. } = self.of(table);
+        let mut warnings = Vec::new();
+        if has_rejected {
+            warnings.push(rejected_changes(topic));
+        }
+        if incomplete_rows > 0 {
+            warnings.push(format!(
+                "{incomplete_rows} rows in the copy of {topic} may lack an unchanged large value, or \
+                 have an older one: set sink.transactions=true, or REPLICA IDENTITY FULL on the \
+                 source table, and run keld pipe resync"
+            ));
+        }
+        if is_rolled_back {
+            warnings.push(format!(
+                "the copy of {topic} lacks changes, because it was rolled back to an earlier \
+                 snapshot: run keld pipe resync"
+            ));
+        }
+        (!warnings.is_empty()).then(|| warnings.join("; "))
+    }
+}
