@@ -31,12 +31,12 @@ use serde_json::Value;
 pub use self::generated_columns::{GeneratedColumn, GeneratedQuery};
 pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
-pub use self::snapshot_cursor::SnapshotCursor;
+pub use self::snapshot_cursor::{KeyPosition, KeyPositions, SnapshotCursor};
 pub use self::table_shape::{ColumnShape, Migration, TableShape};
 pub use self::typed_rows::{TypedColumn, typed_rows};
 pub use self::types::{ArrayElement, Type};
 pub use self::wal_reader::{
-    Commit, IsUnread, WalBatch, WalEffect, WalError, WalMessage, WalPosition, WalReader,
+    Commit, UnreadRows, WalBatch, WalEffect, WalError, WalMessage, WalPosition, WalReader,
 };
 use crate::change_event::{SNAPSHOT_EMPTY, UNCHANGED};
 use crate::pipe_record::{Item, Payload};

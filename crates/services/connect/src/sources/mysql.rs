@@ -18,6 +18,7 @@ mod packets;
 pub(crate) mod preflight;
 mod snapshot;
 mod stream;
+mod table_key;
 pub(crate) mod table_reader;
 
 use std::collections::BTreeMap;
@@ -84,7 +85,7 @@ const KIND: Kind = Kind {
             name: "snapshot.rows",
             default: Some("0"),
             form: SettingType::Number(0, 1_000_000_000),
-            about: "how many rows of a table whose key is one integer column a snapshot reads before it stores its progress and streams changes; 0 reads each table whole",
+            about: "how many rows of each table a snapshot reads before it stores its progress and streams changes; a table without a key is read whole, and with 0 every table",
         },
         Setting {
             name: "server.id",

@@ -109,7 +109,7 @@ const KIND: Kind = Kind {
             name: "snapshot.rows",
             default: Some("0"),
             form: SettingType::Number(0, 1_000_000_000),
-            about: "how many rows of a table with an integer or UUID key a snapshot reads before it stores its progress and streams changes; 0 reads each table whole",
+            about: "how many rows a snapshot reads before it stores its progress and streams changes; a table without a key is read whole, and with 0 every table",
         },
         Setting {
             name: "snapshot.migrations",
@@ -271,7 +271,7 @@ impl<'a> Session<'a> {
         let reader = SnapshotReader { config, changes, publications, snapshot: &snapshot.name };
         match reader.read(&mut self.checkpoint).await {
             Ok(_) => Ok(()),
-            Err(error) if self.checkpoint.has_snapshot_rows => Err(error),
+            Err(error) if self.checkpoint.snapshot_rows > 0 => Err(error),
             Err(error) => {
                 // The next attempt creates a new slot. Until then this one would only retain WAL.
                 drop(snapshot);

@@ -127,11 +127,6 @@ impl ColumnDefinition {
         Ok(Self { name: name.clone(), is_key: key == "PRI", is_nullable: nullable == "YES", of })
     }
 
-    /// Whether the column has an integer type.
-    pub fn is_integer(&self) -> bool {
-        matches!(self.of, ColumnType::Integer { .. })
-    }
-
     /// The expression with which a snapshot selects the column.
     pub fn select_expression(&self) -> String {
         let name = quoted_name(&self.name);

@@ -104,6 +104,11 @@ impl TableShape {
         missing.map(|(oid, _)| *oid).collect()
     }
 
+    /// Whether no key column was altered since `old`, so that keys still sort in the same way.
+    pub fn has_key_of(&self, old: &Self) -> bool {
+        self.columns.iter().filter(|it| it.is_key).eq(old.columns.iter().filter(|it| it.is_key))
+    }
+
     fn column(&self, like: &ColumnShape) -> Option<&ColumnShape> {
         self.columns.iter().find(|it| it.number == like.number && it.name == like.name)
     }

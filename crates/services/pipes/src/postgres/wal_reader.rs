@@ -6,11 +6,12 @@
 //! | `k` keepalive | i64 LSN up to which all was sent, i64 time, i8 whether a reply is due |
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{DecodedMessage, HAS_UNCHANGED, OLD_KEY, PgOutputDecoder};
+use super::{DecodedMessage, PgOutputDecoder};
 use crate::pipe_record::Item;
 
 /// How many inserted deferrable keys of one transaction are remembered. Beyond that, any delete
@@ -49,6 +50,9 @@ pub struct WalBatch {
     pub boundary: Option<usize>,
     /// The position after the records.
     pub position: WalPosition,
+    /// The table's OID and the records of each insert or update that a snapshot in parts may cover.
+    /// The caller must call [`Self::omit_unread`] before it writes the batch.
+    pub(super) undecided: Vec<(u32, Range<usize>)>,
 }
 
 /// The work that a message leaves to the caller, who must do it before it writes the next batch.
@@ -61,9 +65,6 @@ pub enum WalEffect {
         /// Whether the message identified the key columns.
         has_key: bool,
     },
-    /// Make the snapshot of the table with this OID read the row with this record key. The row has
-    /// moved there from an unread key, and the change lacks its TOAST values.
-    ReadRow(u32, Bytes),
     /// Read the table with this OID again. Two of its rows may have shared a deferrable key, which
     /// a keyed topic cannot express.
     ReadTable(u32),
@@ -93,8 +94,16 @@ pub struct WalMessage<'a> {
     pub now_ms: i64,
 }
 
-/// Whether a pending snapshot will read a row, given its table's OID and its record key.
-pub type IsUnread<'a> = &'a dyn Fn(u32, Option<&[u8]>) -> bool;
+/// The rows of a table whose inserts and updates are left to a pending snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UnreadRows {
+    /// Every change is written.
+    Nothing,
+    /// Those from the table's [`SnapshotCursor`](super::SnapshotCursor) on.
+    FromCursor,
+    /// All rows.
+    All,
+}
 
 /// The transaction whose changes are arriving.
 #[derive(Debug)]
@@ -151,12 +160,12 @@ impl WalReader {
         self.has_resumed && self.transaction.is_none()
     }
 
-    /// Processes the next message.
+    /// Processes the next message. `unread` takes the OID of a table.
     pub fn receive(
         &mut self,
         decoder: &mut PgOutputDecoder,
         message: WalMessage<'_>,
-        is_unread: IsUnread<'_>,
+        unread: &dyn Fn(u32) -> UnreadRows,
     ) -> Result<Option<WalEffect>, WalError> {
         let WalMessage { content, oversized_bytes, now_ms } = message;
         let lsn = lsn_of(content);
@@ -176,7 +185,7 @@ impl WalReader {
             DecodedMessage::Begin(lsn) => {
                 self.begin(Commit { lsn, time_ms: decoder.commit_time_ms() })
             }
-            DecodedMessage::Change(items) => self.change(change, items, is_unread),
+            DecodedMessage::Change(items) => self.change(change, items, unread),
             DecodedMessage::End(lsn) => {
                 self.commit(lsn);
                 Ok(None)
@@ -240,18 +249,25 @@ impl WalReader {
         &mut self,
         change: &[u8],
         mut items: Vec<Item>,
-        is_unread: IsUnread<'_>,
+        unread: &dyn Fn(u32) -> UnreadRows,
     ) -> Result<Option<WalEffect>, WalError> {
         let transaction = self.transaction.as_mut().ok_or(WalError::Malformed)?;
         transaction.received += 1;
         let mut effect = None;
+        let mut undecided = None;
         if let [kind @ (b'I' | b'U' | b'D'), a, b, c, d, ..] = *change {
             let oid = u32::from_be_bytes([a, b, c, d]);
             if self.deferrable_tables.contains(&oid) && transaction.shares_key(kind, oid, &items) {
                 effect = Some(WalEffect::ReadTable(oid));
             }
-            if kind != b'D' {
-                effect = omit_unread(oid, &mut items, is_unread).or(effect);
+            match unread(oid) {
+                UnreadRows::FromCursor if kind != b'D' => undecided = Some(oid),
+                UnreadRows::All if kind != b'D' => {
+                    // Of a key change, only the plain deletion of the old key remains.
+                    items.pop();
+                    items.iter_mut().for_each(|item| item.headers.clear());
+                }
+                _ => {}
             }
         }
         if transaction.received <= transaction.written {
@@ -260,6 +276,8 @@ impl WalReader {
 
         if !items.is_empty() {
             self.batch_bytes += change.len();
+            let start = self.batch.items.len();
+            self.batch.undecided.extend(undecided.map(|oid| (oid, start..start + items.len())));
             self.batch.items.extend(items);
             self.batch.position.changes = transaction.received;
             self.is_dirty = true;
@@ -323,26 +341,10 @@ impl OpenTransaction {
     }
 }
 
-/// Removes the upsert that ends `items` if a snapshot will read its row. Of a key change, only the
-/// plain deletion of the old key remains.
-fn omit_unread(oid: u32, items: &mut Vec<Item>, is_unread: IsUnread<'_>) -> Option<WalEffect> {
-    let upsert = items.last()?;
-    let is_omitted = is_unread(oid, upsert.key.as_deref());
-    let lacks_values = !is_omitted
-        && upsert.header(HAS_UNCHANGED.as_bytes()).is_some()
-        && is_unread(oid, upsert.header(OLD_KEY.as_bytes()));
-    if !is_omitted && !lacks_values {
-        return None;
-    }
-
-    let key = items.pop()?.key;
-    items.iter_mut().for_each(|item| item.headers.clear());
-    key.filter(|_| lacks_values).map(|key| WalEffect::ReadRow(oid, key))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::postgres::{KeyPosition, KeyPositions};
 
     const RELATION: &[u8] = b"R\0\0\0\x07public\0t\0d\0\x02\
         \x01id\0\0\0\0\x17\xff\xff\xff\xff\0note\0\0\0\0\x19\xff\xff\xff\xff";
@@ -365,7 +367,7 @@ mod tests {
         [&old[..], b"N\0\x02t\0\0\0\x01", &[b'0' + new, b'u']].concat()
     }
 
-    /// Passes `pgoutput` messages to `reader` while the snapshot has yet to read the key 9.
+    /// Passes `pgoutput` messages to `reader` while the table is read in parts.
     fn feed(reader: &mut WalReader, changes: &[Vec<u8>]) -> Result<Vec<WalEffect>, WalError> {
         let mut decoder = PgOutputDecoder::new("db", "shop");
         decoder.take(RELATION, 0, 0).expect("a relation");
@@ -373,8 +375,7 @@ mod tests {
         for change in changes {
             let content = [&b"w"[..], &[0; 24], &change[..]].concat();
             let message = WalMessage { content: &content, oversized_bytes: None, now_ms: 0 };
-            let is_unread = |_: u32, key: Option<&[u8]>| key == Some(&b"{\"id\":9}"[..]);
-            effects.extend(reader.receive(&mut decoder, message, &is_unread)?);
+            effects.extend(reader.receive(&mut decoder, message, &|_| UnreadRows::FromCursor)?);
         }
         Ok(effects)
     }
@@ -404,9 +405,19 @@ mod tests {
     fn changes_that_records_cannot_express_are_left_to_a_snapshot() {
         let mut reader = WalReader::new(WalPosition::default(), None, u64::MAX);
         reader.add_deferrable_table(7);
-        let effects = feed(&mut reader, &[begin(10), moved(9, 1), insert(9), commit(11)]);
-        assert_eq!(effects, Ok(vec![WalEffect::ReadRow(7, "{\"id\":1}".into())]));
-        assert_eq!(reader.take_batch().items.len(), 2, "a delete event and its tombstone");
+        let changes =
+            [begin(10), insert(5), moved(9, 4), insert(8), insert(6), insert(2), commit(11)];
+        assert_eq!(feed(&mut reader, &changes), Ok(Vec::new()));
+        let mut batch = reader.take_batch();
+        let locate = |key: Bytes| {
+            let rank = u64::from(key[6] - b'0');
+            (key, KeyPosition { rank, is_unread: rank >= 8, values: vec![rank.to_string()] })
+        };
+        let keys = batch.undecided_keys().remove(&7).expect("keys");
+        let positions = KeyPositions::from([(7, keys.into_iter().map(locate).collect())]);
+        assert_eq!(batch.omit_unread(&positions)[&7].values, ["4"], "its TOAST value is unknown");
+        let ids: Vec<u8> = batch.items.iter().filter_map(|it| Some(it.key.as_ref()?[6])).collect();
+        assert_eq!((&ids[..], batch.boundary), (&b"5992"[..], Some(4)));
 
         assert_eq!(feed(&mut reader, &[begin(20), moved(2, 3), moved(1, 2)]), Ok(Vec::new()));
         assert_eq!(feed(&mut reader, &[moved(3, 4)]), Ok(vec![WalEffect::ReadTable(7)]));

@@ -77,25 +77,35 @@ impl MySqlConnection {
         Ok(Some(self.packets.receive().await?).filter(|packet| !is_end_of_rows(packet)))
     }
 
-    /// Returns the first `N` columns of each row as text, with `NULL` as an empty string.
-    pub(super) async fn rows<const N: usize>(
+    /// Returns the first `count` columns of each row as text, with `NULL` as an empty string.
+    pub(super) async fn texts(
         &mut self,
         sql: &str,
-    ) -> Result<Vec<[String; N]>, MySqlError> {
+        count: usize,
+    ) -> Result<Vec<Vec<String>>, MySqlError> {
         let mut rows = Vec::new();
         if !self.query(sql).await? {
             return Ok(rows);
         }
         while let Some(packet) = self.next_row().await? {
             let mut cursor = PacketCursor(&packet);
-            let mut row: [String; N] = std::array::from_fn(|_| String::new());
-            for text in &mut row {
+            let mut row = Vec::with_capacity(count);
+            for _ in 0..count {
                 let bytes = cursor.nullable_bytes().ok_or(MySqlError::Malformed)?;
-                *text = String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned();
+                row.push(String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned());
             }
             rows.push(row);
         }
         Ok(rows)
+    }
+
+    /// Like [`Self::texts`], for `N` columns.
+    pub(super) async fn rows<const N: usize>(
+        &mut self,
+        sql: &str,
+    ) -> Result<Vec<[String; N]>, MySqlError> {
+        let rows = self.texts(sql, N).await?;
+        Ok(rows.into_iter().filter_map(|row| row.try_into().ok()).collect())
     }
 
     pub(super) async fn execute(&mut self, sql: &str) -> Result<(), MySqlError> {

@@ -12,6 +12,7 @@ use keld_pipes::mysql::{ColumnDefinition, GtidSet, SnapshotRows, quoted_name};
 use super::connection::MySqlConnection;
 use super::key_ranges::next_range;
 use super::packets::MySqlError;
+use super::table_key::TableKey;
 use super::{BYTES_MAX, Session};
 
 /// How long the source streams before it retries a snapshot that failed. The time doubles up to
@@ -139,10 +140,14 @@ impl Session<'_> {
             return Ok(());
         };
         let list: Vec<String> = columns.iter().map(ColumnDefinition::select_expression).collect();
-        let cursor =
-            self.checkpoint.capture.tables.cursors.get(table).and_then(|it| it.parse().ok());
         let rows_max = self.checkpoint.ctx.options.number("snapshot.rows");
-        let range = next_range(reader, (name.as_str(), &columns[..]), cursor, rows_max).await?;
+        let mut key = TableKey::default();
+        if rows_max > 0 {
+            let names = (self.scope.database.as_str(), table);
+            key = TableKey::read(&mut self.control, names, &columns).await?;
+        }
+        let cursor = self.checkpoint.capture.tables.cursors.get(table).map(String::as_str);
+        let range = next_range(reader, (name.as_str(), &key), cursor, rows_max).await?;
         reader.query(&format!("SELECT {} FROM {name} {}", list.join(", "), range.clause)).await?;
 
         let checkpoint = &mut self.checkpoint;

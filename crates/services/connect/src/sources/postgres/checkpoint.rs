@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_pipes::Item;
 use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES};
 use keld_pipes::commit_order::{COUNTER_KEY, OrderCounter};
-use keld_pipes::postgres::{SnapshotCursor, Table, TableShape, WalBatch, WalPosition};
+use keld_pipes::postgres::{SnapshotCursor, Table, TableShape, UnreadRows, WalBatch, WalPosition};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -91,6 +91,8 @@ pub(super) struct Checkpoint<'a> {
     pub(super) migrated: BTreeSet<u32>,
     /// How far the snapshot has read those of the `pending` tables that it reads in parts.
     pub(super) cursors: BTreeMap<u32, SnapshotCursor>,
+    /// The tables whose keys the server failed to compare, so that this run reads them whole.
+    pub(super) whole_tables: BTreeSet<u32>,
     /// Numbers the records if the pipe has `source.transactions=true`.
     order: Option<OrderCounter>,
     /// The meaning of `source.snapshot.migrations=auto`: false if an earlier release ran the pipe.
@@ -103,8 +105,8 @@ pub(super) struct Checkpoint<'a> {
     /// Why the last table snapshot could not start, worded to end a warning message. Empty if it
     /// started.
     pub(super) snapshot_error: String,
-    /// Whether this run of the pipe has written rows of a snapshot.
-    pub(super) has_snapshot_rows: bool,
+    /// How many rows of snapshots this run of the pipe has written.
+    pub(super) snapshot_rows: u64,
     /// Why the stored WAL position was discarded, if it was. The pipe's status shows it as a
     /// warning.
     pub(super) reset_warning: Option<String>,
@@ -147,12 +149,13 @@ impl<'a> Checkpoint<'a> {
             pending: source.pending,
             migrated: source.migrated,
             cursors: source.cursors.into_iter().collect(),
+            whole_tables: BTreeSet::new(),
             order,
             rereads_by_default: source.rereads || stored.is_empty(),
             shapes: stored.iter().filter_map(shape).collect(),
             snapshot_requests: 0,
             snapshot_error: String::new(),
-            has_snapshot_rows: false,
+            snapshot_rows: 0,
             reset_warning: None,
             stall_warning: None,
             tables: stored.iter().filter_map(table).collect(),
@@ -282,7 +285,7 @@ impl<'a> Checkpoint<'a> {
 
     /// Writes snapshot rows to topics without changing the stored WAL position or other source state.
     pub(super) async fn write(&mut self, items: Vec<Item>) -> Result<(), String> {
-        self.has_snapshot_rows = true;
+        self.snapshot_rows += items.len() as u64;
         let boundary = Some(items.len());
         self.commit(items, boundary).await
     }
@@ -358,11 +361,14 @@ impl<'a> Checkpoint<'a> {
         self.snapshot_requests += 1;
     }
 
-    /// Whether an insert or update of the row `key` of the table `oid` is left to its snapshot.
-    pub(super) fn is_unread(&self, oid: u32, key: Option<&[u8]>) -> bool {
-        match self.cursors.get(&oid) {
-            Some(cursor) => key.is_some_and(|key| cursor.is_unread(key)),
-            None => self.pending.contains(&oid) && !self.migrated.contains(&oid),
+    /// The rows of the table `oid` whose inserts and updates are left to its snapshot.
+    pub(super) fn unread_rows(&self, oid: u32) -> UnreadRows {
+        if self.cursors.contains_key(&oid) {
+            UnreadRows::FromCursor
+        } else if self.pending.contains(&oid) && !self.migrated.contains(&oid) {
+            UnreadRows::All
+        } else {
+            UnreadRows::Nothing
         }
     }
 

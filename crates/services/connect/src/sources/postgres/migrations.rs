@@ -40,6 +40,12 @@ impl Session<'_> {
             };
             migrations.extend(migration.map(|migration| (name, shape.oid, migration)));
 
+            let has_new_order =
+                checkpoint.shapes.get(name).is_some_and(|old| !shape.has_key_of(old));
+            if has_new_order && checkpoint.cursors.contains_key(&shape.oid) {
+                checkpoint.request_migration_snapshot(shape.oid);
+            }
+
             // The old name's topic misses changes from now on, even if the table gets it back.
             if let Some(old_name) = old_name.filter(|old| !current.contains_key(*old)) {
                 let unused = TableShape { oid: 0, file: 0, columns: Vec::new(), partitions: None };

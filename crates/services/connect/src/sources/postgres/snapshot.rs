@@ -53,7 +53,14 @@ impl SnapshotReader<'_> {
 
         let mut is_paused = false;
         let mut saved_at = env.clock.monotonic();
+        let rows_max = checkpoint.ctx.options.number("snapshot.rows");
+        let earlier_rows = checkpoint.snapshot_rows;
         for table in tables {
+            if rows_max > 0 && checkpoint.snapshot_rows - earlier_rows >= rows_max {
+                is_paused = true;
+                break;
+            }
+
             // A table may be locked or scanned for a long time. The watchdog notices a frozen server.
             reader.timeout = None;
             let pid = reader.value("SELECT pg_backend_pid()").await?;
@@ -135,7 +142,10 @@ impl SnapshotReader<'_> {
                 let keys = reader.record_key(oid).await?;
                 let from = format!("FROM {only} {name} WHERE ({filter})");
                 let cursor = checkpoint.cursors.get(&oid).cloned();
-                let rows_max = checkpoint.ctx.options.number("snapshot.rows");
+                let rows_max = match checkpoint.whole_tables.contains(&oid) {
+                    true => 0,
+                    false => checkpoint.ctx.options.number("snapshot.rows"),
+                };
                 let range = key_ranges::next_range(reader, (oid, &from), cursor, rows_max).await?;
 
                 reader.send_query(&format!("SELECT {columns} {from} {}", range.clause)).await?;

@@ -91,6 +91,7 @@ impl Session<'_> {
     /// Writes the changes that `reader` has collected, with its position.
     async fn write_batch(&mut self, reader: &mut WalReader) -> Result<(), String> {
         let mut batch = reader.take_batch();
+        self.omit_unread_rows(&mut batch).await?;
         self.add_generated_columns(&mut batch.items).await?;
         self.checkpoint.advance(batch).await
     }
@@ -136,8 +137,7 @@ impl Session<'_> {
         let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
         let message =
             WalMessage { content: &data.content, oversized_bytes: data.oversized_bytes, now_ms };
-        let effect =
-            reader.receive(&mut self.changes, message, &|oid, key| checkpoint.is_unread(oid, key));
+        let effect = reader.receive(&mut self.changes, message, &|oid| checkpoint.unread_rows(oid));
 
         match effect {
             Ok(None) => {}
@@ -147,12 +147,6 @@ impl Session<'_> {
                 if !has_key && system_catalogs::has_deferrable_key(&mut self.control, oid).await? {
                     reader.add_deferrable_table(oid);
                 }
-            }
-            Ok(Some(WalEffect::ReadRow(oid, key))) => {
-                if let Some(cursor) = self.checkpoint.cursors.get_mut(&oid) {
-                    cursor.rewind(&key);
-                }
-                self.checkpoint.save().await?;
             }
             Ok(Some(WalEffect::ReadTable(oid))) => self.repair_shared_key(oid).await?,
             Err(WalError::Restored) => return self.restart_after_restore().await,

@@ -6,10 +6,15 @@ use keld_testkit::eventually;
 
 #[test]
 fn a_snapshot_in_parts_lets_changes_flow_and_resumes() {
-    let schema = "CREATE TABLE docs (id int PRIMARY KEY, n int, body text NOT NULL);
+    // The key sorts as `id` does in PostgreSQL, but not in records: `low` precedes `high`.
+    let schema = "CREATE TYPE level AS ENUM ('low', 'high');
+                  CREATE TABLE docs (id numeric, n int, body text NOT NULL, level level DEFAULT 'low',
+                      tag text DEFAULT 'it''s', at timestamp(3) DEFAULT '2026-01-02 03:04:05.6',
+                      PRIMARY KEY (tag, at, level, id));
                   ALTER TABLE docs ALTER body SET STORAGE EXTERNAL";
     let rows =
-        "INSERT INTO docs SELECT n, 0, repeat(md5(n::text), 70) FROM generate_series(1, 40) n";
+        "INSERT INTO docs SELECT n, 0, repeat(md5(n::text), 70) FROM generate_series(1, 40) n;
+                UPDATE docs SET level = 'high' WHERE id > 35";
     // The first part uses the pipe's own slot. The next one lacks a slot until the restart.
     let mut test = Fixture::without_source(schema, rows, &["docs"]);
     test.database.restart_with(&["max_replication_slots=1"]);
@@ -30,15 +35,15 @@ fn a_snapshot_in_parts_lets_changes_flow_and_resumes() {
 
     let records = read(&test.node, "db.public.docs", "%k %s\n");
     let reads =
-        records.iter().filter(|it| it.starts_with(r#"{"id":1}"#) && it.contains(r#""op":"r""#));
+        records.iter().filter(|it| it.starts_with(r#"{"id":"1","#) && it.contains(r#""op":"r""#));
     assert_eq!(reads.count(), 1, "the first part was not read again");
 
     // A repeated snapshot in parts has one end.
     test.database.script("copy", "INSERT INTO docs VALUES (99, 0, '')");
     test.keld(&["pipe", "resync", "docs"]);
     test.await_status("copy", "failed", "table docs has rows that the newest snapshot");
-    let stale = test.database.ask_in("copy", "SELECT key FROM keld_stale_rows");
-    assert_eq!(stale, Ok("{\"id\": 99}\n".to_owned()));
+    let stale = test.database.ask_in("copy", "SELECT key -> 'id' FROM keld_stale_rows");
+    assert_eq!(stale, Ok("99\n".to_owned()));
     test.assert_no_dead_letters();
 }
 
