@@ -5,18 +5,23 @@
 
 mod checksums;
 mod comparison;
+mod event_rows;
+mod iceberg_pair;
 mod mysql_table;
+mod postgres_pair;
 mod resync;
+mod source_log;
 mod suspects;
 mod verify;
+mod verify_error;
 
 use std::time::Duration;
 
 use keld_client::{Client, ClientError};
 use keld_pipes::{Pipe, PipeDirection, State};
 
-pub use self::comparison::VerifyProgress;
 pub use self::resync::{Resync, ResyncState};
+pub use self::suspects::VerifyProgress;
 pub use self::verify::{CopyPair, TableReport, Verdict};
 use crate::config_store::{PipeStore, StoreError};
 use crate::connector_types::KINDS;

@@ -33,7 +33,7 @@ pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
 pub use self::snapshot_cursor::{KeyPosition, KeyPositions, SnapshotCursor};
 pub use self::table_shape::{ColumnShape, Migration, TableShape};
-pub use self::typed_rows::{TypedColumn, typed_rows};
+pub use self::typed_rows::{TypedColumn, input_text, typed_rows};
 pub use self::types::{ArrayElement, Type};
 pub use self::wal_reader::{
     Commit, UnreadRows, WalBatch, WalEffect, WalError, WalMessage, WalPosition, WalReader,

@@ -5,8 +5,8 @@
 
 use keld_pipes::postgres::{identifier, literal};
 
-use super::suspects::{Key, RowVersion, Rows};
-use crate::postgres::PgConnection;
+use super::suspects::{Key, RowVersion, Rows, insert_row};
+use crate::postgres::{PgConnection, Row};
 
 /// The number of source rows in one key range.
 const RANGE_ROWS: usize = 5000;
@@ -48,9 +48,24 @@ pub(super) async fn columns(
     Ok(connection.texts(&query).await?.into_iter().map(column).collect())
 }
 
+/// The table `name`, which is quoted for SQL, as a `FROM` item, and the estimate of its rows.
+pub(super) async fn source_item(
+    connection: &mut PgConnection,
+    name: &str,
+) -> Result<(String, u64), String> {
+    // Inheritance children have their own topics, but a partitioned table has no rows itself.
+    let query = format!(
+        "SELECT CASE WHEN relkind <> 'p' THEN 'ONLY' END, reltuples::bigint FROM pg_class \
+         WHERE oid = to_regclass({})",
+        literal(name)
+    );
+    let [only, estimate] = connection.texts::<2>(&query).await?.pop().unwrap_or_default();
+    Ok((format!("{only} {name}"), estimate.parse().unwrap_or(0)))
+}
+
 /// The source table or its copy.
 pub(super) struct ChecksumTable {
-    pub(super) connection: PgConnection,
+    connection: PgConnection,
     /// The table as a `FROM` item with the alias `t`.
     from: String,
     /// The key columns, separated by commas. Empty without a key.
@@ -59,7 +74,7 @@ pub(super) struct ChecksumTable {
     checksum: String,
 }
 
-fn tuple(key: &Key) -> String {
+pub(super) fn tuple(key: &Key) -> String {
     format!("({})", key.iter().map(|value| literal(value)).collect::<Vec<_>>().join(", "))
 }
 
@@ -81,10 +96,6 @@ impl ChecksumTable {
         self.from = format!("{table} AS t");
     }
 
-    pub(super) fn has_key(&self) -> bool {
-        !self.key.is_empty()
-    }
-
     /// The SQL condition for the keys above `after` and up to `last`. `None` is unbounded.
     pub(super) fn range(&self, after: Option<&Key>, last: Option<&Key>) -> String {
         let bound = |operator: &str, key: Option<&Key>| match key {
@@ -96,9 +107,6 @@ impl ChecksumTable {
 
     /// The last key of the range that follows `after`, or `None` if that is the last range.
     pub(super) async fn range_end(&mut self, after: Option<&Key>) -> Result<Option<Key>, String> {
-        if !self.has_key() {
-            return Ok(None);
-        }
         let query = format!(
             "SELECT {key} FROM {} WHERE {} ORDER BY {key} OFFSET {} LIMIT 1",
             self.from,
@@ -120,14 +128,8 @@ impl ChecksumTable {
         Ok((count.parse().unwrap_or_default(), sum))
     }
 
-    /// Up to [`ROWS_MAX`] rows that meet `condition`. A table without a key counts as one row.
+    /// Up to [`ROWS_MAX`] rows that meet `condition`.
     pub(super) async fn rows(&mut self, condition: &str) -> Result<Rows, String> {
-        if !self.has_key() {
-            let (count, sum) = self.summary("true").await?;
-            let whole = RowVersion { checksum: format!("{count} {sum}"), xmin: String::new() };
-            return Ok(Rows::from([(Key::new(), whole)]));
-        }
-
         let query = format!(
             "SELECT {}, {}, t.xmin FROM {} WHERE {condition} LIMIT {ROWS_MAX}",
             self.key, self.checksum, self.from
@@ -137,12 +139,31 @@ impl ChecksumTable {
             let mut key: Key = row.into_iter().map(Option::unwrap_or_default).collect();
             let xmin = key.pop().unwrap_or_default();
             let checksum = key.pop().unwrap_or_default();
-            // A copy without a primary key may have a row twice.
-            rows.entry(key)
-                .and_modify(|row| "duplicate".clone_into(&mut row.checksum))
-                .or_insert(RowVersion { checksum, xmin });
+            insert_row(&mut rows, key, RowVersion { checksum, xmin });
         }
         Ok(rows)
+    }
+
+    /// Appends the checksum of every row to `checksums`, and reports their number now and then.
+    pub(super) async fn read_all(
+        &mut self,
+        checksums: &mut Vec<u64>,
+        report: &mut (dyn FnMut(usize) + Send),
+    ) -> Result<(), String> {
+        self.connection.send_query(&format!("SELECT {} FROM {}", self.checksum, self.from)).await?;
+        loop {
+            match self.connection.next_row().await? {
+                Row::Values(values) => {
+                    let text: String = values.into_iter().flatten().collect();
+                    checksums.push(u64::from_str_radix(&text, 16).unwrap_or_default());
+                }
+                Row::End => return Ok(()),
+                _ => continue,
+            }
+            if checksums.len().is_multiple_of(RANGE_ROWS) {
+                report(checksums.len());
+            }
+        }
     }
 
     /// The rows that have one of `keys`.

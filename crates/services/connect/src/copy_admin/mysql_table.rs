@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::checksums::{ChecksumTable, LOOKUP_KEYS, TableColumn};
 use super::suspects::{Key, Rows};
+use super::verify_error::VerifyError;
 use crate::postgres::PgConnection;
 use crate::sources::mysql::table_reader::TableReader;
 
@@ -31,7 +32,7 @@ impl MySqlTable {
     pub(super) async fn new(
         reader: TableReader,
         mut converter: PgConnection,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, VerifyError> {
         let portable = reader.columns();
         let types: Vec<Type> = portable.iter().map(|column| column.of).collect();
         let typed = portable.into_iter().zip(converter.type_names(&types).await?);
@@ -41,39 +42,43 @@ impl MySqlTable {
         Ok(Self { reader, columns: typed.collect(), checksums })
     }
 
-    /// The rows that follow the key `after`, and the last of their keys if more may follow.
-    pub(super) async fn page(
-        &mut self,
-        after: Option<&Key>,
-    ) -> Result<(Rows, Option<Key>), String> {
-        let page = self.reader.page(after.map(Vec::as_slice), LOOKUP_KEYS).await;
-        let page = page.map_err(|error| error.to_string())?;
-        let rows = self.convert(&page).await?;
-        if page.len() < LOOKUP_KEYS {
-            return Ok((rows, None));
-        }
-
-        let last = self.convert(&page[page.len() - 1..]).await?.into_keys().next();
-        // The next page would be the same, as with zero dates in the key.
-        if last.as_ref() == after {
-            return Err("the table's keys cannot be read in order".to_owned());
-        }
-        Ok((rows, last))
+    /// The next rows in key order, and whether more may follow.
+    pub(super) async fn next_page(&mut self) -> Result<(Rows, bool), VerifyError> {
+        let page = self.reader.next_page(LOOKUP_KEYS).await?;
+        self.convert(&page);
+        Ok((self.checksums.rows("true").await?, page.len() == LOOKUP_KEYS))
     }
 
     /// The rows that have one of `keys`.
-    pub(super) async fn look_up(&mut self, keys: &[Key]) -> Result<Rows, String> {
+    pub(super) async fn look_up(&mut self, keys: &[Key]) -> Result<Rows, VerifyError> {
         let mut rows = Rows::new();
         for keys in keys.chunks(LOOKUP_KEYS) {
-            let found = self.reader.look_up(keys).await.map_err(|error| error.to_string())?;
-            rows.extend(self.convert(&found).await?);
+            let found = self.reader.look_up(keys).await?;
+            self.convert(&found);
+            rows.extend(self.checksums.rows("true").await?);
         }
         Ok(rows)
     }
 
-    async fn convert(&mut self, rows: &[Value]) -> Result<Rows, String> {
+    /// Like [`ChecksumTable::read_all`].
+    pub(super) async fn read_all(
+        &mut self,
+        checksums: &mut Vec<u64>,
+        report: &mut (dyn FnMut(usize) + Send),
+    ) -> Result<(), VerifyError> {
+        loop {
+            let page = self.reader.next_page(LOOKUP_KEYS).await?;
+            self.convert(&page);
+            self.checksums.read_all(checksums, report).await?;
+            if page.len() < LOOKUP_KEYS {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Makes `rows` the table whose checksums the copy's server computes.
+    fn convert(&mut self, rows: &[Value]) {
         // MySQL does not show which transaction wrote a row, so all have the same `xmin`.
         self.checksums.set_table(&typed_rows(&self.columns, rows.iter().map(|row| (0, row))));
-        self.checksums.rows("true").await
     }
 }

@@ -15,13 +15,46 @@ use std::collections::BTreeMap;
 /// round looks unwritten, and the sink deletes stale rows up to a second after it commits.
 const ROUNDS: u8 = 3;
 
-/// The values of a row's key columns as text.
+/// The progress of a verification.
+#[derive(Clone, Copy, Debug)]
+pub enum VerifyProgress {
+    /// Rows are being compared.
+    Scanning {
+        /// The number of rows compared so far.
+        rows: u64,
+        /// The source's estimate of the table's rows, or 0.
+        estimate: u64,
+    },
+    /// This many rows of the copy have been read.
+    ReadingCopy(u64),
+    /// This many rows are checked again once the pipes have caught up.
+    Rechecking(usize),
+}
+
+/// One of the two tables of a comparison.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Side {
+    Source,
+    Copy,
+}
+
+impl Side {
+    /// The progress after `rows` of this side, whose source has about `estimate`.
+    pub(super) fn progress(self, rows: usize, estimate: u64) -> VerifyProgress {
+        match self {
+            Self::Source => VerifyProgress::Scanning { rows: rows as u64, estimate },
+            Self::Copy => VerifyProgress::ReadingCopy(rows as u64),
+        }
+    }
+}
+
+/// The values of a row's key columns as text, or anything else that identifies the row.
 pub(super) type Key = Vec<String>;
 
 /// Rows by key.
 pub(super) type Rows = BTreeMap<Key, RowVersion>;
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct RowVersion {
     pub(super) checksum: String,
     /// The transaction that wrote the row. It reveals a value that was changed and changed back.
@@ -38,6 +71,49 @@ pub(super) struct Suspects {
     pub(super) changed: u64,
 }
 
+/// The sorted checksums of a table without a key. A row's [`Key`] is its checksum, and its number
+/// among the rows with the same values.
+pub(super) struct KeylessRows(Vec<u64>);
+
+impl KeylessRows {
+    pub(super) fn new(mut checksums: Vec<u64>) -> Self {
+        checksums.sort_unstable();
+        Self(checksums)
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn count(&self, checksum: u64) -> usize {
+        self.0.partition_point(|it| *it <= checksum) - self.0.partition_point(|it| *it < checksum)
+    }
+
+    /// The keys of up to `limit` rows that `other` lacks.
+    pub(super) fn surplus(&self, other: &Self, limit: usize) -> Vec<Key> {
+        let groups = self.0.chunk_by(|one, next| one == next);
+        let rows =
+            groups.flat_map(|same| (other.count(same[0])..same.len()).map(move |n| (same[0], n)));
+        let key = |(checksum, number): (u64, usize)| vec![checksum.to_string(), number.to_string()];
+        rows.take(limit).map(key).collect()
+    }
+
+    /// The rows that have one of `keys`.
+    pub(super) fn look_up(&self, keys: &[Key]) -> Rows {
+        let exists = |key: &Key| {
+            let number: usize = key.get(1)?.parse().ok()?;
+            Some(number < self.count(key.first()?.parse().ok()?))
+        };
+        let found = keys.iter().filter(|key| exists(key) == Some(true));
+        found.map(|key| (key.clone(), RowVersion::default())).collect()
+    }
+}
+
+/// Adds a row to `rows`. A copy may have a key twice, and then equals no row of the source.
+pub(super) fn insert_row(rows: &mut Rows, key: Key, version: RowVersion) {
+    rows.entry(key).and_modify(|row| "duplicate".clone_into(&mut row.checksum)).or_insert(version);
+}
+
 fn checksum<'a>(rows: &'a Rows, key: &Key) -> Option<&'a str> {
     rows.get(key).map(|row| row.checksum.as_str())
 }
@@ -48,6 +124,10 @@ impl Suspects {
         let keys = source.keys().chain(copy.keys());
         let keys = keys.filter(|key| checksum(source, key) != checksum(copy, key));
         self.open.extend(keys.map(|key| (key.clone(), 0)));
+    }
+
+    pub(super) fn add_key(&mut self, key: Key) {
+        self.open.insert(key, 0);
     }
 
     pub(super) fn undecided(&self) -> usize {

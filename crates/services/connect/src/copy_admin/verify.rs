@@ -1,22 +1,30 @@
-//! Compares a PostgreSQL or MySQL table with its PostgreSQL copy while both change.
+//! Compares a PostgreSQL or MySQL table with its PostgreSQL or Iceberg copy while both change.
 //!
-//! One pass compares the checksums of key ranges, and then those of the rows in each range that
-//! differs. `suspects` decides which of these rows were only in flight. Reports contain no values.
+//! One pass finds the rows whose checksums differ, and `suspects` decides which of them were only in
+//! flight. Reports contain no values.
 
 use std::time::Duration;
 
-use keld_client::Client;
+use keld_client::{Client, ClientError};
+use keld_pipes::mysql::GtidSet;
 use keld_pipes::postgres::{identifier, quoted};
 use keld_pipes::{Options, Pipe, PipeDirection};
+use keld_types::TopicName;
 use serde::Serialize;
 
-use super::checksums::{self, ChecksumTable, ROWS_MAX};
-use super::comparison::{Comparison, Source, VerifyProgress};
+use super::checksums::{self, ChecksumTable, TableColumn};
+use super::comparison::{Comparison, TablePair};
+use super::event_rows::{EventRows, PostgresRows};
+use super::iceberg_pair::IcebergPair;
 use super::mysql_table::{self, MySqlTable};
-use super::suspects::Suspects;
+use super::postgres_pair::{Original, PostgresPair};
+use super::source_log::SourceLog;
+use super::suspects::{Suspects, VerifyProgress};
+use super::verify_error::VerifyError;
 use super::{CopyError, SourceTable, read_state, source_tables};
 use crate::connector_types::KINDS;
-use crate::postgres::{PgConfig, PgConnection, is_data_error, sqlstate};
+use crate::postgres::{PgConfig, PgConnection};
+use crate::sinks::iceberg::table_reader::IcebergReader;
 use crate::sinks::postgres::{find_table, table_name};
 use crate::sources::mysql::table_reader::TableReader;
 use crate::worker_context::AllowedDirectories;
@@ -58,11 +66,22 @@ pub struct TableReport {
 
 /// The connection to the database of a source.
 enum SourceConnection {
-    Postgres(Box<PgConnection>),
+    /// The connection, and the table as a `FROM` item.
+    Postgres(Box<PgConnection>, String),
     MySql(Box<TableReader>),
 }
 
-/// One topic of a `postgres` sink, with the table that it copies.
+/// A source table that is ready to be read.
+struct OpenSource {
+    connection: SourceConnection,
+    /// The columns, starting with the key.
+    columns: Vec<TableColumn>,
+    /// The database's estimate of the rows, or 0.
+    estimate: u64,
+    log: SourceLog,
+}
+
+/// One topic of a `postgres` or `table` sink, with the table that it copies.
 pub struct CopyPair {
     sink: Pipe,
     topic: String,
@@ -76,14 +95,44 @@ fn options(pipe: &Pipe) -> &Options {
     }
 }
 
-async fn connect(client: &Client, pipe: &Pipe) -> Result<PgConnection, String> {
+fn is_iceberg(sink: &Pipe) -> bool {
+    sink.kind().name == "table"
+}
+
+async fn connect(client: &Client, pipe: &Pipe) -> Result<PgConnection, VerifyError> {
     let config = PgConfig::new(&AllowedDirectories::Any, options(pipe))?;
+    let opened = PgConnection::open(client.env(), &config, false).await;
     let mut connection =
-        PgConnection::open(client.env(), &config, false).await.map_err(|error| {
-            format!("cannot reach the database of pipe {} from this machine: {error}", pipe.name)
-        })?;
+        opened.map_err(|reason| VerifyError::Unreachable { pipe: pipe.name.clone(), reason })?;
     connection.rows(SESSION_SETTINGS).await?;
     Ok(connection)
+}
+
+impl OpenSource {
+    async fn new(client: &Client, table: &SourceTable) -> Result<Self, VerifyError> {
+        if table.pipe.kind().name == "mysql" {
+            let options = options(&table.pipe);
+            let reader = Box::pin(TableReader::open(client, options, &table.name)).await?;
+            let log = Box::pin(TableReader::open(client, options, &table.name)).await?;
+            return Ok(Self {
+                columns: mysql_table::columns(&reader),
+                estimate: reader.estimate,
+                connection: SourceConnection::MySql(Box::new(reader)),
+                log: SourceLog::MySql(Box::new(log), GtidSet::default()),
+            });
+        }
+
+        let name = format!("{}.{}", identifier(&table.schema), identifier(&table.name));
+        let mut connection = connect(client, &table.pipe).await?;
+        let columns = checksums::columns(&mut connection, &name).await?;
+        if columns.is_empty() {
+            return Err(VerifyError::SourceGone);
+        }
+        let (from, estimate) = checksums::source_item(&mut connection, &name).await?;
+        let connection = SourceConnection::Postgres(Box::new(connection), from);
+        let log = SourceLog::Postgres(Box::new(connect(client, &table.pipe).await?), String::new());
+        Ok(Self { connection, columns, estimate, log })
+    }
 }
 
 impl CopyPair {
@@ -102,19 +151,32 @@ impl CopyPair {
         let sink = Pipe::parse(name, &definition.settings, KINDS);
         let sink = sink.map_err(|error| refused(&error.to_string()))?;
         let PipeDirection::Out { kind, .. } = &sink.way else {
-            return Err(refused("it is a source; name the postgres sink that writes the copy"));
+            return Err(refused("it is a source; name the sink that writes the copy"));
         };
-        if kind.name != "postgres" {
-            let reason =
-                format!("it has sink={}, and only PostgreSQL copies can be compared", kind.name);
-            return Err(refused(&reason));
+        if kind.name != "postgres"
+            && !(is_iceberg(&sink) && options(&sink).text("mode") == "upsert")
+        {
+            return Err(refused(
+                "only sink=postgres, and sink=table with sink.mode=upsert, write copies",
+            ));
         }
         if !sink.steps.is_empty() {
             return Err(refused("it has transforms, so its rows need not equal the source's"));
         }
 
         let mut tables = source_tables(client, &state).await?;
-        let resolved = sink.with_topics(tables.iter().map(|table| table.topic.as_str()));
+        let mut topics: Vec<TopicName> =
+            tables.iter().map(|table| TopicName::new(table.topic.as_str())).collect();
+        topics.retain(|topic| sink.consumes(topic.as_str()));
+        // Deleting its topic retires a table from a pattern. A topic that is denied still counts.
+        let mut existing = Vec::new();
+        for topic in topics {
+            match client.topic(&topic, false).await {
+                Err(error @ ClientError::Topic { .. }) if !error.is_topic_denied() => {}
+                _ => existing.push(topic),
+            }
+        }
+        let resolved = sink.with_topics(existing.iter().map(TopicName::as_str));
         let from: Vec<String> = resolved.consumed_topics().map(str::to_owned).collect();
         if from.is_empty() {
             return Err(refused("`from` matches no topic of a postgres or mysql source"));
@@ -126,7 +188,8 @@ impl CopyPair {
             if only.is_some_and(|only| only != topic && !found.iter().any(|it| it.is_named(only))) {
                 continue;
             }
-            let is_shared = from.iter().any(|it| it != topic && target(it) == target(topic));
+            let is_shared = !is_iceberg(&sink)
+                && from.iter().any(|it| it != topic && target(it) == target(topic));
             let source = match found.pop() {
                 None => {
                     Err("no postgres or mysql source of this cluster has written the topic"
@@ -163,23 +226,12 @@ impl CopyPair {
         timeout: Duration,
         progress: &mut (dyn FnMut(VerifyProgress) + Send),
     ) -> TableReport {
-        let compared = match &self.source {
-            Ok(table) => Box::pin(self.compare(client, table, timeout, progress)).await,
-            Err(reason) => Err(reason.clone()),
+        let table = match &self.source {
+            Ok(table) => table,
+            Err(reason) => return self.report(Verdict::Unknown, reason.clone()),
         };
-        compared.unwrap_or_else(|error| {
-            // The server's message would quote the value.
-            let reason = match is_data_error(&error) {
-                true => {
-                    format!(
-                        "a key or a value does not fit the copy's types (SQLSTATE {})",
-                        sqlstate(&error)
-                    )
-                }
-                false => error,
-            };
-            self.report(Verdict::Unknown, reason)
-        })
+        let compared = Box::pin(self.compare(client, table, timeout, progress)).await;
+        compared.unwrap_or_else(|error| self.report(Verdict::Unknown, error.to_string()))
     }
 
     fn report(&self, result: Verdict, reason: String) -> TableReport {
@@ -187,86 +239,106 @@ impl CopyPair {
         TableReport { table, result, rows: None, missing: None, extra: None, changed: None, reason }
     }
 
-    async fn compare(
+    /// Opens the Iceberg copy. `estimate` is that of the source's rows.
+    async fn iceberg_pair(
         &self,
         client: &Client,
-        table: &SourceTable,
-        timeout: Duration,
-        progress: &mut (dyn FnMut(VerifyProgress) + Send),
-    ) -> Result<TableReport, String> {
-        let source_name = format!("{}.{}", identifier(&table.schema), identifier(&table.name));
-        let (source, mut columns) = if table.pipe.kind().name == "mysql" {
-            let reader =
-                Box::pin(TableReader::open(client, options(&table.pipe), &table.name)).await;
-            let reader = reader.map_err(|error| error.to_string())?;
-            let columns = mysql_table::columns(&reader);
-            (SourceConnection::MySql(Box::new(reader)), columns)
-        } else {
-            let mut connection = connect(client, &table.pipe).await?;
-            let columns = checksums::columns(&mut connection, &source_name).await?;
-            (SourceConnection::Postgres(Box::new(connection)), columns)
+        (source, columns): (SourceConnection, Vec<TableColumn>),
+        estimate: u64,
+    ) -> Result<TablePair, VerifyError> {
+        let source = match source {
+            SourceConnection::Postgres(connection, from) => EventRows::Postgres(Box::new(
+                PostgresRows::open(*connection, &from, &columns).await?,
+            )),
+            SourceConnection::MySql(reader) => EventRows::MySql(reader),
         };
-        if columns.is_empty() {
-            return Err("the source table no longer exists".to_owned());
-        }
+        let typed = source.columns();
+        let copy = IcebergReader::open(client.env(), &self.sink, &self.topic, typed).await?;
+        let key = columns.into_iter().filter(|it| it.is_key).map(|it| it.name).collect();
+        Ok(TablePair::Iceberg(Box::new(IcebergPair { source, copy, key, estimate })))
+    }
 
+    /// Opens the PostgreSQL copy. The inner error is the table or column that it lacks.
+    async fn postgres_pair(
+        &self,
+        client: &Client,
+        (source, mut columns): (SourceConnection, Vec<TableColumn>),
+        estimate: u64,
+    ) -> Result<Result<TablePair, String>, VerifyError> {
         let mut copy = connect(client, &self.sink).await?;
         let setting = options(&self.sink).text("table");
         let (name, exists) = find_table(client, &mut copy, setting, &self.topic).await?;
         if !exists {
-            return Ok(self.report(Verdict::Differs, format!("the copy has no table {name}")));
+            return Ok(Err(format!("table {name}")));
         }
         let copied = checksums::columns(&mut copy, &quoted(&name)).await?;
         let is_copied = |name: &str| copied.iter().any(|it| it.name == name);
         columns.retain(|it| !it.is_generated || is_copied(&it.name));
         if let Some(column) = columns.iter().find(|it| !is_copied(&it.name)) {
-            let reason = format!("the copy has no column {}", column.name);
-            return Ok(self.report(Verdict::Differs, reason));
+            return Ok(Err(format!("column {}", column.name)));
         }
 
-        let has_key = columns.iter().any(|column| column.is_key);
-        // Without a key, one query reads the whole table.
-        copy.timeout = copy.timeout.filter(|_| has_key);
         let source = match source {
-            SourceConnection::Postgres(mut connection) => {
-                connection.timeout = connection.timeout.filter(|_| has_key);
-                Source::postgres(*connection, &source_name, &columns).await?
+            SourceConnection::Postgres(connection, from) => {
+                Original::Postgres(Box::new(ChecksumTable::new(*connection, &from, &columns)))
             }
             SourceConnection::MySql(reader) => {
                 let converter = connect(client, &self.sink).await?;
-                Source::MySql(Box::new(MySqlTable::new(*reader, converter).await?))
+                Original::MySql(Box::new(MySqlTable::new(*reader, converter).await?))
             }
         };
-        let mut comparison = Comparison {
-            client,
-            sink: &self.sink,
-            table,
-            source,
-            copy: ChecksumTable::new(copy, &quoted(&name), &columns),
-            suspects: Suspects::default(),
-            progress,
+        let copy = ChecksumTable::new(copy, &quoted(&name), &columns);
+        Ok(Ok(TablePair::Postgres(Box::new(PostgresPair { source, copy, estimate }))))
+    }
+
+    async fn compare(
+        &self,
+        client: &Client,
+        table: &SourceTable,
+        mut timeout: Duration,
+        progress: &mut (dyn FnMut(VerifyProgress) + Send),
+    ) -> Result<TableReport, VerifyError> {
+        let OpenSource { connection, columns, estimate, log } =
+            Box::pin(OpenSource::new(client, table)).await?;
+        let has_key = columns.iter().any(|column| column.is_key);
+        let source = (connection, columns);
+        let pair = if is_iceberg(&self.sink) {
+            // A round can take a whole commit interval.
+            timeout += 2 * Duration::from_millis(options(&self.sink).number("interval.ms"));
+            Box::pin(self.iceberg_pair(client, source, estimate)).await?
+        } else {
+            match Box::pin(self.postgres_pair(client, source, estimate)).await? {
+                Ok(pair) => pair,
+                Err(lacked) => {
+                    return Ok(self.report(Verdict::Differs, format!("the copy has no {lacked}")));
+                }
+            }
         };
-        let (rows, is_whole) = comparison.scan().await?;
+
+        let suspects = Suspects::default();
+        let sink = &self.sink;
+        let mut comparison =
+            Comparison { client, sink, table, pair, has_key, log, suspects, progress };
+        let (rows, is_whole) = Box::pin(comparison.scan()).await?;
+        let found = comparison.suspects.undecided();
         let obstacle = comparison.recheck(client.env().clock.monotonic() + timeout).await?;
 
         let suspects = comparison.suspects;
-        let stopped = format!("the scan stopped after {ROWS_MAX} rows that were not the same");
+        let stopped = format!("the scan stopped after {found} rows that were not the same");
         let obstacle = obstacle.or((!is_whole).then_some(stopped));
         let result = match (suspects.has_differences(), &obstacle) {
             (true, _) => Verdict::Differs,
             (false, Some(_)) => Verdict::Unknown,
             (false, None) => Verdict::Equal,
         };
-        let is_uncounted = result == Verdict::Differs && !has_key;
-        let keyless = "rows cannot be matched without a primary key".to_owned();
-        let reason = obstacle.or(is_uncounted.then_some(keyless)).unwrap_or_default();
-        let count = |count: u64| (reason.is_empty() || count > 0 && !is_uncounted).then_some(count);
+        let is_counted = obstacle.is_none();
+        let count = |count: u64| (is_counted || count > 0).then_some(count);
         Ok(TableReport {
             rows: Some(rows),
             missing: count(suspects.missing),
             extra: count(suspects.extra),
             changed: count(suspects.changed),
-            ..self.report(result, reason.clone())
+            ..self.report(result, obstacle.unwrap_or_default())
         })
     }
 }

@@ -15,6 +15,7 @@ mod rest_client;
 mod settings;
 mod snapshot_gate;
 pub(crate) mod storage;
+pub(crate) mod table_reader;
 mod vended_credentials;
 mod writer;
 

@@ -33,7 +33,7 @@ use keld_transport::timer;
 use self::catalog::TableScope;
 use self::checkpoint::Checkpoint;
 use self::connection::MySqlConnection;
-use self::packets::MySqlError;
+pub(crate) use self::packets::MySqlError;
 use self::snapshot::SNAPSHOT_BACKOFF;
 use crate::config_store::PipeStore;
 use crate::connector_traits::{Source, SourceContext, SourceFuture};

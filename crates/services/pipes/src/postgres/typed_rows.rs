@@ -47,3 +47,11 @@ pub fn typed_rows<'a>(
         definitions.join(", ")
     )
 }
+
+/// The text that PostgreSQL accepts for `value`, a scalar of the type `of` in a change event.
+pub fn input_text(of: Type, value: &Value) -> String {
+    match of.cell(value).unwrap_or_else(|| value.clone()) {
+        Value::String(text) => text,
+        other => other.to_string(),
+    }
+}

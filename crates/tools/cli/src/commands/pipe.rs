@@ -81,9 +81,9 @@ pub(super) enum PipeVerb {
     Test(Box<preview::TestArgs>),
     /// Run pipes in this process instead of on the brokers, for example to tail local files.
     Run(Run),
-    /// Compare the tables of a PostgreSQL sink with their source tables. Fails unless all are equal.
+    /// Compare the tables of a PostgreSQL or Iceberg sink with their source tables. Fails unless all are equal.
     Verify(Box<copies::VerifyArgs>),
-    /// Read one table of a PostgreSQL source again, which repairs its copies.
+    /// Read one table of a PostgreSQL or MySQL source again, which repairs its copies.
     Resync(Box<copies::ResyncArgs>),
     /// Rename a column of a pipe's Iceberg tables. The pipe may be running.
     RenameColumn(Box<rename_column::RenameColumnArgs>),

@@ -60,6 +60,21 @@ impl Catalog {
         Ok(Self { settings: Arc::clone(settings), store, rest, cached: None, staged: None })
     }
 
+    /// Opens a topic's table without committing anything to the catalog.
+    pub(super) async fn open_to_read(
+        settings: &Arc<Settings>,
+        topic: &str,
+    ) -> Result<Self, String> {
+        let Some(catalog) = &settings.catalog else {
+            return Self::open(settings, topic, false).await;
+        };
+        let mut rest = RestTable::new(catalog, topic);
+        let table = rest.current().await?;
+        let store = settings.storage.open_with(table.location(), rest.credentials.clone()).await?;
+        let settings = Arc::clone(settings);
+        Ok(Self { settings, store, rest: Some(rest), cached: None, staged: None })
+    }
+
     pub(super) fn evict(&mut self) {
         self.cached = None;
     }

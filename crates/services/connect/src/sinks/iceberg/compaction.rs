@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use keld_tables::{
-    DataFile, FileRewriter, Isolation, ManifestScope, Mode, PositionDeletes, Projection, RowIndex,
-    Table, TableChange, TableError, compaction_candidates,
+    DataFile, FileKeys, FileRewriter, Isolation, ManifestScope, Mode, PositionDeletes, Projection,
+    RowIndex, Schema, Table, TableChange, TableError, compaction_candidates,
 };
 
 use super::catalog::Catalog;
@@ -27,6 +27,23 @@ impl Compactor<'_> {
             self.index.insert_deletes(&file, self.catalog.settings.compute(read).await??);
         }
         Ok(())
+    }
+
+    /// The keys of a data file that has `schema`. They are cached up to `sink.index.bytes`.
+    pub(super) async fn load_keys(
+        &mut self,
+        file: &DataFile,
+        schema: &Schema,
+    ) -> Result<Arc<FileKeys>, String> {
+        if let Some(keys) = self.index.keys(file) {
+            return Ok(keys);
+        }
+        let Catalog { settings, store, .. } = &*self.catalog;
+        let projection = FileKeys::projection(schema);
+        let parts = store.fetch(file, &projection).await?;
+        let keys = Arc::new(settings.compute(move || FileKeys::read(&parts, &projection)).await??);
+        self.index.insert_keys(file, &keys, settings.index_bytes_max);
+        Ok(keys)
     }
 
     /// Compacts one group of data files of each topic partition, and one group of delete files.

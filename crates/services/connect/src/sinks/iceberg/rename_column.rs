@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use keld_config::{SslOptions, StoreOptions};
 use keld_env::Env;
-use keld_pipes::{Pipe, PipeDirection};
+use keld_pipes::Pipe;
 use serde::Serialize;
 
 use super::catalog::{ATTEMPTS_MAX, Catalog};
 use super::settings::{KIND, Settings};
 use super::storage::CommitOutcome;
-use crate::worker_context::{AllowedDirectories, CA_CERTIFICATES};
 
 /// The column to rename.
 #[derive(Clone, Debug)]
@@ -56,29 +54,12 @@ pub async fn rename_table_column(
     pipe: &Pipe,
     rename: &ColumnRename,
 ) -> Result<RenamedColumn, RenameError> {
-    let options = match &pipe.way {
-        PipeDirection::Out { kind, options, .. }
-            if kind.name == KIND.name && pipe.consumes(&rename.topic) =>
-        {
-            options
-        }
-        _ => {
-            let (pipe, topic) = (pipe.name.clone(), rename.topic.clone());
-            return Err(RenameError::NoSuchTable { pipe, topic });
-        }
-    };
-    let authorities = Some(options.text(CA_CERTIFICATES.name)).filter(|file| !file.is_empty());
-    let tls = SslOptions {
-        truststore: StoreOptions {
-            location: authorities.map(Into::into),
-            ..StoreOptions::default()
-        },
-        protocols: ["TLSv1.3", "TLSv1.2"].map(str::to_owned).into(),
-        checks_host_names: true,
-        ..SslOptions::default()
-    };
+    if pipe.kind().name != KIND.name || !pipe.consumes(&rename.topic) {
+        let (pipe, topic) = (pipe.name.clone(), rename.topic.clone());
+        return Err(RenameError::NoSuchTable { pipe, topic });
+    }
     let run = async {
-        let settings = Arc::new(Settings::new(env, &AllowedDirectories::Any, tls, pipe).await?);
+        let settings = Arc::new(Settings::for_command(env, pipe).await?);
         commit(Catalog::open(&settings, &rename.topic, false).await?, rename).await
     };
     run.await.map_err(RenameError::Failed)

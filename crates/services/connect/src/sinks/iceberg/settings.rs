@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_config::SslOptions;
+use keld_config::{SslOptions, StoreOptions};
 use keld_env::Env;
 use keld_pipes::{Kind, Options, Pipe, PipeDirection, Setting, SettingType};
 use keld_tables::{ColumnRules, Mode, TimeTransform, TypeHint};
@@ -302,6 +302,22 @@ impl Settings {
                 false => None,
             },
         })
+    }
+
+    /// Like [`Self::new`], for a command that has the user's own access to files.
+    pub(super) async fn for_command(env: &Env, pipe: &Pipe) -> Result<Self, String> {
+        let (PipeDirection::In { options, .. } | PipeDirection::Out { options, .. }) = &pipe.way;
+        let authorities = Some(options.text(CA_CERTIFICATES.name)).filter(|file| !file.is_empty());
+        let tls = SslOptions {
+            truststore: StoreOptions {
+                location: authorities.map(Into::into),
+                ..StoreOptions::default()
+            },
+            protocols: ["TLSv1.3", "TLSv1.2"].map(str::to_owned).into(),
+            checks_host_names: true,
+            ..SslOptions::default()
+        };
+        Self::new(env, &AllowedDirectories::Any, tls, pipe).await
     }
 
     /// A random part for a file name.

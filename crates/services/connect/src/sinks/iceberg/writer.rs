@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use keld_env::Monotonic;
 use keld_tables::{
-    ChangeSet, CopyDefects, Evolution, FileKeys, Layout, Mode, PendingRow, Row, RowIndex,
-    StoredValues, TableChange, write_data_files,
+    ChangeSet, CopyDefects, Evolution, Layout, Mode, PendingRow, Row, RowIndex, StoredValues,
+    TableChange, write_data_files,
 };
 use keld_types::TopicPartition;
 
@@ -303,21 +303,10 @@ impl TableWriter {
         change: &TableChange,
     ) -> Result<Box<ChangeSet>, String> {
         self.compactor().load_deletes(&change.base).await?;
-        let (settings, store) = (&self.settings, &self.catalog.store);
         let files: Vec<_> = change.base.data_files().cloned().collect();
         for file in files {
-            let keys = match self.index.keys(&file) {
-                Some(keys) => keys,
-                None => {
-                    let projection = FileKeys::projection(&change.schema);
-                    let parts = store.fetch(&file, &projection).await?;
-                    let keys = Arc::new(
-                        settings.compute(move || FileKeys::read(&parts, &projection)).await??,
-                    );
-                    self.index.insert_keys(&file, &keys, settings.index_bytes_max);
-                    keys
-                }
-            };
+            let keys = self.compactor().load_keys(&file, &change.schema).await?;
+            let (settings, store) = (&self.settings, &self.catalog.store);
             if let Some(projection) = set.search(&file, &keys, &self.index, &change.schema) {
                 let (parts, deleted) =
                     (store.fetch(&file, &projection).await?, self.index.deleted(&file));

@@ -1,58 +1,27 @@
-//! Reads a captured table by its primary key, for `keld pipe verify`.
+//! Reads a captured table for `keld pipe verify`.
 //!
-//! Each query is its own transaction, so none holds a lock or a snapshot for long.
+//! In a table with a key, each query reads one page, so none holds a lock or a snapshot for long.
 
-use keld_client::Client;
+use keld_client::{Client, ClientError};
 use keld_pipes::Options;
 use keld_pipes::mysql::{
     BinlogPosition, ColumnDefinition, GtidSet, MySqlEnvelope, SnapshotRows, TableStates,
     quoted_name,
 };
-use keld_pipes::postgres::Column;
+use keld_pipes::postgres::{Column, input_text};
 use serde_json::Value;
 
 use super::catalog::TableScope;
 use super::checkpoint::{POSITION_KEY, TABLES_KEY};
 use super::connection::{MySqlConnection, literal};
 use super::packets::MySqlError;
+use super::table_key::TableKey;
 use crate::postgres::PgConfig;
 use crate::source_offsets;
 use crate::worker_context::AllowedDirectories;
 
-/// How a key value, as PostgreSQL prints it, is written in MySQL.
-#[derive(Clone, Copy)]
-enum KeyLiteral {
-    Number,
-    Text,
-    Bytes,
-}
-
-impl KeyLiteral {
-    /// Returns `None` for a type whose values MySQL does not compare in the order of its index, or
-    /// that the two databases print differently.
-    fn of(data_type: &str) -> Option<Self> {
-        match data_type {
-            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal" => {
-                Some(Self::Number)
-            }
-            "char" | "varchar" | "date" | "datetime" | "uuid" => Some(Self::Text),
-            "binary" | "varbinary" => Some(Self::Bytes),
-            _ => None,
-        }
-    }
-
-    /// A value that only the copy has can be any text. It then matches no row.
-    fn sql(self, text: &str) -> String {
-        let is_number = text.parse::<f64>().is_ok_and(f64::is_finite);
-        match self {
-            // A quoted number could be compared as a `DOUBLE`.
-            Self::Number if is_number => text.to_owned(),
-            Self::Number => "NULL".to_owned(),
-            Self::Text => literal(text),
-            Self::Bytes => format!("UNHEX({})", literal(text.trim_start_matches("\\x"))),
-        }
-    }
-}
+/// The key types whose values, as PostgreSQL prints them, are also valid in MySQL.
+const COMPARABLE_KEYS: &str = "tinyint smallint mediumint int bigint decimal char varchar date datetime uuid binary varbinary";
 
 /// A table of a `mysql` source. A key has the text of its columns, in the order of [`Self::columns`].
 pub(crate) struct TableReader {
@@ -61,7 +30,12 @@ pub(crate) struct TableReader {
     table: String,
     /// The columns, starting with the key in index order.
     columns: Vec<ColumnDefinition>,
-    key: Vec<(String, KeyLiteral)>,
+    /// It is empty unless all its types are in [`COMPARABLE_KEYS`].
+    key: TableKey,
+    /// The last key of the previous page.
+    after: Option<Vec<String>>,
+    /// Whether the query of a table without a key has more rows.
+    is_streaming: bool,
     /// The server's estimate of the number of rows, or 0.
     pub(crate) estimate: u64,
 }
@@ -81,36 +55,21 @@ impl TableReader {
         let found = found.unwrap_or_else(|| Err("the source table no longer exists".to_owned()));
         let mut columns = found.map_err(MySqlError::Settings)?;
 
-        let filter = format!(
-            "TABLE_SCHEMA = {} AND TABLE_NAME = {}",
+        let estimate = format!(
+            "SELECT TABLE_ROWS FROM information_schema.TABLES \
+             WHERE TABLE_SCHEMA = {} AND TABLE_NAME = {}",
             literal(&scope.database),
             literal(table)
         );
-        let select = |fields: &str, view: &str| {
-            format!("SELECT {fields} FROM information_schema.{view} WHERE {filter}")
-        };
-        let types = connection.rows::<2>(&select("COLUMN_NAME, DATA_TYPE", "COLUMNS")).await?;
-        let estimate =
-            connection.value(&select("TABLE_ROWS", "TABLES")).await?.parse().unwrap_or(0);
-        let primary = select("COLUMN_NAME", "STATISTICS")
-            + " AND INDEX_NAME = 'PRIMARY' ORDER BY SEQ_IN_INDEX";
-        let primary: Vec<String> = connection.rows::<1>(&primary).await?.into_flattened();
-        if primary.is_empty() {
-            let reason = "a MySQL table without a primary key cannot be compared";
-            return Err(MySqlError::Settings(reason.to_owned()));
-        }
+        let estimate = connection.value(&estimate).await?.parse().unwrap_or(0);
 
-        let mut key = Vec::new();
-        for name in &primary {
-            let data_type =
-                types.iter().find(|[it, _]| it == name).map_or("", |[_, it]| it.as_str());
-            let of = KeyLiteral::of(data_type).ok_or_else(|| {
-                MySqlError::Settings(format!("a key of the type {data_type} cannot be compared"))
-            })?;
-            key.push((quoted_name(name), of));
+        let names = (scope.database.as_str(), table);
+        let mut key = TableKey::read(&mut connection, names, &columns).await?;
+        if key.0.iter().any(|column| COMPARABLE_KEYS.split(' ').all(|it| it != column.data_type)) {
+            key = TableKey::default();
         }
-        columns.sort_by_key(|it| {
-            primary.iter().position(|name| *name == it.name).unwrap_or(usize::MAX)
+        columns.sort_by_key(|column| {
+            key.0.iter().position(|it| it.name == column.name).unwrap_or(usize::MAX)
         });
 
         let envelope = MySqlEnvelope {
@@ -118,55 +77,86 @@ impl TableReader {
             prefix: String::new(),
             database: scope.database,
         };
-        Ok(Self { connection, envelope, table: table.to_owned(), columns, key, estimate })
+        let table = table.to_owned();
+        Ok(Self {
+            connection,
+            envelope,
+            table,
+            columns,
+            key,
+            after: None,
+            is_streaming: false,
+            estimate,
+        })
     }
 
-    /// The columns, with the PostgreSQL types that hold their values.
+    /// The columns, with the PostgreSQL types that hold their values. None is marked as a key
+    /// column if rows cannot be looked up.
     pub(crate) fn columns(&self) -> Vec<Column> {
-        self.columns.iter().map(ColumnDefinition::portable).collect()
+        let column = |(index, column): (usize, &ColumnDefinition)| Column {
+            is_key: index < self.key.0.len(),
+            ..column.portable()
+        };
+        self.columns.iter().enumerate().map(column).collect()
     }
 
-    /// The first `count` rows whose keys follow `after`, in key order.
-    pub(crate) async fn page(
-        &mut self,
-        after: Option<&[String]>,
-        count: usize,
-    ) -> Result<Vec<Value>, MySqlError> {
-        // MySQL does not use an index for a comparison of tuples.
-        let mut condition = if after.is_some() { "FALSE" } else { "TRUE" }.to_owned();
-        for ((name, of), value) in self.key.iter().zip(after.unwrap_or_default()).rev() {
-            let value = of.sql(value);
-            condition = format!("({name} > {value} OR {name} = {value} AND {condition})");
+    /// The key of a `row` of a change event, or of a record key.
+    pub(crate) fn key_of(&self, row: &Value) -> Vec<String> {
+        let columns = self.columns.iter().take(self.key.0.len());
+        columns.map(|it| input_text(it.portable().of, &row[&it.name])).collect()
+    }
+
+    /// The next `count` rows. After a shorter page, which is the last, it starts over.
+    pub(crate) async fn next_page(&mut self, count: usize) -> Result<Vec<Value>, MySqlError> {
+        if self.key.0.is_empty() {
+            if !self.is_streaming {
+                self.select("TRUE").await?;
+            }
+            let rows = self.receive(count).await?;
+            self.is_streaming = rows.len() == count;
+            return Ok(rows);
         }
-        let order: Vec<&str> = self.key.iter().map(|(name, _)| name.as_str()).collect();
-        let clause = format!("{condition} ORDER BY {} LIMIT {count}", order.join(", "));
-        self.rows(&clause).await
+
+        let after = self.after.take();
+        let condition = match &after {
+            Some(after) => self.key.compared_to(">", after),
+            None => "TRUE".to_owned(),
+        };
+        let clause = format!("{condition} {} LIMIT {count}", self.key.order("ASC"));
+        self.select(&clause).await?;
+        let rows = self.receive(usize::MAX).await?;
+        self.after = rows.get(count - 1).map(|last| self.key_of(last));
+        // The next page would be the same, as with zero dates in the key.
+        if after.is_some() && self.after == after {
+            return Err(MySqlError::Settings(
+                "the table's keys cannot be read in order".to_owned(),
+            ));
+        }
+        Ok(rows)
     }
 
     /// The rows that have one of `keys`, of which there must be some.
     pub(crate) async fn look_up(&mut self, keys: &[Vec<String>]) -> Result<Vec<Value>, MySqlError> {
-        let is_key = |key: &Vec<String>| {
-            let parts = self.key.iter().zip(key);
-            let parts: Vec<String> =
-                parts.map(|((name, of), value)| format!("{name} = {}", of.sql(value))).collect();
-            parts.join(" AND ")
-        };
-        let condition = keys.iter().map(is_key).collect::<Vec<_>>().join(" OR ");
-        self.rows(&condition).await
+        let conditions: Vec<String> = keys.iter().map(|key| self.key.equal_to(key)).collect();
+        self.select(&conditions.join(" OR ")).await?;
+        self.receive(usize::MAX).await
     }
 
-    /// The rows that match `clause`, as the source's events have them.
-    async fn rows(&mut self, clause: &str) -> Result<Vec<Value>, MySqlError> {
+    async fn select(&mut self, clause: &str) -> Result<(), MySqlError> {
         let list: Vec<String> =
             self.columns.iter().map(ColumnDefinition::select_expression).collect();
         let name = format!("{}.{}", quoted_name(&self.envelope.database), quoted_name(&self.table));
         let query = format!("SELECT {} FROM {name} WHERE {clause}", list.join(", "));
-        self.connection.query(&query).await?;
+        self.connection.query(&query).await.map(drop)
+    }
 
+    /// Up to `count` rows of the running query, as the source's events have them.
+    async fn receive(&mut self, count: usize) -> Result<Vec<Value>, MySqlError> {
         let mut records =
             SnapshotRows::new(&self.envelope, (self.table.as_str(), ""), &self.columns, 0);
         let mut rows = Vec::new();
-        while let Some(packet) = self.connection.next_row().await? {
+        while rows.len() < count {
+            let Some(packet) = self.connection.next_row().await? else { break };
             let bytes = records.row(&packet).and_then(|item| item.bytes());
             let event = bytes.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
             rows.push(event.ok_or(MySqlError::Malformed)?["after"].take());
@@ -185,9 +175,8 @@ pub(crate) async fn has_captured(
     client: &Client,
     (pipe, table): (&str, &str),
     executed: &GtidSet,
-) -> Result<bool, String> {
-    let stored = source_offsets::read(client, &format!("{pipe}/*/")).await;
-    let mut stored = stored.map_err(|error| error.to_string())?;
+) -> Result<bool, ClientError> {
+    let mut stored = source_offsets::read(client, &format!("{pipe}/*/")).await?;
     let mut value = |key: &str| stored.remove(key).unwrap_or_default();
     let position = serde_json::from_value::<BinlogPosition>(value(POSITION_KEY));
     let tables = serde_json::from_value::<TableStates>(value(TABLES_KEY));

@@ -131,7 +131,7 @@ pub(super) fn check_types(test: &Fixture) {
 
 /// `keld pipe verify` accepts equal tables, and counts each kind of difference.
 fn check_verify(test: &Fixture, copy: &Database) {
-    assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 2);
+    assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 3);
 
     copy.sql(
         "DELETE FROM names WHERE n IN (1, 600); UPDATE names SET n = 0 WHERE n = 300;
@@ -168,31 +168,28 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
     test.server.sql(
         "CREATE TABLE names (n int, name varchar(9), raw varbinary(2), PRIMARY KEY (name, raw));
          INSERT INTO names WITH RECURSIVE s (n) AS (SELECT 1 UNION SELECT n + 1 FROM s WHERE n < 600)
-         SELECT n, concat(IF(n % 2, 'a', 'B'), n % 7), unhex(hex(n + 4096)) FROM s",
+         SELECT n, concat(IF(n % 2, 'a', 'B'), n % 7), unhex(hex(n + 4096)) FROM s;
+         CREATE TABLE keyless AS SELECT n % 7 AS n FROM names",
     );
     test.keld(&["topic", "create", "db.shop.orders", "--partitions", "3"]);
-    test.follow(&["source.transactions=true", "source.snapshot.rows=2"]);
-    let rows = test.await_changes("orders", 3);
+    test.follow(&["source.transactions=true", "source.snapshot.rows=400"]);
+    test.await_changes("orders", 3);
+    let rows = test.await_changes("names", 600);
     let read_at = |row: &Change| row.value["ts_ms"].as_i64();
     assert_ne!(rows.iter().map(read_at).min(), rows.iter().map(read_at).max(), "two parts");
-    test.await_changes("names", 600);
+    assert_eq!(rows.len(), 600);
 
     let sink = copy.sink_settings("postgres");
     let more = [
-        "from=db.shop.orders,db.shop.names",
+        "from=db.shop.orders,db.shop.names,db.shop.keyless",
         "sink.auto.create=true",
         "sink.snapshot.delete=true",
         "sink.transactions=true",
     ];
     create(&test.node, "copy", &[&sink.each_ref().map(String::as_str)[..], &more[..]].concat());
     let location = format!("sink.location={}", test.root().display());
-    let lake = [
-        "from=db.shop.orders",
-        "sink=table",
-        "sink.mode=upsert",
-        "sink.interval.ms=200",
-        &location,
-    ];
+    let lake =
+        ["from=db.shop.*", "sink=table", "sink.mode=upsert", "sink.interval.ms=200", &location];
     create(&test.node, "lake", &lake);
     let await_copy = |columns: &str, expected: &str| {
         eventually("PostgreSQL has the rows", || {
@@ -209,9 +206,9 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
     await_copy("id, n", "5|7\n");
 
     // A repeated snapshot of two parts keeps the rows of both.
-    test.server.sql("SET sql_log_bin = 0; INSERT INTO orders (id) VALUES (6), (7)");
+    test.server.sql("SET sql_log_bin = 0; INSERT INTO orders (id) SELECT n + 5 FROM names");
     test.keld(&["pipe", "resync", "orders"]);
-    await_copy("id", "5\n6\n7\n");
+    await_copy("id", &(5..=605).map(|id| format!("{id}\n")).collect::<String>());
     test.server.sql("DELETE FROM orders WHERE id > 5");
     await_copy("id", "5\n");
     check_verify(&test, &copy);
@@ -225,6 +222,7 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
         let is_equal = rows.concat().replace('"', "") == "5 7 3.50 18446744073709551615";
         is_equal.then_some(()).ok_or_else(|| response + &test.status())
     });
+    assert_eq!(test.keld(&["pipe", "verify", "lake"]).matches("equal").count(), 3);
     let query = "SELECT concat_ws('/', id, n, total * 2, big, extract(year FROM at)) AS line \
                  FROM latest(\"db.shop.orders\")";
     let rows = test.keld(&["sql", "-o", "csv", query]);

@@ -4,8 +4,9 @@
 use super::postgres_copy_fixture::Fixture;
 use super::postgres_fixture::PASSWORD;
 use super::{create, read, try_read};
+use crate::transactions::commands::keld;
 use keld_testkit::{eventually, setup};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::process::Command;
 
 #[test]
@@ -156,14 +157,15 @@ fn verify_finds_differences_and_resync_repairs_them() {
         assert!(![PASSWORD, "private"].iter().any(|it| out.contains(it) || err.contains(it)));
         (output.status.success(), out, err)
     };
-    let verify = |more: &[&str]| {
-        let (is_ok, out, err) = run(&[&["pipe", "verify", "copy", "-o", "json"], more].concat());
+    let verify_sink = |sink: &str, more: &[&str]| {
+        let (is_ok, out, err) = run(&[&["pipe", "verify", sink, "-o", "json"], more].concat());
         let reports: Vec<Value> = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{err}"));
         assert_eq!(is_ok, reports.iter().all(|it| it["result"] == "equal"), "{out}");
         let fields = ["result", "rows", "missing", "extra", "changed"];
         let line = |report: &Value| fields.map(|name| report[name].to_string()).join(" ");
         reports.iter().map(line).collect::<Vec<_>>()
     };
+    let verify = |more: &[&str]| verify_sink("copy", more);
     assert_eq!(verify(&[]), [r#""equal" 5200 0 0 0"#, r#""equal" 30 0 0 0"#, r#""equal" 2 0 0 0"#]);
 
     // The changes in flight do not count.
@@ -201,9 +203,39 @@ fn verify_finds_differences_and_resync_repairs_them() {
     assert_eq!(test.database.ask_in("copy", "SELECT id FROM deleted"), Ok("99\n".to_owned()));
     assert_eq!(read(&test.node, "db.public.keyless", "%o\n").len(), 2, "it was not read again");
 
-    test.lake(&["keyless"]);
+    // These changes bypass the pipes: `keyless` has no identity, and `small` is given other records.
+    test.lake(&["small", "keyless"]);
+    test.await_lake(&["small", "keyless"]);
+    assert_eq!(verify_sink("lake", &[]), [r#""equal" 30 0 0 0"#, r#""equal" 2 0 0 0"#]);
+    test.database.sql("UPDATE keyless SET n = 2 WHERE ctid = (SELECT min(ctid) FROM keyless)");
+    test.keld(&["pipe", "pause", "copy"]);
+    test.await_status("copy", "paused", "");
+    let deletion = json!({ "op": "d", "before": { "id": 1 }, "after": null });
+    let values =
+        [(3, json!([])), (1, deletion), (2, json!({ "id": 2 })), (77, json!({ "id": 77 }))];
+    let records = values.map(|(id, value)| format!("{}\t{value}\n", json!({ "id": id })));
+    let produce = ["produce", "db.public.small", "--key-delimiter", "\t"];
+    keld(&test.node, &produce, &records.concat()).expect("produced");
+    test.await_status("lake", "running", "the copy of db.public.small lacks changes");
+    eventually("the table has the records", || {
+        let reports = verify_sink("lake", &["--table", "small"]);
+        (reports == [r#""differs" 30 1 1 1"#]).then_some(()).ok_or(reports.concat())
+    });
+    assert_eq!(verify_sink("lake", &["--table", "keyless"]), [r#""differs" 2 1 1 0"#]);
+
+    // The warning outlives the pipe's task, and ends with a resync.
+    test.keld(&["pipe", "pause", "lake"]);
+    test.await_status("lake", "paused", "");
+    test.keld(&["pipe", "resume", "lake"]);
+    test.await_status("lake", "running", "the copy of db.public.small lacks changes");
+    test.keld(&["pipe", "resync", "small"]);
+    assert_eq!(verify_sink("lake", &["--table", "small"]), [r#""equal" 30 0 0 0"#]);
+    eventually("the warning has ended", || {
+        let status = test.keld(&["pipe", "list", "-o", "json"]);
+        (!status.contains("lacks changes")).then_some(()).ok_or(status)
+    });
+
     for (words, reason) in [
-        (["verify", "lake"], "it has sink=table"),
         (["verify", "db"], "it is a source"),
         (["verify", "cpoy"], "it does not exist"),
         (["resync", "itmes"], "has captured a table itmes"),

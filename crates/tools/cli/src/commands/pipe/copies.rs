@@ -69,6 +69,7 @@ pub(super) async fn verify(terminal: &mut Terminal, env: &Env, args: VerifyArgs)
                     format!("{label}: {rows} rows, {}", part(rows, estimate, elapsed))
                 }
                 VerifyProgress::Scanning { rows, .. } => format!("{label}: {rows} rows"),
+                VerifyProgress::ReadingCopy(rows) => format!("{label}: {rows} rows of the copy"),
                 VerifyProgress::Rechecking(rows) => format!("{label}: checking {rows} rows again"),
             });
         };

@@ -1,0 +1,134 @@
+//! Gives a row of an upsert table the same checksum as the source row from which it was written.
+//!
+//! The source's values are converted to the types of the table's columns first. A field without a
+//! column, or one that does not fit it, is compared with its JSON in `_other`.
+
+use std::sync::Arc;
+
+use keld_pipes::postgres::Column;
+use ring::digest::{Context, SHA256};
+use serde_json::Value;
+
+use crate::change_event::Fields;
+use crate::column_mapping::{ColumnRules, KEY, Layout, OTHER};
+use crate::datum::Datum;
+use crate::error::TableError;
+use crate::iceberg_schema::Field;
+use crate::key_positions::{FileKeys, KeyHash, key_hash};
+use crate::parquet_reader::{FileParts, Projection};
+use crate::table::Table;
+use crate::type_hints::TypeHint;
+
+/// The checksums of rows under one schema of a table.
+#[derive(Debug)]
+pub struct RowChecksums {
+    layout: Layout,
+    /// The table's columns that are read.
+    fields: Vec<Field>,
+    /// The name of each source column, and its index in `fields` if the table has it.
+    columns: Vec<(String, Option<usize>)>,
+    /// A row without values, which has the types of the source's columns.
+    hints: Fields,
+}
+
+/// The keys of the rows to read.
+#[derive(Debug)]
+pub struct KeySelection(Vec<KeyHash>);
+
+impl KeySelection {
+    /// Selects the rows whose column `_key` has one of `keys`.
+    pub fn new<'a>(keys: impl Iterator<Item = &'a str>) -> Self {
+        let mut hashes: Vec<KeyHash> = keys.map(|key| key_hash(key.as_bytes())).collect();
+        hashes.sort_unstable();
+        Self(hashes)
+    }
+}
+
+fn checksum(values: impl Iterator<Item = Datum>) -> u64 {
+    let mut context = Context::new(&SHA256);
+    for value in values {
+        context.update(format!("{value:?};").as_bytes());
+    }
+    u64::from_be_bytes(context.finish().as_ref().first_chunk().copied().unwrap_or_default())
+}
+
+impl RowChecksums {
+    /// Compares the `source` columns. `has_times` is the setting `sink.source.times`.
+    pub fn new(
+        rules: &Arc<ColumnRules>,
+        table: &Arc<Table>,
+        source: &[Column],
+        has_times: bool,
+    ) -> Result<Self, TableError> {
+        let layout = Layout::new(rules, table)?;
+        let mut fields = table.schema().fields.clone();
+        fields.retain(|field| {
+            [KEY, OTHER].contains(&field.name.as_str())
+                || source.iter().any(|column| column.name == field.name)
+        });
+
+        let mut columns = Vec::new();
+        for Column { name, .. } in source {
+            let index = fields.iter().position(|field| field.name == *name);
+            columns.push((name.clone(), index.filter(|_| !layout.is_own(name))));
+        }
+        let hint = TypeHint::of_change_events(source, has_times).field("after").cloned();
+        Ok(Self { layout, fields, columns, hints: Fields { hint, ..Fields::default() } })
+    }
+
+    fn convert(&self, name: &str, index: Option<usize>, value: &Value) -> Datum {
+        if value.is_null() {
+            return Datum::Null;
+        }
+        let hint = self.layout.hint(&self.hints, name);
+        let field = index.and_then(|index| self.fields.get(index));
+        let datum = field.and_then(|field| Datum::of_json(value, &field.kind, hint, &mut false));
+        datum.unwrap_or_else(|| Datum::Struct(vec![Datum::text(&value.to_string())]))
+    }
+
+    /// The checksum of a source row, as a change event has it in `after`.
+    pub fn of_source(&self, row: &Value) -> u64 {
+        checksum(self.columns.iter().map(|(name, index)| self.convert(name, *index, &row[name])))
+    }
+
+    /// The projection of all rows of a file.
+    pub fn all_rows(&self) -> Projection {
+        Projection { fields: self.fields.clone(), rows: None }
+    }
+
+    /// The projection of the `selected` rows of a file that has `keys`, unless there are none.
+    pub fn selected_rows(&self, keys: &FileKeys, selected: &KeySelection) -> Option<Projection> {
+        let mut rows = keys.positions(&selected.0);
+        rows.sort_unstable();
+        (!rows.is_empty()).then(|| Projection { fields: self.fields.clone(), rows: Some(rows) })
+    }
+
+    /// Returns the key, or else an empty string, and the checksum of each row in `projection`.
+    /// `deleted` has the sorted positions of the file's deleted rows.
+    pub fn read(
+        &self,
+        parts: &FileParts,
+        projection: &Projection,
+        deleted: &[u32],
+    ) -> Result<Vec<(String, u64)>, TableError> {
+        let [key_index, other_index] =
+            [KEY, OTHER].map(|name| self.fields.iter().position(|field| field.name == name));
+        let mut rows = Vec::new();
+        parts.read(projection, &mut |position, values| {
+            if deleted.binary_search(&position).is_ok() {
+                return Ok(());
+            }
+            let stored = |index: Option<usize>| index.and_then(|index| values.get(index));
+            let bytes = |index| stored(index).and_then(Datum::as_bytes).unwrap_or_default();
+            let other: Value = serde_json::from_slice(bytes(other_index)).unwrap_or_default();
+
+            let cells = self.columns.iter().map(|(name, index)| match stored(*index) {
+                None | Some(Datum::Null) => self.convert(name, *index, &other[name]),
+                Some(datum) => datum.clone(),
+            });
+            rows.push((String::from_utf8_lossy(bytes(key_index)).into_owned(), checksum(cells)));
+            Ok(())
+        })?;
+        Ok(rows)
+    }
+}
