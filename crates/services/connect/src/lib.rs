@@ -45,6 +45,7 @@ mod status;
 mod supervisor;
 mod task_scope;
 mod topic_copier;
+mod topic_defects;
 mod topic_patterns;
 mod worker;
 mod worker_context;

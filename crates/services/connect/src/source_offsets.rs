@@ -18,6 +18,7 @@ use crate::connector_traits::SourceContext;
 use crate::dead_letters::DeadLetter;
 use crate::pipe_transactions::PipeTransactions;
 use crate::source_writer::{EventCounts, TURN_EVENTS};
+use crate::topic_defects::TopicDefects;
 
 /// The compacted single-partition topic that stores how far each source has read its input.
 pub(crate) const TOPIC: &str = "__keld_pipe_positions";
@@ -37,6 +38,9 @@ pub(crate) struct Positions {
     transactions: PipeTransactions,
     /// The prefix of the record keys under which this pipe and worker store source positions.
     prefix: String,
+    scope: PositionScope,
+    /// Only sources with [`PositionScope::Cluster`] have any, and only CDC sources report them.
+    pub(crate) defects: TopicDefects,
 }
 
 /// Whether a source's read positions are stored separately for each worker or shared by the whole
@@ -77,7 +81,28 @@ impl Positions {
             PipeTransactions::init(client, &ctx.report, id, TRANSACTION_TIMEOUT).await?;
         // Another pipe's transaction may hold this up for its timeout, which is no fault of this one.
         let known = read(client, &prefix).await.map_err(|error| error.to_string())?;
-        Ok((Self { transactions, prefix }, known))
+        let defects = TopicDefects::load(&known);
+        Ok((Self { transactions, prefix, scope, defects }, known))
+    }
+
+    /// The records that store `positions` and the changed defects.
+    fn records(&mut self, mut positions: Vec<Position>) -> Vec<ProducerRecord> {
+        positions.extend(self.defects.take_unsaved());
+        let record = |(name, position): Position| ProducerRecord {
+            topic: TopicName::new(TOPIC),
+            partition: Some(PartitionIndex::new(0)),
+            timestamp: None,
+            key: Some(format!("{}{name}", self.prefix).into()),
+            value: position.map(|value| value.to_string().into()),
+            headers: Vec::new(),
+        };
+        positions.into_iter().map(record).collect()
+    }
+
+    fn note_dead_letter(&mut self, letter: &ProducerRecord) {
+        if self.scope == PositionScope::Cluster {
+            self.defects.add_dead_letter(letter);
+        }
     }
 
     /// Writes a source's records and its new read positions in one Kafka transaction. After an
@@ -98,22 +123,16 @@ impl Positions {
             }
             let ready = ctx.writer.prepare(&classes, item, &mut tally).await;
             if let Some(ready) = ready.map_err(|refused| refused.reason())? {
-                if !ready.class.is_empty() {
+                if ready.class.is_empty() {
+                    self.note_dead_letter(&ready.record);
+                } else {
                     tally.entry(ready.class.clone()).or_default().written += 1;
                 }
                 sent_classes.push(ready.class);
                 self.transactions.send(ready.record).await?;
             }
         }
-        for (name, position) in positions {
-            let record = ProducerRecord {
-                topic: TopicName::new(TOPIC),
-                partition: Some(PartitionIndex::new(0)),
-                timestamp: None,
-                key: Some(format!("{}{name}", self.prefix).into()),
-                value: position.map(|value| value.to_string().into()),
-                headers: Vec::new(),
-            };
+        for record in self.records(positions) {
             self.transactions.send(record).await?;
         }
         if let Some(aborted) = self.transactions.commit(None).await? {
@@ -131,6 +150,10 @@ impl Positions {
                     None => record,
                 });
             }
+            for letter in corrected.iter().filter(|it| it.topic.as_str() == ctx.pipe.errors) {
+                self.note_dead_letter(letter);
+            }
+            corrected.extend(self.records(Vec::new()));
             self.transactions.retry(corrected, None).await?;
         }
         ctx.report.count(tally);

@@ -7,6 +7,8 @@ use super::{CopyError, SourceTable, postgres_pipes, read_state, source_tables};
 use crate::config_store::PipeStore;
 use crate::connector_types::KINDS;
 use crate::postgres::captured_tables;
+use crate::source_offsets;
+use crate::topic_defects::TopicDefects;
 
 /// A stored request to read a table again.
 #[derive(Clone, Debug)]
@@ -72,7 +74,7 @@ impl Resync {
         Ok(Self { pipe, table: source.qualified_name(), topic, id })
     }
 
-    /// Reads the state of the request. Fails if the source has rejected it.
+    /// Reads the state of the request. Fails if the source has rejected it, or could not write a row.
     pub async fn state(&self, client: &Client) -> Result<ResyncState, CopyError> {
         let table = captured_tables::of_pipe(client, &self.pipe).await?.remove(&self.topic);
         let Some(table) = table else { return Ok(ResyncState::Requested) };
@@ -83,7 +85,11 @@ impl Resync {
                 self.pipe, self.table
             ))),
             Some(response) if table.snapshot > response.after && !table.is_snapshot_open => {
-                Ok(ResyncState::Done)
+                let stored = source_offsets::read(client, &format!("{}/*/", self.pipe)).await?;
+                match TopicDefects::load(&stored).warnings(|topic| topic == self.topic).pop() {
+                    Some(reason) => Err(CopyError::Refused(reason)),
+                    None => Ok(ResyncState::Done),
+                }
             }
             Some(_) => Ok(ResyncState::Reading),
         }

@@ -266,6 +266,7 @@ impl<'a> Session<'a> {
         let name = |table: &str| format!("table {}.{table}", self.scope.database);
         let mut warnings: Vec<String> = self.reset_warning.iter().cloned().collect();
         warnings.extend(self.scope.warnings(&capture.catalog));
+        warnings.extend(self.checkpoint.defects());
         for (table, error) in &self.snapshot_errors {
             warnings.push(format!("the snapshot of {} failed: {error}", name(table)));
         }

@@ -22,6 +22,7 @@ mod publications;
 mod resync_requests;
 mod slot;
 mod snapshot;
+mod stale_topics;
 mod stream;
 mod system_catalogs;
 

@@ -34,6 +34,9 @@ pub struct ColumnShape {
     pub has_default: bool,
     /// Whether the column is part of the record key.
     pub is_key: bool,
+    /// If the column holds values of an enum, the OID and a hash of the text of each label.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<String>,
 }
 
 /// Why a table's topic no longer describes its rows.
@@ -88,7 +91,12 @@ impl TableShape {
             };
             // The precision of a time decides its unit in records.
             let has_new_unit = column.of != before.of && before.of.is_time();
-            if has_new_unit || is_rewritten && column.version != before.version {
+            // Sinks read the source's types only at a snapshot, and would round to the old scale.
+            let has_lost_scale = before.of.precision_and_scale().is_some()
+                && column.of.precision_and_scale().is_none();
+            let has_new_label = before.labels.iter().any(|label| !column.labels.contains(label));
+            let is_converted = is_rewritten && column.version != before.version;
+            if has_new_unit || has_lost_scale || has_new_label || is_converted {
                 return Some(Migration::ColumnConverted(name()));
             }
         }

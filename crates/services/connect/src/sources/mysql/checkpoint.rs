@@ -182,9 +182,12 @@ impl<'a> Checkpoint<'a> {
         let is_repeated = self.descriptions.contains_key(topic);
         self.describe(table, topic, columns);
         if is_repeated {
+            self.positions.defects.clear(topic);
             self.update(topic, |description| {
                 description.snapshot = now_ms.max(description.snapshot + 1);
                 description.is_snapshot_open = true;
+                // Sinks know by this that the snapshot has these columns.
+                description.since_ms = description.since_ms.min(description.snapshot);
             });
         }
 
@@ -192,6 +195,14 @@ impl<'a> Checkpoint<'a> {
         self.capture.tables.topics.insert(table.to_owned(), topic.to_owned());
         self.capture.tables.request_snapshot(table, "its snapshot was interrupted");
         is_repeated
+    }
+
+    /// The warnings about existing tables whose topics lack changes.
+    pub(super) fn defects(&self) -> Vec<String> {
+        self.positions.defects.warnings(|topic| {
+            let name = self.descriptions.get(topic).and_then(|it| it.name.as_ref());
+            name.is_some_and(|(_, table)| self.capture.catalog.contains_key(table))
+        })
     }
 
     /// Whether a repeated snapshot of `topic` has begun and not ended.

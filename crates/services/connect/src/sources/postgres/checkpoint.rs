@@ -40,6 +40,9 @@ pub(super) struct SourceRecord {
     rereads: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     cursors: Vec<(u32, SnapshotCursor)>,
+    /// A warning that the next run of the pipe shows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reset_warning: Option<String>,
 }
 
 /// The state that a `postgres` source has stored in `__keld_pipe_positions`: its WAL position and
@@ -156,7 +159,7 @@ impl<'a> Checkpoint<'a> {
             snapshot_requests: 0,
             snapshot_error: String::new(),
             snapshot_rows: 0,
-            reset_warning: None,
+            reset_warning: source.reset_warning,
             stall_warning: None,
             tables: stored.iter().filter_map(table).collect(),
             unsaved: Vec::from_iter(changed),
@@ -205,11 +208,30 @@ impl<'a> Checkpoint<'a> {
 
     /// Begins a snapshot that replaces the earlier records of `topic`.
     pub(super) fn begin_repeated_snapshot(&mut self, topic: &str) {
+        self.positions.defects.clear(topic);
         if let Some(mut table) = self.tables.remove(topic) {
             table.snapshot = self.ctx.place.env.clock.wall_ms().max(table.snapshot + 1);
             table.is_snapshot_open = true;
             self.store_table(topic, table);
         }
+    }
+
+    /// The topic of each table that the pipe has ever captured, by its schema and name.
+    pub(super) fn topics(&self) -> BTreeMap<(String, String), String> {
+        self.tables
+            .iter()
+            .filter_map(|(topic, it)| Some((it.name.clone()?, topic.clone())))
+            .collect()
+    }
+
+    /// Keeps `reason` in the status until the table of `topic` is read again.
+    pub(super) fn add_defect(&mut self, topic: &str, reason: String) {
+        self.positions.defects.add(topic, reason);
+    }
+
+    /// The reasons that [`Self::add_defect`] has kept for `topics`.
+    pub(super) fn defects(&self, topics: &BTreeSet<String>) -> Vec<String> {
+        self.positions.defects.warnings(|topic| topics.contains(topic))
     }
 
     /// Whether a repeated snapshot of `topic` has begun and not ended.
@@ -314,6 +336,7 @@ impl<'a> Checkpoint<'a> {
             migrated: self.migrated.clone(),
             rereads: self.rereads_by_default,
             cursors: self.cursors.clone().into_iter().collect(),
+            reset_warning: self.reset_warning.clone(),
         });
         let mut entries = std::mem::take(&mut self.unsaved);
         entries.extend([self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))]);

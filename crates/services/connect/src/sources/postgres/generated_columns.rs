@@ -66,10 +66,13 @@ impl Session<'_> {
                     format!("column {} in {topic} may be outdated", generated.column.name);
                 let query = generated.prepare(&mut events);
                 if query.has_unknown_values {
-                    self.publications.note(format!(
-                        "{problem}, because a change lacked a large value that it is generated \
+                    self.checkpoint.add_defect(
+                        topic,
+                        format!(
+                            "{problem}, because a change lacked a large value that it is generated \
                          from: set REPLICA IDENTITY FULL, and run keld pipe resync"
-                    ));
+                        ),
+                    );
                 }
 
                 let Some(sql) = query.sql else { continue };
@@ -77,7 +80,7 @@ impl Session<'_> {
                     Ok(rows) => generated.fill(&mut events, rows),
                     Err(error) if !is_data_error(&error) => return Err(error),
                     // The server's message could quote a value.
-                    Err(error) => self.publications.note(format!(
+                    Err(error) => self.checkpoint.add_defect(topic, format!(
                         "{problem}, because its expression failed with SQLSTATE {}: run keld pipe \
                          resync",
                         sqlstate(&error)

@@ -64,10 +64,20 @@ impl Session<'_> {
                 );
                 checkpoint.request_migration_snapshot(oid);
             } else {
-                self.publications.note(format!(
-                    "copies of {name} may differ from it, because {migration}: with \
-                     source.snapshot.migrations=true, the pipe reads such a table again"
-                ));
+                let reason = format!(
+                    "copies of {name} may differ from it, because {migration}: run keld pipe \
+                     resync; with source.snapshot.migrations=true, the pipe does that itself"
+                );
+                let query = format!(
+                    "SELECT n.nspname, c.relname FROM pg_class c, pg_namespace n \
+                     WHERE c.oid = {oid} AND n.oid = c.relnamespace"
+                );
+                let [schema, table] =
+                    self.control.texts::<2>(&query).await?.pop().unwrap_or_default();
+                match checkpoint.topics().remove(&(schema, table)) {
+                    Some(topic) => checkpoint.add_defect(&topic, reason),
+                    None => self.publications.note(reason),
+                }
             }
         }
         for (name, shape) in current {
@@ -105,7 +115,11 @@ async fn shapes(
          a.atttypid, a.atttypmod, a.xmin, a.atthasmissing, EXISTS (\
              SELECT FROM pg_index i WHERE i.indrelid = c.oid \
              AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]) \
-             AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END) \
+             AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END), \
+         CASE WHEN a.atttypid >= 16384 THEN (\
+             SELECT string_agg(e.oid::text || ':' || hashtext(e.enumlabel::text), ' ' ORDER BY e.oid) \
+             FROM pg_type t JOIN pg_enum e ON e.enumtypid IN (t.oid, t.typelem, t.typbasetype) \
+             WHERE t.oid = a.atttypid) END \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped \
          WHERE c.oid IN (SELECT relid FROM pg_get_publication_tables({})) \
@@ -115,7 +129,8 @@ async fn shapes(
 
     let mut shapes: BTreeMap<String, TableShape> = BTreeMap::new();
     for row in control.texts(&query).await? {
-        let [table, oid, file, number, name, id, modifier, version, has_default, is_key] = row;
+        let [table, oid, file, number, name, id, modifier, version, has_default, is_key, labels] =
+            row;
         let shape = shapes.entry(table).or_insert_with(|| TableShape {
             oid: oid.parse().unwrap_or_default(),
             file: file.parse().unwrap_or_default(),
@@ -132,6 +147,7 @@ async fn shapes(
             version: version.parse().unwrap_or_default(),
             has_default: has_default == "t",
             is_key: is_key == "t",
+            labels: labels.split_whitespace().map(str::to_owned).collect(),
         });
     }
 

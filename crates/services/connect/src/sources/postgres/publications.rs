@@ -19,6 +19,7 @@ use keld_transport::timer;
 use super::checkpoint::Checkpoint;
 use super::ddl_event_trigger;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
+use super::stale_topics;
 use super::system_catalogs::{self, Publication, PublishedTable};
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection, sqlstate};
 
@@ -263,6 +264,10 @@ impl Publications {
             let advice = " when rows swap or shift keys: set source.snapshot.migrations=true";
             warn_of(&mut warnings, "copies can lose rows of", &deferrable, advice);
         }
+        let (gone, defects) = stale_topics::find(control, checkpoint, self.scope()).await?;
+        let advice = " (dropped, renamed or no longer published): delete the topic to retire it";
+        warn_of(&mut warnings, "copies stay as they are for", &gone, advice);
+        warnings.extend(defects);
         let pending = names(&|table| checkpoint.pending.contains(&table.root));
         warn_of(&mut warnings, "a snapshot is pending for", &pending, &checkpoint.snapshot_error);
         warnings.extend(checkpoint.stall_warning.clone());

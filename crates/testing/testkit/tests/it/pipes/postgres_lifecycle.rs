@@ -282,6 +282,12 @@ fn neither_a_huge_row_nor_a_restored_database_loses_a_change() {
         );
     }
 
+    let await_warning = |text: &str| {
+        eventually(&format!("the status has {text}"), || {
+            let status = keld(&node, &["pipe", "list", "-o", "json"], "")?;
+            status.contains(text).then_some(()).ok_or(status)
+        });
+    };
     let pause = |database: &mut Database| {
         keld(&node, &["pipe", "pause", "db"], "").expect("paused");
         eventually("the pipe has stopped", || {
@@ -300,6 +306,7 @@ fn neither_a_huge_row_nor_a_restored_database_loses_a_change() {
     resume();
     database.sql("INSERT INTO ballast SELECT generate_series(1, 1000); INSERT INTO notes VALUES (5, 'undone')");
     await_note("undone");
+    await_warning("copies of db.public.notes lack rows or changes that went to db-errors");
     assert!(!node.output().contains("restored"), "a restart is not a restore");
     pause(&mut database);
     std::fs::remove_dir_all(&live).expect("removed");
@@ -310,5 +317,6 @@ fn neither_a_huge_row_nor_a_restored_database_loses_a_change() {
     database.sql("INSERT INTO ballast SELECT generate_series(1, 20000)");
     resume();
     await_note("after the restore");
+    await_warning("the database was restored to an earlier state");
     assert!(node.output().contains("the database was restored to an earlier state"));
 }

@@ -309,4 +309,13 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
     // Without `sink.truncate=true`, this change is rejected.
     test.database.sql("TRUNCATE shop_b");
     test.await_status("copy", "running", "the copy of shop_b lacks changes that were rejected");
+
+    test.database.sql("DROP TABLE shop_b");
+    test.await_status("db", "running", "copies stay as they are for public.shop_b");
+    test.keld(&["topic", "delete", "db.public.shop_b"]);
+    eventually("the table is retired", || {
+        let status = test.keld(&["pipe", "list", "-o", "json"]);
+        (!status.contains("copies stay")).then_some(()).ok_or(status)
+    });
+    assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 1);
 }
