@@ -197,6 +197,25 @@ impl TargetTable {
         Ok(statements)
     }
 
+    /// Whether one of `items` is an update whose old row stays, because the table has no key and the
+    /// topic has several partitions.
+    pub fn keeps_updated_rows(&self, items: &[Item]) -> bool {
+        let is_update = |item: &Item| {
+            item.key.is_none()
+                && envelope::event(item).is_ok_and(|it| it.kind == ChangeKind::Update)
+        };
+        self.keys.is_empty() && !self.is_ordered && items.iter().any(is_update)
+    }
+
+    /// Whether the column `name`, whose own type is `of`, rounds a value of `items`.
+    pub fn rounds(&self, (name, of): (&str, Type), items: &[Item]) -> bool {
+        let Some(column) = self.column(name) else { return false };
+        items.iter().any(|item| {
+            let Ok(Operation::Upsert(row)) = envelope::operation(item) else { return false };
+            row.get(name).is_some_and(|value| of.rounds(&column.cell(item, value.clone())))
+        })
+    }
+
     /// For an update or a delete in a table without a primary key, returns the statement that
     /// deletes one row equal to the old row, which `REPLICA IDENTITY FULL` supplies.
     fn delete_old_row(&self, item: &Item, must_exist: bool) -> Option<String> {

@@ -10,7 +10,9 @@
 
 mod bisection;
 mod copy_state;
+mod defects;
 mod ordered;
+mod rebuild;
 mod review;
 mod tables;
 mod target;
@@ -82,6 +84,12 @@ const KIND: Kind = Kind {
             about: "whether to create a missing table from the first records, and to add and widen columns as in the table of a postgres source",
         },
         Setting {
+            name: "auto.alter",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether a table whose source has a new key, or a column type that is not merely wider, is emptied, altered and refilled by the snapshot; needs sink.auto.create and sink.snapshot.delete",
+        },
+        Setting {
             name: "truncate",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
@@ -135,6 +143,8 @@ struct PostgresSink {
     topics: BTreeMap<TopicName, (String, usize)>,
     origins: Arc<TopicOrigins>,
     creates_tables: bool,
+    /// The setting `sink.auto.alter`.
+    rebuilds_tables: bool,
     /// Whether the table `keld_moved_rows` is known to exist.
     has_moved_rows: bool,
     /// Whether the table `keld_stale_rows` is known to exist.
@@ -162,6 +172,8 @@ struct PostgresSink {
     difference: Option<String>,
     /// The tables that lacked a rejected change at the last review.
     incomplete_tables: Vec<String>,
+    /// The warnings for the tables' other defects at the last review.
+    defects: Vec<String>,
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
@@ -171,6 +183,11 @@ fn open(ctx: SinkContext) -> SinkFuture {
 
 impl PostgresSink {
     fn new(ctx: &SinkContext) -> Result<Self, String> {
+        let owns_tables = ctx.options.is("auto.create") && ctx.options.is("snapshot.delete");
+        if ctx.options.is("auto.alter") && !owns_tables {
+            let needed = "sink.auto.create=true and sink.snapshot.delete=true";
+            return Err(format!("sink.auto.alter=true needs {needed}"));
+        }
         Ok(Self {
             env: ctx.place.env.clone(),
             client: ctx.place.client.clone(),
@@ -186,6 +203,7 @@ impl PostgresSink {
             topics: BTreeMap::new(),
             origins: Arc::clone(&ctx.origins),
             creates_tables: ctx.options.is("auto.create"),
+            rebuilds_tables: ctx.options.is("auto.alter"),
             has_moved_rows: false,
             has_stale_rows: false,
             applies_truncate: ctx.options.is("truncate"),
@@ -201,6 +219,7 @@ impl PostgresSink {
             review_at: Monotonic::default(),
             difference: None,
             incomplete_tables: Vec::new(),
+            defects: Vec::new(),
         })
     }
 
@@ -358,6 +377,10 @@ impl PostgresSink {
         let start =
             copy.follow_snapshot(connection, target, items, self.deletes_stale_rows(topic)).await?;
         (target.has_marks, target.snapshot) = (copy.state.has_marks, copy.state.snapshot);
+        if let Some(cached) = self.targets.get(topic) {
+            let defects = cached.unfit.defects(target, copy.state.current(items));
+            copy.state.defects.extend(defects);
+        }
 
         let now = self.env.clock.monotonic();
         if target.has_marks {

@@ -12,6 +12,7 @@ use super::types::{
 };
 use crate::logical_types::{LogicalType, avro_bytes, decimal_text};
 
+const CHAR: u32 = 1042;
 const VARCHAR: u32 = 1043;
 
 /// The number of fractional digits of a time without a declared precision.
@@ -103,6 +104,27 @@ impl Type {
                 fraction.bytes().take_while(u8::is_ascii_digit).skip(kept).any(|it| it != b'0')
             }
             _ => false,
+        }
+    }
+
+    /// Whether a column of this type may round values of the type `source`.
+    pub fn may_round(self, source: Self) -> bool {
+        matches!(self.id, NUMERIC | REAL | TIME | TIMESTAMP | TIMESTAMP_WITH_ZONE)
+            && self != source
+            && !self.is_wider_than(source)
+    }
+
+    /// Whether a column of this type would misread or reject the values that change events have for
+    /// the type `source`, for another reason than its size.
+    pub fn misreads(self, source: Self) -> bool {
+        match (source.id, self.id) {
+            _ if self.id == source.id || !self.is_built_in() => false,
+            _ if self.is_wider_than(source) || source.is_wider_than(self) => false,
+            // Events have these as numbers or in Base64.
+            (DATE | TIME | TIMESTAMP | BYTES, TEXT | VARCHAR | CHAR) => true,
+            (_, TEXT | VARCHAR | CHAR) => false,
+            (SMALLINT | INTEGER | BIGINT | REAL | DOUBLE, NUMERIC | DOUBLE) => false,
+            _ => !(self.is_json() && source.is_json()),
         }
     }
 

@@ -156,7 +156,7 @@ impl Type {
 
     /// Returns this type if it is built into PostgreSQL, and otherwise `text`, because a custom
     /// type may not exist in another database.
-    pub(crate) fn portable(self) -> Self {
+    pub fn portable(self) -> Self {
         if self.is_built_in() { self } else { Self::TEXT }
     }
 

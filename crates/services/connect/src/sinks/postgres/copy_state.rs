@@ -4,12 +4,15 @@
 //! restored together with the table. Its row lock orders the writers of one copy, and the deletes
 //! of a parent table against the writes of its children.
 
+use std::collections::BTreeSet;
+
 use keld_pipes::Item;
 use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::{literal, quoted};
 use keld_pipes::postgres_upsert::{Referrer, TargetTable, source_key};
 use serde::{Deserialize, Serialize};
 
+use super::defects::Defect;
 use crate::postgres::PgConnection;
 use crate::source_offsets::to_value;
 
@@ -33,6 +36,50 @@ pub(super) struct CopyState {
     /// Whether a change has gone to the dead-letter topic since the newest snapshot began.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_rejected: bool,
+    /// What else has gone wrong since then.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) defects: BTreeSet<Defect>,
+    /// Whether the source is known to have had no key, so that the table's rows have none either.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    was_keyless: bool,
+}
+
+impl CopyState {
+    /// The state of the emptied table `oid` at the start of `snapshot`, whose records have `key`.
+    pub(super) fn rebuilt(oid: u32, key: Vec<String>, snapshot: i64) -> Self {
+        Self { table: oid, was_keyless: key.is_empty(), key, snapshot, ..Self::default() }
+    }
+
+    /// The end of `items` that the newest snapshot does not replace.
+    pub(super) fn current<'a>(&self, items: &'a [Item]) -> &'a [Item] {
+        let is_replaced = |item: &Item| {
+            SnapshotMark::of(&item.headers).is_replaced_by(self.snapshot, item.timestamp_ms)
+        };
+        &items[items.partition_point(is_replaced)..]
+    }
+
+    /// Notes whether the source of `items` has a key. Fails if it has gained one that `target` lacks.
+    fn follow_key(&mut self, target: &TargetTable, items: &[Item]) -> Result<(), String> {
+        let Some(key) = first_key(self.current(items)) else { return Ok(()) };
+        match (key.is_empty(), target.keys.is_empty()) {
+            (true, true) => self.was_keyless = true,
+            (true, false) if !self.key.is_empty() => {
+                self.defects.insert(Defect::KeyDropped);
+            }
+            (false, true) if self.was_keyless => return Err(new_key(&target.name, &key)),
+            (false, false) => self.was_keyless = false,
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn new_key(table: &str, key: &[String]) -> String {
+    format!(
+        "the source of table {table} has the new key ({}): make that its primary key, or set \
+         sink.auto.alter=true",
+        key.join(", ")
+    )
 }
 
 /// A [`CopyState`] that the open transaction has locked.
@@ -96,7 +143,7 @@ impl LockedCopy {
         }
 
         let mut state = CopyState { table: oid, ..stored.clone() };
-        if state.key.is_empty() {
+        if state.key.is_empty() && !state.was_keyless {
             state.key = first_key(items).unwrap_or_default();
         }
         let referrers = referrers(connection, oid, &copies).await?;
@@ -119,7 +166,9 @@ impl LockedCopy {
             (self.state.snapshot, self.state.is_complete) = (newest, false);
             self.state.is_blocked = false;
             self.state.has_rejected = false;
+            self.state.defects.clear();
         }
+        self.state.follow_key(target, items)?;
         let id = self.state.snapshot;
         self.state.is_complete |= id > 0 && marks.iter().any(|it| it.id == id && it.is_complete);
         if !is_new {
@@ -132,12 +181,11 @@ impl LockedCopy {
             // Rows that differ only in a new key column would overwrite each other.
             let is_covered = key.iter().all(|column| target.keys.contains(column));
             if key != self.state.key && !is_covered && !target.keys.is_empty() {
-                return Err(format!(
-                    "the source of table {name} has the new key ({}): make that its primary key",
-                    key.join(", ")
-                ));
+                return Err(new_key(name, &key));
             }
-            self.state.key = key;
+            if !key.is_empty() || target.keys.is_empty() {
+                self.state.key = key;
+            }
         }
 
         if !target.keys.is_empty() {

@@ -35,6 +35,7 @@ impl PostgresSink {
 
         let mut differences = Vec::new();
         self.incomplete_tables.clear();
+        self.defects.clear();
         self.review_at = self.env.clock.monotonic() + INTERVAL;
         for [topic, .., state] in &rows {
             let state: CopyState = serde_json::from_str(state).unwrap_or_default();
@@ -43,6 +44,10 @@ impl PostgresSink {
             if state.has_rejected && is_assigned {
                 let table = self.table_of(&topic);
                 self.incomplete_tables.push(table);
+            }
+            if is_assigned {
+                let table = self.table_of(&topic);
+                self.defects.extend(state.defects.iter().map(|defect| defect.warning(&table)));
             }
             if state.has_marks && is_assigned {
                 let ended = self.ended_snapshot(&topic, &state, &rows).await;
@@ -70,11 +75,12 @@ impl PostgresSink {
         Ok(review)
     }
 
-    /// Names the columns that are too narrow, and the tables that lack a rejected change.
+    /// Names the columns that are too narrow, and the tables that may differ from their source.
     pub(super) fn warning(&self) -> Option<String> {
         let tables = self.incomplete_tables.join(", ");
         let rejected = (!tables.is_empty()).then(|| rejected_changes(&tables));
-        self.narrow_columns().into_iter().chain(rejected).reduce(|one, other| one + "; " + &other)
+        let warnings = self.defects.iter().cloned().chain(self.narrow_columns()).chain(rejected);
+        warnings.reduce(|one, other| one + "; " + &other)
     }
 
     /// Returns the ID of the topic's newest snapshot, if the rows of all partitions are written.
@@ -128,7 +134,9 @@ impl PostgresSink {
         connection.rows("BEGIN").await?;
         let copy = LockedCopy::lock(connection, (&self.pipe, topic.as_str()), oid, &[]).await?;
         let state = copy.as_ref().map(|copy| &copy.state);
-        let is_complete = state.is_some_and(|it| it.is_blocked || ended == Some(it.snapshot));
+        // The rows that the table has rejected are not missing from the snapshot.
+        let is_complete =
+            state.is_some_and(|it| it.is_blocked || ended == Some(it.snapshot) && !it.has_rejected);
         target.referrers = copy.map(|copy| copy.referrers).unwrap_or_default();
         let sweep = match is_complete && self.deletes_stale_rows(topic) {
             true => target.end_snapshot(&foreign_keys(connection, oid, "true").await?),

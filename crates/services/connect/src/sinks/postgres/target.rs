@@ -5,6 +5,7 @@ use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres_upsert::{TargetColumn, TargetTable};
 use keld_types::TopicName;
 
+use super::defects::UnfitColumns;
 use super::{PostgresSink, copy_state, tables};
 use crate::postgres::{PgConnection, captured_tables};
 
@@ -17,6 +18,7 @@ pub(super) struct CachedTarget {
     snapshot: i64,
     /// The columns whose type is narrower than in the source table, as `TABLE.COLUMN`.
     narrow: Vec<String>,
+    pub(super) unfit: UnfitColumns,
 }
 
 impl PostgresSink {
@@ -52,6 +54,9 @@ impl PostgresSink {
         let Some(name) = self.find_or_create(connection, topic, items).await? else {
             return Ok(None);
         };
+        if self.rebuilds_tables {
+            Box::pin(self.rebuild(connection, topic, &name)).await?;
+        }
         let columns = tables::columns(connection, &name).await?;
         let has_times = columns.iter().any(|column| column.of.is_temporal());
         let source = match has_times || items.is_empty() || copy_state::are_changes(items) {
@@ -82,6 +87,7 @@ impl PostgresSink {
         };
         let narrow: Vec<String> =
             columns.iter().filter(is_narrow).map(|it| format!("{name}.{}", it.name)).collect();
+        let unfit = UnfitColumns::new(&columns, &source);
         tables::adopt_source_types(&mut columns, &source, self.is_exact);
 
         // Across partitions, rows that were inserted after the `TRUNCATE` could arrive before it.
@@ -100,7 +106,7 @@ impl PostgresSink {
         let oid = version.0;
         self.targets.insert(
             topic.clone(),
-            CachedTarget { target: target.clone(), version, snapshot, narrow },
+            CachedTarget { target: target.clone(), version, snapshot, narrow, unfit },
         );
         Ok(Some((oid, target)))
     }
