@@ -6,6 +6,7 @@
 //! serves the REST API, and `validation` validates records against their schemas.
 
 mod api;
+mod client;
 mod error;
 mod http;
 mod record;
@@ -16,6 +17,7 @@ mod subject;
 mod validation;
 
 pub use api::{ApiRequest, RequestOutcome, ResponseBody, ServerInfo, handle};
+pub use client::RegistryClient;
 pub use error::{RegistryError, RegistryErrorKind};
 pub use http::{route_table, routes};
 pub use record::{Record, UnreadableRecord};

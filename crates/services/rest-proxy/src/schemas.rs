@@ -2,7 +2,7 @@
 //! wire format.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -10,13 +10,13 @@ use keld_client::{
     Client, RegistryCallError, RegistryRequest, SchemaFault, SchemaLookupError, Schemas,
 };
 use keld_http::access::{AclOperation, Identity, on_topic};
-use keld_registry::{ApiRequest, Registry, ResponseBody, ServerInfo};
+use keld_registry::RegistryClient;
 use keld_schemas::json::Json;
 use keld_schemas::{Format, Framed, FramingError, JsonForm, Schema};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::error::{RestError, Result};
@@ -43,11 +43,8 @@ type CacheKey = (String, [bool; 2]);
 /// credentials.
 #[derive(Debug)]
 pub(crate) struct SchemaCache {
-    client: Client,
     schemas: AsyncMutex<Schemas>,
-    /// An in-process Schema Registry, started on first use. With it, the REST proxy works even if
-    /// no node serves the Schema Registry's HTTP API.
-    registry: OnceLock<Arc<Registry>>,
+    registry: RegistryClient,
     /// Schema IDs by subject, format and schema text.
     registered: Mutex<BTreeMap<(String, Format, String), i32>>,
 }
@@ -66,13 +63,6 @@ pub(crate) enum ProtobufJson {
 pub(crate) struct Serializer {
     pub(crate) id: i32,
     pub(crate) schema: Arc<Schema>,
-}
-
-#[derive(Serialize)]
-struct RegisterRequest<'a> {
-    schema: &'a str,
-    #[serde(rename = "schemaType")]
-    schema_type: &'static str,
 }
 
 #[derive(Deserialize)]
@@ -124,9 +114,8 @@ impl SchemaCaches {
         }
         let create = || {
             Arc::new(SchemaCache {
-                client: client.clone(),
                 schemas: AsyncMutex::new(Schemas::new(client)),
-                registry: OnceLock::new(),
+                registry: RegistryClient::new(client),
                 registered: Mutex::default(),
             })
         };
@@ -174,9 +163,10 @@ impl SchemaCache {
         if let Some(id) = cached {
             return self.by_id(id).await;
         }
-        let body = RegisterRequest { schema: text, schema_type: format.name() };
-        let body = serde_json::to_vec(&body).map_err(|error| invalid_schema(error.to_string()))?;
-        let id = match self.call("POST", &["subjects", subject, "versions"], body).await {
+        let body = json!({ "schema": text, "schemaType": format.name() });
+        let path = ["subjects", subject, "versions"];
+        let request = RegistryRequest { method: "POST", path: &path, query: &[], body: &body };
+        let id = match parse_response(self.registry.send(request).await) {
             Ok(SchemaId { id }) => id,
             // Not cached, so that the subject's ACLs apply to each request.
             Err(error) if error.is_denied() => return self.find(subject, format, text).await,
@@ -225,50 +215,7 @@ impl SchemaCache {
     /// Gets a resource of the registry. For a user who may not read `_schemas`, a broker answers by
     /// the ACLs of the subject.
     async fn look_up<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T> {
-        match self.call::<T>("GET", path, Vec::new()).await {
-            Err(error) if error.is_denied() => {}
-            response => return response,
-        }
-
-        let request = RegistryRequest { method: "GET", path, query: &[], body: &Value::Null };
-        let sending = self.client.broker_schema_registry().send(request);
-        let found = sending.await.map_err(|error| match error {
-            RegistryCallError::Rejected { status: 403, message, .. } => denied(message),
-            other => invalid_schema(other.to_string()),
-        })?;
-        // Brokers also return soft-deleted versions, which records may still refer to.
-        if found["deleted"] == true {
-            return Err(invalid_schema(format!("version {} is deleted", found["version"])));
-        }
-        serde_json::from_value(found).map_err(|error| invalid_schema(error.to_string()))
-    }
-
-    async fn call<T: DeserializeOwned>(
-        &self,
-        method: &str,
-        path: &[&str],
-        body: Vec<u8>,
-    ) -> Result<T> {
-        let registry = self.registry.get_or_init(|| {
-            Registry::start(self.client.env(), self.client.clone(), ServerInfo::default())
-        });
-        let request = ApiRequest {
-            method: method.to_owned(),
-            path: path.iter().map(|segment| (*segment).to_owned()).collect(),
-            query: BTreeMap::new(),
-            body,
-        };
-        let response =
-            registry.call(&request).await.map_err(|error| match error.reason.status() {
-                403 => denied(error.message),
-                409 => RestError::from_status(StatusCode::CONFLICT, error.message),
-                _ => invalid_schema(error.message),
-            })?;
-        let parsed = match response {
-            ResponseBody::Json(value) => serde_json::from_value(value).ok(),
-            ResponseBody::Text(_) | ResponseBody::Empty => None,
-        };
-        parsed.ok_or_else(|| invalid_schema("unexpected response from the Schema Registry"))
+        parse_response(self.registry.look_up(path).await)
     }
 
     /// Converts a record's key or value from the Schema Registry wire format to JSON text.
@@ -311,6 +258,20 @@ impl SchemaCache {
         let json = framed.to_json(&self.by_id(id).await?.schema, form);
         Ok(json.map_err(|error| mismatch(id, &error))?.into_owned())
     }
+}
+
+fn parse_response<T: DeserializeOwned>(
+    response: std::result::Result<Value, RegistryCallError>,
+) -> Result<T> {
+    let found = response.map_err(|error| match error {
+        RegistryCallError::Rejected { status: 403, message, .. } => denied(message),
+        RegistryCallError::Rejected { status: 409, message, .. } => {
+            RestError::from_status(StatusCode::CONFLICT, message)
+        }
+        other => invalid_schema(other.to_string()),
+    })?;
+    serde_json::from_value(found)
+        .map_err(|_| invalid_schema("unexpected response from the Schema Registry"))
 }
 
 fn mismatch(id: i32, reason: &dyn std::fmt::Display) -> RestError {

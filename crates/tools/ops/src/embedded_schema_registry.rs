@@ -3,14 +3,9 @@
 //! It reads and writes `_schemas` as the brokers do, so it works without a registry served over
 //! HTTP. For a client that has an external registry, every request goes there instead.
 
-use std::fmt;
-use std::sync::Arc;
-
-use keld_client::{Client, ExternalRegistry, RegistryCallError, RegistryRequest, Schemas};
+use keld_client::{Client, RegistryCallError, RegistryRequest, Schemas};
 use keld_env::Env;
-use keld_registry::{
-    ApiRequest, Registry, RegistryError, RegistryErrorKind, ResponseBody, ServerInfo,
-};
+use keld_registry::{RegistryClient, RegistryError, RegistryErrorKind};
 use keld_schemas::{Direction, Level, Policy, check};
 use serde_json::Value;
 
@@ -18,9 +13,6 @@ use crate::command_error::Failure;
 
 /// The error code for an external registry that gave no usable response.
 const UNAVAILABLE: u32 = 503;
-
-/// The Schema Registry's error code for a missing version.
-const VERSION_NOT_FOUND: u32 = 40402;
 
 /// An error response from the Schema Registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,31 +45,13 @@ impl From<RegistryRefusal> for Failure {
 }
 
 /// The schema registry of one cluster.
-#[derive(Clone)]
-pub struct SchemaRegistry(Backend);
-
-#[derive(Clone)]
-enum Backend {
-    Embedded(Arc<Registry>, Client),
-    External(Arc<dyn ExternalRegistry>, Client),
-}
-
-impl fmt::Debug for SchemaRegistry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SchemaRegistry").finish_non_exhaustive()
-    }
-}
+#[derive(Clone, Debug)]
+pub struct SchemaRegistry(RegistryClient);
 
 impl SchemaRegistry {
     /// Creates a Schema Registry handle for the cluster that `client` connects to.
     pub fn open(env: &Env, client: Client) -> Self {
-        Self(match client.schema_registry().cloned() {
-            Some(registry) => Backend::External(registry, client),
-            None => {
-                let registry = Registry::start(env, client.clone(), ServerInfo::default());
-                Backend::Embedded(registry, client)
-            }
-        })
+        Self(RegistryClient::with_env(env, client))
     }
 
     /// Creates a Schema Registry handle for the cluster that `client` connects to. Unlike `open`,
@@ -93,23 +67,7 @@ impl SchemaRegistry {
     /// Gets a schema or the versions of a subject. For a user who may not read `_schemas`, a broker
     /// answers by the ACLs of the subject.
     pub(crate) async fn look_up(&self, path: &[&str]) -> Result<Value, RegistryRefusal> {
-        let client = match (ask(self, "GET", path, &[], Value::Null).await, &self.0) {
-            (Err(refusal), Backend::Embedded(_, client))
-                if refusal.code == RegistryErrorKind::Forbidden.code() =>
-            {
-                client
-            }
-            (response, _) => return response,
-        };
-
-        let request = RegistryRequest { method: "GET", path, query: &[], body: &Value::Null };
-        let found = client.broker_schema_registry().send(request).await?;
-        // Brokers also return soft-deleted versions, which records may still refer to.
-        if found["deleted"] == true {
-            let message = format!("version {} is deleted", found["version"]);
-            return Err(RegistryRefusal { code: VERSION_NOT_FOUND, message });
-        }
-        Ok(found)
+        Ok(self.0.look_up(path).await?)
     }
 
     /// Lists the incompatibilities between two versions of a subject.
@@ -119,15 +77,14 @@ impl SchemaRegistry {
         from: &str,
         to: &str,
     ) -> Result<Vec<String>, RegistryRefusal> {
-        let client = match &self.0 {
-            Backend::Embedded(registry, client) => {
-                match registry.compare(subject, from, to).await {
-                    Err(error) if error.reason == RegistryErrorKind::Forbidden => client,
-                    compared => return Ok(compared?),
-                }
+        let client = self.0.client();
+        if client.schema_registry().is_none() {
+            match self.0.embedded().compare(subject, from, to).await {
+                Err(error) if error.reason == RegistryErrorKind::Forbidden => {}
+                compared => return Ok(compared?),
             }
-            Backend::External(_, client) => client,
-        };
+        }
+
         // The REST API checks only at the subject's own level, so compare the schemas here.
         let (mut cache, mut schemas) = (Schemas::new(client), Vec::new());
         for version in [from, to] {
@@ -158,21 +115,5 @@ pub async fn ask(
     query: &[(&'static str, &'static str)],
     body: Value,
 ) -> Result<Value, RegistryRefusal> {
-    let registry = match &registry.0 {
-        Backend::Embedded(registry, _) => registry,
-        Backend::External(registry, _) => {
-            return Ok(registry.send(RegistryRequest { method, path, query, body: &body }).await?);
-        }
-    };
-    let request = ApiRequest {
-        method: method.to_owned(),
-        path: path.iter().map(|part| (*part).to_owned()).collect(),
-        query: query.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
-        body: body.to_string().into_bytes(),
-    };
-    Ok(match registry.call(&request).await? {
-        ResponseBody::Json(value) => value,
-        ResponseBody::Text(text) => Value::String(text),
-        ResponseBody::Empty => Value::Null,
-    })
+    Ok(registry.0.send(RegistryRequest { method, path, query, body: &body }).await?)
 }

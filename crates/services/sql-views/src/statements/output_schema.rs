@@ -1,10 +1,10 @@
 //! Registers the schema of a view's values, as the user.
 
 use keld_client::{Client, RegistryRequest};
-use keld_registry::{ApiRequest, Registry, ResponseBody, ServerInfo};
+use keld_registry::RegistryClient;
 use keld_sql_engine::definitions::OutputFormat;
 use keld_sql_engine::{ErrorKind, Result};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// Registers `text` under the subject `<view>-value`, and returns its ID.
 pub(super) async fn register(
@@ -26,31 +26,9 @@ pub(super) async fn register(
             .with_hint("if an earlier view has left an incompatible subject, delete that first")
     };
 
-    let response = match client.schema_registry() {
-        Some(external) => {
-            let sending = external.send(RegistryRequest {
-                method: "POST",
-                path: &path,
-                query: &[],
-                body: &body,
-            });
-            sending.await.map_err(|error| failed(error.to_string()))?
-        }
-        None => {
-            let registry = Registry::start(client.env(), client.clone(), ServerInfo::default());
-            let request = ApiRequest {
-                method: "POST".to_owned(),
-                path: path.map(str::to_owned).to_vec(),
-                query: Default::default(),
-                body: body.to_string().into_bytes(),
-            };
-            match registry.call(&request).await.map_err(|error| failed(error.message))? {
-                ResponseBody::Json(value) => value,
-                ResponseBody::Text(_) | ResponseBody::Empty => Value::Null,
-            }
-        }
-    };
-
+    let request = RegistryRequest { method: "POST", path: &path, query: &[], body: &body };
+    let response = RegistryClient::new(client).send(request).await;
+    let response = response.map_err(|error| failed(error.to_string()))?;
     let id = response["id"].as_i64().and_then(|id| i32::try_from(id).ok());
     id.ok_or_else(|| failed("the response has no schema ID".to_owned()))
 }
