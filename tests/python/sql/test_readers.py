@@ -170,7 +170,7 @@ class Avro:
 class Protobuf:
     kind = "protobuf"
     to_bytes = staticmethod(base64.b64decode)
-    default = None
+    default = 0
 
     @staticmethod
     def write(random, version, conf, context):
@@ -270,6 +270,37 @@ class Readers(unittest.TestCase):
         eventually("the pipe's topic", lambda: f"{topic}_piped" in topics())
         piped = [json.loads(record.value()) for record in consume(f"{topic}_piped", 3)]
         self.assert_values("transform", piped, stock, form.to_bytes)
+
+    def test_conditions_and_transforms_see_decimals_times_and_renamed_fields(self):
+        def write(fields, **value):
+            price = {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}
+            at = {"type": "long", "logicalType": "timestamp-millis"}
+            fields = [{"name": "price", "type": price}, {"name": "at", "type": at}, *fields]
+            serializer = AvroSerializer(registry, json.dumps({"type": "record", "name": "Sale", "fields": fields}))
+            send("priced", serializer(value, SerializationContext("priced", MessageField.VALUE)))
+
+        create("priced")
+        # The bytes of these prices spell `5` and `12`.
+        write([{"name": "old", "type": "string"}], price=decimal.Decimal("0.53"), at=0, old="secret")
+        renamed = [{"name": "new", "type": "string", "aliases": ["old"]}, {"name": "c", "type": "string", "default": "PL"}]
+        write(renamed, price=decimal.Decimal("125.94"), at=86_400_000, new="s2", c="US")
+        flush()
+        for condition, offsets in [
+            (".price > 1", ["1"]),
+            (".price = 0.53 and .at < 1970-01-02 and .at = 0", ["0"]),
+            (".new = secret and .c = PL", ["0"]),
+            (".old = secret and not .new", ["0"]),
+        ]:
+            self.assertEqual(printed("priced", "--where", condition, "-f", "%o\\n"), offsets, condition)
+        typed = json.loads(printed("priced", "--value-format", "typed")[1])
+        self.assertEqual(typed, {"price": 125.94, "at": "1970-01-02T00:00:00Z", "new": "s2", "c": "US"})
+
+        steps = ["filter .price < 1", "compute .total = .price * 2", "mask .new", "typed"]
+        steps = [f"-cstep.{number}={step}" for number, step in enumerate(steps, 1)]
+        keld("pipe", "create", "cheap", "-cfrom=priced", "-cto=cheap", *steps)
+        eventually("the pipe's topic", lambda: "cheap" in topics())
+        expected = {"price": 0.53, "at": "1970-01-01T00:00:00Z", "new": "******", "total": 1.06}
+        self.assertEqual(json.loads(consume("cheap", 1)[0].value()), expected)
 
     def test_sql_names_a_schema_that_it_cannot_find_and_needs_none_for_json(self):
         headers = {"__value_schema_id": b"\x01" + bytes(16)}

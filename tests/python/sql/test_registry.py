@@ -115,6 +115,31 @@ class Registry(unittest.TestCase):
         self.assertEqual(json.loads(rows("select _value from renamed")[0][0]), {"amt": 10, "items": [{"n": 1}]})
         self.assertEqual(rows("wait for older; select * from older"), [(15,)])
 
+    def test_debeziums_avro_has_its_source_types_and_unchanged_values(self):
+        def named(kind, name):
+            return {"type": {"type": kind, "connect.name": f"io.debezium.time.{name}"}}
+
+        number = record("Number", scale={"type": "int"}, value={"type": "bytes"})
+        row = record(
+            "Value",
+            day=named("int", "Date"),
+            at=named("long", "MicroTimestamp"),
+            total={"type": number | {"connect.name": "io.debezium.data.VariableScaleDecimal"}},
+            body={"type": ["null", "string"]},
+        )
+        envelope = record("Event", before={"type": ["null", row]}, after={"type": ["null", "Value"]}, op={"type": "string"})
+        create("captured")
+        for day, body in [(1, "long"), (2, "__debezium_unavailable_value")]:
+            after = {"day": day, "at": 1_000_001, "total": {"scale": 2, "value": b"12"}, "body": body}
+            event = {"before": None, "after": after, "op": "u"}
+            send("captured", serialized(AvroSerializer(registry, json.dumps(envelope)), "captured", event), "k")
+        flush()
+
+        at = "1970-01-01T00:00:01.000001Z"
+        self.assertEqual(rows("select * from latest(captured)"), [("1970-01-03", at, 125.94, "long")])
+        self.assertEqual(rows("select max(after['at']) from captured"), [(at,)])
+        self.assertEqual(rows("set source_types = off; select at from latest(captured)"), [(1_000_001,)])
+
     def test_protobuf_keeps_the_names_of_its_file(self):
         file = text_format.Parse(
             """name: "visit.proto" syntax: "proto3" dependency: "google/protobuf/timestamp.proto"

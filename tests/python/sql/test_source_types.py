@@ -53,6 +53,19 @@ class SourceTypes(unittest.TestCase):
 
         self.assertEqual(rows("set source_types = off; select max(placed) from latest(shop.orders)"), [(2_000_002,)])
 
+        self.assertEqual(rows("select max(after['total']) from shop.orders"), [(100,)])
+
+        # A view follows the source to another unit.
+        server = Server()
+        self.addCleanup(server.close)
+        output("create materialized view placed as select max(placed) as placed from latest(shop.orders); wait for placed")
+        columns[1]["type"] = {"id": 1114, "modifier": 3}
+        send("__keld_pipe_positions", {"columns": columns, "since_ms": 1}, "shop/*/table/shop.orders")
+        flush()
+        send("shop.orders", event({"placed": 60_000}), "1", headers={"__keld.snapshot": "5"})
+        flush()
+        self.assertEqual(rows("wait for placed; select * from placed"), [("1970-01-01T00:01:00Z",)])
+
         # A numeric without a scale is never rounded.
         column = {"name": "amount", "type": {"id": 1700, "modifier": -1}, "key": False}
         send("__keld_pipe_positions", {"columns": [column], "since_ms": 0}, "shop/*/table/tokens")
@@ -76,6 +89,11 @@ class SourceTypes(unittest.TestCase):
         create("wrapped", [wrapped(2, "MTI="), wrapped(3, "MTI=")])
         second = "1970-01-01T00:00:01Z"
         self.assertEqual(rows("select * from wrapped"), [(125.94, second), (12.594, second)])
+
+        inner = wrapped(2, "MTI=")
+        schema = {"type": "struct", "fields": [{"field": "lines", "type": "array", "items": inner["schema"]}]}
+        create("nested", [{"schema": schema, "payload": {"lines": [inner["payload"]]}}])
+        self.assertEqual(rows("select lines from nested"), [([{"total": 125.94, "at": second}],)])
 
     def test_an_unchanged_large_value_is_taken_from_the_previous_row(self):
         create("documents")

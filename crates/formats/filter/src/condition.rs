@@ -11,25 +11,22 @@
 //! ```
 //!
 //! A part without an operator is true if it exists and is not null. Two numbers are compared
-//! numerically, everything else as text.
+//! numerically, everything else as text. A decimal, a date or a time that has a schema is compared
+//! by its meaning.
+
+mod parser;
 
 use std::cell::OnceCell;
 use std::cmp::Ordering;
-use std::iter::Peekable;
-use std::vec::IntoIter;
 
+use keld_schemas::{LogicalFields, decimal};
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
 use crate::path_pattern::PathPattern;
 
-/// The maximum nesting depth of a filter expression, which bounds stack use.
-const DEPTH_MAX: usize = 100;
-
-/// The names by which a filter condition refers to the parts of a record, such as `key` and
-/// `value`, for error messages.
-const PARTS: [&str; 8] =
-    ["key", "value", "topic", "partition", "offset", "timestamp", "size", "header"];
+/// The most significant digits with which programs print a double. A longer number is exact.
+const DOUBLE_DIGITS_MAX: usize = 17;
 
 /// A syntax error in a condition or regular expression, with a hint how to fix it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -50,6 +47,8 @@ pub struct RecordView<'a> {
     pub key: Option<&'a [u8]>,
     /// The record's value.
     pub value: Content<'a>,
+    /// The types of the fields of a key and a value that were decoded with a schema.
+    pub types: &'a LogicalFields,
     /// Returns the value of the last header with the given name.
     pub header: &'a dyn Fn(&[u8]) -> Option<&'a [u8]>,
 }
@@ -97,6 +96,8 @@ enum Part {
     Json {
         is_of_key: bool,
         path: PathPattern,
+        /// The path as it was written.
+        text: String,
     },
 }
 
@@ -166,6 +167,8 @@ struct LazyRecord<'a, 'b> {
     /// The record's value as JSON text, serialized on first use if the value was supplied as parsed
     /// JSON.
     text: OnceCell<Vec<u8>>,
+    /// The types of the value and of the key, if it has Kafka Connect's wrapper.
+    wrapped_types: [OnceCell<Option<LogicalFields>>; 2],
 }
 
 impl LazyRecord<'_, '_> {
@@ -191,8 +194,20 @@ impl LazyRecord<'_, '_> {
         }
     }
 
-    /// Whether `test` holds for `part`, or for any of the array items that it selects.
-    fn any(&self, part: &Part, test: impl Fn(PartValue<'_>) -> bool) -> bool {
+    /// Compares `found`, the value of `part`, with `literal` if it is a decimal, a date or a time.
+    fn typed_order(&self, part: &Part, found: &Value, literal: &Literal) -> Option<Ordering> {
+        let Part::Json { is_of_key, path, .. } = part else { return None };
+        let (Literal::Text(text) | Literal::Number(_, text)) = literal else { return None };
+
+        let wrapped = &self.wrapped_types[usize::from(*is_of_key)];
+        let wrapped = wrapped.get_or_init(|| LogicalFields::of_wrapper(self.json(*is_of_key)));
+        let types = wrapped.as_ref().unwrap_or(self.parts.types);
+        types.compare(path.last_field().unwrap_or_default(), found, text)
+    }
+
+    /// Whether `test` holds for `part`, or for any of the array items that it selects. It also gets
+    /// the JSON of a field.
+    fn any(&self, part: &Part, test: impl Fn(PartValue<'_>, Option<&Value>) -> bool) -> bool {
         let parts = self.parts;
         let bytes = |bytes| match bytes {
             Some(bytes) => PartValue::Bytes(bytes),
@@ -210,17 +225,18 @@ impl LazyRecord<'_, '_> {
                 PartValue::Number(i64::try_from(sizes.sum::<usize>()).unwrap_or(i64::MAX))
             }
             Part::Header(name) => bytes((parts.header)(name.as_bytes())),
-            Part::Json { is_of_key, path } => {
+            Part::Json { is_of_key, path, .. } => {
                 return path.any(self.json(*is_of_key), &|found| {
-                    test(match found {
+                    let value = match found {
                         None | Some(Value::Null) => PartValue::Nothing,
                         Some(Value::String(text)) => PartValue::Text(text.clone()),
                         Some(other) => PartValue::Text(other.to_string()),
-                    })
+                    };
+                    test(value, found)
                 });
             }
         };
-        test(found)
+        test(found, None)
     }
 }
 
@@ -231,6 +247,30 @@ impl PartValue<'_> {
             Self::Number(number) => Some(Number::Whole(*number)),
             Self::Text(text) => Number::parse(text),
             Self::Bytes(bytes) => Number::parse(std::str::from_utf8(bytes).ok()?),
+        }
+    }
+
+    /// Compares this part with `number`, which is written as `digits`.
+    fn with_number(&self, number: Number, digits: &str) -> Option<Ordering> {
+        // Non-numeric text is neither less nor greater than a number.
+        let Some(found) = self.number() else {
+            return self.with_text(digits).filter(|order| order.is_eq());
+        };
+
+        let order = found.compare(number)?;
+        let own = match self {
+            Self::Text(text) => text.as_str(),
+            Self::Bytes(bytes) => std::str::from_utf8(bytes).ok()?,
+            Self::Nothing | Self::Number(_) => return Some(order),
+        };
+        // Two long numbers can round to the same double.
+        let is_long = |text: &str| {
+            let significant = text.bytes().filter(u8::is_ascii_digit).skip_while(|it| *it == b'0');
+            significant.count() > DOUBLE_DIGITS_MAX
+        };
+        match order.is_eq() && (is_long(own) || is_long(digits)) {
+            true => decimal::compare(own.trim(), digits),
+            false => Some(order),
         }
     }
 
@@ -304,23 +344,13 @@ impl Condition {
                 "invalid condition `{text}`: {reason}; example: .customer.id = 42 and key ~ '^eu-'"
             ))
         };
-        let tokens = tokens(text).map_err(wrong)?.into_iter().peekable();
-        let mut parser = Parser { tokens, patterns };
-        let condition = parser.any(0).map_err(wrong)?;
-        match parser.tokens.next() {
-            None => Ok(Self(condition)),
-            Some(token) => Err(wrong(format!("unexpected {}", token.shown()))),
-        }
+        parser::parse(text, patterns).map(Self).map_err(wrong)
     }
 
-    /// Whether the condition refers to a JSON field of the record's value.
-    pub(crate) fn reads_value_fields(&self) -> bool {
-        self.0.reads_fields(false)
-    }
-
-    /// Whether the condition refers to a JSON field of the record's key.
-    pub(crate) fn reads_key_fields(&self) -> bool {
-        self.0.reads_fields(true)
+    /// Adds the JSON fields of the key, or else of the value, that the condition refers to, each
+    /// as it is written.
+    pub(crate) fn collect_fields(&self, of_key: bool, found: &mut Vec<(String, PathPattern)>) {
+        self.0.collect_fields(of_key, found);
     }
 
     /// Whether the record satisfies the condition.
@@ -330,18 +360,26 @@ impl Condition {
             key: OnceCell::new(),
             value: OnceCell::new(),
             text: OnceCell::new(),
+            wrapped_types: Default::default(),
         };
         self.0.is_true(&subject)
     }
 }
 
 impl Expression {
-    fn reads_fields(&self, of_key: bool) -> bool {
+    fn collect_fields(&self, of_key: bool, found: &mut Vec<(String, PathPattern)>) {
         match self {
-            Self::Any(all) | Self::All(all) => all.iter().any(|one| one.reads_fields(of_key)),
-            Self::Not(inner) => inner.reads_fields(of_key),
+            Self::Any(all) | Self::All(all) => {
+                all.iter().for_each(|one| one.collect_fields(of_key, found));
+            }
+            Self::Not(inner) => inner.collect_fields(of_key, found),
             Self::Has(part) | Self::Matches(part, _) | Self::Compared(part, ..) => {
-                matches!(part, Part::Json { is_of_key, .. } if *is_of_key == of_key)
+                if let Part::Json { is_of_key, path, text } = part
+                    && *is_of_key == of_key
+                    && found.last().is_none_or(|(known, _)| known != text)
+                {
+                    found.push((text.clone(), path.clone()));
+                }
             }
         }
     }
@@ -351,18 +389,15 @@ impl Expression {
             Self::Any(conditions) => conditions.iter().any(|one| one.is_true(subject)),
             Self::All(conditions) => conditions.iter().all(|one| one.is_true(subject)),
             Self::Not(condition) => !condition.is_true(subject),
-            Self::Has(part) => subject.any(part, |found| !matches!(found, PartValue::Nothing)),
-            Self::Matches(part, pattern) => subject.any(part, |found| found.matches(pattern)),
-            Self::Compared(part, operator, wanted) => subject.any(part, |found| {
-                let order = match wanted {
+            Self::Has(part) => subject.any(part, |found, _| !matches!(found, PartValue::Nothing)),
+            Self::Matches(part, pattern) => subject.any(part, |found, _| found.matches(pattern)),
+            Self::Compared(part, operator, wanted) => subject.any(part, |found, json| {
+                let typed = json.and_then(|json| subject.typed_order(part, json, wanted));
+                let order = typed.or_else(|| match wanted {
                     Literal::Null => matches!(found, PartValue::Nothing).then_some(Ordering::Equal),
                     Literal::Text(text) => found.with_text(text),
-                    Literal::Number(number, digits) => match found.number() {
-                        Some(found) => found.compare(*number),
-                        // Non-numeric text is neither less nor greater than a number.
-                        None => found.with_text(digits).filter(|order| order.is_eq()),
-                    },
-                };
+                    Literal::Number(number, digits) => found.with_number(*number, digits),
+                });
                 match operator {
                     Operator::Equal => order.is_some_and(Ordering::is_eq),
                     Operator::Less => order.is_some_and(Ordering::is_lt),
@@ -371,255 +406,6 @@ impl Expression {
                     Operator::MoreOrEqual => order.is_some_and(Ordering::is_ge),
                 }
             }),
-        }
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Token {
-    Open,
-    Close,
-    /// An operator such as `=`, `!=` or `~`.
-    Sign(String),
-    Word(String),
-    /// A quoted string token in a filter condition. It is never interpreted as a name, a number or
-    /// `null`.
-    Text(String),
-}
-
-impl Token {
-    fn shown(&self) -> String {
-        match self {
-            Self::Open => "`(`".to_owned(),
-            Self::Close => "`)`".to_owned(),
-            Self::Sign(text) | Self::Word(text) => format!("`{text}`"),
-            Self::Text(text) => format!("'{text}'"),
-        }
-    }
-
-    fn is_word(&self, words: &[&str]) -> bool {
-        match self {
-            Self::Word(word) => words.iter().any(|known| word.eq_ignore_ascii_case(known)),
-            Self::Sign(sign) => words.contains(&&**sign),
-            Self::Open | Self::Close | Self::Text(_) => false,
-        }
-    }
-}
-
-fn tokens(text: &str) -> Result<Vec<Token>, String> {
-    const SIGNS: &str = "=!<>~&|";
-    let mut tokens = Vec::new();
-    let mut letters = text.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letter {
-            letter if letter.is_whitespace() => {}
-            '(' => tokens.push(Token::Open),
-            ')' => tokens.push(Token::Close),
-            '\'' | '"' => tokens.push(Token::Text(quoted(&mut letters, letter)?)),
-            first => {
-                let is_sign = SIGNS.contains(first);
-                let belongs = |next: &char| {
-                    is_sign == SIGNS.contains(*next)
-                        && !next.is_whitespace()
-                        && !"()'\"".contains(*next)
-                };
-                let mut word = String::from(first);
-                loop {
-                    // A quote after a dot starts a field name, which belongs to the word.
-                    let is_quote = |next: &char| word.ends_with('.') && "'\"".contains(*next);
-                    if let Some(quote) = letters.next_if(is_quote) {
-                        word.push_str(&format!("{quote}{}{quote}", quoted(&mut letters, quote)?));
-                    } else if let Some(next) = letters.next_if(belongs) {
-                        word.push(next);
-                    } else {
-                        break;
-                    }
-                }
-                tokens.push(if is_sign { Token::Sign(word) } else { Token::Word(word) });
-            }
-        }
-    }
-    Ok(tokens)
-}
-
-/// Reads up to and including the closing `quote`, and returns the text before it.
-fn quoted(letters: &mut impl Iterator<Item = char>, quote: char) -> Result<String, String> {
-    let mut inner = String::new();
-    loop {
-        match letters.next() {
-            None => return Err(format!("the closing {quote} is missing")),
-            Some(end) if end == quote => return Ok(inner),
-            Some(other) => inner.push(other),
-        }
-    }
-}
-
-impl Literal {
-    /// The literal that an unquoted word stands for.
-    fn of_word(text: String) -> Self {
-        match Number::parse(&text) {
-            Some(number) => Self::Number(number, text),
-            None if text == "null" => Self::Null,
-            None => Self::Text(text),
-        }
-    }
-}
-
-struct Parser {
-    tokens: Peekable<IntoIter<Token>>,
-    patterns: RegexOptions,
-}
-
-impl Parser {
-    fn takes(&mut self, words: &[&str]) -> bool {
-        self.tokens.next_if(|token| token.is_word(words)).is_some()
-    }
-
-    fn any(&mut self, depth: usize) -> Result<Expression, String> {
-        let mut conditions = vec![self.all(depth)?];
-        while self.takes(&["or", "||"]) {
-            conditions.push(self.all(depth)?);
-        }
-        Ok(Expression::Any(conditions))
-    }
-
-    fn all(&mut self, depth: usize) -> Result<Expression, String> {
-        let mut conditions = vec![self.one(depth)?];
-        while self.takes(&["and", "&&"]) {
-            conditions.push(self.one(depth)?);
-        }
-        Ok(Expression::All(conditions))
-    }
-
-    fn one(&mut self, depth: usize) -> Result<Expression, String> {
-        if depth > DEPTH_MAX {
-            return Err("it is nested too deeply".to_owned());
-        }
-        if self.takes(&["not", "!"]) {
-            return Ok(Expression::Not(Box::new(self.one(depth + 1)?)));
-        }
-        match self.tokens.next() {
-            Some(Token::Open) => {
-                let condition = self.any(depth + 1)?;
-                match self.tokens.next() {
-                    Some(Token::Close) => Ok(condition),
-                    _ => Err("a `)` is missing".to_owned()),
-                }
-            }
-            Some(Token::Word(word)) => self.compared(part(&word)?),
-            Some(token) => Err(format!("expected an operand, found {}", token.shown())),
-            None => Err("an operand is missing at the end".to_owned()),
-        }
-    }
-
-    /// Parses the list after `in`.
-    fn one_of(&mut self, part: &Part) -> Result<Expression, String> {
-        let wrong = || "`in` needs a list such as (1, 2, 'three')".to_owned();
-        if self.tokens.next() != Some(Token::Open) {
-            return Err(wrong());
-        }
-
-        // `None` is a comma, which the tokenizer leaves in words.
-        let mut items = Vec::new();
-        loop {
-            match self.tokens.next() {
-                Some(Token::Close) => break,
-                Some(Token::Text(text)) => items.push(Some(Literal::Text(text))),
-                Some(Token::Word(word)) => {
-                    for (index, piece) in word.split(',').enumerate() {
-                        if index > 0 {
-                            items.push(None);
-                        }
-                        if !piece.is_empty() {
-                            items.push(Some(Literal::of_word(piece.to_owned())));
-                        }
-                    }
-                }
-                _ => return Err(wrong()),
-            }
-        }
-
-        let equals = |item: &[Option<Literal>]| match item {
-            [Some(value)] => Ok(Expression::Compared(part.clone(), Operator::Equal, value.clone())),
-            _ => Err(wrong()),
-        };
-        items.split(Option::is_none).map(equals).collect::<Result<_, _>>().map(Expression::Any)
-    }
-
-    fn compared(&mut self, part: Part) -> Result<Expression, String> {
-        if self.takes(&["in"]) {
-            return self.one_of(&part);
-        }
-        if self.takes(&["not"]) {
-            if !self.takes(&["in"]) {
-                return Err("after an operand, `not` must be followed by `in`".to_owned());
-            }
-            return Ok(Expression::Not(Box::new(self.one_of(&part)?)));
-        }
-
-        let is_end = |sign: &String| matches!(sign.as_str(), "&&" | "||");
-        let sign = match self.tokens.peek() {
-            Some(Token::Sign(sign)) if !is_end(sign) => sign.clone(),
-            _ => return Ok(Expression::Has(part)),
-        };
-        self.tokens.next();
-        let (text, is_quoted) = match self.tokens.next() {
-            Some(Token::Text(text)) => (text, true),
-            Some(Token::Word(word)) => (word, false),
-            _ => return Err(format!("a value is missing after `{sign}`")),
-        };
-        let operator = match sign.as_str() {
-            "~" | "!~" | "=~" => {
-                let pattern =
-                    self.patterns.compile(&text).map_err(|InvalidCondition(reason)| reason)?;
-                let matches = Expression::Matches(part, pattern);
-                let is_negated = sign == "!~";
-                return Ok(if is_negated { Expression::Not(Box::new(matches)) } else { matches });
-            }
-            "=" | "==" | "!=" | "<>" => Operator::Equal,
-            "<" => Operator::Less,
-            "<=" => Operator::LessOrEqual,
-            ">" => Operator::More,
-            ">=" => Operator::MoreOrEqual,
-            _ => return Err(format!("`{sign}` is none of = != < <= > >= ~ !~")),
-        };
-        let wanted = if is_quoted { Literal::Text(text) } else { Literal::of_word(text) };
-        let compared = Expression::Compared(part, operator, wanted);
-        let is_negated = matches!(sign.as_str(), "!=" | "<>");
-        Ok(if is_negated { Expression::Not(Box::new(compared)) } else { compared })
-    }
-}
-
-fn part(word: &str) -> Result<Part, String> {
-    let (name, rest) = word.split_at(word.find(['.', '[']).unwrap_or(word.len()));
-    let json = |is_of_key| {
-        PathPattern::parse(rest)
-            .map(|path| Part::Json { is_of_key, path })
-            .map_err(|error| error.to_string())
-    };
-    match (name, rest.is_empty()) {
-        ("key", true) => Ok(Part::Key),
-        ("value", true) => Ok(Part::Value),
-        ("topic", true) => Ok(Part::Topic),
-        ("partition", true) => Ok(Part::Partition),
-        ("offset", true) => Ok(Part::Offset),
-        ("timestamp", true) => Ok(Part::Timestamp),
-        ("size", true) => Ok(Part::Size),
-        ("header" | "headers", false) => {
-            let name = &rest[1..];
-            let unquoted = |quote| name.strip_prefix(quote)?.strip_suffix(quote);
-            Ok(Part::Header(unquoted('"').or_else(|| unquoted('\'')).unwrap_or(name).to_owned()))
-        }
-        ("header" | "headers", true) => Err("`header` needs a name: header.NAME".to_owned()),
-        ("key", false) => json(true),
-        ("value" | "", false) => json(false),
-        _ => {
-            let near = keld_types::nearest(name, PARTS);
-            let near = near.map_or_else(
-                || format!("none of {}", PARTS.join(", ")),
-                |near| format!("not an operand; did you mean {near}?"),
-            );
-            Err(format!("`{word}` is {near} (JSON fields of the value begin with a dot)"))
         }
     }
 }

@@ -1,8 +1,10 @@
 //! Paths into JSON values, such as `.customer.orders[0]` or `."unit price"`.
 //!
 //! Field names may contain dots, as in OpenTelemetry. If there is no object `http` with a field
-//! `method`, then `.http.method` selects the field named `http.method`.
+//! `method`, then `.http.method` selects the field named `http.method`. A path that finds nothing in
+//! Kafka Connect's `schema` and `payload` wrapper is looked up in the payload.
 
+use keld_schemas::change_event::leading_wrapper_parts;
 use serde_json::{Map, Value};
 
 /// A path into a JSON value. The empty path selects the whole value.
@@ -91,7 +93,7 @@ impl JsonPath {
     }
 
     /// The last field name in the path.
-    pub(crate) fn last_field(&self) -> Option<&str> {
+    pub fn last_field(&self) -> Option<&str> {
         self.0.iter().rev().find_map(|step| match step {
             Segment::Field(name) => Some(name.as_str()),
             Segment::Item(_) => None,
@@ -100,7 +102,15 @@ impl JsonPath {
 
     /// The value at this path.
     pub fn get<'a>(&self, value: &'a Value) -> Option<&'a Value> {
-        find(value, &self.0)
+        find(value, &self.0).or_else(|| find(leading_wrapper_parts(value)?.1, &self.0))
+    }
+
+    /// The payload of Connect's wrapper, if this path finds nothing outside it, and else `value`.
+    pub(crate) fn start<'a>(&self, value: &'a mut Value) -> &'a mut Value {
+        match leading_wrapper_parts(value).is_some() && find(value, &self.0).is_none() {
+            true => &mut value["payload"],
+            false => value,
+        }
     }
 
     /// Removes and returns the value at this path.

@@ -32,6 +32,64 @@ impl PathPattern {
         self.parts.iter().rev().find_map(JsonPath::last_field)
     }
 
+    /// Whether the path has `[]`.
+    pub fn has_wildcard(&self) -> bool {
+        self.parts.len() > 1
+    }
+
+    /// Whether each array whose items this path selects is one whose items `outer` selects.
+    pub fn is_within(&self, outer: &Self) -> bool {
+        outer.arrays().starts_with(self.arrays())
+    }
+
+    /// Whether `value` has this field, or an item of its arrays does.
+    pub fn is_in(&self, value: &Value) -> bool {
+        self.any(value, &|found| found.is_some())
+    }
+
+    /// The indexes that the wildcards can stand for in `value`. Without wildcards, one empty list.
+    pub fn items(&self, value: &Value) -> Vec<Vec<usize>> {
+        let mut found = vec![(Vec::<usize>::new(), value)];
+        for path in self.arrays() {
+            let mut inner = Vec::new();
+            for (indexes, value) in found {
+                let items = path.get(value).and_then(Value::as_array).into_iter().flatten();
+                inner
+                    .extend(items.enumerate().map(|(at, it)| ([&indexes[..], &[at]].concat(), it)));
+            }
+            found = inner;
+        }
+        found.into_iter().map(|(indexes, _)| indexes).collect()
+    }
+
+    /// The value that the path selects if its wildcards stand for the first of `indexes`.
+    pub fn get<'a>(&self, mut value: &'a Value, indexes: &[usize]) -> Option<&'a Value> {
+        for (position, path) in self.arrays().iter().enumerate() {
+            value = path.get(value)?.get(indexes.get(position)?)?;
+        }
+        self.parts.last()?.get(value)
+    }
+
+    /// Like [`JsonPath::put`], in the item that `indexes`, a result of [`Self::items`], select.
+    pub fn put(
+        &self,
+        mut value: &mut Value,
+        indexes: &[usize],
+        new: Value,
+    ) -> Result<(), JsonPathError> {
+        for (path, index) in self.arrays().iter().zip(indexes) {
+            let array = path.get_mut(path.start(value));
+            let Some(item) = array.and_then(|array| array.get_mut(index)) else { return Ok(()) };
+            value = item;
+        }
+        self.parts.last().map_or(Ok(()), |path| path.put(value, new))
+    }
+
+    /// The paths that lead to the wildcards.
+    fn arrays(&self) -> &[JsonPath] {
+        &self.parts[..self.parts.len().saturating_sub(1)]
+    }
+
     /// Whether `test` holds for any selected value. It gets `None` where the path leads nowhere.
     pub(crate) fn any(&self, value: &Value, test: &dyn Fn(Option<&Value>) -> bool) -> bool {
         any(&self.parts, value, test)
@@ -66,7 +124,7 @@ fn any(parts: &[JsonPath], value: &Value, test: &dyn Fn(Option<&Value>) -> bool)
 
 fn visit(parts: &[JsonPath], value: &mut Value, change: &mut dyn FnMut(&mut Value)) {
     let Some((path, rest)) = parts.split_first() else { return };
-    match path.get_mut(value) {
+    match path.get_mut(path.start(value)) {
         Some(found) if rest.is_empty() => change(found),
         Some(Value::Array(items)) => items.iter_mut().for_each(|item| visit(rest, item, change)),
         _ => {}
@@ -75,6 +133,7 @@ fn visit(parts: &[JsonPath], value: &mut Value, change: &mut dyn FnMut(&mut Valu
 
 fn remove(parts: &[JsonPath], value: &mut Value) {
     let Some((path, rest)) = parts.split_first() else { return };
+    let value = path.start(value);
     if rest.is_empty() {
         path.take(value);
     } else if let Some(Value::Array(items)) = path.get_mut(value) {

@@ -5,10 +5,12 @@
 //! patterns with anchors or word boundaries (`^`, `$`, `\b`).
 
 use keld_record::{BatchHeader, Compression, Record};
+use keld_schemas::LogicalFields;
 use keld_types::TopicPartition;
 use regex::bytes::Regex;
 
 use crate::condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions};
+use crate::path_pattern::PathPattern;
 
 /// Regex syntax that may be an anchor or word boundary. A pattern that contains any of these
 /// strings is tested only against single records, not against a whole batch's bytes. A false
@@ -23,6 +25,8 @@ pub struct Search {
     /// against the raw bytes of a whole batch.
     plain: usize,
     conditions: Vec<Condition>,
+    value_fields: Vec<(String, PathPattern)>,
+    key_fields: Vec<(String, PathPattern)>,
 }
 
 /// The result of testing a search's regular expressions against the raw bytes of a whole record
@@ -47,25 +51,39 @@ impl Search {
         let (plain, others): (Vec<&str>, Vec<&str>) =
             patterns.iter().map(T::as_ref).partition(is_plain);
         let conditions = conditions.iter().map(|text| Condition::parse_with(text.as_ref(), made));
+        let conditions: Vec<Condition> = conditions.collect::<Result<_, _>>()?;
+        let fields = |of_key: bool| {
+            let mut found = Vec::new();
+            conditions.iter().for_each(|condition| condition.collect_fields(of_key, &mut found));
+            found
+        };
+
         Ok(Self {
+            value_fields: fields(false),
+            key_fields: fields(true),
             plain: plain.len(),
             patterns: [plain, others]
                 .concat()
                 .into_iter()
                 .map(|text| made.compile(text))
                 .collect::<Result<_, _>>()?,
-            conditions: conditions.collect::<Result<_, _>>()?,
+            conditions,
         })
     }
 
     /// Whether any of the search's conditions refers to a JSON field of the record's value.
     pub fn reads_value_fields(&self) -> bool {
-        self.conditions.iter().any(Condition::reads_value_fields)
+        !self.value_fields.is_empty()
+    }
+
+    /// The JSON fields of the value that the conditions refer to, each as it is written.
+    pub fn value_fields(&self) -> &[(String, PathPattern)] {
+        &self.value_fields
     }
 
     /// Whether any of the search's conditions refers to a JSON field of the record's key.
     pub fn reads_key_fields(&self) -> bool {
-        self.conditions.iter().any(Condition::reads_key_fields)
+        !self.key_fields.is_empty()
     }
 
     /// Tests the search's unanchored patterns against a batch's raw record bytes, to find out
@@ -97,11 +115,21 @@ impl Search {
 
     /// Whether the record matches the search.
     pub fn finds(&self, partition: &TopicPartition, record: &Record) -> bool {
-        self.patterns.iter().all(|pattern| has(record, pattern))
-            && (self.conditions.is_empty() || self.holds(partition, record))
+        self.finds_decoded(partition, record, &LogicalFields::default())
     }
 
-    fn holds(&self, partition: &TopicPartition, record: &Record) -> bool {
+    /// Like [`Self::finds`], for a record that was decoded to JSON and whose fields have `types`.
+    pub fn finds_decoded(
+        &self,
+        partition: &TopicPartition,
+        record: &Record,
+        types: &LogicalFields,
+    ) -> bool {
+        self.patterns.iter().all(|pattern| has(record, pattern))
+            && (self.conditions.is_empty() || self.holds(partition, record, types))
+    }
+
+    fn holds(&self, partition: &TopicPartition, record: &Record, types: &LogicalFields) -> bool {
         let header = |name: &[u8]| {
             let mut headers = record.headers.iter().rev();
             headers.find(|header| *header.key == *name)?.value.as_deref()
@@ -113,6 +141,7 @@ impl Search {
             timestamp: record.timestamp,
             key: record.key.as_deref(),
             value: record.value.as_deref().map_or(Content::Nothing, Content::Bytes),
+            types,
             header: &header,
         };
         self.conditions.iter().all(|condition| condition.holds(&parts))

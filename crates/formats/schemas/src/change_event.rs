@@ -5,6 +5,10 @@ use serde_json::Value;
 
 use crate::TypedValue;
 
+/// The record header with the ID of the snapshot that an event of Keld's source belongs to or
+/// follows. Each change of a column's type starts a snapshot, so it is also the version of the types.
+pub const SNAPSHOT_HEADER: &str = "__keld.snapshot";
+
 /// A borrowed value in which an envelope can be found: parsed JSON, JSON text or a typed value.
 pub trait Document: Copy {
     /// The fields `names`, if this is an object. JSON text is read once for all of them.
@@ -116,11 +120,25 @@ pub fn wrapper_parts<D: Document>(value: D) -> Option<(D, D)> {
     is_connect.then_some((schema, payload?))
 }
 
+/// Like [`wrapper_parts`], for a key or a value that has no other fields.
+fn exact_wrapper_parts(value: &Value) -> Option<(&Value, &Value)> {
+    wrapper_parts(value.as_object().is_some_and(|fields| fields.len() == 2).then_some(value)?)
+}
+
+/// Like [`wrapper_parts`], for a key or a value that has no other fields but those that a transform
+/// has appended.
+pub fn leading_wrapper_parts(value: &Value) -> Option<(&Value, &Value)> {
+    exact_wrapper_parts(value).or_else(|| {
+        let mut names = value.as_object()?.keys().take(2);
+        let is_leading = names.all(|name| name == "schema" || name == "payload");
+        wrapper_parts(is_leading.then_some(value)?).filter(|(schema, _)| !schema.is_null())
+    })
+}
+
 /// Removes the wrapper from a key or a value that has no other fields. Returns the schema, if there
 /// is a wrapper, and the payload.
 pub fn unwrap_payload(mut value: Value) -> (Option<Value>, Value) {
-    let has_two_fields = value.as_object().is_some_and(|fields| fields.len() == 2);
-    match has_two_fields && wrapper_parts(&value).is_some() {
+    match exact_wrapper_parts(&value).is_some() {
         true => (Some(value["schema"].take()), value["payload"].take()),
         false => (None, value),
     }

@@ -144,6 +144,28 @@ impl<'a> Framed<'a> {
         Ok(Cow::Owned(json.to_text().into_bytes()))
     }
 
+    /// Like the plain form, as the schema `reader` sees the value: with the fields that it has under
+    /// another name or by default, and with Protobuf's zero values. The writer's own fields stay.
+    pub fn to_resolved_json(
+        self,
+        schema: &Schema,
+        reader: Option<&Schema>,
+    ) -> Result<Cow<'a, [u8]>, SchemaError> {
+        let json = match (schema, reader) {
+            (Schema::Avro(writer), Some(Schema::Avro(reader))) => {
+                let mut value = writer.decode(self.payload)?;
+                reader.resolve(writer, &mut value);
+                value.to_json(|_| None)
+            }
+            (Schema::Protobuf(writer), Some(Schema::Protobuf(reader))) => {
+                let (indexes, message) = self.protobuf_message()?;
+                writer.read_resolved(reader, &indexes, message)?
+            }
+            _ => return self.to_json(schema, JsonForm::Plain(AbsentFields::Defaults)),
+        };
+        Ok(Cow::Owned(json.to_text().into_bytes()))
+    }
+
     /// The message indexes and the message, for data whose schema is Protobuf.
     pub fn protobuf_message(&self) -> Result<(Vec<usize>, &'a [u8]), SchemaError> {
         let found = match self.header_indexes {

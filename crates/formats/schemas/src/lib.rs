@@ -8,12 +8,16 @@ pub mod avro;
 pub mod change_event;
 mod compatibility;
 mod confluent_payload;
+pub mod decimal;
 mod framing;
 pub mod json;
 pub mod json_schema;
+mod logical_fields;
 mod logical_type;
 pub mod protobuf;
+mod registry_record;
 mod schema_guid;
+mod schemaless;
 mod tags;
 mod typed_value;
 pub mod unchanged_toast;
@@ -24,10 +28,13 @@ pub use framing::{
     DecodeAttempts, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, SchemaId,
     VALUE_SCHEMA_HEADER, is_json_object,
 };
+pub use logical_fields::LogicalFields;
 pub use logical_type::{LogicalType, TimeUnit};
+pub use registry_record::REFERENCES_MAX;
 pub use schema_guid::schema_guid;
+pub use schemaless::{FormatError, SchemalessFormat};
 pub use tags::{TagChange, Tagged};
-pub use typed_value::{Branch, Entries, TypedValue};
+pub use typed_value::{Branch, Entries, FieldFilter, TypedValue};
 
 use avro::AvroSchema;
 use json_schema::JsonSchema;

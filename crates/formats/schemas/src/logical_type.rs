@@ -58,7 +58,12 @@ impl LogicalType {
     /// The type of a name such as `io.debezium.time.MicroTime`, which Avro has in `connect.name`.
     pub fn of_connect_name(name: &str) -> Option<Self> {
         let packages = ["org.apache.kafka.connect.data.", "io.debezium.time.", "io.debezium.data."];
-        Some(match packages.into_iter().find_map(|package| name.strip_prefix(package))? {
+        Self::of_unqualified_name(packages.into_iter().find_map(|it| name.strip_prefix(it))?)
+    }
+
+    /// Like [`Self::of_connect_name`], for the name without its package.
+    pub fn of_unqualified_name(name: &str) -> Option<Self> {
+        Some(match name {
             "Date" => Self::Date,
             "Time" => Self::Time(TimeUnit::Millis),
             "MicroTime" => Self::Time(TimeUnit::Micros),

@@ -10,7 +10,6 @@ mod name_resolution;
 mod parse;
 mod print_schema;
 mod tags;
-mod typed_decode;
 mod validate;
 mod well_known_types;
 pub mod wire;

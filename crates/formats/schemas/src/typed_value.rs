@@ -1,14 +1,21 @@
-//! A decoded key or value with its types. Avro's text and bytes are borrowed from the record.
+//! A decoded key or value with its types. Names, text and bytes are borrowed from the record.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 use crate::LogicalType;
 use crate::json::Json;
 
+/// The seconds since the epoch of the years 1 to 9999.
+pub(crate) const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+
+/// Tells a decoder whether a reader needs the top-level field with this name.
+pub type FieldFilter<'f> = &'f dyn Fn(&str) -> bool;
+
 /// The fields of a record or the entries of a map, in their order.
 pub type Entries<'a> = Vec<(Cow<'a, str>, TypedValue<'a>)>;
 
-/// A value of an Avro or Protobuf schema.
+/// A value of Avro, Protobuf or a format without a schema.
 #[derive(Clone, Debug)]
 pub enum TypedValue<'a> {
     /// An explicit null. An absent field has no entry in its record.
@@ -29,7 +36,9 @@ pub enum TypedValue<'a> {
     Decimal(Cow<'a, [u8]>, i64),
     /// A date, a time or a timestamp, as a count of its type's unit.
     Temporal(LogicalType, i64),
-    /// Protobuf's `Timestamp`: seconds since the epoch in the years 1 to 9999, and nanoseconds.
+    /// Like `Temporal`, if only Avro's `connect.name` gives the type. It may be read as its count.
+    ConnectTemporal(LogicalType, i64),
+    /// A timestamp of Protobuf or MessagePack: seconds since the epoch, and nanoseconds.
     EpochTime(i64, i32),
     /// An array or a repeated field.
     Array(Vec<TypedValue<'a>>),
@@ -77,7 +86,9 @@ impl TypedValue<'_> {
         convert(self).unwrap_or_else(|| match self {
             Self::Null => Json::Null,
             Self::Boolean(value) => Json::Bool(*value),
-            Self::Integer(number) | Self::Temporal(_, number) => Json::from(*number),
+            Self::Integer(number)
+            | Self::Temporal(_, number)
+            | Self::ConnectTemporal(_, number) => Json::from(*number),
             Self::WideInteger(number) => Json::String(number.to_string()),
             Self::Double(number) if number.is_finite() => Json::Double(*number),
             Self::Double(number) => Json::String(number.to_string()),

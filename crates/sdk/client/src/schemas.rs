@@ -11,22 +11,20 @@
 mod decoding;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 pub use keld_schemas::protobuf::AbsentFields;
-use keld_schemas::{Format, Framed, Reference, Schema, SchemaId, VALIDATE_FORMATS};
+use keld_schemas::{Framed, REFERENCES_MAX, Schema, SchemaId, VALIDATE_FORMATS};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
 use crate::broker_registry::BrokerRegistry;
 use crate::external_registry::{ExternalRegistry, RegistryCallError, fetch};
 use crate::{Client, ClientError, SharedLog};
-
-/// The maximum number of direct and transitive references of a schema.
-const REFERENCES_MAX: usize = 1000;
 
 /// An error from looking up a schema or decoding a value with it.
 #[derive(Debug, thiserror::Error)]
@@ -101,6 +99,8 @@ pub struct Schemas {
     external_latest: BTreeMap<String, i64>,
     /// The IDs of the schemas that record headers have named by their GUID.
     ids_by_guid: BTreeMap<[u8; 16], i32>,
+    /// The latest value schema of each topic, with the number of parsed schemas when it was looked up.
+    readers: BTreeMap<String, (usize, Option<Arc<Schema>>)>,
 }
 
 impl Schemas {
@@ -118,6 +118,7 @@ impl Schemas {
             external: client.schema_registry().cloned(),
             external_latest: BTreeMap::new(),
             ids_by_guid: BTreeMap::new(),
+            readers: BTreeMap::new(),
         }
     }
 
@@ -262,14 +263,13 @@ impl Schemas {
     }
 
     fn parse(&self, record: &Value) -> Result<Schema, SchemaFault> {
-        let mut references = Vec::new();
-        resolve(&self.versions, record, &mut references);
-        let references: Vec<Reference<'_>> =
-            references.iter().map(|(name, text)| Reference { name, text }).collect();
-        let format = record["schemaType"].as_str().and_then(Format::parse).unwrap_or_default();
-        let text = record["schema"].as_str().unwrap_or_default();
+        let find = |subject: &str, version: i64| {
+            Ok::<_, Infallible>(self.versions.get(&(subject.to_owned(), version)).cloned())
+        };
+        let Ok(parsed) = Schema::of_registry_record(record, find);
+
         let validates_formats = self.validates_formats && record[VALIDATE_FORMATS] != false;
-        Schema::parse_stored(format, text, &references)
+        parsed
             .map(|schema| schema.with_format_assertions(validates_formats))
             .map_err(|error| SchemaFault::Value(format!("schema {}: {error}", record["id"])))
     }
@@ -293,47 +293,4 @@ fn referenced(record: &Value) -> Vec<(String, i64)> {
     let references = record["references"].as_array().into_iter().flatten();
     let key = |it: &Value| Some((it["subject"].as_str()?.to_owned(), it["version"].as_i64()?));
     references.filter_map(key).collect()
-}
-
-/// Collects a schema's references as `(name, text)` pairs, dependencies first.
-fn resolve<'a>(versions: &'a Versions, record: &'a Value, found: &mut Vec<(&'a str, &'a str)>) {
-    for reference in record["references"].as_array().into_iter().flatten() {
-        let name = reference["name"].as_str().unwrap_or_default();
-        if found.len() > REFERENCES_MAX || found.iter().any(|(known, _)| *known == name) {
-            continue;
-        }
-        let subject = reference["subject"].as_str().unwrap_or_default().to_owned();
-        let version = (subject, reference["version"].as_i64().unwrap_or_default());
-        if let Some(record) = versions.get(&version) {
-            // A placeholder entry ends reference cycles.
-            let place = found.len();
-            found.push((name, ""));
-            resolve(versions, record, found);
-            found.remove(place);
-            found.push((name, record["schema"].as_str().unwrap_or_default()));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn references_resolve_in_dependency_order_even_with_a_cycle() {
-        let refers = |names: &[&str]| -> Vec<Value> {
-            let one = |name: &&str| json!({ "name": name, "subject": name, "version": 1 });
-            names.iter().map(one).collect()
-        };
-        let of = |name: &str, names: &[&str]| {
-            let record =
-                json!({ "schema": format!("text of {name}"), "references": refers(names) });
-            ((name.to_owned(), 1), record)
-        };
-        let versions = Versions::from([of("a", &["b", "c"]), of("b", &["c"]), of("c", &["b"])]);
-        let mut found = Vec::new();
-        resolve(&versions, &versions[&("a".to_owned(), 1)], &mut found);
-        assert_eq!(found, [("c", "text of c"), ("b", "text of b")]);
-    }
 }

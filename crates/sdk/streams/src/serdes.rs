@@ -209,13 +209,13 @@ impl<T: Json> Data for T {
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
         match T::schema() {
             None => serde_json::from_slice(bytes).map_err(BadData::new),
-            Some(schema) => serde_json::from_str(&schema.read(bytes, None)?).map_err(BadData::new),
+            Some(schema) => schema.deserialize(bytes, None),
         }
     }
 
     fn read_with_schema_header(bytes: &[u8], header: &[u8]) -> Result<Self, BadData> {
         let Some(schema) = T::schema() else { return <Self as Data>::read(bytes) };
-        serde_json::from_str(&schema.read(bytes, Some(header))?).map_err(BadData::new)
+        schema.deserialize(bytes, Some(header))
     }
 
     as_json!();

@@ -6,9 +6,14 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use keld_client::{Client, ClientError, Consumer, ConsumerConfig, OffsetReset, Schemas, SharedLog};
-use keld_pipes::{Item, LookupTables, MatchCounts, Payload, Pipe, RegisteredSchema};
+use keld_client::{
+    Client, ClientError, Consumer, ConsumerConfig, OffsetReset, SchemaFault, Schemas, SharedLog,
+};
+use keld_pipes::{
+    Item, LookupTables, LookupTablesFull, MatchCounts, Payload, Pipe, RegisteredSchema, Transform,
+};
 use keld_record::{Header, RecordError};
+use keld_schemas::LogicalFields;
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use tokio::sync::watch;
@@ -29,6 +34,23 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// The maximum number of bytes per fetch while the topics of a pipe's `enrich` transforms are first
 /// loaded.
 const READ_BYTES_MAX: i32 = 1 << 20;
+
+/// Why the topics of `enrich` or the schema of `convert` cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LookupError {
+    #[error("`enrich` needs topic {0}, which does not exist: create it")]
+    NoTopic(TopicName),
+    #[error("subject {0} of `convert` has no schema: run keld schema register {0} FILE")]
+    NoSchema(String),
+    #[error("{0}: {1}")]
+    Damaged(TopicPartition, RecordError),
+    #[error(transparent)]
+    Full(#[from] LookupTablesFull),
+    #[error(transparent)]
+    Schema(#[from] SchemaFault),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
 
 /// The topic contents and the schema that the `enrich` and `convert` transforms of one running pipe
 /// look up.
@@ -83,7 +105,7 @@ impl Lookups {
 
     /// Keeps the lookup tables of the `enrich` transforms and the schema of the `convert` transform
     /// up to date. Returns only on failure.
-    pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, String> {
+    pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, LookupError> {
         loop {
             let LoadedLookups { latest, topics, next, schemas } = read(client, &self.pipe).await?;
             *self.latest.write().unwrap_or_else(PoisonError::into_inner) = latest;
@@ -101,7 +123,7 @@ impl Lookups {
         &self,
         client: &Client,
         mut schemas: Schemas,
-    ) -> Result<Infallible, String> {
+    ) -> Result<Infallible, LookupError> {
         if self.pipe.subject().is_none() {
             return std::future::pending().await;
         }
@@ -110,7 +132,7 @@ impl Lookups {
             match schemas.catch_up().await {
                 Ok(()) => {}
                 Err(error) if error.is_retriable() => continue,
-                Err(error) => return Err(told(error)),
+                Err(error) => return Err(error.into()),
             }
             let schema = registered(&mut schemas, &self.pipe).await?;
             self.latest.write().unwrap_or_else(PoisonError::into_inner).schema = schema;
@@ -124,16 +146,16 @@ impl Lookups {
         client: &Client,
         topics: &Topics,
         next: BTreeMap<TopicPartition, Offset>,
-    ) -> Result<(), String> {
+    ) -> Result<(), LookupError> {
         let config = ConsumerConfig {
             isolation: IsolationLevel::ReadCommitted,
             offset_reset: OffsetReset::Earliest,
             create_topics: false,
             ..ConsumerConfig::default()
         };
-        let mut consumer = Consumer::new(client, config).map_err(told)?;
-        consumer.assign(next.keys().cloned()).map_err(told)?;
-        next.iter().try_for_each(|(partition, at)| consumer.seek(partition, *at)).map_err(told)?;
+        let mut consumer = Consumer::new(client, config)?;
+        consumer.assign(next.keys().cloned())?;
+        next.iter().try_for_each(|(partition, at)| consumer.seek(partition, *at))?;
         let mut schemas = Schemas::new(client);
         let clock = &*client.env().clock;
         let mut looked_at = clock.monotonic();
@@ -145,12 +167,18 @@ impl Lookups {
                     timer::sleep(clock, RETRY_BACKOFF).await;
                     continue;
                 }
-                Err(error) => return Err(told(error)),
+                Err(error) => return Err(error.into()),
             };
             for record in records {
                 let topic = &record.partition.topic;
-                if let Some(item) =
-                    plain(&mut schemas, topic, (record.key, record.value), record.headers).await?
+                if let Some(item) = plain(
+                    &mut schemas,
+                    &self.pipe,
+                    topic,
+                    (record.key, record.value),
+                    record.headers,
+                )
+                .await?
                 {
                     put(&mut self.latest.write().unwrap_or_else(PoisonError::into_inner), &item)?;
                 }
@@ -167,48 +195,42 @@ impl Lookups {
 
 /// Loads the lookup tables of a pipe's `enrich` transforms and the schema of its `convert`
 /// transform once, without following updates.
-pub(crate) async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, String> {
+pub(crate) async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, LookupError> {
     read(client, pipe).await.map(|read| read.latest)
 }
 
-fn told(error: ClientError) -> String {
-    error.to_string()
-}
-
-async fn topics(client: &Client, pipe: &Pipe) -> Result<Topics, String> {
+async fn topics(client: &Client, pipe: &Pipe) -> Result<Topics, LookupError> {
     let names: BTreeSet<TopicName> = pipe.lookup_topics().map(TopicName::new).collect();
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    let known = client.refresh_topics(names.iter().cloned(), false).await.map_err(told)?;
+    let known = client.refresh_topics(names.iter().cloned(), false).await?;
     let found = names.into_iter().map(|name| {
         let topic = known.topics.get(&name);
-        let topic = topic.ok_or_else(|| {
-            format!("`enrich` needs topic {name}, which does not exist: create it")
-        })?;
+        let topic = topic.ok_or_else(|| LookupError::NoTopic(name.clone()))?;
         let partitions = topic.partitions.iter().map(|it| it.index);
         Ok((topic.id, partitions.map(|it| TopicPartition::new(name.clone(), it)).collect()))
     });
     found.collect()
 }
 
-async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, String> {
+async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, LookupError> {
     let topics = topics(client, pipe).await?;
     let (mut latest, mut schemas, mut next) =
         (pipe.latest(), Schemas::new(client), BTreeMap::new());
     for partition in topics.iter().flat_map(|(_, partitions)| partitions) {
-        let damaged = |error: RecordError| format!("{partition}: {error}");
+        let damaged = |error: RecordError| LookupError::Damaged(partition.clone(), error);
         let log = SharedLog::sharing(client, partition.clone(), READ_BYTES_MAX);
-        let mut at = log.start().await.map_err(told)?;
-        let end = log.end().await.map_err(told)?;
+        let mut at = log.start().await?;
+        let end = log.end().await?;
         while at < end {
-            let read = log.stored_batches(at).await.map_err(told)?;
+            let read = log.stored_batches(at).await?;
             for batch in &read.batches {
                 for record in batch.records().map_err(damaged)? {
                     let record = record.map_err(damaged)?;
                     let topic = &partition.topic;
                     if let Some(item) =
-                        plain(&mut schemas, topic, (record.key, record.value), record.headers)
+                        plain(&mut schemas, pipe, topic, (record.key, record.value), record.headers)
                             .await?
                     {
                         put(&mut latest, &item)?;
@@ -232,40 +254,44 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, String> {
 async fn registered(
     schemas: &mut Schemas,
     pipe: &Pipe,
-) -> Result<Option<RegisteredSchema>, String> {
+) -> Result<Option<RegisteredSchema>, LookupError> {
     let Some(subject) = pipe.subject() else { return Ok(None) };
-    let id = schemas.latest(subject).await.map_err(|fault| fault.to_string())?;
-    let id = id.and_then(|id| i32::try_from(id).ok()).ok_or_else(|| {
-        format!(
-            "subject {subject} of `convert` has no schema: run keld schema register {subject} FILE"
-        )
-    })?;
-    let schema = schemas.schema(id.into()).await.map_err(|fault| fault.to_string())?;
+    let id = schemas.latest(subject).await?;
+    let id = id.and_then(|id| i32::try_from(id).ok());
+    let id = id.ok_or_else(|| LookupError::NoSchema(subject.to_owned()))?;
+    let schema = schemas.schema(id.into()).await?;
     Ok(Some(RegisteredSchema::new(id, schema)))
 }
 
 /// Decodes a schema-encoded key and value to JSON. Returns `None` if they are undecodable.
 async fn plain(
     schemas: &mut Schemas,
+    pipe: &Pipe,
     topic: &TopicName,
     (key, value): (Option<Bytes>, Option<Bytes>),
     headers: Vec<Header>,
-) -> Result<Option<Item>, String> {
+) -> Result<Option<Item>, LookupError> {
     let value = value.map_or(Payload::Nothing, Payload::Bytes);
     let headers = headers.into_iter().map(|header| (header.key, header.value)).collect();
     let mut item = Item { topic: topic.to_string(), key, value, headers, ..Item::default() };
-    match decode(schemas, &mut item, Decoding::WITH_DEFAULTS)
-        .await
-        .map_err(|error| error.to_string())?
-    {
-        Ok(_) => Ok(Some(item)),
-        Err(reason) => {
-            tracing::warn!(%topic, %reason, "`enrich` skipped a lookup record that it cannot decode");
-            Ok(None)
-        }
+
+    let is_typed = pipe.steps.iter().any(Transform::is_typed);
+    let decoding = Decoding { has_logical_fields: true, ..Decoding::WITH_DEFAULTS };
+    if let Err(reason) = decode(schemas, &mut item, decoding).await? {
+        tracing::warn!(%topic, %reason, "`enrich` skipped a lookup record that it cannot decode");
+        return Ok(None);
     }
+    if is_typed {
+        // A value that is not JSON is looked up as text.
+        item.make_readable().ok();
+    } else if pipe.subject().is_none() && item.logical_fields != LogicalFields::default() {
+        // Decimals become numbers, as those of Connect's wrapper do. `convert` takes their bytes.
+        let types = std::mem::take(&mut item.logical_fields);
+        item.json().into_iter().for_each(|value| types.decode_decimals("", value));
+    }
+    Ok(Some(item))
 }
 
-fn put(latest: &mut LookupTables, item: &Item) -> Result<(), String> {
-    Ok(latest.put(&item.topic, item.key.as_deref(), item.bytes().as_deref())?)
+fn put(latest: &mut LookupTables, item: &Item) -> Result<(), LookupTablesFull> {
+    latest.put(&item.topic, item.key.as_deref(), item.bytes().as_deref())
 }

@@ -23,7 +23,7 @@ use crate::ordered_records::OrderedRecords;
 use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError, rejection};
 use crate::pipe_context::{PipeContext, group_id};
 use crate::postgres::captured_tables::{self, KEY_PREFIX};
-use crate::schema_decoding::decode;
+use crate::schema_decoding::{after_steps, decode_for};
 use crate::sink_positions::{Offsets, PartitionIdentity, position_note};
 use crate::sinks::{iceberg, postgres};
 use crate::source_offsets::{self, PositionReader};
@@ -252,12 +252,14 @@ impl<'a> Runner<'a> {
         }
 
         let decoding = self.sink.decoding();
-        let decoded = decode(&mut self.schemas, &mut item, decoding)
+        let decoded = decode_for(&mut self.schemas, &mut item, decoding, &self.job.pipe.steps)
             .await
             .map_err(|error| error.to_string())?;
         let schema = decoded.map_err(|error| rejection(&topic, &item, &error.to_string()))?;
         let carried = self.lookups.carry(&mut item);
         let is_kept = carried.map_err(|(_, reason)| rejection(&topic, &item, &reason))?;
+        let schema = after_steps(&mut item, schema, decoding, &self.job.pipe.steps);
+        let schema = schema.map_err(|error| rejection(&topic, &item, &error.to_string()))?;
 
         let counts = self.counts.entry(topic.to_string()).or_default();
         counts.written += u64::from(is_kept && !SnapshotMark::of(&item.headers).is_empty);

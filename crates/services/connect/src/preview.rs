@@ -20,7 +20,9 @@ pub enum PreviewError {
 
 /// Loads the current lookup data for a pipe's `enrich` and `convert` transforms.
 pub async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, PreviewError> {
-    lookup_table_loader::latest(client, pipe).await.map_err(PreviewError::LookupTable)
+    lookup_table_loader::latest(client, pipe)
+        .await
+        .map_err(|error| PreviewError::LookupTable(error.to_string()))
 }
 
 /// Parses `bytes` as sample input for the pipe's source, and returns the records that the source

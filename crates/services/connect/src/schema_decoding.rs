@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use keld_client::{AbsentFields, ClientError, SchemaFault, Schemas};
-use keld_pipes::logical_types::LogicalField;
-use keld_pipes::{Item, Payload};
-use keld_schemas::Schema;
+use keld_pipes::{Item, Payload, Transform};
+use keld_schemas::{LogicalFields, Schema};
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
@@ -14,7 +13,7 @@ use serde_json::{Map, Value};
 pub(crate) struct Decoding {
     /// How Protobuf fields are shown that are not on the wire.
     pub(crate) absent: AbsentFields,
-    /// Whether [`Item::logical_fields`] and [`Item::absent_fields`] are filled.
+    /// Whether [`Item::logical_fields`] is filled.
     pub(crate) has_logical_fields: bool,
 }
 
@@ -22,6 +21,22 @@ impl Decoding {
     /// For transforms and typed columns, to which a Protobuf zero is a value like any other.
     pub(crate) const WITH_DEFAULTS: Self =
         Self { absent: AbsentFields::Defaults, has_logical_fields: false };
+
+    /// Adds what the transforms `steps` need.
+    pub(crate) fn with_steps(self, steps: &[Transform]) -> Self {
+        let absent = match self.absent {
+            AbsentFields::Omitted if !steps.is_empty() => AbsentFields::Defaults,
+            absent => absent,
+        };
+        let reads_types = steps.iter().any(Transform::reads_types)
+            || (self == Self::WITH_DEFAULTS && steps.iter().any(Transform::changes_value));
+        Self { absent, has_logical_fields: self.has_logical_fields || reads_types }
+    }
+
+    /// Whether unset fields replace the values of an existing row, which then needs to know them.
+    fn replaces_rows(self) -> bool {
+        self.absent == AbsentFields::DefaultsAndNulls
+    }
 }
 
 /// Why a record cannot be decoded. Another attempt would fail too.
@@ -32,6 +47,8 @@ pub(crate) enum UndecodableRecord {
     /// The schema is unknown, or does not describe the data.
     #[error(transparent)]
     Schema(SchemaFault),
+    #[error("a transform has put text in the decimal field {0}: remove or rename the field")]
+    TextInDecimal(String),
 }
 
 /// A key or a value as JSON text, and its schema.
@@ -58,7 +75,7 @@ pub(crate) async fn decode(
     let Payload::Bytes(value) = &item.value else { return Ok(Ok(None)) };
     let header = item.header(Schemas::VALUE_HEADER.as_bytes());
     let decoded = decode_part(schemas, value, header, decoding).await?;
-    if decoding.has_logical_fields
+    if decoding.replaces_rows()
         && let Ok(Some((complete, schema))) = &decoded
         && matches!(**schema, Schema::Protobuf(_))
         && let Ok(Some((sent, _))) =
@@ -80,13 +97,61 @@ pub(crate) async fn decode(
     }))
 }
 
+/// Like [`decode`], for a record that `steps` will transform. An older Avro value gets the fields of
+/// the latest schema that they name, so that `mask` also hides a field that was renamed.
+pub(crate) async fn decode_for(
+    schemas: &mut Schemas,
+    item: &mut Item,
+    decoding: Decoding,
+    steps: &[Transform],
+) -> Result<Result<Option<Arc<Schema>>, UndecodableRecord>, ClientError> {
+    let decoded = decode(schemas, item, decoding.with_steps(steps)).await?;
+    if let Ok(Some(schema)) = &decoded
+        && matches!(**schema, Schema::Avro(_))
+        && !steps.is_empty()
+    {
+        let texts: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
+        let mut json = item.text().into_owned();
+        schemas
+            .complete(&item.topic, schema, &texts.join(" "), &mut json, &mut item.logical_fields)
+            .await?;
+        item.value = Payload::Bytes(json.into());
+    }
+    Ok(decoded)
+}
+
+/// Prepares a record that `steps` have transformed for a sink that asked for `decoding`. Returns the
+/// value's `schema`, unless the value has left its form.
+pub(crate) fn after_steps(
+    item: &mut Item,
+    schema: Option<Arc<Schema>>,
+    decoding: Decoding,
+    steps: &[Transform],
+) -> Result<Option<Arc<Schema>>, UndecodableRecord> {
+    if steps.iter().any(Transform::is_typed) {
+        return Ok(None);
+    }
+
+    // Such a sink decodes a decimal by its field's name in the schema.
+    if decoding == Decoding::WITH_DEFAULTS
+        && steps.iter().any(Transform::changes_value)
+        && let Payload::Json(value) = &mut item.value
+    {
+        if let Some(name) = item.logical_fields.overwritten_decimal(value) {
+            return Err(UndecodableRecord::TextInDecimal(name.to_owned()));
+        }
+        item.logical_fields.decode_decimals("", value);
+    }
+    Ok(schema)
+}
+
 fn add_logical_fields(item: &mut Item, (text, schema): &Decoded, decoding: Decoding) {
     if decoding.has_logical_fields
         && let Schema::Avro(schema) = &**schema
-        && let Ok(value) = serde_json::from_str(text)
+        && (decoding.replaces_rows() || schema.has_logical_types())
+        && let Ok(value) = serde_json::from_str::<Value>(text)
     {
-        // The value's fields come first, because the key may have others of the same name.
-        item.logical_fields.splice(..0, LogicalField::of_avro(schema, &value));
+        item.logical_fields.merge(LogicalFields::of_avro(schema, &value));
     }
 }
 

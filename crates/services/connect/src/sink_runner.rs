@@ -26,7 +26,7 @@ use crate::output_topics::{RECORD_BYTES_MAX, Topics};
 use crate::pipe_context::{
     GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, group_id,
 };
-use crate::schema_decoding::{Decoding, decode};
+use crate::schema_decoding::{after_steps, decode, decode_for};
 use crate::sink_positions::{Offsets, SinkPositions};
 use crate::status::Wait;
 
@@ -350,12 +350,12 @@ impl SinkRunner<'_> {
     ) -> Result<Result<(bool, Option<Arc<Schema>>), (String, String)>, String> {
         let steps = &self.job.pipe.steps;
         let wanted = self.sink.decoding();
-        let is_plain = wanted == Decoding::default();
-        let decoding = if is_plain && !steps.is_empty() { Decoding::WITH_DEFAULTS } else { wanted };
-        let keeps_value = decoding != wanted && !steps.iter().any(Transform::changes_value);
+        let decoding = wanted.with_steps(steps);
+        let keeps_value =
+            decoding.absent != wanted.absent && !steps.iter().any(Transform::changes_value);
         let original = keeps_value.then(|| item.clone());
 
-        let schema = match decode(&mut self.schemas, item, decoding)
+        let schema = match decode_for(&mut self.schemas, item, wanted, steps)
             .await
             .map_err(|error| error.to_string())?
         {
@@ -367,9 +367,9 @@ impl SinkRunner<'_> {
             Err(failure) => return Ok(Err(failure)),
         };
 
-        // A filter sees Protobuf's zero values, but does not add them to the sink's output.
+        // A filter sees zero values and defaults, but does not add them to the sink's output.
         if let Some(mut original) = original
-            && matches!(schema.as_deref(), Some(Schema::Protobuf(_)))
+            && matches!(schema.as_deref(), Some(Schema::Protobuf(_) | Schema::Avro(_)))
             && decode(&mut self.schemas, &mut original, wanted)
                 .await
                 .map_err(|error| error.to_string())?
@@ -377,7 +377,10 @@ impl SinkRunner<'_> {
         {
             item.value = original.value;
         }
-        Ok(Ok((is_kept, schema)))
+        Ok(match after_steps(item, schema, wanted, steps) {
+            Err(error) if is_kept => Err(("schema".to_owned(), error.to_string())),
+            schema => Ok((is_kept, schema.unwrap_or_default())),
+        })
     }
 
     /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.

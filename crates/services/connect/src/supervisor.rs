@@ -131,7 +131,7 @@ async fn once(job: &PipeContext) -> Option<String> {
     let lookups = Arc::new(Lookups::new(&job.pipe, &job.report.matches));
     tokio::select! {
         biased;
-        Err(reason) = lookups.keep(&job.place.client) => Some(reason),
+        Err(error) = lookups.keep(&job.place.client) => Some(error.to_string()),
         never = warn_of_missing_inputs(job) => match never {},
         ended = carry(job, &lookups) => ended,
     }

@@ -20,7 +20,7 @@ use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item};
 use crate::pipe_transactions::{Consumed, PipeTransactions};
-use crate::schema_decoding::{Decoding, decode};
+use crate::schema_decoding::{Decoding, decode_for};
 
 pub(crate) const KIND: Kind = Kind {
     name: "topic",
@@ -170,7 +170,7 @@ impl TopicCopier<'_> {
         if !steps.is_empty() {
             // Binary data may only look as if it had a schema. A step that needs JSON reports it.
             let headers = item.headers.clone();
-            decode(&mut self.schemas, &mut item, Decoding::WITH_DEFAULTS)
+            decode_for(&mut self.schemas, &mut item, Decoding::default(), steps)
                 .await
                 .map_err(|error| error.to_string())?
                 .ok();

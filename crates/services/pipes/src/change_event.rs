@@ -9,7 +9,7 @@ use crate::pipe_record::Item;
 /// The header with the ID of the snapshot that a record belongs to or follows. A table's first
 /// snapshot has none. The ID is the time at which the snapshot began, in milliseconds since the
 /// epoch, and grows with each snapshot.
-pub const SNAPSHOT: &str = "__keld.snapshot";
+pub const SNAPSHOT: &str = keld_schemas::change_event::SNAPSHOT_HEADER;
 
 /// The header that marks the records before the last row of the snapshot [`SNAPSHOT`].
 pub const SNAPSHOT_CONTINUES: &str = "__keld.snapshot.continues";

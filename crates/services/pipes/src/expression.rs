@@ -12,10 +12,12 @@ use std::cmp::Ordering;
 use std::num::NonZeroU64;
 
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive as _, Zero as _};
-use keld_filter::JsonPath;
+use keld_filter::{Condition, JsonPath, PathPattern};
+use keld_schemas::LogicalFields;
 use serde_json::Value;
 
 pub(crate) use self::parser::parse_assignment;
+use crate::error::RecordError;
 use crate::pipe_record::{Item, Payload, lossless_text};
 
 /// The maximum number of digits of a number in an expression. The magnitude of its exponent has the
@@ -28,11 +30,37 @@ const QUOTIENT_DIGITS: NonZeroU64 = NonZeroU64::new(34).expect("not zero");
 /// The maximum size of a computed string in bytes.
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
+/// The maximum size in bytes of the strings that one transform computes for the items of arrays.
+const ALL_TEXT_BYTES_MAX: usize = 16 << 20;
+
+/// A parsed `.FIELD = EXPRESSION`. If the field has `[]`, it is set in each item of that array.
+#[derive(Clone, Debug)]
+pub(crate) struct Assignment {
+    field: PathPattern,
+    expression: Expression,
+}
+
+/// The record on which an expression is evaluated.
+#[derive(Clone, Copy)]
+struct Scope<'a> {
+    item: &'a Item,
+    value: &'a Value,
+    types: &'a LogicalFields,
+    /// The array items that `[]` stands for.
+    indexes: &'a [usize],
+}
+
 /// A parsed expression.
 #[derive(Clone, Debug)]
 pub(crate) enum Expression {
     Literal(Scalar),
-    Field(JsonPath),
+    Field(PathPattern),
+    KeyField(JsonPath),
+    Header(String),
+    /// A comparison in the syntax of `filter`: `in`, `~`, or one with any item of an array.
+    Holds(Condition),
+    /// Like `Holds`, for a condition whose operand `value` is the result of an expression.
+    HoldsFor(Box<Expression>, Condition),
     Key,
     Topic,
     Partition,
@@ -118,7 +146,12 @@ pub(crate) fn json_number(number: &BigDecimal) -> Value {
 }
 
 impl Scalar {
-    fn of_json(value: Option<&Value>) -> Result<Self, String> {
+    /// The value of the field `name`. A binary decimal is a number.
+    fn of_field(types: &LogicalFields, name: &str, value: Option<&Value>) -> Result<Self, String> {
+        if let Some(digits) = value.and_then(|value| types.decimal(name, value)) {
+            return Self::Text(digits).number().map(Self::Number);
+        }
+
         Ok(match value {
             None | Some(Value::Null) => Self::Null,
             Some(Value::Bool(value)) => Self::Bool(*value),
@@ -133,7 +166,7 @@ impl Scalar {
         })
     }
 
-    pub(crate) fn into_json(self) -> Value {
+    fn into_json(self) -> Value {
         match self {
             Self::Null => Value::Null,
             Self::Bool(value) => value.into(),
@@ -185,37 +218,118 @@ impl Scalar {
     }
 }
 
+impl Assignment {
+    /// Sets the field. All items are computed from the record as it was before.
+    pub(crate) fn apply(&self, item: &mut Item) -> Result<(), RecordError> {
+        item.json()?;
+        let results = self.evaluate(item).map_err(RecordError::Compute)?;
+
+        for (indexes, result) in results {
+            let result = result.into_json();
+            if let Expression::Field(from) = &self.expression {
+                let [from, to] = [from, &self.field].map(|it| it.last_field().unwrap_or_default());
+                item.logical_fields.copy(from, to, &result);
+            }
+            self.field.put(item.json()?, &indexes, result).map_err(RecordError::Path)?;
+        }
+        Ok(())
+    }
+
+    fn evaluate(&self, item: &Item) -> Result<Vec<(Vec<usize>, Scalar)>, String> {
+        let Payload::Json(value) = &item.value else { return Ok(Vec::new()) };
+        let wrapped = LogicalFields::of_wrapper(value);
+        let types = wrapped.as_ref().unwrap_or(&item.logical_fields);
+
+        let mut results = Vec::new();
+        let mut text_bytes = 0;
+        for indexes in self.field.items(value) {
+            let copied = match &self.expression {
+                Expression::Field(path) => path.get(value, &indexes).and_then(Value::as_str),
+                _ => None,
+            };
+            // A copy of a binary decimal keeps its bytes, which `convert` takes at any length.
+            let result = match copied {
+                Some(text) => Scalar::Text(text.to_owned()),
+                None => {
+                    self.expression.evaluate(Scope { item, value, types, indexes: &indexes })?
+                }
+            };
+            if let (Scalar::Text(text), true) = (&result, self.field.has_wildcard()) {
+                text_bytes += text.len();
+            }
+            if text_bytes > ALL_TEXT_BYTES_MAX {
+                return Err(format!("the results exceed {ALL_TEXT_BYTES_MAX} bytes"));
+            }
+            results.push((indexes, result));
+        }
+        Ok(results)
+    }
+}
+
 impl Expression {
-    /// Evaluates the expression on a record whose value has been parsed as JSON.
-    pub(crate) fn evaluate(&self, item: &Item) -> Result<Scalar, String> {
+    fn evaluate(&self, scope: Scope<'_>) -> Result<Scalar, String> {
+        let Scope { item, value, types, indexes } = scope;
+        let text = |bytes: Option<&[u8]>| {
+            bytes.map_or(Scalar::Null, |bytes| Scalar::Text(lossless_text(bytes).into_owned()))
+        };
         Ok(match self {
             Self::Literal(value) => value.clone(),
-            Self::Field(path) => match &item.value {
-                Payload::Json(value) => Scalar::of_json(path.get(value))?,
-                Payload::Nothing | Payload::Bytes(_) => Scalar::Null,
-            },
-            Self::Key => match &item.key {
-                Some(key) => Scalar::Text(lossless_text(key).into_owned()),
-                None => Scalar::Null,
-            },
+            Self::Field(path) => {
+                let name = path.last_field().unwrap_or_default();
+                Scalar::of_field(types, name, path.get(value, indexes))?
+            }
+            Self::KeyField(path) => {
+                let key = item.key.as_deref().unwrap_or_default();
+                let key: Value = serde_json::from_slice(key).unwrap_or_default();
+                let wrapped = LogicalFields::of_wrapper(&key);
+                let types = wrapped.as_ref().unwrap_or(&item.logical_fields);
+                Scalar::of_field(types, path.last_field().unwrap_or_default(), path.get(&key))?
+            }
+            Self::Header(name) => text(item.header(name.as_bytes())),
+            Self::Holds(condition) => Scalar::Bool(item.is(condition)),
+            Self::HoldsFor(operand, condition) => {
+                let value = match operand.evaluate(scope)? {
+                    Scalar::Null => Payload::Nothing,
+                    scalar => Payload::Bytes(scalar.text().into()),
+                };
+                Scalar::Bool(Item { value, ..Item::default() }.is(condition))
+            }
+            Self::Key => text(item.key.as_deref()),
             Self::Topic => Scalar::Text(item.topic.clone()),
             Self::Partition => Scalar::Number(item.partition.into()),
             Self::Offset => Scalar::Number(item.offset.into()),
             Self::Timestamp => Scalar::Number(item.timestamp_ms.into()),
-            Self::Not(inner) => Scalar::Bool(!inner.evaluate(item)?.is_true()?),
+            Self::Not(inner) => Scalar::Bool(!inner.evaluate(scope)?.is_true()?),
             Self::Chain(first, rest) => {
-                let mut value = first.evaluate(item)?;
+                if let (Self::Field(path), [(operator, Self::Literal(Scalar::Text(literal)))]) =
+                    (&**first, &rest[..])
+                    && operator.is_comparison()
+                    && let Some(found) = path.get(value, indexes)
+                    && let Some(order) =
+                        types.compare(path.last_field().unwrap_or_default(), found, literal)
+                {
+                    let order = Scalar::Number((order as i8).into());
+                    return operator.apply(&order, || Ok(Scalar::Number(BigDecimal::zero())));
+                }
+
+                let mut value = first.evaluate(scope)?;
                 for (operator, operand) in rest {
-                    value = operator.apply(&value, || operand.evaluate(item))?;
+                    value = operator.apply(&value, || operand.evaluate(scope))?;
                 }
                 value
             }
-            Self::Call(function, arguments) => function.call(arguments, item)?,
+            Self::Call(function, arguments) => function.call(arguments, scope)?,
         })
     }
 }
 
 impl Operator {
+    fn is_comparison(self) -> bool {
+        let is_order =
+            matches!(self, Self::Less | Self::LessOrEqual | Self::Greater | Self::GreaterOrEqual);
+        is_order || matches!(self, Self::Equal | Self::NotEqual)
+    }
+
     /// Applies this binary operator. `right` is evaluated only if needed, so that `and` can guard
     /// against a division by zero.
     fn apply(
@@ -260,11 +374,11 @@ impl Operator {
 }
 
 impl Function {
-    /// Evaluates this function with `arguments` on the record `item`. The parser has already
+    /// Evaluates this function with `arguments` in `scope`. The parser has already
     /// checked the number of arguments.
-    fn call(self, arguments: &[Expression], item: &Item) -> Result<Scalar, String> {
-        let argument = |at: usize| arguments.get(at).map(|it| it.evaluate(item)).transpose();
-        let mut values = arguments.iter().map(|it| it.evaluate(item));
+    fn call(self, arguments: &[Expression], scope: Scope<'_>) -> Result<Scalar, String> {
+        let argument = |at: usize| arguments.get(at).map(|it| it.evaluate(scope)).transpose();
+        let mut values = arguments.iter().map(|it| it.evaluate(scope));
         let first = values.next().transpose()?.unwrap_or(Scalar::Null);
         let rounded = |places: i64, mode| {
             bounded(first.number()?.with_scale_round(places, mode)).map(Scalar::Number)

@@ -9,7 +9,6 @@
 //! `keld-connect` does the I/O. The conditions and paths of transforms are in `keld-filter`.
 
 mod backoff;
-pub mod big_integer;
 pub mod change_event;
 pub mod commit_order;
 mod csv_cell_types;

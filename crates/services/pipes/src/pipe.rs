@@ -409,8 +409,9 @@ impl Pipe {
             let error = RecordError::Unparsed(reason);
             return Err(StageError { stage: "source".to_owned(), error });
         }
-        // A tombstone must reach the target topic, or its key would never be deleted there.
-        let keeps_value = item.value == Payload::Nothing && self.target_topic().is_some();
+        // A tombstone must reach the target, or its key would never be deleted there.
+        let keeps_value =
+            item.value == Payload::Nothing && matches!(self.way, PipeDirection::Out { .. });
         for (index, step) in self.steps.iter().enumerate() {
             let failed = |error| StageError { stage: format!("step.{}", index + 1), error };
             if keeps_value && step.changes_value() {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use keld_filter::{Condition, Content, RecordView};
 
 use crate::error::RecordError;
-use crate::logical_types::LogicalField;
+use crate::logical_types::LogicalFields;
 
 /// A record in a pipe, with its log level and event class.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -37,8 +37,8 @@ pub struct Item {
     pub untyped: Option<DecimalMark>,
     /// Why the source could not parse the record. It then goes to the dead-letter topic.
     pub parse_error: Option<String>,
-    /// The fields of an Avro key and value with their logical types, if the sink needs them.
-    pub logical_fields: Vec<LogicalField>,
+    /// The logical types of an Avro key and value, if a transform or the sink needs them.
+    pub logical_fields: LogicalFields,
     /// The top-level fields of a Protobuf value that were not on the wire, if the sink needs them.
     pub absent_fields: Vec<String>,
 }
@@ -92,6 +92,17 @@ impl Item {
         }
     }
 
+    /// Applies [`LogicalFields::make_readable`] to the value. A tombstone stays one.
+    pub fn make_readable(&mut self) -> Result<(), RecordError> {
+        if self.value != Payload::Nothing {
+            self.json()?;
+        }
+        if let Payload::Json(value) = &mut self.value {
+            self.logical_fields.make_readable(value);
+        }
+        Ok(())
+    }
+
     /// The serialized value, or `None` for a tombstone.
     pub fn bytes(&self) -> Option<Bytes> {
         match &self.value {
@@ -130,6 +141,7 @@ impl Item {
                 Payload::Bytes(bytes) => Content::Bytes(bytes),
                 Payload::Json(value) => Content::Json(value),
             },
+            types: &self.logical_fields,
             header: &header,
         })
     }

@@ -18,7 +18,6 @@ pub use self::key_change::CREATE_MOVED_ROWS;
 use self::key_change::KeyChange;
 pub use self::stale_rows::{CREATE_STALE_ROWS, Referrer};
 use crate::change_event::{ChangeKind, SnapshotMark, is_unchanged};
-use crate::logical_types::LogicalField;
 use crate::pipe_record::{Item, Payload};
 use crate::postgres::{Type, identifier, literal, quoted};
 
@@ -102,8 +101,11 @@ type Changes = BTreeMap<String, NetChange>;
 impl TargetColumn {
     /// Converts a value of `item` for this column to JSON that PostgreSQL accepts. Debezium and
     /// Avro encode times as numbers, and decimals and bytes as strings.
-    fn cell(&self, item: &Item, value: Value) -> Value {
-        let logical = LogicalField::type_of(&item.logical_fields, &self.name, &value);
+    fn cell(&self, item: &Item, mut value: Value) -> Value {
+        if self.of.is_json() {
+            item.logical_fields.decode_decimals(&self.name, &mut value);
+        }
+        let logical = item.logical_fields.type_of(&self.name, &value);
         let converted = logical.and_then(|logical| self.of.convert_logical(logical, &value));
         let value = converted.or_else(|| self.of.convert_protobuf_time(&value)).unwrap_or(value);
         self.of.cell(&value).unwrap_or(value)

@@ -1,6 +1,7 @@
 //! Transforms, each configured by one `step.N` line:
 //!
 //! ```text
+//! typed                               decimals as numbers, times in ISO 8601, bytes in Base64
 //! filter .level != trace              keep only matching records
 //! rename .attrs.uid .attrs.user       move a field
 //! project .ts .msg .attrs.user        keep only these fields
@@ -30,7 +31,7 @@ pub use self::match_counts::MatchCounts;
 use self::words::{first_word, words};
 use crate::did_you_mean::did_you_mean;
 use crate::error::{ConfigError, InvalidTransform, RecordError};
-use crate::expression::{Expression, parse_assignment};
+use crate::expression::{Assignment, parse_assignment};
 use crate::lookup_tables::LookupTables;
 use crate::pipe_record::{Item, Payload};
 use keld_filter::{Condition, JsonPath, PathPattern};
@@ -45,12 +46,13 @@ pub struct Transform {
 
 #[derive(Clone, Debug)]
 enum Action {
+    Typed,
     Filter(Condition),
     Rename { from: JsonPath, to: JsonPath },
     Project(Vec<JsonPath>),
     Remove(Vec<PathPattern>),
     Mask(Mask),
-    Compute { path: JsonPath, expression: Expression },
+    Compute(Assignment),
     Key(JsonPath),
     Enrich { topic: String, key: JsonPath, place: JsonPath, is_needed: bool },
     Route { topic: String, when: Option<Condition> },
@@ -61,9 +63,9 @@ enum Action {
 /// The maximum number of transforms in a pipe.
 const STEPS_MAX: usize = 100;
 
-const ACTIONS: [&str; 11] = [
+const ACTIONS: [&str; 12] = [
     "filter", "rename", "project", "remove", "mask", "compute", "key", "enrich", "route", "class",
-    "convert",
+    "convert", "typed",
 ];
 
 /// A valid `mask` transform, for error messages.
@@ -89,6 +91,8 @@ impl Transform {
             rest => words(rest).map(|word| path(word, &wrong(example))).collect(),
         };
         Ok(match word {
+            "typed" if rest.is_empty() => Action::Typed,
+            "typed" => return Err(wrong("typed")),
             "filter" if rest.is_empty() => return Err(wrong("filter .level != trace")),
             "filter" => Action::Filter(condition(rest)?),
             "rename" => {
@@ -124,12 +128,12 @@ impl Transform {
                 _ => return Err(wrong(MASK)),
             },
             "compute" => {
-                let (path, expression) = parse_assignment(rest).map_err(|reason| {
+                let assignment = parse_assignment(rest).map_err(|reason| {
                     format!(
                         "invalid `compute`: {reason}; for example, write `compute .total = .price * .count`"
                     )
                 })?;
-                Action::Compute { path, expression }
+                Action::Compute(assignment)
             }
             "enrich" => enrich(rest, &wrong("enrich customers by .attrs.user as .customer"))?,
             "key" => match <[JsonPath; 1]>::try_from(paths("key .attrs.user")?) {
@@ -172,6 +176,19 @@ impl Transform {
             self.action,
             Action::Filter(_) | Action::Key(_) | Action::Route { .. } | Action::Class { .. }
         )
+    }
+
+    /// Whether this is `typed`, after which the value is no longer in the form of its schema.
+    pub fn is_typed(&self) -> bool {
+        matches!(self.action, Action::Typed)
+    }
+
+    /// Whether the transform needs [`Item::logical_fields`].
+    pub fn reads_types(&self) -> bool {
+        match &self.action {
+            Action::Route { when, .. } | Action::Class { when, .. } => when.is_some(),
+            action => matches!(action, Action::Typed | Action::Filter(_) | Action::Compute(_)),
+        }
     }
 
     /// Whether the transform hides data, so that it is a risk if it matches nothing.
@@ -255,11 +272,13 @@ impl Transform {
     pub fn apply(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, RecordError> {
         let holds = |when: &Option<Condition>| when.as_ref().is_none_or(|when| item.is(when));
         match &self.action {
+            Action::Typed => item.make_readable()?,
             Action::Filter(condition) => return Ok(item.is(condition)),
             Action::Rename { from, to } => {
-                let value = item.json()?;
-                if let Some(taken) = from.take(value) {
-                    to.put(value, taken).map_err(RecordError::Path)?;
+                if let Some(taken) = from.take(item.json()?) {
+                    let [old, new] = [from, to].map(|path| path.last_field().unwrap_or_default());
+                    item.logical_fields.copy(old, new, &taken);
+                    to.put(item.json()?, taken).map_err(RecordError::Path)?;
                 }
             }
             Action::Project(paths) => {
@@ -273,11 +292,7 @@ impl Transform {
             Action::Remove(_) | Action::Mask(_) => {
                 self.hide(item)?;
             }
-            Action::Compute { path, expression } => {
-                item.json()?;
-                let result = expression.evaluate(item).map_err(RecordError::Compute)?;
-                path.put(item.json()?, result.into_json()).map_err(RecordError::Path)?;
-            }
+            Action::Compute(assignment) => assignment.apply(item)?,
             Action::Key(path) => {
                 let key = match path.get(item.json()?) {
                     None | Some(Value::Null) => None,

@@ -9,11 +9,13 @@ use crate::decode::envelope;
 use crate::definitions::{self, Definition, Definitions};
 use crate::statement::{CreateTable, Name};
 use crate::table::{RowSource, TableSpec};
-use crate::types::{Column, ColumnType};
+use crate::types::{Column, ColumnType, type_at};
 use crate::{ErrorKind, Result, StatementContext, numerals};
 
 mod sample;
 mod source_types;
+
+pub use source_types::load_source_table;
 
 static NO_DEFINITIONS: Definitions = BTreeMap::new();
 
@@ -126,9 +128,9 @@ async fn of_topic(
     table.is_debezium |= row.is_some();
     table.columns = row.unwrap_or_else(|| declared.to_vec());
     table.has_registry_values = true;
-    table.encodings.retain(|name, encoding| {
-        table.columns.iter().any(|it| it.name == *name && encoding.fits(&it.column_type))
-    });
+    table
+        .encodings
+        .retain(|path, encoding| type_at(&table.columns, path).is_some_and(|it| encoding.fits(it)));
     Ok(table)
 }
 

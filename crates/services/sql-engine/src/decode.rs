@@ -22,6 +22,7 @@ mod json_columns;
 pub(crate) mod logical_types;
 mod object_shape;
 mod registry;
+pub(crate) mod source_table;
 mod value_text;
 
 use envelope::JsonText;
@@ -31,6 +32,7 @@ use logical_types::FieldConverter;
 pub(crate) use registry::RecordPart;
 pub use registry::SchemaCache;
 use registry::WireValue;
+use source_table::types_version;
 use value_text::json_text;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -44,6 +46,10 @@ pub struct RecordDecoder {
     /// `None` if no field of the value is selected.
     fields: Option<JsonColumns>,
     converter: FieldConverter,
+    /// The version of the source's column types from which another table converts the fields.
+    newer: Option<(i64, TableSpec)>,
+    /// Whether the record that is being decoded has that version.
+    is_newer: bool,
     /// Whether a row had Debezium's placeholder for an unchanged value.
     pub(crate) has_unchanged: bool,
     /// One entry per selected column: `None` for a field of the value.
@@ -82,6 +88,8 @@ impl RecordDecoder {
             schema: Arc::new(table.schema().project(projection)?),
             fields: Some(fields).filter(|_| !selected.is_empty()),
             converter: FieldConverter::default(),
+            newer: schemas.newer_table(table),
+            is_newer: false,
             has_unchanged: false,
             outputs: projection.iter().map(output).collect(),
             rows: 0,
@@ -95,6 +103,7 @@ impl RecordDecoder {
         let needs_value = self.fields.is_some()
             || self.table.is_debezium
             || (is_keyed && self.table.has_connect_envelope);
+        self.is_newer = self.newer.as_ref().is_some_and(|it| types_version(record) >= it.0);
         let has_row = match RecordPart::value(record) {
             Some(value) if needs_value => self.push_value(value)?,
             value => value.is_some(),
@@ -190,12 +199,15 @@ impl RecordDecoder {
             return self.push_json(without_byte_order_mark(value.data));
         };
 
-        let is_avro = matches!(*wire.schema, Schema::Avro(_));
-        let reader = self.table.reader_schema.filter(|id| is_avro && *id != wire.id);
+        let is_binary = !matches!(*wire.schema, Schema::Json(_));
+        let reader = self.table.reader_schema.filter(|id| is_binary && *id != wire.id);
         let reader =
             reader.map(|id| self.schemas.get(id).ok_or_else(|| Schemas::not_known(id.into())));
         let reader = reader.transpose()?;
-        let Some(typed) = wire.decode(reader.as_deref())? else {
+        let is_wrapped = self.table.is_debezium || self.table.has_connect_envelope;
+        let wanted =
+            |name: &str| is_wrapped || self.fields.as_ref().is_some_and(|it| it.wants(name));
+        let Some(typed) = wire.decode(reader.as_deref(), &wanted)? else {
             return self.push_json(wire.payload);
         };
 
@@ -228,7 +240,9 @@ impl RecordDecoder {
         }
 
         if let (Some(fields), Some(row)) = (&mut self.fields, row) {
-            let converted = self.converter.convert(&self.table, value, row);
+            let newer = self.newer.as_ref().filter(|_| self.is_newer);
+            let table = newer.map_or(&*self.table, |(_, table)| table);
+            let converted = self.converter.convert(table, value, row);
             fields.push(converted.as_deref().unwrap_or(row))?;
             self.has_unchanged |= self.table.is_debezium && envelope::has_unchanged(row);
         }

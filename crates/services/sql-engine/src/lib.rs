@@ -31,6 +31,7 @@ pub mod truncation;
 pub mod types;
 pub mod windows;
 
+pub use catalog::load_source_table;
 pub use context::{OffsetRange, Progress, StatementContext, TopicSnapshot};
 pub use error::{ErrorKind, Result, SqlError};
 pub use provider::TopicTable;

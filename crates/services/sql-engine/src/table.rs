@@ -35,11 +35,11 @@ pub struct TableSpec {
     pub has_connect_envelope: bool,
     /// Whether values are Debezium change events, of which the columns describe `after`.
     pub is_debezium: bool,
-    /// The ID of the newest schema of the values. Avro records are read with its defaults and
-    /// aliases.
+    /// The ID of the newest schema of the values. Avro and Protobuf records are read with its
+    /// defaults and renamed fields.
     #[serde(default)]
     pub reader_schema: Option<i32>,
-    /// The fields whose JSON must be converted before it fits their column.
+    /// The fields whose JSON must be converted before it fits their column, by their path.
     #[serde(default)]
     pub encodings: BTreeMap<String, FieldEncoding>,
     /// The text columns in which the sample had only numbers.

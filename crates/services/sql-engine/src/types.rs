@@ -19,6 +19,12 @@ pub const UTC: &str = "+00:00";
 /// The largest precision of a decimal.
 pub(crate) const PRECISION_MAX: u8 = 38;
 
+/// The column type of a decimal whose scale is not fixed, as for `NUMERIC` in `CREATE TABLE`.
+pub(crate) const UNSCALED_DECIMAL: ColumnType = ColumnType::Decimal(PRECISION_MAX, 10);
+
+/// Separates the names in the path of a nested field. Arrays have no part in a path.
+pub(crate) const PATH_SEPARATOR: char = '\u{1f}';
+
 /// Values that are nested more deeply become JSON text.
 const DEPTH_MAX: usize = 16;
 
@@ -198,6 +204,37 @@ impl ColumnType {
             (Self::Date, Self::Timestamp) | (Self::Timestamp, Self::Date) => Self::Timestamp,
             _ => Self::Text,
         };
+    }
+}
+
+/// The type of the field at `path`, or of its items.
+pub(crate) fn type_at<'c>(columns: &'c [Column], path: &str) -> Option<&'c ColumnType> {
+    let (name, rest) = path.split_once(PATH_SEPARATOR).unzip();
+    let mut found = &columns.iter().find(|it| it.name == name.unwrap_or(path))?.column_type;
+    while let ColumnType::List(item) = found {
+        found = item;
+    }
+    match (found, rest) {
+        (_, None) => Some(found),
+        (ColumnType::Struct(fields), Some(rest)) => type_at(fields, rest),
+        _ => None,
+    }
+}
+
+/// Sets the type that [`type_at`] returns.
+pub(crate) fn set_type_at(columns: &mut [Column], path: &str, new: &ColumnType) {
+    fn set(found: &mut ColumnType, rest: Option<&str>, new: &ColumnType) {
+        match (found, rest) {
+            (ColumnType::List(item), _) => set(item, rest, new),
+            (found, None) => found.clone_from(new),
+            (ColumnType::Struct(fields), Some(rest)) => set_type_at(fields, rest, new),
+            _ => {}
+        }
+    }
+
+    let (name, rest) = path.split_once(PATH_SEPARATOR).unzip();
+    if let Some(column) = columns.iter_mut().find(|it| it.name == name.unwrap_or(path)) {
+        set(&mut column.column_type, rest, new);
     }
 }
 

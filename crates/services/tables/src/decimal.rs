@@ -1,13 +1,10 @@
 //! Exact conversions between decimal text, unscaled integers and two's complement bytes.
 
+pub(crate) use keld_schemas::decimal::unscaled as of_bytes;
 use serde_json::Number;
 
-/// The maximum size in bytes of a binary decimal that is decoded, because decoding takes quadratic
-/// time. It is enough for the 1,000 digits that a PostgreSQL `numeric` column can declare.
-const BINARY_BYTES_MAX: usize = 512;
-
 /// The largest scale that is written with a decimal point instead of an exponent.
-const PLAIN_SCALE_MAX: usize = 1000;
+const PLAIN_SCALE_MAX: i64 = 1000;
 
 /// Parses a number into its unscaled value. Returns `None` if digits would be lost.
 pub(crate) fn parse(text: &str, precision: u8, scale: u8) -> Option<i128> {
@@ -36,34 +33,15 @@ pub(crate) fn parse(text: &str, precision: u8, scale: u8) -> Option<i128> {
 
 /// Formats the decimal `unscaled` × 10^-`scale`. For example, 1234 with scale 2 is `12.34`.
 pub(crate) fn text(unscaled: i128, scale: u8) -> String {
-    with_point(unscaled < 0, &unscaled.unsigned_abs().to_string(), scale.into())
-}
-
-fn with_point(is_negative: bool, digits: &str, scale: i64) -> String {
-    let sign = if is_negative { "-" } else { "" };
-    match usize::try_from(scale) {
-        Ok(0) => format!("{sign}{digits}"),
-        Ok(scale @ ..=PLAIN_SCALE_MAX) => {
-            let padded = format!("{digits:0>width$}", width = scale + 1);
-            let (whole, fraction) = padded.split_at(padded.len() - scale);
-            format!("{sign}{whole}.{fraction}")
-        }
-        _ => format!("{sign}{digits}e{}", scale.saturating_neg()),
-    }
+    text_of_bytes(&unscaled.to_be_bytes(), scale.into()).unwrap_or_default()
 }
 
 /// Formats a big-endian two's complement integer of any length, divided by 10 to the `scale`.
 pub(crate) fn text_of_bytes(bytes: &[u8], scale: i64) -> Option<String> {
-    let bytes = Some(bytes).filter(|bytes| bytes.len() <= BINARY_BYTES_MAX)?;
-    let (is_negative, digits) = keld_pipes::big_integer::sign_and_digits(bytes)?;
-    Some(with_point(is_negative, &digits, scale))
-}
-
-/// Decodes a big-endian two's complement integer of at most 16 bytes.
-pub(crate) fn of_bytes(bytes: &[u8]) -> Option<i128> {
-    let mut wide = [if *bytes.first()? >= 0x80 { 0xff } else { 0 }; 16];
-    wide.get_mut(16_usize.checked_sub(bytes.len())?..)?.copy_from_slice(bytes);
-    Some(i128::from_be_bytes(wide))
+    match scale {
+        0..=PLAIN_SCALE_MAX => keld_schemas::decimal::text(bytes, scale),
+        _ => Some(format!("{}e{}", text_of_bytes(bytes, 0)?, scale.saturating_neg())),
+    }
 }
 
 /// The last `length` bytes of a value in big-endian two's complement.

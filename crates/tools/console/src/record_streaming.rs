@@ -23,7 +23,7 @@ use keld_ops::command_error::Failure;
 use keld_ops::records::{
     COLUMNS_MAX, Export, ExportFormat, OffsetSpan, RecordChunk, RecordQuery, Records, Tail,
 };
-use keld_ops::schemaless_formats::SchemalessFormat;
+use keld_ops::schema_serde::SchemalessFormat;
 use keld_ops::text_formatting::shell_quote;
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};

@@ -28,7 +28,6 @@ pub mod replication_throttle;
 pub mod restore;
 pub mod roles;
 pub mod schema_serde;
-pub mod schemaless_formats;
 pub mod search;
 pub mod security_audit;
 pub mod shared_reports;

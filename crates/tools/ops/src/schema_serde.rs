@@ -1,12 +1,16 @@
 //! Converts between text and values that are prefixed with a schema ID.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use keld_client::{AbsentFields, Client, ConsumerRecord};
-use keld_schemas::Schema;
+pub use keld_schemas::SchemalessFormat;
 use keld_schemas::json::Json;
+use keld_schemas::{LogicalFields, Schema};
+use serde_json::Value;
 
 use crate::command_error::Failure;
-use crate::schemaless_formats::SchemalessFormat;
+use crate::search::Search;
 use crate::text_formatting::shell_quote;
 
 /// How record values are encoded and decoded.
@@ -21,6 +25,9 @@ pub enum ValueFormat {
     /// Record values are encoded with their Schema Registry schema, whatever its format. When
     /// consuming, values without a schema are printed raw.
     Auto,
+    /// Like `Auto` for consumed values, with decimals as numbers, dates and times in ISO 8601, bytes
+    /// in Base64 and Protobuf's zero values, and without Kafka Connect's wrapper.
+    Typed,
     /// Consumed values are in a binary format without a schema.
     Schemaless(SchemalessFormat),
 }
@@ -30,8 +37,15 @@ pub enum ValueFormat {
 #[derive(Debug)]
 pub struct Schemas {
     cache: keld_client::Schemas,
-    /// How Protobuf fields are shown that are not on the wire.
-    absent: AbsentFields,
+}
+
+/// A key or a value that was decoded with its schema.
+pub(crate) struct Decoded {
+    pub(crate) id: i32,
+    pub(crate) schema: Option<Arc<Schema>>,
+    pub(crate) text: String,
+    /// The types that `text` does not show. Empty unless the value is to be tested.
+    pub(crate) types: LogicalFields,
 }
 
 /// The record headers that name the schemas of the key and of the value, if it has them.
@@ -44,15 +58,21 @@ impl Schemas {
     /// Creates a cache that loads Schema Registry schemas on demand. Returns `None` for
     /// `ValueFormat::Raw`, which needs no schemas.
     pub fn new(client: &Client, format: ValueFormat) -> Option<Self> {
-        let absent = AbsentFields::Omitted;
-        (format != ValueFormat::Raw)
-            .then(|| Self { cache: keld_client::Schemas::new(client), absent })
+        (format != ValueFormat::Raw).then(|| Self { cache: keld_client::Schemas::new(client) })
     }
 
-    /// Sets whether decoded Protobuf has the fields whose value is zero, false or empty. They take
-    /// no bytes, but a condition must see them.
-    pub fn set_zero_values(&mut self, are_shown: bool) {
-        self.absent = if are_shown { AbsentFields::Defaults } else { AbsentFields::Omitted };
+    /// Whether `record` matches `search` once it is decoded. A condition on a field also sees what
+    /// is not printed: Protobuf's zero values, and the types of Avro's decimals and times.
+    pub async fn finds(
+        &mut self,
+        search: &Search,
+        record: &ConsumerRecord,
+        formats: [ValueFormat; 2],
+    ) -> Result<bool, Failure> {
+        let mut tested = record.clone();
+        let is_tested = search.reads_value_fields() || search.reads_key_fields();
+        let types = self.decode_record(&mut tested, formats, is_tested.then_some(search)).await?;
+        Ok(search.finds_decoded(&tested, &types))
     }
 
     /// Decodes a record's key and value for display, each unless its format is `ValueFormat::Raw`.
@@ -61,38 +81,57 @@ impl Schemas {
     pub async fn show(
         &mut self,
         record: &mut ConsumerRecord,
-        [key_format, value_format]: [ValueFormat; 2],
+        formats: [ValueFormat; 2],
     ) -> Result<(), Failure> {
-        let [key_header, value_header] = schema_headers(record);
-        for (data, header, format) in [
-            (&mut record.key, key_header, key_format),
-            (&mut record.value, value_header, value_format),
-        ] {
-            if let Some(data) = data.as_mut().filter(|_| format != ValueFormat::Raw) {
-                *data = self.shown(format, data.clone(), header.as_deref()).await?;
-            }
-        }
-        Ok(())
+        self.decode_record(record, formats, None).await.map(drop)
     }
 
-    async fn shown(
+    async fn decode_record(
         &mut self,
-        format: ValueFormat,
-        value: Bytes,
-        header: Option<&[u8]>,
-    ) -> Result<Bytes, Failure> {
-        let decoded = match format {
-            ValueFormat::Schemaless(format) => {
-                format.decode(&value).map_err(|error| Failure::failed(error.to_string()))
+        record: &mut ConsumerRecord,
+        [key_format, value_format]: [ValueFormat; 2],
+        search: Option<&Search>,
+    ) -> Result<LogicalFields, Failure> {
+        let is_tested = search.is_some();
+        let topic = record.partition.topic.clone();
+        let mut all_types = LogicalFields::default();
+        let [key_header, value_header] = schema_headers(record);
+        for (data, header, format, search) in [
+            (&mut record.key, key_header, key_format, None),
+            (&mut record.value, value_header, value_format, search),
+        ] {
+            let Some(data) = data.as_mut().filter(|_| format != ValueFormat::Raw) else { continue };
+            let is_typed = format == ValueFormat::Typed;
+            let decoded = match format {
+                ValueFormat::Schemaless(format) => match format.to_text(data) {
+                    Ok(text) => Ok((text, LogicalFields::default())),
+                    Err(error) => Err(Failure::failed(error.to_string())),
+                },
+                _ => {
+                    let mut decoded =
+                        self.decode(data, header.as_deref(), is_tested || is_typed).await;
+                    if let (Ok(decoded), Some(search)) = (&mut decoded, search) {
+                        self.complete(search, topic.as_str(), decoded).await?;
+                    }
+                    decoded.map(|it| (it.text, it.types))
+                }
+            };
+
+            let mut types = LogicalFields::default();
+            match decoded {
+                Ok((text, found)) => (*data, types) = (text.into(), found),
+                Err(Failure::Failed { .. }) if is_typed || format == ValueFormat::Auto => {}
+                Err(Failure::Failed { message, .. }) => {
+                    *data = format!("(not decoded: {message})").into();
+                }
+                Err(failure) => return Err(failure),
             }
-            _ => self.decode(&value, header).await,
-        };
-        match decoded {
-            Ok(text) => Ok(text.into()),
-            Err(Failure::Failed { .. }) if format == ValueFormat::Auto => Ok(value),
-            Err(Failure::Failed { message, .. }) => Ok(format!("(not decoded: {message})").into()),
-            Err(failure) => Err(failure),
+            if is_typed && !is_tested {
+                make_readable(data, &types);
+            }
+            all_types.merge(types);
         }
+        Ok(all_types)
     }
 
     /// The schema ID that prefixes `data`, if any. IDs start at 1.
@@ -100,19 +139,42 @@ impl Schemas {
         keld_client::Schemas::id_of(data)
     }
 
-    /// The error message for an unregistered schema ID.
-    pub fn not_known(id: i64) -> String {
-        keld_client::Schemas::not_known(id)
+    /// Decodes a key or a value with the schema that `header` or else its prefix names. If it
+    /// `is_tested`, it gets Protobuf's zero values and its types.
+    pub(crate) async fn decode(
+        &mut self,
+        value: &[u8],
+        header: Option<&[u8]>,
+        is_tested: bool,
+    ) -> Result<Decoded, Failure> {
+        let absent = if is_tested { AbsentFields::Defaults } else { AbsentFields::Omitted };
+        let (text, schema, id) = self.cache.decode_with_id(value, header, absent).await?;
+
+        let types = match &*schema {
+            Schema::Avro(schema) if is_tested && schema.has_logical_types() => {
+                let value: Value = serde_json::from_str(&text).unwrap_or_default();
+                LogicalFields::of_avro(schema, &value)
+            }
+            _ => LogicalFields::default(),
+        };
+        Ok(Decoded { id, schema: Some(schema), text, types })
     }
 
-    /// The ID of the schema that a record header names.
-    pub(crate) async fn id_of_header(&mut self, header: &[u8]) -> Result<i32, Failure> {
-        Ok(self.cache.id_of_header(header).await?)
-    }
-
-    /// Decodes a key or a value with the schema that `header` or else its prefix names.
-    pub async fn decode(&mut self, value: &[u8], header: Option<&[u8]>) -> Result<String, Failure> {
-        Ok(self.cache.decode_with(value, header, self.absent).await?.0)
+    /// Gives the decoded value of an older Avro record the fields of the latest schema that the
+    /// conditions of `search` name.
+    pub(crate) async fn complete(
+        &mut self,
+        search: &Search,
+        topic: &str,
+        decoded: &mut Decoded,
+    ) -> Result<(), Failure> {
+        let fields: Vec<&str> = search.value_fields().iter().map(|it| it.0.as_str()).collect();
+        if let Some(writer) = decoded.schema.as_ref().filter(|_| !fields.is_empty()) {
+            self.cache
+                .complete(topic, writer, &fields.join(" "), &mut decoded.text, &mut decoded.types)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Encodes a JSON value with the subject's latest schema.
@@ -155,5 +217,15 @@ impl Schemas {
             }
         }
         Ok(bytes.into())
+    }
+}
+
+/// Data in which nothing changes keeps its bytes.
+fn make_readable(data: &mut Bytes, types: &LogicalFields) {
+    let Ok(written) = serde_json::from_slice::<Value>(data) else { return };
+    let mut value = written.clone();
+    types.make_readable(&mut value);
+    if value != written {
+        *data = value.to_string().into();
     }
 }

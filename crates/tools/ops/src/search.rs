@@ -6,8 +6,9 @@ mod scan;
 use std::sync::atomic::AtomicU32;
 
 use keld_client::ConsumerRecord;
-use keld_filter::{JsonPath, RegexOptions};
+use keld_filter::{PathPattern, RegexOptions};
 use keld_record::Record;
+use keld_schemas::LogicalFields;
 use keld_wire::{FetchFilter, Str};
 
 pub use self::batch_filtering::ScanResult;
@@ -55,20 +56,22 @@ impl Search {
         self.tests.reads_key_fields()
     }
 
-    /// The value fields that the conditions name without quotes or wildcards, each with its text.
-    pub(crate) fn plain_value_fields(&self) -> Vec<(String, JsonPath)> {
-        let is_separator = |letter: char| letter.is_whitespace() || "=!<>~(),".contains(letter);
-        let conditions = self.sought.iter().flat_map(|sought| &sought.conditions);
-        let words = conditions.flat_map(|condition| condition.as_str().split(is_separator));
-        let fields = words.filter(|word| word.starts_with('.'));
-        fields.filter_map(|word| Some((word.to_owned(), JsonPath::parse(word).ok()?))).collect()
+    /// The value fields that the conditions name, each with its text.
+    pub(crate) fn value_fields(&self) -> &[(String, PathPattern)] {
+        self.tests.value_fields()
     }
 
     /// Whether `record` matches all patterns and conditions of this filter.
     pub fn finds(&self, record: &ConsumerRecord) -> bool {
+        self.finds_decoded(record, &LogicalFields::default())
+    }
+
+    /// Like [`Self::finds`], for a record that was decoded to JSON and whose fields have `types`.
+    pub(crate) fn finds_decoded(&self, record: &ConsumerRecord, types: &LogicalFields) -> bool {
         let ConsumerRecord { partition, offset, timestamp, key, value, headers, .. } =
             record.clone();
-        self.tests.finds(&partition, &Record { offset, timestamp, key, value, headers })
+        let record = Record { offset, timestamp, key, value, headers };
+        self.tests.finds_decoded(&partition, &record, types)
     }
 }
 

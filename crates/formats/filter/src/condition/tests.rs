@@ -4,6 +4,7 @@ use super::*;
 
 fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
     let header = |name: &[u8]| (name == b"source").then_some(&b"web"[..]);
+    let types = LogicalFields::default();
     let parts = |value| RecordView {
         topic: "orders",
         partition: 3,
@@ -11,6 +12,7 @@ fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
         timestamp: 1_777_716_000_000,
         key: key.map(str::as_bytes),
         value,
+        types: &types,
         header: &header,
     };
     let holds = condition.holds(&parts(Content::Bytes(value.as_bytes())));
@@ -103,4 +105,26 @@ fn syntax_errors_state_the_cause() {
     }
     let deep = "(".repeat(100_000);
     assert!(Condition::parse(&deep, false).expect_err("deep").to_string().contains("too deep"));
+}
+
+#[test]
+fn long_numbers_and_the_fields_of_a_wrapped_record_compare_by_their_meaning() {
+    let wrapped = r#"{"schema":{"type":"struct","fields":[
+        {"field":"total","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}},
+        {"field":"at","name":"io.debezium.time.MicroTimestamp"}]},
+        "payload":{"total":"MTI=","at":86400000000,"id":18446744073709551615}}"#;
+    for condition in [
+        ".total = 125.94 and .payload.total > 99 and .total = 'MTI='",
+        ".at = 86400000000 and .at = 1970-01-02 and .at < '1970-01-02 00:01'",
+        ".id = 18446744073709551615 and .id > 18446744073709551614",
+    ] {
+        let parsed = Condition::parse(condition, false).expect(condition);
+        assert!(holds_for(&parsed, None, wrapped), "{condition}");
+    }
+
+    let mut fields = Vec::new();
+    let condition =
+        Condition::parse(r#"."a b"[] in (1, 2) or key.c or .d = '.e' or .d = .5"#, false);
+    condition.expect("valid").collect_fields(false, &mut fields);
+    assert!(fields.iter().map(|(text, _)| text.as_str()).eq([r#"."a b"[]"#, ".d"]), "{fields:?}");
 }

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use super::{AvroSchema, Field, Kind, Type, TypeId};
 use crate::json::{DEPTH_MAX, Json};
 use crate::typed_value::widen;
-use crate::{Branch, LogicalType, SchemaError, TimeUnit, TypedValue};
+use crate::{Branch, FieldFilter, LogicalType, SchemaError, TimeUnit, TypedValue};
 
 /// A decoded Avro value may have one array or map item per input byte, plus this number of items.
 /// Items such as `null` take zero bytes, so the input size alone does not bound them.
@@ -24,6 +24,36 @@ impl AvroSchema {
         let value = reader.value(self.root(), 0)?;
         reader.end()?;
         Ok(value)
+    }
+
+    /// Like [`Self::decode`], but skips the top-level fields that are not `wanted`. The result
+    /// cannot be passed to [`Self::resolve`], which finds fields by their position.
+    pub fn decode_fields<'a>(
+        &'a self,
+        bytes: &'a [u8],
+        wanted: FieldFilter<'_>,
+    ) -> Result<TypedValue<'a>, SchemaError> {
+        let Kind::Record(_, record) = &self.get(self.root()).kind else {
+            return self.decode(bytes);
+        };
+
+        let mut reader = Reader::new(self, bytes);
+        let mut fields = Vec::new();
+        for field in &record.fields {
+            if wanted(&field.name) {
+                let value = reader.value(field.of, 1).map_err(|it| within(field, it))?;
+                fields.push((Cow::Borrowed(field.name.as_str()), value));
+            } else {
+                reader.skip(field.of, 1).map_err(|it| within(field, it))?;
+            }
+        }
+        reader.end()?;
+        Ok(TypedValue::Record(fields))
+    }
+
+    /// Whether the plain JSON of a value may hide a type, such as that of a decimal or a date.
+    pub fn has_logical_types(&self) -> bool {
+        self.types.iter().any(|it| it.logical_type().or_else(|| it.connect_type()).is_some())
     }
 }
 
@@ -48,6 +78,16 @@ impl Type {
             (Kind::Bytes | Kind::Fixed(..), _) => LogicalType::Bytes,
             _ => return None,
         })
+    }
+
+    /// The name that Kafka Connect's Avro converter gives this type, such as that of a Debezium time.
+    pub fn connect_name(&self) -> Option<&str> {
+        self.properties.get("connect.name")?.as_str()
+    }
+
+    /// The meaning that [`Self::connect_name`] gives this type.
+    pub fn connect_type(&self) -> Option<LogicalType> {
+        LogicalType::of_connect_name(self.connect_name()?)
     }
 }
 
@@ -137,9 +177,7 @@ impl<'a> Reader<'a> {
                 ))
             }
             Kind::Union(branches) => {
-                let index = self.length()?;
-                let unknown = || invalid(format!("the union has no branch with index {index}"));
-                let of = *branches.get(index).ok_or_else(unknown)?;
+                let (index, of) = self.chosen_branch(branches)?;
                 match self.value(of, depth + 1)? {
                     TypedValue::Null => TypedValue::Null,
                     value => {
@@ -175,6 +213,43 @@ impl<'a> Reader<'a> {
                 TypedValue::Map(entries)
             }
         })
+    }
+
+    /// Passes over a value without building it.
+    fn skip(&mut self, of: TypeId, depth: usize) -> Result<(), SchemaError> {
+        let schema = self.schema;
+        let kind = &schema.get(of).kind;
+        match kind {
+            _ if depth > DEPTH_MAX => self.value(of, depth).map(drop),
+            Kind::Int | Kind::Long => self.long().map(drop),
+            Kind::Float => self.take(4).map(drop),
+            Kind::Bytes | Kind::String => self.bytes().map(drop),
+            Kind::Union(branches) => {
+                let (_, of) = self.chosen_branch(branches)?;
+                self.skip(of, depth + 1)
+            }
+            Kind::Record(_, record) => record.fields.iter().try_for_each(|field| {
+                self.skip(field.of, depth + 1).map_err(|it| within(field, it))
+            }),
+            Kind::Array(item) | Kind::Map(item) => {
+                while let Some(count) = self.block()? {
+                    for _ in 0..count {
+                        if matches!(kind, Kind::Map(_)) {
+                            self.bytes()?;
+                        }
+                        self.skip(*item, depth + 1)?;
+                    }
+                }
+                Ok(())
+            }
+            _ => self.value(of, depth).map(drop),
+        }
+    }
+
+    fn chosen_branch(&mut self, branches: &[TypeId]) -> Result<(usize, TypeId), SchemaError> {
+        let index = self.length()?;
+        let unknown = || invalid(format!("the union has no branch with index {index}"));
+        Ok((index, *branches.get(index).ok_or_else(unknown)?))
     }
 
     /// Reads a length and that many bytes.
@@ -214,7 +289,10 @@ fn branch(index: usize, kind: &Kind) -> Branch<'_> {
 pub(super) fn typed_integer(avro: &Type, number: i64) -> TypedValue<'static> {
     match avro.logical_type() {
         Some(logical) => TypedValue::Temporal(logical, number),
-        None => TypedValue::Integer(number),
+        None => match avro.connect_type() {
+            Some(logical) => TypedValue::ConnectTemporal(logical, number),
+            None => TypedValue::Integer(number),
+        },
     }
 }
 

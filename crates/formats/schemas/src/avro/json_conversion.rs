@@ -2,12 +2,12 @@
 //!
 //! Union values are not wrapped in the JSON. When encoding, the first branch that accepts a value
 //! is used, unless the value names its branch as in Avro's JSON encoding: `{"long": 7}`. Bytes are
-//! strings of characters up to U+00FF.
+//! strings of characters up to U+00FF. A decimal may also be written as a number.
 
 use super::decode::Reader;
-use super::{AvroSchema, Kind, TypeId};
+use super::{AvroSchema, Kind, Type, TypeId};
 use crate::json::{Json, Object, to_float};
-use crate::{SchemaError, TypedValue};
+use crate::{LogicalType, SchemaError, TypedValue, decimal};
 
 impl AvroSchema {
     /// Decodes Avro binary data to JSON.
@@ -91,9 +91,12 @@ fn write(
             out.extend_from_slice(text.as_bytes());
         }
         Kind::Bytes | Kind::Fixed(..) => {
-            let text = value.as_str().ok_or_else(refused)?;
-            let bytes = text.chars().map(|next| u8::try_from(u32::from(next)).ok());
-            let bytes: Vec<u8> = bytes.collect::<Option<_>>().ok_or_else(refused)?;
+            let bytes: Option<Vec<u8>> = value
+                .as_str()
+                .and_then(|text| text.chars().map(|it| u8::try_from(it).ok()).collect());
+            let number = decimal_bytes(schema.get(of), value, bytes.as_deref());
+            let bytes = number.map_err(|reason| SchemaError::new(path, reason))?.or(bytes);
+            let bytes = bytes.ok_or_else(refused)?;
             match kind {
                 Kind::Fixed(_, size) if *size != bytes.len() => return Err(refused()),
                 Kind::Fixed(..) => {}
@@ -147,6 +150,45 @@ fn write(
     Ok(())
 }
 
+/// The bytes of `value`, if `avro` is a decimal and `value` is a number. A string stands for its
+/// `raw` bytes, unless it is a numeral and they would be no value of the type.
+fn decimal_bytes(avro: &Type, value: &Json, raw: Option<&[u8]>) -> Result<Option<Vec<u8>>, String> {
+    /// A JSON number with more digits may have been rounded when it was parsed.
+    const DOUBLE_DIGITS_MAX: usize = 15;
+
+    let Some(LogicalType::Decimal(scale)) = avro.logical_type() else { return Ok(None) };
+    let precision = avro.properties.get("precision").and_then(Json::as_i64).unwrap_or(i64::MAX);
+    let size = if let Kind::Fixed(_, size) = avro.kind { Some(size) } else { None };
+    let fits = |bytes: &[u8]| {
+        let digits = decimal::text(bytes, 0).map(|it| it.trim_start_matches('-').len());
+        digits.and_then(|it| i64::try_from(it).ok()).is_some_and(|it| it <= precision)
+    };
+    let is_value = |raw: &[u8]| fits(raw) && size.is_none_or(|size| size == raw.len());
+
+    let text = match value {
+        Json::Integer(digits) => digits.clone(),
+        Json::Double(number) => number.to_string(),
+        Json::String(text) if text.parse::<f64>().is_ok() && !raw.is_some_and(is_value) => {
+            text.clone()
+        }
+        _ => return Ok(None),
+    };
+    let digits = text.trim_matches(['-', '0', '.']).replace('.', "").len();
+    if matches!(value, Json::Double(_)) && digits > DOUBLE_DIGITS_MAX {
+        return Err(format!("{text} has more than {DOUBLE_DIGITS_MAX} digits: write its bytes"));
+    }
+
+    let bytes = decimal::bytes(&text, scale).filter(|bytes| fits(bytes));
+    let mut bytes =
+        bytes.ok_or_else(|| format!("{text} does not fit decimal({precision}, {scale})"))?;
+    let sign = if bytes.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 };
+    // The bound keeps a schema from asking for any amount of memory.
+    while bytes.len() < size.unwrap_or(0).min(512) {
+        bytes.insert(0, sign);
+    }
+    Ok(Some(bytes))
+}
+
 fn write_union(
     schema: &AvroSchema,
     branches: &[TypeId],
@@ -163,7 +205,13 @@ fn write_union(
         })?;
         Some((place, inner))
     });
-    let candidates = named.into_iter().chain((0..branches.len()).map(|place| (place, value)));
+    // A number is a decimal only if no other branch takes it.
+    let mut places: Vec<usize> = (0..branches.len()).collect();
+    places.sort_by_key(|place| {
+        let raw = value.as_str().map(str::as_bytes);
+        decimal_bytes(schema.get(branches[*place]), value, raw) != Ok(None)
+    });
+    let candidates = named.into_iter().chain(places.into_iter().map(|place| (place, value)));
     let mut first = None;
     for (place, value) in candidates {
         let Some(branch) = branches.get(place) else { continue };

@@ -2,10 +2,12 @@
 
 use std::borrow::Cow;
 
+use serde_json::{Map, Value};
+
 use super::decode::{typed_bytes, typed_integer};
 use super::{AvroSchema, Field, Kind, Named, TypeId};
 use crate::json::Json;
-use crate::{Entries, TypedValue};
+use crate::{Entries, FieldFilter, LogicalFields, TypedValue};
 
 /// The most values in one default. The defaults of nested records can refer to each other.
 const DEFAULT_VALUES_MAX: usize = 1000;
@@ -15,6 +17,76 @@ impl AvroSchema {
     /// from an alias, or else from their default. The writer's own fields stay.
     pub fn resolve<'a>(&'a self, writer: &'a Self, value: &mut TypedValue<'a>) {
         Resolution { writer, reader: self }.complete(writer.root(), self.root(), value);
+    }
+
+    /// Gives `value`, the plain JSON of another version of this schema, the `wanted` fields that it
+    /// lacks: by renaming an alias, or else from their default. An alias that is `wanted` itself
+    /// keeps its name. Adds the fields to `types`, and returns whether there were any.
+    pub fn complete_json(
+        &self,
+        value: &mut Value,
+        types: &mut LogicalFields,
+        wanted: FieldFilter<'_>,
+    ) -> bool {
+        self.complete_json_of(self.root(), value, types, wanted)
+    }
+
+    /// The recursion follows what `value` had before.
+    fn complete_json_of(
+        &self,
+        id: TypeId,
+        value: &mut Value,
+        types: &mut LogicalFields,
+        wanted: FieldFilter<'_>,
+    ) -> bool {
+        let kinds = || self.branches(&id).iter().map(|branch| &self.get(*branch).kind);
+        // Plain JSON does not show which of several records a union has.
+        let is_certain =
+            kinds().filter(|it| matches!(it, Kind::Record(..) | Kind::Map(_))).count() == 1;
+
+        let mut is_changed = false;
+        for kind in kinds() {
+            match (kind, &mut *value) {
+                (Kind::Array(of), Value::Array(items)) => {
+                    for item in items {
+                        is_changed |= self.complete_json_of(*of, item, types, wanted);
+                    }
+                }
+                (Kind::Record(_, record), Value::Object(fields)) if is_certain => {
+                    for field in &record.fields {
+                        is_changed |= self.complete_field(field, fields, types, wanted);
+                    }
+                }
+                _ => {}
+            }
+        }
+        is_changed
+    }
+
+    fn complete_field(
+        &self,
+        field: &Field,
+        fields: &mut Map<String, Value>,
+        types: &mut LogicalFields,
+        wanted: FieldFilter<'_>,
+    ) -> bool {
+        if let Some(value) = fields.get_mut(&field.name) {
+            return self.complete_json_of(field.of, value, types, wanted);
+        }
+        let alias = field.aliases.iter().find(|alias| fields.contains_key(alias.as_str()));
+        if !wanted(&field.name) || alias.is_some_and(|alias| wanted(alias)) {
+            return false;
+        }
+
+        let mut found = alias.and_then(|alias| fields.shift_remove(alias.as_str()));
+        if let Some(value) = &mut found {
+            self.complete_json_of(field.of, value, types, wanted);
+        }
+        let default = || field.default.as_ref()?.to_text().parse::<Value>().ok();
+        let Some(value) = found.or_else(default) else { return false };
+        types.add_avro(self, field.of, &field.name, &value, false);
+        fields.insert(field.name.clone(), value);
+        true
     }
 }
 

@@ -1,21 +1,30 @@
-//! Decodes Protobuf messages to JSON.
+//! Decodes Protobuf messages to typed values, from which the plain JSON form is printed.
 //!
-//! | | plain form | standard mapping |
-//! |---|---|---|
-//! | field names | as in the `.proto` file | `json_name`, or lower camel case |
-//! | fields that are not on the wire | see [`AbsentFields`] | default values |
-//! | 64-bit integers | numbers | strings |
-//! | well-known types | ordinary messages | their own forms |
+//! | | plain form | typed value | standard mapping |
+//! |---|---|---|---|
+//! | field names | as in the `.proto` file | as in the `.proto` file | `json_name`, or lower camel case |
+//! | field order | as on the wire | by number | by name |
+//! | fields that are not on the wire | see [`AbsentFields`] | default values | default values |
+//! | 64-bit integers in JSON | numbers | strings | strings |
+//! | well-known types | ordinary messages | their own forms | their own forms |
 //!
 //! The plain form is a released output format, and works for files that `protoc` rejects.
 
-use super::name_resolution::{Names, ResolvedType, within};
-use super::wire::{Malformed, Raw, fields};
-use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema, SCALARS, json_mapping};
-use crate::SchemaError;
-use crate::json::{DEPTH_MAX, Json, Object};
+use std::borrow::Cow;
+use std::ops::RangeInclusive;
+
 use keld_types::base64;
-use prost_reflect::MessageDescriptor;
+use prost_reflect::{MessageDescriptor, prost_types};
+
+use super::name_resolution::{MapType, Names, ResolvedType, within};
+use super::wire::{Malformed, Raw, fields, varints};
+use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema, SCALARS, json_mapping};
+use crate::json::{DEPTH_MAX, Json};
+use crate::typed_value::{TIMESTAMP_SECONDS, widen};
+use crate::{Entries, FieldFilter, SchemaError, TypedValue};
+
+/// The seconds of a valid `Duration`: 10,000 years in either direction.
+const DURATION_SECONDS: RangeInclusive<i64> = -315_576_000_000..=315_576_000_000;
 
 /// How the plain form shows the fields of a message that are not on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,14 +39,61 @@ pub enum AbsentFields {
     DefaultsAndNulls,
 }
 
-/// The definitions and the option with which a message is decoded.
 #[derive(Clone, Copy)]
 struct Decoder<'a> {
-    names: &'a Names,
+    schema: &'a ProtobufSchema,
     absent: AbsentFields,
+    /// Whether the result is printed in the plain form.
+    is_plain: bool,
+}
+
+type Decoded<'a> = Result<TypedValue<'a>, SchemaError>;
+
+impl From<Malformed> for SchemaError {
+    fn from(error: Malformed) -> Self {
+        Self::at("", error)
+    }
 }
 
 impl ProtobufSchema {
+    /// Decodes `bytes` as the message type that the Confluent message indexes `indexes` select. A
+    /// field without presence has its default. An unset message or `optional` field is absent.
+    pub fn decode<'a>(&'a self, indexes: &[usize], bytes: &'a [u8]) -> Decoded<'a> {
+        self.decode_fields(indexes, bytes, &|_| true)
+    }
+
+    /// Like [`Self::decode`], but skips the top-level fields that are not `wanted`.
+    pub fn decode_fields<'a>(
+        &'a self,
+        indexes: &[usize],
+        bytes: &'a [u8],
+        wanted: FieldFilter<'_>,
+    ) -> Decoded<'a> {
+        self.decoder(false).root(indexes, bytes, wanted)
+    }
+
+    /// Adds to `value`, which is the message `name` as another version of the schema has decoded it
+    /// from `bytes`, the fields that only this version has: renamed ones, and defaults.
+    pub fn resolve<'a>(&'a self, name: &str, bytes: &'a [u8], value: &mut TypedValue<'a>) {
+        self.decoder(false).resolve(name, bytes, value);
+    }
+
+    /// The plain form with default values, and with the fields that only `reader` has.
+    pub(crate) fn read_resolved(
+        &self,
+        reader: &Self,
+        indexes: &[usize],
+        bytes: &[u8],
+    ) -> Result<Json, SchemaError> {
+        let mut value = self.decoder(true).root(indexes, bytes, &|_| true)?;
+        reader.decoder(true).resolve(&self.name_of(indexes)?, bytes, &mut value);
+        Ok(value.to_json(plain))
+    }
+
+    fn decoder(&self, is_plain: bool) -> Decoder<'_> {
+        Decoder { schema: self, absent: AbsentFields::Defaults, is_plain }
+    }
+
     /// Decodes Protobuf `bytes` to JSON, using the field names of the `.proto` file. `indexes` are
     /// the Confluent message indexes that select the message type. Absent fields are omitted, and
     /// 64-bit integers become JSON numbers.
@@ -52,9 +108,8 @@ impl ProtobufSchema {
         bytes: &[u8],
         absent: AbsentFields,
     ) -> Result<Json, SchemaError> {
-        let (message, scope) = self.message(indexes)?;
-        let value = read(Decoder { names: &self.names, absent }, message, &scope, bytes, 0);
-        value.map_err(|error| SchemaError::at(&scope, error))
+        let decoder = Decoder { absent, ..self.decoder(true) };
+        Ok(decoder.root(indexes, bytes, &|_| true)?.to_json(plain))
     }
 
     /// Decodes Protobuf `bytes` with the standard JSON mapping, including default values, as
@@ -97,113 +152,312 @@ impl ProtobufSchema {
     }
 }
 
-fn read(
-    decoder: Decoder<'_>,
-    message: &Message,
-    scope: &str,
-    bytes: &[u8],
-    depth: usize,
-) -> Result<Json, Malformed> {
-    if depth > DEPTH_MAX {
-        return Err(Malformed);
+impl<'a> Decoder<'a> {
+    fn names(self) -> &'a Names {
+        &self.schema.names
     }
-    let names = decoder.names;
-    let mut members = Object::new();
-    for (number, raw) in fields(bytes)? {
-        let field = message.all_fields().find(|field| u32::try_from(field.number) == Ok(number));
-        let Some(field) = field else { continue };
-        let one = |of: &str, raw: Raw<'_>| one(decoder, of, scope, raw, depth);
-        match &field.of {
-            FieldType::Map(key, value) => {
-                let entry = fields(raw.bytes()?)?;
-                // Encoders may omit a key or value that has its default.
-                let part = |number: u32, of: &str| {
-                    let given = entry.iter().rfind(|(given, _)| *given == number);
-                    one(of, given.map_or_else(|| default_of(names, of, scope), |(_, raw)| *raw))
-                };
-                let name = match part(1, key)? {
-                    Json::String(text) => text,
-                    other => other.to_text(),
-                };
-                let inner = part(2, value)?;
-                let map = members
-                    .entry(field.name.clone())
-                    .or_insert_with(|| Json::Object(Object::new()));
-                if let Json::Object(map) = map {
-                    map.insert(name, inner);
-                }
-            }
-            FieldType::Plain(of) | FieldType::Group(of) if field.label == Some(Label::Repeated) => {
-                let list =
-                    members.entry(field.name.clone()).or_insert_with(|| Json::Array(Vec::new()));
-                let Json::Array(list) = list else { continue };
-                match raw {
-                    Raw::Bytes(packed) if is_packed(names, of, scope) => {
-                        for raw in unpacked(of, packed)? {
-                            list.push(one(of, raw)?);
-                        }
-                    }
-                    raw => list.push(one(of, raw)?),
-                }
-            }
-            FieldType::Plain(of) | FieldType::Group(of) => {
-                members.insert(field.name.clone(), one(of, raw)?);
-            }
-        }
-    }
-    if decoder.absent != AbsentFields::Omitted {
-        add_absent_fields(decoder, message, scope, &mut members)?;
-    }
-    Ok(Json::Object(members))
-}
 
-fn add_absent_fields(
-    decoder: Decoder<'_>,
-    message: &Message,
-    scope: &str,
-    members: &mut Object,
-) -> Result<(), Malformed> {
-    for field in &message.fields {
-        if !members.contains_key(&field.name)
-            && let Some(value) = implicit_value(decoder, field, scope)?
+    fn root(self, indexes: &[usize], bytes: &'a [u8], wanted: FieldFilter<'_>) -> Decoded<'a> {
+        let (message, scope) = self.schema.message(indexes)?;
+        let value = self.message(message, &scope, &[bytes], 0, wanted);
+        value.map_err(|error| SchemaError::at(&scope, error))
+    }
+
+    fn resolve(self, name: &str, bytes: &'a [u8], value: &mut TypedValue<'a>) {
+        if let Some(ResolvedType::Message(message)) = self.names().get(name)
+            && let Ok(read) = self.message(message, name, &[bytes], 0, &|_| true)
         {
-            members.insert(field.name.clone(), value);
+            add_missing(value, read);
         }
     }
 
-    if decoder.absent == AbsentFields::DefaultsAndNulls {
-        for field in message.all_fields() {
-            members.entry(field.name.clone()).or_insert(Json::Null);
+    /// Decodes a message. One that is on the wire several times has several `parts`, which merge.
+    fn message(
+        self,
+        message: &'a Message,
+        scope: &str,
+        parts: &[&'a [u8]],
+        depth: usize,
+        wanted: FieldFilter<'_>,
+    ) -> Decoded<'a> {
+        let Some(name) = scope.strip_prefix("google.protobuf.").filter(|_| !self.is_plain) else {
+            return self.entries(message, scope, parts, depth, wanted).map(TypedValue::Record);
+        };
+
+        // A wrapper such as `Int64Value` stands for its only field.
+        let is_wrapper = name.ends_with("Value")
+            && matches!(&message.fields[..], [only] if only.name == "value");
+        if is_wrapper || matches!(name, "Timestamp" | "Duration") {
+            let mut entries = self.entries(message, scope, parts, depth, &|_| true)?;
+            let value =
+                if is_wrapper { entries.pop().map(|it| it.1) } else { time(name, &entries) };
+            if let Some(value) = value {
+                return Ok(value);
+            }
+        }
+
+        // `Struct`, `Any` and the others are defined by their JSON.
+        let descriptor = self.schema.message_descriptor(scope)?;
+        json_mapping::decode(descriptor, &parts.concat()).map(TypedValue::Json)
+    }
+
+    fn entries(
+        self,
+        message: &'a Message,
+        scope: &str,
+        parts: &[&'a [u8]],
+        depth: usize,
+        wanted: FieldFilter<'_>,
+    ) -> Result<Entries<'a>, SchemaError> {
+        let mut sent = Vec::new();
+        for &part in parts {
+            sent.append(&mut fields(part)?);
+        }
+        if depth > DEPTH_MAX || sent.iter().any(|(number, _)| *number == 0) {
+            return Err(Malformed.into());
+        }
+
+        let no_rivals: &[Field] = &[];
+        let outside = message.fields.iter().map(|field| (field, no_rivals));
+        let oneofs = message.oneofs.iter().map(|oneof| oneof.fields.as_slice());
+        let inside = oneofs.flat_map(|rivals| rivals.iter().map(move |field| (field, rivals)));
+        let mut entries = Vec::new();
+        for (index, (field, rivals)) in outside.chain(inside).enumerate() {
+            if !wanted(&field.name) {
+                continue;
+            }
+
+            // A later field of the same `oneof` clears this one.
+            let is_rival = |number: u32| {
+                !has_number(field, number) && rivals.iter().any(|it| has_number(it, number))
+            };
+            let cleared = rivals.first().and_then(|_| sent.iter().rposition(|it| is_rival(it.0)));
+            let start = cleared.map_or(0, |position| position + 1);
+            let position = sent.iter().skip(start).position(|it| has_number(field, it.0));
+            let values = values_of(&sent[start..], field.number);
+
+            // The plain form has the sent fields first, then defaults, then nulls.
+            let (rank, value) = match (position, self.absent) {
+                (Some(at), _) => ((0, start + at), self.field(field, scope, values, depth)?),
+                (None, AbsentFields::Omitted) => continue,
+                _ if rivals.is_empty() && self.has_default(field, scope) => {
+                    ((1, index), self.field(field, scope, values, depth)?)
+                }
+                (None, AbsentFields::Defaults) => continue,
+                (None, AbsentFields::DefaultsAndNulls) => ((2, index), TypedValue::Null),
+            };
+            entries.push((if self.is_plain { rank } else { (field.number, 0) }, field, value));
+        }
+
+        entries.sort_by_key(|(rank, ..)| *rank);
+        let entries = entries.into_iter();
+        Ok(entries.map(|(_, field, value)| (Cow::Borrowed(field.name.as_str()), value)).collect())
+    }
+
+    /// Whether a field outside a `oneof` has a value even if it is not on the wire.
+    fn has_default(self, field: &Field, scope: &str) -> bool {
+        match (&field.of, field.label) {
+            (FieldType::Map(..), _) | (_, Some(Label::Repeated)) => true,
+            // Only proto3 has such fields without a label.
+            (FieldType::Plain(of), None) => {
+                SCALARS.contains(&of.as_str()) || is_packed(self.names(), of, scope)
+            }
+            _ => false,
         }
     }
-    Ok(())
+
+    /// Decodes a field from its values on the wire. Without any, it has its default.
+    fn field(
+        self,
+        field: &'a Field,
+        scope: &str,
+        values: impl Iterator<Item = Raw<'a>>,
+        depth: usize,
+    ) -> Decoded<'a> {
+        // The plain form shows a map that is declared with its entry type as a list.
+        if (!self.is_plain || matches!(field.of, FieldType::Map(..)))
+            && let Some(map) = self.names().map_type(field, scope)
+        {
+            return self.map(&map, values, depth);
+        }
+        let (FieldType::Plain(of) | FieldType::Group(of) | FieldType::Map(_, of)) = &field.of;
+        if field.label != Some(Label::Repeated) {
+            return self.single(of, scope, values, depth);
+        }
+
+        let mut items = Vec::new();
+        for raw in values {
+            match raw {
+                Raw::Bytes(packed) if is_packed(self.names(), of, scope) => {
+                    for raw in unpacked(of, packed)? {
+                        items.push(self.single(of, scope, std::iter::once(raw), depth)?);
+                    }
+                }
+                raw => items.push(self.single(of, scope, std::iter::once(raw), depth)?),
+            }
+        }
+        Ok(TypedValue::Array(items))
+    }
+
+    fn map(
+        self,
+        map: &MapType<'_>,
+        values: impl Iterator<Item = Raw<'a>>,
+        depth: usize,
+    ) -> Decoded<'a> {
+        let mut entries: Entries<'a> = Vec::new();
+        for raw in values {
+            let entry = fields(raw.bytes()?)?;
+            let key = match self.single(map.key, &map.scope, values_of(&entry, 1), depth)? {
+                TypedValue::Text(text) => text,
+                other => Cow::Owned(other.to_json(plain).to_text()),
+            };
+            entries.push((key, self.single(map.value, &map.scope, values_of(&entry, 2), depth)?));
+        }
+
+        if !self.is_plain {
+            entries.sort_by(|one, other| one.0.cmp(&other.0));
+        }
+        Ok(TypedValue::Map(entries))
+    }
+
+    /// Decodes one value of the type `of`. The last scalar wins.
+    fn single(
+        self,
+        of: &str,
+        scope: &str,
+        values: impl Iterator<Item = Raw<'a>>,
+        depth: usize,
+    ) -> Decoded<'a> {
+        if SCALARS.contains(&of) {
+            return Ok(self.scalar(of, values.last().unwrap_or_else(|| zero(of)))?);
+        }
+
+        match self.names().find(of, scope).ok_or(Malformed)? {
+            (name, ResolvedType::Message(message)) => {
+                let parts: Vec<&'a [u8]> = values.map(Raw::bytes).collect::<Result<_, _>>()?;
+                self.message(message, &name, &parts, depth + 1, &|_| true)
+            }
+            (name, ResolvedType::Enum) => {
+                let number = values.last().map_or(Ok(0), Raw::int)?;
+                Ok(match self.names().constant(&name, number) {
+                    _ if !self.is_plain && name == "google.protobuf.NullValue" => TypedValue::Null,
+                    Some(symbol) => TypedValue::Text(Cow::Borrowed(symbol)),
+                    None => TypedValue::Integer(number.into()),
+                })
+            }
+        }
+    }
+
+    fn scalar(self, of: &str, raw: Raw<'a>) -> Result<TypedValue<'a>, Malformed> {
+        let long = || match raw {
+            Raw::Number(value) => Ok(value),
+            Raw::Bytes(_) => Err(Malformed),
+        };
+        let zigzag = |value: u64| (value >> 1).cast_signed() ^ -(value & 1).cast_signed();
+        let four = || <[u8; 4]>::try_from(raw.bytes()?).map_err(|_| Malformed);
+        let eight = || <[u8; 8]>::try_from(raw.bytes()?).map_err(|_| Malformed);
+
+        Ok(match of {
+            "int32" => TypedValue::Integer(raw.int()?.into()),
+            "uint32" => TypedValue::Integer(raw.int()?.cast_unsigned().into()),
+            "sint32" => TypedValue::Integer(zigzag(raw.int()?.cast_unsigned().into())),
+            "fixed32" => TypedValue::Integer(u32::from_le_bytes(four()?).into()),
+            "sfixed32" => TypedValue::Integer(i32::from_le_bytes(four()?).into()),
+            "int64" => TypedValue::WideInteger(long()?.cast_signed().into()),
+            "uint64" => TypedValue::WideInteger(long()?.into()),
+            "sint64" => TypedValue::WideInteger(zigzag(long()?).into()),
+            "fixed64" => TypedValue::WideInteger(u64::from_le_bytes(eight()?).into()),
+            "sfixed64" => TypedValue::WideInteger(i64::from_le_bytes(eight()?).into()),
+            "bool" => TypedValue::Boolean(long()? != 0),
+            "float" => {
+                // The shortest form of the largest float would be out of range if it were encoded.
+                let float = f32::from_le_bytes(four()?);
+                let is_largest = !self.is_plain && float.abs() == f32::MAX;
+                self.double(if is_largest { float.into() } else { widen(float) })
+            }
+            "double" => self.double(f64::from_le_bytes(eight()?)),
+            "string" => {
+                let text = std::str::from_utf8(raw.bytes()?).map_err(|_| Malformed)?;
+                TypedValue::Text(Cow::Borrowed(text))
+            }
+            _ => TypedValue::Bytes(Cow::Borrowed(raw.bytes()?)),
+        })
+    }
+
+    /// The JSON mapping has its own spelling of infinity.
+    fn double(self, number: f64) -> TypedValue<'a> {
+        if self.is_plain || !number.is_infinite() {
+            return TypedValue::Double(number);
+        }
+        TypedValue::Text(Cow::Borrowed(if number > 0.0 { "Infinity" } else { "-Infinity" }))
+    }
 }
 
-/// The value of a field outside a `oneof` that is not on the wire, or `None` if it is unset.
-fn implicit_value(
-    decoder: Decoder<'_>,
-    field: &Field,
-    scope: &str,
-) -> Result<Option<Json>, Malformed> {
-    let is_scalar = |of: &str| SCALARS.contains(&of) || is_packed(decoder.names, of, scope);
-    Ok(match (&field.of, field.label) {
-        (FieldType::Map(..), _) => Some(Json::Object(Object::new())),
-        (_, Some(Label::Repeated)) => Some(Json::Array(Vec::new())),
-        // Only proto3 has such fields without a label.
-        (FieldType::Plain(of), None) if is_scalar(of) => {
-            Some(one(decoder, of, scope, default_of(decoder.names, of, scope), 0)?)
-        }
+fn plain(value: &TypedValue<'_>) -> Option<Json> {
+    match value {
+        TypedValue::WideInteger(number) => Some(Json::Integer(number.to_string())),
+        TypedValue::Bytes(bytes) => Some(Json::String(base64::encode(bytes))),
         _ => None,
-    })
+    }
 }
 
-/// Returns the default value of the Protobuf type `of` in its wire form: zero, or empty bytes.
-fn default_of(names: &Names, of: &str, scope: &str) -> Raw<'static> {
+/// The value of a `Timestamp` or a `Duration`, unless it is out of range.
+fn time(name: &str, entries: &Entries<'_>) -> Option<TypedValue<'static>> {
+    let [(_, TypedValue::WideInteger(seconds)), (_, TypedValue::Integer(nanos))] = &entries[..]
+    else {
+        return None;
+    };
+    let seconds = i64::try_from(*seconds).ok()?;
+    let nanos = i32::try_from(*nanos).ok().filter(|it| it.unsigned_abs() < 1_000_000_000)?;
+
+    if name == "Timestamp" {
+        let is_valid = TIMESTAMP_SECONDS.contains(&seconds) && nanos >= 0;
+        return is_valid.then_some(TypedValue::EpochTime(seconds, nanos));
+    }
+    let duration = prost_types::Duration { seconds, nanos };
+    DURATION_SECONDS.contains(&seconds).then(|| TypedValue::Text(duration.to_string().into()))
+}
+
+/// Adds to `value` the fields that only `read` has. Both were decoded from the same bytes.
+fn add_missing<'a>(value: &mut TypedValue<'a>, read: TypedValue<'a>) {
+    match (value, read) {
+        (TypedValue::Record(fields), TypedValue::Record(read)) => {
+            for (name, read) in read {
+                match fields.iter().position(|(known, _)| *known == name) {
+                    Some(index) => add_missing(&mut fields[index].1, read),
+                    None => fields.push((name, read)),
+                }
+            }
+        }
+        (TypedValue::Array(items), TypedValue::Array(read)) => {
+            items.iter_mut().zip(read).for_each(|(item, read)| add_missing(item, read));
+        }
+        (TypedValue::Map(entries), TypedValue::Map(read)) => {
+            entries
+                .iter_mut()
+                .zip(read)
+                .for_each(|(entry, read)| add_missing(&mut entry.1, read.1));
+        }
+        _ => {}
+    }
+}
+
+fn has_number(field: &Field, number: u32) -> bool {
+    u32::try_from(field.number) == Ok(number)
+}
+
+fn values_of<'a>(sent: &[(u32, Raw<'a>)], number: i32) -> impl Iterator<Item = Raw<'a>> {
+    sent.iter().filter(move |it| u32::try_from(number) == Ok(it.0)).map(|it| it.1)
+}
+
+/// The default value of the scalar type `of` in its wire form.
+fn zero(of: &str) -> Raw<'static> {
     match of {
         "double" | "fixed64" | "sfixed64" => Raw::Bytes(&[0; 8]),
         "float" | "fixed32" | "sfixed32" => Raw::Bytes(&[0; 4]),
-        _ if is_packed(names, of, scope) => Raw::Number(0),
-        _ => Raw::Bytes(&[]),
+        "string" | "bytes" => Raw::Bytes(&[]),
+        _ => Raw::Number(0),
     }
 }
 
@@ -220,62 +474,10 @@ fn unpacked<'a>(of: &str, packed: &'a [u8]) -> Result<Vec<Raw<'a>>, Malformed> {
     let size = match of {
         "double" | "fixed64" | "sfixed64" => 8,
         "float" | "fixed32" | "sfixed32" => 4,
-        _ => return super::wire::varints(packed),
+        _ => return varints(packed),
     };
     if !packed.len().is_multiple_of(size) {
         return Err(Malformed);
     }
     Ok(packed.chunks(size).map(Raw::Bytes).collect())
-}
-
-fn one(
-    decoder: Decoder<'_>,
-    of: &str,
-    scope: &str,
-    raw: Raw<'_>,
-    depth: usize,
-) -> Result<Json, Malformed> {
-    let long = |raw: Raw<'_>| match raw {
-        Raw::Number(value) => Ok(value),
-        Raw::Bytes(_) => Err(Malformed),
-    };
-    let four = |raw: Raw<'_>| raw.bytes()?.try_into().map_err(|_| Malformed);
-    let eight = |raw: Raw<'_>| raw.bytes()?.try_into().map_err(|_| Malformed);
-    let double = |value: f64| {
-        if value.is_finite() { Json::Double(value) } else { Json::String(value.to_string()) }
-    };
-    Ok(match of {
-        "int32" => Json::from(i64::from(raw.int()?)),
-        "int64" => Json::from(long(raw)?.cast_signed()),
-        "uint32" | "uint64" => Json::Integer(long(raw)?.to_string()),
-        "sint32" | "sint64" => {
-            let value = long(raw)?;
-            Json::from((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
-        }
-        "bool" => Json::Bool(raw.bool()?),
-        "fixed32" => Json::from(i64::from(u32::from_le_bytes(four(raw)?))),
-        "sfixed32" => Json::from(i64::from(i32::from_le_bytes(four(raw)?))),
-        "fixed64" => Json::Integer(u64::from_le_bytes(eight(raw)?).to_string()),
-        "sfixed64" => Json::from(i64::from_le_bytes(eight(raw)?)),
-        "float" => {
-            let value = f32::from_le_bytes(four(raw)?).to_string();
-            double(value.parse().unwrap_or(f64::NAN))
-        }
-        "double" => double(f64::from_le_bytes(eight(raw)?)),
-        "string" => Json::String(raw.text()?),
-        "bytes" => Json::String(base64::encode(raw.bytes()?)),
-        name => match decoder.names.find(name, scope) {
-            Some((full, ResolvedType::Message(message))) => {
-                read(decoder, message, &full, raw.bytes()?, depth + 1)?
-            }
-            Some((full, ResolvedType::Enum)) => {
-                let number = raw.int()?;
-                match decoder.names.constant(&full, number) {
-                    Some(name) => Json::from(name),
-                    None => Json::from(i64::from(number)),
-                }
-            }
-            None => return Err(Malformed),
-        },
-    })
 }

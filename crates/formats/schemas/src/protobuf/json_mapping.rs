@@ -14,19 +14,10 @@ use std::io;
 /// Decodes a Protobuf message to JSON with sorted keys. Unset fields that do not track presence,
 /// such as plain proto3 scalars, appear with their default values.
 pub(super) fn decode(descriptor: MessageDescriptor, bytes: &[u8]) -> Result<Json, SchemaError> {
-    to_json(&parse(descriptor, bytes)?)
-}
+    let name = descriptor.full_name().to_owned();
+    let message = DynamicMessage::decode(descriptor, bytes);
+    let message = message.map_err(|error| SchemaError::at(&name, error))?;
 
-pub(super) fn parse(
-    descriptor: MessageDescriptor,
-    bytes: &[u8],
-) -> Result<DynamicMessage, SchemaError> {
-    DynamicMessage::decode(descriptor.clone(), bytes)
-        .map_err(|error| SchemaError::at(descriptor.full_name(), error))
-}
-
-pub(super) fn to_json(message: &DynamicMessage) -> Result<Json, SchemaError> {
-    let name = message.descriptor().full_name().to_owned();
     let mut text = Vec::new();
     let mut serializer = serde_json::Serializer::with_formatter(&mut text, DepthLimit(0));
     let options = SerializeOptions::new().skip_default_fields(false);

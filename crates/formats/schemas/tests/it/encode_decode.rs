@@ -170,3 +170,33 @@ fn protobuf_data_is_validated_without_deserializing() {
         wrong
     );
 }
+
+#[test]
+fn unwanted_avro_fields_are_skipped() {
+    let schema = r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]},
+        {"name":"m","type":{"type":"map","values":{"type":"array","items":"float"}}},
+        {"name":"s","type":"string"}, {"name":"d","type":"double"}, {"name":"n","type":"long"}]}"#;
+    let inner = r#"{"next":null,"m":{},"s":"","d":0.5,"n":1}"#;
+    let value = format!(r#"{{"next":{inner},"m":{{"a":[0.5]}},"s":"x","d":1.5,"n":7}}"#);
+    let bytes = avro(schema, &value).unwrap();
+
+    let schema = keld_schemas::avro::AvroSchema::parse(schema, &[], true).unwrap();
+    let only = schema.decode_fields(&bytes, &|name| name == "n").unwrap();
+    assert_eq!(only.to_json(|_| None).to_text(), r#"{"n":7}"#);
+    assert!(schema.decode_fields(&bytes[..bytes.len() - 1], &|_| false).is_err());
+}
+
+#[test]
+fn a_decimal_is_written_from_a_number_or_from_its_bytes() {
+    let schema = r#"{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}"#;
+    assert_eq!(avro(&format!(r#"[{schema},"long"]"#), "5"), Ok(vec![2, 10]));
+    let schema = Schema::parse(Format::Avro, schema, &[]).unwrap();
+    let write = |value: &str| schema.write_data(&Json::parse(value).unwrap());
+    for value in ["125.94", r#""125.94""#, r#""12""#] {
+        assert_eq!(write(value).unwrap(), b"12", "{value}");
+    }
+    assert_eq!((write("-1").unwrap(), write("2").unwrap()), (vec![0x9c], vec![0, 200]));
+    for value in ["0.001", "10000000"] {
+        assert!(write(value).unwrap_err().reason.contains("does not fit decimal(9, 2)"), "{value}");
+    }
+}

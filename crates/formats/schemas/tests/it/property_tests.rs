@@ -212,6 +212,13 @@ proptest! {
         let bytes = Generator(numbers.into_iter()).message(descriptor).encode_to_vec();
         let message = DynamicMessage::decode(descriptor.clone(), &*bytes).unwrap();
         schema.check_data(&[0], &bytes).unwrap();
+        let typed = schema.decode(&[0], &bytes).unwrap().to_json(|value| match value {
+            keld_schemas::TypedValue::Bytes(bytes) => Some(Json::String(keld_types::base64::encode(bytes))),
+            _ => None,
+        });
+        let typed = schema.write(&typed).unwrap();
+        let typed = DynamicMessage::decode(descriptor.clone(), &*typed).unwrap().encode_to_vec();
+        prop_assert!(DynamicMessage::decode(descriptor.clone(), &*typed).unwrap() == message);
         for json in [schema.read(&[0], &bytes).unwrap(), schema.read_standard(&[0], &bytes).unwrap()] {
             let text = json.to_text();
             let written = schema.write(&Json::parse(&text).unwrap()).unwrap();

@@ -167,3 +167,40 @@ fn typed_values_print_as_the_standard_mapping_does() {
     assert_eq!(typed.get("counts").unwrap().to_text(), r#"{"10":"2","9":"1"}"#);
     assert_eq!((typed.get("zero"), typed.get("unset")), (Some(&Json::from(0_i64)), None));
 }
+
+#[test]
+fn repeated_occurrences_merge_and_unwanted_fields_are_skipped() {
+    let schema = parse(
+        r#"syntax = "proto3";
+        message M { int32 a = 1; M inner = 2; oneof o { int32 x = 3; int32 y = 4; } string s = 5; }"#,
+    );
+    let bytes = [18, 2, 8, 1, 24, 1, 8, 1, 18, 2, 24, 2, 32, 3, 8, 2];
+    let plain = schema.read(&[0], &bytes).unwrap().to_text();
+    assert_eq!(plain, r#"{"inner":{"a":1,"x":2},"a":2,"y":3}"#);
+    let typed = schema.decode(&[0], &bytes).unwrap().to_json(|_| None);
+    assert_eq!(typed.sorted(), schema.read_standard(&[0], &bytes).unwrap());
+
+    let not_utf8 = [42, 1, 255, 8, 7];
+    assert!(schema.decode(&[0], &not_utf8).is_err());
+    let only = schema.decode_fields(&[0], &not_utf8, &|name| name == "a").unwrap();
+    assert_eq!(only.to_json(|_| None).to_text(), r#"{"a":7}"#);
+
+    // A schema ID is no message, so that a stale header is noticed.
+    assert!(schema.read(&[0], &[0, 0, 0, 0, 8, 1]).is_err());
+}
+
+#[test]
+fn a_reader_adds_its_renamed_fields_and_defaults() {
+    let writer = parse(r#"syntax = "proto3"; message M { int32 amt = 1; repeated M more = 2; }"#);
+    let reader = parse(
+        r#"syntax = "proto3";
+        message M { int32 amount = 1; repeated M more = 2; bool new = 3; optional int32 no = 4; }"#,
+    );
+    let bytes = [8, 5, 18, 0];
+    let mut value = writer.decode(&[0], &bytes).unwrap();
+    reader.resolve("M", &bytes, &mut value);
+    assert_eq!(
+        value.to_json(|_| None).to_text(),
+        r#"{"amt":5,"more":[{"amt":0,"more":[],"amount":0,"new":false}],"amount":5,"new":false}"#
+    );
+}

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use keld_schemas::{
-    Format, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, Schema, SchemaId,
+    Format, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, LogicalFields, Schema, SchemaId,
     VALUE_SCHEMA_HEADER, schema_guid,
 };
 use serde_json::{Value, json};
 
 use super::{AbsentFields, SchemaFault, SchemaLookupError, Schemas};
+use crate::ClientError;
 use crate::external_registry::fetch;
 
 impl Schemas {
@@ -34,6 +35,17 @@ impl Schemas {
         header: Option<&[u8]>,
         absent: AbsentFields,
     ) -> Result<(String, Arc<Schema>), SchemaFault> {
+        let (text, schema, _) = self.decode_with_id(data, header, absent).await?;
+        Ok((text, schema))
+    }
+
+    /// Like [`Self::decode_with`], and also returns the ID of the schema that applied.
+    pub async fn decode_with_id(
+        &mut self,
+        data: &[u8],
+        header: Option<&[u8]>,
+        absent: AbsentFields,
+    ) -> Result<(String, Arc<Schema>, i32), SchemaFault> {
         let is_mismatch = |fault: &SchemaFault| matches!(fault, SchemaFault::Value(_));
         let mut attempts = Framed::attempts(data, header, is_mismatch);
         loop {
@@ -49,7 +61,7 @@ impl Schemas {
         data: &[u8],
         header: Option<&[u8]>,
         absent: AbsentFields,
-    ) -> Result<(String, Arc<Schema>), SchemaFault> {
+    ) -> Result<(String, Arc<Schema>, i32), SchemaFault> {
         let framed = Framed::split(data, header).map_err(invalid)?;
         let id = self.numeric_id(framed.id).await?;
         let schema = self.schema(id.into()).await?;
@@ -58,7 +70,59 @@ impl Schemas {
         let json = json.map_err(|error| SchemaFault::Value(format!("schema {id}: {error}")))?;
         let text = String::from_utf8(json.into_owned())
             .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
-        Ok((text, schema))
+        Ok((text, schema, id))
+    }
+
+    /// Gives `json`, which was decoded from an Avro value of `topic` with `writer`, the fields that
+    /// only the latest schema of `<topic>-value` has and that `text`, such as a condition, names. An
+    /// alias is renamed, and other fields get their default. Their logical types are added to `types`.
+    pub async fn complete(
+        &mut self,
+        topic: &str,
+        writer: &Arc<Schema>,
+        text: &str,
+        json: &mut String,
+        types: &mut LogicalFields,
+    ) -> Result<(), ClientError> {
+        if !matches!(**writer, Schema::Avro(_)) {
+            return Ok(());
+        }
+        let reader = self.reader(topic).await?.filter(|reader| !Arc::ptr_eq(reader, writer));
+        let Some(Schema::Avro(reader)) = reader.as_deref() else { return Ok(()) };
+
+        let is_separator = |letter: char| !letter.is_alphanumeric() && !"_.".contains(letter);
+        let paths = || text.split(is_separator).flat_map(|word| word.split('.').skip(1));
+        let is_quoted = |name: &str| text.contains(&format!(".\"{name}\""));
+        let is_named = |name: &str| paths().any(|it| it == name) || is_quoted(name);
+        if let Ok(mut value) = serde_json::from_str::<Value>(json)
+            && reader.name() == writer.name()
+            && reader.complete_json(&mut value, types, &is_named)
+        {
+            *json = value.to_string();
+        }
+        Ok(())
+    }
+
+    /// The latest value schema of `topic`. It is looked up again after a record with a new schema.
+    async fn reader(&mut self, topic: &str) -> Result<Option<Arc<Schema>>, ClientError> {
+        if let Some((count, reader)) = self.readers.get(topic)
+            && *count == self.parsed.len()
+        {
+            return Ok(reader.clone());
+        }
+
+        self.catch_up().await?;
+        let found = match self.latest(&format!("{topic}-value")).await {
+            Ok(Some(id)) => self.schema(id).await.map(Some),
+            other => other.map(|_| None),
+        };
+        let reader = match found {
+            Ok(reader) => reader,
+            Err(SchemaFault::Client(error)) => return Err(error),
+            Err(SchemaFault::Value(_)) => None,
+        };
+        self.readers.insert(topic.to_owned(), (self.parsed.len(), reader.clone()));
+        Ok(reader)
     }
 
     /// Returns the ID of the schema that a [`Self::KEY_HEADER`] or [`Self::VALUE_HEADER`] names.

@@ -4,8 +4,9 @@
 //! 0  4-byte schema ID  [Protobuf: message indexes]  value
 //! ```
 //!
-//! A value is read with the schema that its prefix or a record header names. Each schema is fetched
-//! once, which blocks the thread that needs it.
+//! A value is read with the schema that its prefix or a record header names, and gets the defaults
+//! and renamed fields of the type's own schema. Each schema is fetched once, which blocks the thread
+//! that needs it.
 
 use super::BadData;
 use keld_config::{Secret, SslOptions};
@@ -13,9 +14,10 @@ use keld_env::Env;
 use keld_env::os::OsRuntime;
 use keld_schemas::json::Json;
 use keld_schemas::protobuf::AbsentFields;
-use keld_schemas::{Format, Framed, JsonForm, Reference, Schema, SchemaId, VALIDATE_FORMATS};
+use keld_schemas::{Format, Framed, JsonForm, Schema, SchemaId, VALIDATE_FORMATS};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -28,8 +30,6 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a Schema Registry response, in bytes. It is a multiple of the maximum schema
 /// size, because JSON escaping can expand each byte of a schema to several.
 const RESPONSE_BYTES_MAX: usize = 4 * keld_schemas::TEXT_BYTES_MAX;
-/// The maximum number of direct and transitive references of a schema.
-const REFERENCES_MAX: usize = 1_000;
 
 /// A separate runtime for Schema Registry requests. Worker threads block while they wait for these
 /// requests, so the requests cannot run on the workers' own runtime.
@@ -79,6 +79,8 @@ pub struct Registered {
     /// The schema that this application writes values with, and its Schema Registry ID. Set once
     /// the schema has been registered.
     own: OnceLock<(i32, Arc<Schema>)>,
+    /// The same schema for reading, which needs no registration. `None` if it is invalid.
+    reader: OnceLock<Option<Schema>>,
     known: Mutex<BTreeMap<SchemaId, Arc<Schema>>>,
 }
 
@@ -115,6 +117,7 @@ impl Registered {
             format,
             text: schema.to_owned(),
             own: OnceLock::new(),
+            reader: OnceLock::new(),
             known: Mutex::default(),
         }
     }
@@ -137,24 +140,57 @@ impl Registered {
         Ok(())
     }
 
+    /// Deserializes a value as this schema sees it. A type that does not accept the added fields,
+    /// such as one with `deny_unknown_fields`, gets the value as it was written.
+    pub(crate) fn deserialize<T: DeserializeOwned>(
+        &self,
+        bytes: &[u8],
+        header: Option<&[u8]>,
+    ) -> Result<T, BadData> {
+        serde_json::from_str(&self.read_as(bytes, header, true)?).or_else(|error| {
+            serde_json::from_str(&self.read(bytes, header)?).map_err(|_| BadData::new(error))
+        })
+    }
+
     /// Decodes a value to JSON text, with the schema that `header` or else its prefix names. The
     /// prefix also applies if the header does not describe the value.
-    pub(crate) fn read(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
+    fn read(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
+        self.read_as(bytes, header, false)
+    }
+
+    fn read_as(
+        &self,
+        bytes: &[u8],
+        header: Option<&[u8]>,
+        resolves: bool,
+    ) -> Result<String, BadData> {
         let mut attempts = Framed::attempts(bytes, header, |error: &BadData| !error.is_transient());
         loop {
-            let result = self.read_framed(bytes, attempts.header());
+            let result = self.read_framed(bytes, attempts.header(), resolves);
             if let Some(result) = attempts.finish(result) {
                 return result;
             }
         }
     }
 
-    fn read_framed(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
+    fn read_framed(
+        &self,
+        bytes: &[u8],
+        header: Option<&[u8]>,
+        resolves: bool,
+    ) -> Result<String, BadData> {
         let framed = Framed::split(bytes, header).map_err(BadData::new)?;
         let id = framed.id;
         let text = match &*self.known(id)? {
             // Parsing finds invalid JSON, which means that a header is stale.
             schema @ Schema::Json(_) => schema.read_data(framed.payload).map(|it| it.to_text()),
+            schema if resolves => {
+                let parse = || Schema::parse_stored(self.format, &self.text, &[]).ok();
+                let is_own = self.own.get().is_some_and(|(own, _)| id == SchemaId::Id(*own));
+                let reader = self.reader.get_or_init(parse).as_ref().filter(|_| !is_own);
+                let json = framed.to_resolved_json(schema, reader);
+                json.map(|json| String::from_utf8_lossy(&json).into_owned())
+            }
             schema => framed
                 .to_json(schema, JsonForm::Plain(AbsentFields::Omitted))
                 .map(|json| String::from_utf8_lossy(&json).into_owned()),
@@ -211,33 +247,11 @@ impl Registered {
 
     /// Parses a schema from a registry response, fetching its references.
     fn parse(&self, found: &Value) -> Result<Schema, BadData> {
-        let mut references = Vec::new();
-        self.resolve(found, &mut references)?;
-        let references: Vec<Reference<'_>> =
-            references.iter().map(|(name, text)| Reference { name, text }).collect();
-        let format = found["schemaType"].as_str().and_then(Format::parse).unwrap_or_default();
-        let text = found["schema"].as_str().unwrap_or_default();
-        Schema::parse_stored(format, text, &references).map_err(BadData::new)
-    }
-
-    /// Collects a schema's references as `(name, text)` pairs, dependencies first.
-    fn resolve(&self, schema: &Value, found: &mut Vec<(String, String)>) -> Result<(), BadData> {
-        for reference in schema["references"].as_array().into_iter().flatten() {
-            let name = reference["name"].as_str().unwrap_or_default();
-            if found.len() > REFERENCES_MAX || found.iter().any(|(known, _)| known == name) {
-                continue;
-            }
-            let subject = escaped(reference["subject"].as_str().unwrap_or_default());
-            let path = format!("/subjects/{subject}/versions/{}", reference["version"]);
-            let other = self.ask("GET", &path, &Value::Null)?.map_err(BadData::new)?;
-            // A placeholder entry ends reference cycles.
-            let place = found.len();
-            found.push((name.to_owned(), String::new()));
-            self.resolve(&other, found)?;
-            let (name, _) = found.remove(place);
-            found.push((name, other["schema"].as_str().unwrap_or_default().to_owned()));
-        }
-        Ok(())
+        let find = |subject: &str, version: i64| -> Result<Option<Value>, BadData> {
+            let path = format!("/subjects/{}/versions/{version}", escaped(subject));
+            self.ask("GET", &path, &Value::Null)?.map(Some).map_err(BadData::new)
+        };
+        Schema::of_registry_record(found, find)?.map_err(BadData::new)
     }
 
     /// Sends a Schema Registry request. The inner error is the registry's message in a 4xx

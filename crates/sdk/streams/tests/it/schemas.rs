@@ -17,12 +17,13 @@ const PROTOBUF: &str =
     r#"syntax = "proto3"; package shop; message Order { int64 id = 1; string note = 2; }"#;
 
 static REGISTRY: OnceLock<String> = OnceLock::new();
-static SCHEMAS: LazyLock<[Registered; 3]> = LazyLock::new(|| {
+static SCHEMAS: LazyLock<[Registered; 4]> = LazyLock::new(|| {
     let registry = REGISTRY.get().expect("it is known");
     [
         Registered::avro(registry, "avro-next-value", AVRO),
         Registered::json(registry, "json-next-value", JSON),
         Registered::protobuf(registry, "protobuf-next-value", PROTOBUF),
+        Registered::protobuf(registry, "renamed-value", &PROTOBUF.replace("note", "remark")),
     ]
 });
 
@@ -111,9 +112,9 @@ fn record_of_many_types() -> (String, Value) {
 }
 
 /// Returns the value that a topology gets for the serialized `bytes`.
-fn decoded_by_topology(bytes: Bytes) -> Value {
+fn decoded_by_topology<const SCHEMA: usize>(bytes: Bytes) -> Value {
     let topology = Topology::new();
-    let orders = topology.stream::<(), Order<0>>("orders");
+    let orders = topology.stream::<(), Order<SCHEMA>>("orders");
     orders.map(|(), order| (String::from("key"), order.0.to_string())).to("texts");
 
     let mut driver = TestDriver::new(topology).expect("a good topology");
@@ -139,7 +140,16 @@ fn schema_serdes_interoperate_with_confluent_serializers() {
     let asked = json!({ "topic": "many", "format": "avro", "schema": schema, "value": value });
     let bytes = python.call("write", asked);
     let bytes = from_hex(bytes.as_str().expect("bytes")).expect("hexadecimal");
-    assert_eq!(decoded_by_topology(Bytes::from(bytes)), value);
+    assert_eq!(decoded_by_topology::<0>(Bytes::from(bytes)), value);
+
+    // A zero is not on the wire, and the reader's schema has renamed the second field.
+    let value = json!({ "id": 0, "note": "a" });
+    let asked =
+        json!({ "topic": "older", "format": "protobuf", "schema": PROTOBUF, "value": value });
+    let bytes =
+        from_hex(python.call("write", asked).as_str().expect("bytes")).expect("hexadecimal");
+    let expected = json!({ "id": 0, "remark": "a", "note": "a" });
+    assert_eq!(decoded_by_topology::<3>(Bytes::from(bytes)), expected);
 
     let cases = [
         ("avro", AVRO, orders::<0>()),

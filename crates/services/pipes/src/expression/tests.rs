@@ -6,13 +6,14 @@ const RECORD: &str = r#"{"price":19.99,"count":3,"id":12345678901234567890123,"c
     "zero":0,"name":"Łukasz ","unit price":"2.50","zip":"007","tags":["a"],"huge":1e999}"#;
 
 fn compute(expression: &str) -> Result<String, String> {
-    let (_, expression) = parse_assignment(&format!(".result = {expression}"))?;
-    let item = Item {
+    let assignment = parse_assignment(&format!(".result = {expression}"))?;
+    let mut item = Item {
         key: Some("k".into()),
         offset: 41,
         ..Item::new(serde_json::from_str(RECORD).expect("JSON"), 5)
     };
-    Ok(expression.evaluate(&item)?.into_json().to_string())
+    assignment.apply(&mut item).map_err(|error| error.to_string())?;
+    Ok(item.json().expect("JSON")["result"].to_string())
 }
 
 #[test]
@@ -90,6 +91,8 @@ fn invalid_expressions_are_rejected_at_parse_time() {
         (".a = uper(.b)", "did you mean upper?"),
         (".a = round(1, 2, 3)", "round takes 1 or 2 arguments, not 3"),
         (".a = 1 < .b < 3", "cannot be chained"),
+        (".a = .b[] + 1", "`.b[]` has several values"),
+        (".a = .b in (.c)", "expected a constant at `.c)`"),
         (".a = 'b", "the closing ' is missing"),
         (&format!(".a = {}1", "(".repeat(2000)), "nested more than 32"),
         (&format!(".a = {}1", "-".repeat(2000)), "nested more than 32"),
@@ -100,4 +103,24 @@ fn invalid_expressions_are_rejected_at_parse_time() {
         assert!(error.contains(reason), "{text:.40}: {error}");
     }
     assert_eq!(compute(&format!("1{}", "+1".repeat(2000))).as_deref(), Ok("2001"));
+}
+
+#[test]
+fn the_conditions_of_filter_are_expressions() {
+    for (expression, expected) in [
+        (".count in (1,3) && .zip NOT IN ('7', x)", "true"),
+        ("if(.tags[] = a, 1, 2) + if(.tags[*] != a, 10, 20)", "21"),
+        ("lower(trim(.name)) in ('łukasz') and !(.name ~ '^L') and .count * 2 in (6)", "true"),
+        ("concat(key.id, header.trace, value.count)", r#""3""#),
+    ] {
+        assert_eq!(compute(expression).as_deref(), Ok(expected), "{expression}");
+    }
+}
+
+#[test]
+fn a_field_is_set_in_each_item_of_an_array() {
+    let mut item = Item::new(serde_json::json!({ "tax": 2, "items": [{ "n": 1 }, {}] }), 0);
+    let assignment = parse_assignment(".items[].total = .items[].n * .tax").expect("valid");
+    assignment.apply(&mut item).expect("computed");
+    assert_eq!(item.text(), r#"{"tax":2,"items":[{"n":1,"total":2},{"total":null}]}"#);
 }

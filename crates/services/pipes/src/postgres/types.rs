@@ -1,6 +1,7 @@
 //! Converts between PostgreSQL values and Debezium's JSON encoding with
 //! `decimal.handling.mode=string`.
 
+use keld_schemas::{LogicalType, TimeUnit};
 use keld_types::base64;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -175,12 +176,19 @@ impl Type {
     /// recursion.
     pub(crate) fn of_connect_schema(field: &Value) -> Self {
         let name = field["name"].as_str().and_then(|name| name.rsplit('.').next());
-        Self::of(match (name.unwrap_or_default(), field["type"].as_str().unwrap_or_default()) {
-            ("Time", "int32") => return Self { id: TIME, modifier: 3 },
-            ("Timestamp", "int64") => return Self { id: TIMESTAMP, modifier: 3 },
-            ("Date", "int32") => DATE,
-            ("MicroTime" | "NanoTime", _) => TIME,
-            ("MicroTimestamp" | "NanoTimestamp", _) => TIMESTAMP,
+        let name = name.unwrap_or_default();
+        let kind = field["type"].as_str().unwrap_or_default();
+        let logical = LogicalType::of_unqualified_name(name);
+        if let Some(logical) = logical.filter(|_| kind.is_empty() || kind.starts_with("int")) {
+            let is_millis = matches!(
+                logical,
+                LogicalType::Time(TimeUnit::Millis) | LogicalType::LocalTimestamp(TimeUnit::Millis)
+            );
+            let of = Self::of_logical(logical, &Value::Null);
+            return if is_millis { Self { modifier: 3, ..of } } else { of };
+        }
+
+        Self::of(match (name, kind) {
             ("MicroDuration", _) => INTERVAL,
             ("ZonedTime", _) => TIME_WITH_ZONE,
             ("ZonedTimestamp", _) => TIMESTAMP_WITH_ZONE,

@@ -6,7 +6,6 @@
 use serde_json::Value;
 
 use super::envelope::{self, Operation};
-use crate::logical_types::LogicalField;
 use crate::pipe_record::Item;
 use crate::postgres::{Column, Type, identifier, quoted};
 
@@ -48,7 +47,7 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
                 Some(Type::of_connect_schema(fields.find(|field| field["field"] == *name)?))
             };
             let logical = || {
-                let logical = LogicalField::type_of(&item.logical_fields, &name, &value)?;
+                let logical = item.logical_fields.type_of(&name, &value)?;
                 Some(Type::of_logical(logical, &value))
             };
             let of = captured.map(Type::portable).or_else(declared).or_else(logical);

@@ -205,3 +205,29 @@ fn mask_finds_its_field_in_a_line_that_is_not_valid_json() {
         assert_eq!(bare.value, Payload::Json(expected.into()), "without the envelope");
     }
 }
+
+#[test]
+fn the_payload_of_a_wrapped_record_is_masked_and_unwrapped() {
+    let at = json!({ "field": "at", "name": "io.debezium.time.Date" });
+    let schema = json!({ "type": "struct", "fields": [at] });
+    let mut item = Item::new(json!({ "schema": schema, "payload": { "at": 1, "card": "41" } }), 0);
+    for step in ["compute .late = .at > '1970-01-01'", "mask .card", "typed"] {
+        assert_eq!(Transform::parse(step).expect(step).apply(&mut item, &customers()), Ok(true));
+    }
+    assert_eq!(item.text(), r#"{"at":"1970-01-02","card":"**","late":true}"#);
+}
+
+#[test]
+fn a_decimal_keeps_its_type_and_its_bytes_when_it_is_renamed_or_copied() {
+    let schema = r#"{"type":"record","name":"R","fields":[{"name":"size","type":"string"},
+        {"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}}]}"#;
+    let schema = keld_schemas::avro::AvroSchema::parse(schema, &[], true).expect("a schema");
+    let value = json!({ "size": "5", "price": "5" });
+    let logical_fields = keld_schemas::LogicalFields::of_avro(&schema, &value);
+    let mut item = Item { logical_fields, ..Item::new(value, 0) };
+
+    for step in ["rename .size .s", "rename .price .p", "compute .c = .p", "compute .t = .s + .c"] {
+        assert_eq!(Transform::parse(step).expect(step).apply(&mut item, &customers()), Ok(true));
+    }
+    assert_eq!(item.text(), r#"{"s":"5","p":"5","c":"5","t":5.53}"#);
+}

@@ -104,6 +104,25 @@ pub(super) fn replace_fields<'j>(
     (copied > 0).then(|| [&replaced[..], &json[copied..]].concat())
 }
 
+/// Like [`replace_fields`], for the items of the array `json`.
+pub(super) fn replace_items(
+    json: &[u8],
+    replace: impl Fn(&[u8]) -> Option<Vec<u8>>,
+) -> Option<Vec<u8>> {
+    let mut parser = Jiter::new(json).with_allow_inf_nan();
+    let mut items = Vec::new();
+
+    let mut next = parser.next_array().ok()?;
+    while let Some(peek) = next {
+        let start = parser.current_index();
+        parser.known_skip(peek).ok()?;
+        let item = &json[start..parser.current_index()];
+        items.push(replace(item).unwrap_or_else(|| item.to_vec()));
+        next = parser.array_step().ok()?;
+    }
+    Some([&b"["[..], &items.join(&b',')[..], &b"]"[..]].concat())
+}
+
 /// Whether a field of `row` is Debezium's placeholder for an unchanged value.
 pub(crate) fn has_unchanged(row: &[u8]) -> bool {
     may_have_unchanged(row)

@@ -2,20 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use keld_schemas::avro::{AvroSchema, Kind, TypeId};
 use keld_schemas::change_event::row_schema;
 use keld_schemas::{LogicalType, TimeUnit};
 use serde_json::Value;
 
 use super::envelope;
+use super::source_table::SourceType;
 use super::value_text::{decimal, timestamp};
 use crate::table::{FieldEncoding, TableSpec};
-use crate::types::{ColumnType, PRECISION_MAX};
+use crate::types::{
+    ColumnType, FIELDS_MAX, PATH_SEPARATOR, PRECISION_MAX, UNSCALED_DECIMAL, type_at,
+};
 
-/// The column type of a decimal whose scale is not fixed, as for `NUMERIC` in `CREATE TABLE`.
-pub(crate) const UNSCALED_DECIMAL: ColumnType = ColumnType::Decimal(PRECISION_MAX, 10);
+/// The deepest field of an Avro schema that gets its source type. A recursive schema has no end.
+const AVRO_DEPTH_MAX: usize = 8;
 
-/// The type that a field has at its source, and how its JSON must be converted.
-pub(crate) type SourceType = (ColumnType, Option<FieldEncoding>);
+/// Debezium's name for a timestamp in ISO 8601.
+const ZONED_TIMESTAMP: &str = "io.debezium.time.ZonedTimestamp";
 
 /// Converts the fields that a table's `encodings` name.
 #[derive(Debug, Default)]
@@ -47,20 +51,46 @@ impl FieldConverter {
             self.types = connect_types(schema, table.is_debezium);
         }
 
-        envelope::replace_fields(row, |name, json| {
-            let stored = *table.encodings.get(name)?;
-            let encoding = self.types.get(name).map_or(Some(stored), |(_, own)| *own)?;
-            let converted = convert(encoding, json);
-            refuse_rounding(table, name, converted.as_deref().unwrap_or(json)).or(converted)
+        self.convert_fields(table, "", row)
+    }
+
+    /// Converts the fields of an object, whose paths start with `prefix`.
+    fn convert_fields(&self, table: &TableSpec, prefix: &str, object: &[u8]) -> Option<Vec<u8>> {
+        envelope::replace_fields(object, |name, json| match prefix {
+            "" => self.convert_value(table, name, json),
+            _ => self.convert_value(table, &format!("{prefix}{name}"), json),
         })
+    }
+
+    /// The JSON parser's depth limit bounds the recursion.
+    fn convert_value(&self, table: &TableSpec, path: &str, json: &[u8]) -> Option<Vec<u8>> {
+        let stored = table.encodings.get(path);
+        let is_parent = |other: &String| {
+            other.strip_prefix(path).is_some_and(|rest| rest.starts_with(PATH_SEPARATOR))
+        };
+        if stored.is_none() && !(json.ends_with(b"]") || json.ends_with(b"}")) {
+            return None;
+        }
+        if stored.is_none() && !table.encodings.keys().any(is_parent) {
+            return None;
+        }
+        if json.starts_with(b"[") {
+            return envelope::replace_items(json, |item| self.convert_value(table, path, item));
+        }
+        let Some(stored) = stored else {
+            return self.convert_fields(table, &format!("{path}{PATH_SEPARATOR}"), json);
+        };
+
+        let encoding = self.types.get(path).map_or(Some(*stored), |(_, own)| *own)?;
+        let converted = convert(encoding, json);
+        refuse_rounding(table, path, converted.as_deref().unwrap_or(json)).or(converted)
     }
 }
 
-/// Returns a value that the column `name` rejects, if it would round the decimal `json`. Only a
+/// Returns a value that the column at `path` rejects, if it would round the decimal `json`. Only a
 /// declaration asks for rounding.
-fn refuse_rounding(table: &TableSpec, name: &str, json: &[u8]) -> Option<Vec<u8>> {
-    let column = table.columns.iter().find(|column| column.name == name)?;
-    let ColumnType::Decimal(_, scale) = column.column_type else { return None };
+fn refuse_rounding(table: &TableSpec, path: &str, json: &[u8]) -> Option<Vec<u8>> {
+    let ColumnType::Decimal(_, scale) = *type_at(&table.columns, path)? else { return None };
     let text = std::str::from_utf8(json).ok()?.trim_matches('"');
     let (_, fraction) = text.split_once('.')?;
 
@@ -76,33 +106,77 @@ fn convert(encoding: FieldEncoding, json: &[u8]) -> Option<Vec<u8>> {
         FieldEncoding::Millis | FieldEncoding::DecimalText => return None,
         FieldEncoding::Micros => timestamp(value.as_i64()?),
         FieldEncoding::Nanos => timestamp(TimeUnit::Nanos.microseconds(value.as_i64()?)?),
-        FieldEncoding::Decimal(scale) => decimal(&unscaled(&value)?, scale),
+        FieldEncoding::Decimal(scale) => decimal(&unscaled(&value)?, scale.into()),
         FieldEncoding::VariableDecimal => {
-            decimal(&unscaled(&value["value"])?, value["scale"].as_i64()?.try_into().ok()?)
+            decimal(&unscaled(&value["value"])?, value["scale"].as_i64()?)
         }
     };
     Some(converted?.to_text().into_bytes())
 }
 
-/// The fields of a Connect schema whose type their JSON does not show. For a change event, these
-/// are the fields of its row.
+/// The fields of a Connect schema whose type their JSON does not show, by their path. For a change
+/// event, these are the fields of its row.
 pub(crate) fn connect_types(schema: &[u8], is_debezium: bool) -> BTreeMap<String, SourceType> {
-    fn fields(schema: &Value) -> impl Iterator<Item = &Value> {
-        schema["fields"].as_array().into_iter().flatten()
+    fn collect(schema: &Value, prefix: &str, found: &mut BTreeMap<String, SourceType>) {
+        for mut field in schema["fields"].as_array().into_iter().flatten() {
+            let path = format!("{prefix}{}", field["field"].as_str().unwrap_or_default());
+            while field["items"].is_object() {
+                field = &field["items"];
+            }
+            match LogicalType::of_connect(field) {
+                Some(logical) => found.extend(source_type(logical).map(|it| (path, it))),
+                None => collect(field, &format!("{path}{PATH_SEPARATOR}"), found),
+            }
+        }
     }
 
     let schema: Value = serde_json::from_slice(schema).unwrap_or_default();
-    let row = match is_debezium {
-        true => row_schema(&schema),
-        false => Some(&schema),
-    };
-    let typed = |field: &Value| Some((field["field"].as_str()?.to_owned(), connect_type(field)?));
-    row.into_iter().flat_map(fields).filter_map(typed).collect()
+    let mut found = BTreeMap::new();
+    if let Some(row) = if is_debezium { row_schema(&schema) } else { Some(&schema) } {
+        collect(row, "", &mut found);
+    }
+    found
 }
 
-fn connect_type(field: &Value) -> Option<SourceType> {
+/// Like [`connect_types`], for the types that only `connect.name` gives in an Avro schema. Their
+/// typed values need no conversion.
+pub(crate) fn avro_types(schema: &AvroSchema, is_debezium: bool) -> BTreeMap<String, SourceType> {
+    let mut found = BTreeMap::new();
+    let mut pending: Vec<(Vec<&str>, TypeId)> = vec![(Vec::new(), schema.root())];
+    for _ in 0..8 * FIELDS_MAX {
+        let Some((path, id)) = pending.pop() else { break };
+        let avro = schema.get(id);
+        let column_type = match avro.connect_name() {
+            Some(ZONED_TIMESTAMP) => Some(ColumnType::Timestamp),
+            _ if avro.logical_type().is_some() => None,
+            _ => avro.connect_type().and_then(source_type).map(|it| it.0),
+        };
+
+        match (column_type, &avro.kind) {
+            (Some(column_type), _) => {
+                let row: &[&str] = if is_debezium { &["after"] } else { &[] };
+                let path =
+                    path.strip_prefix(row).map(|it| it.join(PATH_SEPARATOR.to_string().as_str()));
+                found.extend(path.map(|path| (path, (column_type, None))));
+            }
+            (_, Kind::Array(item)) => pending.push((path, *item)),
+            (_, Kind::Union(branches)) => {
+                pending.extend(branches.iter().map(|it| (path.clone(), *it)))
+            }
+            (_, Kind::Record(_, record)) if path.len() < AVRO_DEPTH_MAX => {
+                for field in &record.fields {
+                    pending.push(([&path[..], &[field.name.as_str()]].concat(), field.of));
+                }
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+fn source_type(logical: LogicalType) -> Option<SourceType> {
     let timestamp = |encoding: FieldEncoding| (ColumnType::Timestamp, Some(encoding));
-    Some(match LogicalType::of_connect(field)? {
+    Some(match logical {
         LogicalType::Decimal(scale) => {
             let column_type = ColumnType::decimal(PRECISION_MAX.into(), scale)?;
             (column_type, Some(FieldEncoding::Decimal(scale.try_into().ok()?)))

@@ -5,12 +5,19 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use keld_client::{Client, SchemaFault, Schemas};
 use keld_record::{Header, Record};
+use keld_schemas::json::Json;
+use keld_schemas::protobuf::AbsentFields;
+use keld_schemas::unchanged_toast::UNCHANGED;
 use keld_schemas::{
-    Framed, FramingError, Schema, SchemaError, SchemaId, TypedValue, is_json_object,
+    FieldFilter, Framed, FramingError, JsonForm, Schema, SchemaError, SchemaId, TypedValue,
+    is_json_object,
 };
 
+use super::envelope::fill_unchanged_event;
+use super::source_table::{SourceTable, types_version};
 use super::value_text::json_text;
 use crate::table::TableSpec;
+use crate::types::ColumnType;
 use crate::{ErrorKind, Result, SqlError};
 
 /// A key or a value, with the record header that names its schema.
@@ -55,12 +62,78 @@ pub struct SchemaCache {
     source: tokio::sync::Mutex<Schemas>,
     /// `None` for an ID that the registry does not know.
     loaded: RwLock<HashMap<SchemaId, Option<Loaded>>>,
+    /// By topic, the source's column types and the version of the records from which they apply.
+    source_tables: RwLock<HashMap<String, (i64, SourceTable)>>,
 }
 
 impl SchemaCache {
     /// Creates an empty cache.
     pub fn new(client: &Client) -> Self {
-        Self { source: Schemas::new(client).into(), loaded: RwLock::default() }
+        Self {
+            source: Schemas::new(client).into(),
+            loaded: RwLock::default(),
+            source_tables: RwLock::default(),
+        }
+    }
+
+    /// The version of the source's column types that `records` need, unless it has been loaded with
+    /// [`load_source_table`](crate::load_source_table). Only the unit of a timestamp depends on it.
+    pub fn missing_types_version<'r>(
+        &self,
+        table: &TableSpec,
+        records: impl Iterator<Item = &'r Record>,
+    ) -> Option<i64> {
+        let has_units = table.is_debezium
+            && !table.has_connect_envelope
+            && table.columns.iter().any(|it| it.column_type == ColumnType::Timestamp);
+        let version = has_units.then(|| records.map(types_version).max())??;
+
+        let tables = self.source_tables.read().unwrap_or_else(PoisonError::into_inner);
+        (version > tables.get(&table.topic).map_or(0, |it| it.0)).then_some(version)
+    }
+
+    pub(crate) fn set_source_table(&self, topic: &str, version: i64, table: SourceTable) {
+        let mut tables = self.source_tables.write().unwrap_or_else(PoisonError::into_inner);
+        tables.insert(topic.to_owned(), (version, table));
+    }
+
+    /// The newest loaded version of the source's column types, and `table` for its records.
+    pub(crate) fn newer_table(&self, table: &TableSpec) -> Option<(i64, TableSpec)> {
+        let tables = self.source_tables.read().unwrap_or_else(PoisonError::into_inner);
+        let (version, source) = tables.get(&table.topic).filter(|_| table.is_debezium)?;
+        Some((*version, source.with_units(table)))
+    }
+
+    /// The value of the change event `record`, with the values of the `previous` event in place of
+    /// Debezium's placeholders. Returns `None` if there is nothing to replace.
+    pub(crate) fn fill_unchanged(&self, record: &Record, previous: &Record) -> Option<Vec<u8>> {
+        let (event, previous) = (RecordPart::value(record)?, RecordPart::value(previous)?);
+        if !self.applies_to(event) {
+            return fill_unchanged_event(event.data, previous.data);
+        }
+        if !String::from_utf8_lossy(event.data).contains(UNCHANGED) {
+            return None;
+        }
+
+        let plain = |part: RecordPart<'_>| {
+            let framed = self.without_stale_header(part).framed().ok()?;
+            let schema = self.find(framed.id)?.1;
+            Some(
+                framed.to_json(&schema, JsonForm::Plain(AbsentFields::Defaults)).ok()?.into_owned(),
+            )
+        };
+        let filled = fill_unchanged_event(&plain(event)?, &plain(previous)?)?;
+
+        // The event keeps its format, in which its columns read it.
+        let wire = self.split(event).ok()?;
+        let json = || Json::parse(std::str::from_utf8(&filled).ok()?).ok();
+        let payload = match &*wire.schema {
+            Schema::Avro(schema) => schema.write(&json()?).ok()?,
+            Schema::Protobuf(schema) if wire.indexes == [0] => schema.write(&json()?).ok()?,
+            Schema::Protobuf(_) => return None,
+            Schema::Json(_) => filled.clone(),
+        };
+        Some([&event.data[..event.data.len() - wire.payload.len()], &payload[..]].concat())
     }
 
     /// The schemas that `parts` need and that have not been loaded. Ask again after loading them:
@@ -164,7 +237,9 @@ impl SchemaCache {
         }
 
         // No JSON starts like a prefix.
-        !self.split_framed(part).is_ok_and(|wire| matches!(wire.decode(None), Ok(Some(_))))
+        !self
+            .split_framed(part)
+            .is_ok_and(|wire| matches!(wire.decode(None, &|_| true), Ok(Some(_))))
     }
 
     /// Splits `part` into its loaded schema, the Protobuf message indexes and the payload.
@@ -192,32 +267,44 @@ pub(crate) struct WireValue<'d> {
 }
 
 impl WireValue<'_> {
-    /// The typed value, with the fields that the Avro schema `reader` has under another name or by
-    /// default. `None` for a JSON Schema, whose payload is parsed in place.
+    /// The typed value, with the fields that the schema `reader` has under another name or by
+    /// default. Top-level fields that are not `wanted` may be skipped. `None` for a JSON Schema,
+    /// whose payload is parsed in place.
     pub(crate) fn decode<'v>(
         &'v self,
         reader: Option<&'v Schema>,
+        wanted: FieldFilter<'_>,
     ) -> Result<Option<TypedValue<'v>>, String> {
         let mismatch =
             |error: SchemaError| format!("the value does not match schema {}: {error}", self.id);
-        Ok(Some(match &*self.schema {
-            Schema::Json(_) => return Ok(None),
-            Schema::Avro(writer) => {
+        Ok(Some(match (&*self.schema, reader) {
+            (Schema::Json(_), _) => return Ok(None),
+            (Schema::Avro(writer), Some(Schema::Avro(reader))) => {
                 let mut value = writer.decode(self.payload).map_err(mismatch)?;
-                if let Some(Schema::Avro(reader)) = reader {
-                    reader.resolve(writer, &mut value);
-                }
+                reader.resolve(writer, &mut value);
                 value
             }
-            Schema::Protobuf(schema) => {
-                schema.decode(&self.indexes, self.payload).map_err(mismatch)?
+            (Schema::Avro(writer), _) => {
+                writer.decode_fields(self.payload, wanted).map_err(mismatch)?
+            }
+            (Schema::Protobuf(writer), reader) => {
+                let value = writer.decode_fields(&self.indexes, self.payload, wanted);
+                let mut value = value.map_err(mismatch)?;
+                if let Some(Schema::Protobuf(reader)) = reader
+                    && let Ok(name) = writer.name_of(&self.indexes)
+                {
+                    reader.resolve(&name, self.payload, &mut value);
+                }
+                value
             }
         }))
     }
 
     /// The value as it was written.
     pub(crate) fn to_json(&self) -> Result<Vec<u8>, String> {
-        Ok(self.decode(None)?.map_or_else(|| self.payload.to_vec(), |value| json_text(&value)))
+        Ok(self
+            .decode(None, &|_| true)?
+            .map_or_else(|| self.payload.to_vec(), |value| json_text(&value)))
     }
 }
 

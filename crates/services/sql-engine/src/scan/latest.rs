@@ -10,7 +10,7 @@ use keld_record::{Header, Record};
 
 use super::range_reader::size;
 use super::{Scan, TrackedReader};
-use crate::decode::{RecordDecoder, envelope};
+use crate::decode::RecordDecoder;
 use crate::table::NO_KEY;
 use crate::truncation::{is_truncation, lsn};
 use crate::{OffsetRange, Result};
@@ -59,9 +59,9 @@ pub(super) async fn newest_records(
                     };
                     let mut kept = detached(&record);
                     if scan.table.is_debezium
-                        && let Some(previous) = newest.get(&*key).and_then(|it| it.value.as_deref())
-                        && let Some(event) = record.value.as_deref()
-                        && let Some(filled) = envelope::fill_unchanged_event(event, previous)
+                        && let Some(previous) = newest.get(&*key)
+                        && let Some(filled) =
+                            scan.context.schemas().fill_unchanged(&record, previous)
                     {
                         kept.value = Some(filled.into());
                     }

@@ -9,7 +9,7 @@ use keld_record::Record;
 use keld_sql_engine::decode::RecordDecoder;
 use keld_sql_engine::table::{NO_KEY, RowSource, TableSpec};
 use keld_sql_engine::truncation::is_truncation;
-use keld_sql_engine::{ErrorKind, Result, StatementContext};
+use keld_sql_engine::{ErrorKind, Result, StatementContext, load_source_table};
 use keld_streams::BatchInput;
 use tokio::runtime::Handle;
 
@@ -91,6 +91,13 @@ impl TopicSource {
 
     fn load_schemas(&self, records: &[(i32, Record)]) -> Result<()> {
         let schemas = self.client.context.schemas();
+        let all = records.iter().map(|(_, record)| record);
+        if let Some(version) = schemas.missing_types_version(&self.table, all) {
+            let context = Arc::clone(&self.client.context);
+            let topic = self.table.topic.clone();
+            self.client.wait(async move { load_source_table(&context, &topic, version).await })?;
+        }
+
         loop {
             let missing =
                 schemas.missing_for(&self.table, records.iter().map(|(_, record)| record));

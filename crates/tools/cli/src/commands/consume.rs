@@ -480,15 +480,11 @@ impl Reading<'_> {
         let mut found = BTreeSet::new();
         for record in &mut records {
             if let Some(search) = &self.search {
-                // A condition sees Protobuf's zero values, but they are not printed.
-                let mut tested = record.clone();
-                if let Some(schemas) = &mut self.schemas {
-                    let reads_fields = search.reads_value_fields() || search.reads_key_fields();
-                    schemas.set_zero_values(reads_fields);
-                    schemas.show(&mut tested, formats).await?;
-                    schemas.set_zero_values(false);
-                }
-                if !search.finds(&tested) {
+                let is_found = match &mut self.schemas {
+                    Some(schemas) => schemas.finds(search, record, formats).await?,
+                    None => search.finds(record),
+                };
+                if !is_found {
                     continue;
                 }
                 found.insert((record.partition.clone(), record.offset));

@@ -2,8 +2,7 @@
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use keld_ops::json_record::Binary;
-use keld_ops::schema_serde::ValueFormat;
-use keld_ops::schemaless_formats::SchemalessFormat;
+use keld_ops::schema_serde::{SchemalessFormat, ValueFormat};
 
 /// Builds a parser for a command-line value that must be one of a fixed list of names. Each name
 /// comes with its help text and the value that it stands for.
@@ -34,6 +33,7 @@ pub(super) fn consumed_format() -> impl TypedValueParser<Value = ValueFormat> {
         ("raw", "Raw bytes", ValueFormat::Raw),
         ("avro", "Avro with a registered schema, printed as JSON", ValueFormat::Avro),
         ("auto", "Use the registered schema, or print raw bytes without one", ValueFormat::Auto),
+        ("typed", "Like auto, with decimals as numbers and times in ISO 8601", ValueFormat::Typed),
         ("int", "Kafka's IntegerSerializer", ValueFormat::Schemaless(SchemalessFormat::Int)),
         ("long", "Kafka's LongSerializer", ValueFormat::Schemaless(SchemalessFormat::Long)),
         ("double", "Kafka's DoubleSerializer", ValueFormat::Schemaless(SchemalessFormat::Double)),

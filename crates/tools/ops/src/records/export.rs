@@ -151,7 +151,7 @@ impl Export {
             && let Some(record) = self.fetched.next()
         {
             if let Some(search) = &self.source.in_text
-                && !search.finds(&self.source.renderer.decoded(&record).await)
+                && !self.source.renderer.finds(search, &record).await
             {
                 continue;
             }

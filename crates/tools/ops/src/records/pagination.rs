@@ -138,7 +138,7 @@ impl Source {
                     if place % YIELD_INTERVAL == YIELD_INTERVAL - 1 {
                         tokio::task::yield_now().await;
                     }
-                    if !search.finds(&self.renderer.decoded(&record).await) {
+                    if !self.renderer.finds(search, &record).await {
                         continue;
                     }
                 }
@@ -182,8 +182,8 @@ impl Source {
                 let headers = schema_headers(&record);
                 for (data, header) in [&record.key, &record.value].into_iter().zip(headers) {
                     match self.renderer.read(data.as_ref(), header.as_deref(), false).await {
-                        Some((_, Ok(_))) => return Ok(Encoding::Schema),
-                        Some((_, Err(reason))) => encoding = Encoding::Undecodable(reason),
+                        Some(Ok(_)) => return Ok(Encoding::Schema),
+                        Some(Err(reason)) => encoding = Encoding::Undecodable(reason),
                         None => {}
                     }
                 }

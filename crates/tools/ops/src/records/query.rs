@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use keld_client::{Client, ConsumerRecord};
+use keld_schemas::{Framed, FramingError, LogicalFields, SchemaId, SchemalessFormat};
 use keld_types::IsolationLevel;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -12,8 +13,8 @@ use tokio::sync::Mutex;
 use super::columns::{Cells, Column};
 use super::masking::mask;
 use crate::json_record::{self, Binary};
-use crate::schema_serde::{Schemas, ValueFormat, schema_headers};
-use crate::schemaless_formats::SchemalessFormat;
+use crate::schema_serde::{Decoded, Schemas, ValueFormat, schema_headers};
+use crate::search::Search;
 
 /// The maximum number of characters that the record browser shows in one column of a record.
 const CELL_CHARS_MAX: usize = 300;
@@ -119,7 +120,7 @@ struct SchemaCache {
     schemas: Schemas,
     /// The schema IDs that turned out not to be in the Schema Registry. They are cached so that
     /// each is looked up only once.
-    missing: BTreeSet<i32>,
+    missing: BTreeSet<SchemaId>,
 }
 
 impl RecordRenderer {
@@ -136,65 +137,60 @@ impl RecordRenderer {
         }
     }
 
-    /// Decodes a key or value with the schema that `header` or else its prefix names. Returns the
-    /// schema's ID with the decoded text or an error, or `None` if the data has no schema. The ID is
-    /// 0 if the header cannot be resolved.
+    /// Decodes a key or value with the schema that `header` or else its prefix names. Returns `None`
+    /// if the data has no schema.
     pub(super) async fn read(
         &self,
         data: Option<&Bytes>,
         header: Option<&[u8]>,
-        has_zero_values: bool,
-    ) -> Option<(i32, Result<String, String>)> {
+        is_tested: bool,
+    ) -> Option<Result<Decoded, String>> {
         let (schemas, data) = (self.schemas.as_ref()?, data?);
-        let id = match header {
-            None => Schemas::id_of(data)?,
-            Some(header) => match schemas.lock().await.schemas.id_of_header(header).await {
-                Ok(id) => id,
-                Err(failure) => match Schemas::id_of(data) {
-                    Some(prefixed) => prefixed,
-                    None => return Some((0, Err(failure.message().to_owned()))),
-                },
-            },
+        let id = match Framed::detect(data, header) {
+            Err(FramingError::NoSchemaId) => return None,
+            Ok(framed) if !Framed::has_fallback_prefix(data, header) => Some(framed.id),
+            _ => None,
         };
 
-        let not_known = Schemas::not_known(id.into());
+        let not_known = |id: SchemaId| format!("schema {id} is not known");
         let mut known = schemas.lock().await;
-        if known.missing.contains(&id) {
-            return Some((id, Err(not_known)));
+        if let Some(id) = id.filter(|id| known.missing.contains(id)) {
+            return Some(Err(not_known(id)));
         }
-        known.schemas.set_zero_values(has_zero_values);
-        let text = known.schemas.decode(data, header).await;
-        let text = text.map_err(|failure| failure.message().to_owned());
-        if text.as_ref().err() == Some(&not_known) {
-            known.missing.insert(id);
-        }
-        Some((id, text))
+        let decoded = known.schemas.decode(data, header, is_tested).await;
+        Some(decoded.map_err(|failure| {
+            known.missing.extend(id.filter(|id| failure.message() == not_known(*id)));
+            failure.message().to_owned()
+        }))
     }
 
-    /// Like [`Self::read`], but a `format` takes the place of the schema. The ID is then `None`.
+    /// Like [`Self::read`], but a `format` takes the place of the schema. The ID is then 0.
     async fn read_as(
         &self,
         format: Option<SchemalessFormat>,
         data: Option<&Bytes>,
         header: Option<&[u8]>,
-        has_zero_values: bool,
-    ) -> Option<(Option<i32>, Result<String, String>)> {
-        if let Some(format) = format {
-            return Some((None, format.decode(data?).map_err(|error| error.to_string())));
-        }
-        let (id, text) = self.read(data, header, has_zero_values).await?;
-        Some((Some(id), text))
+        is_tested: bool,
+    ) -> Option<Result<Decoded, String>> {
+        let Some(format) = format else { return self.read(data, header, is_tested).await };
+        let text = format.to_text(data?).map_err(|error| error.to_string());
+        Some(text.map(|text| Decoded {
+            id: 0,
+            schema: None,
+            text,
+            types: LogicalFields::default(),
+        }))
     }
 
-    /// Returns a copy of `record` whose key and value are decoded with their Schema Registry
-    /// schemas, where possible, for conditions to test. It includes Protobuf's zero values.
-    pub(super) async fn decoded(&self, record: &ConsumerRecord) -> ConsumerRecord {
-        self.decode(record.clone(), true).await.0
+    /// Whether `record` matches `search` once its key and value are decoded, where that is possible.
+    pub(super) async fn finds(&self, search: &Search, record: &ConsumerRecord) -> bool {
+        let (tested, _, types) = self.decode(record.clone(), Some(search)).await;
+        search.finds_decoded(&tested, &types)
     }
 
     /// Decodes and masks the key and the value, and returns whether every encoded part was decoded.
     pub(super) async fn try_decode(&self, record: ConsumerRecord) -> (ConsumerRecord, bool) {
-        let (mut record, is_decoded) = self.decode(record, false).await;
+        let (mut record, is_decoded, _) = self.decode(record, None).await;
         mask(&mut record, &self.masked_fields);
         (record, is_decoded)
     }
@@ -202,19 +198,31 @@ impl RecordRenderer {
     async fn decode(
         &self,
         mut record: ConsumerRecord,
-        has_zero_values: bool,
-    ) -> (ConsumerRecord, bool) {
+        search: Option<&Search>,
+    ) -> (ConsumerRecord, bool, LogicalFields) {
+        let is_tested = search.is_some();
+        let topic = record.partition.topic.clone();
         let mut is_decoded = true;
+        let mut types = LogicalFields::default();
         let headers = schema_headers(&record);
         let parts = [&mut record.key, &mut record.value].into_iter().zip(headers);
         for ((data, header), format) in parts.zip(self.formats) {
-            match self.read_as(format, data.as_ref(), header.as_deref(), has_zero_values).await {
-                Some((_, Ok(text))) => *data = Some(text.into()),
-                Some((_, Err(_))) => is_decoded = false,
+            match self.read_as(format, data.as_ref(), header.as_deref(), is_tested).await {
+                Some(Ok(mut decoded)) => {
+                    if let (Some(schemas), Some(search)) = (&self.schemas, search) {
+                        let mut known = schemas.lock().await;
+                        let completed =
+                            known.schemas.complete(search, topic.as_str(), &mut decoded);
+                        is_decoded &= completed.await.is_ok();
+                    }
+                    *data = Some(decoded.text.into());
+                    types.merge(decoded.types);
+                }
+                Some(Err(_)) => is_decoded = false,
                 None => {}
             }
         }
-        (record, is_decoded)
+        (record, is_decoded, types)
     }
 
     /// The record as JSON.
@@ -227,11 +235,12 @@ impl RecordRenderer {
             ("value", &mut record.value, value_header, value_format),
         ] {
             match self.read_as(format, data.as_ref(), header.as_deref(), false).await {
-                Some((id, Ok(text))) => {
+                Some(Ok(Decoded { id, text, .. })) => {
+                    let id = Some(id).filter(|_| format.is_none());
                     notes.extend(id.map(|id| (format!("{name}_schema"), json!(id))));
                     *data = Some(text.into());
                 }
-                Some((_, Err(reason))) => notes.push((format!("{name}_problem"), json!(reason))),
+                Some(Err(reason)) => notes.push((format!("{name}_problem"), json!(reason))),
                 None => {}
             }
         }

@@ -81,7 +81,7 @@ impl Tail {
                 let data = record.key.iter().chain(&record.value);
                 self.bytes += data.map(|data| data.len() as u64).sum::<u64>();
                 let is_match = match &self.search {
-                    Some(search) => search.finds(&self.renderer.decoded(&record).await),
+                    Some(search) => self.renderer.finds(search, &record).await,
                     None => true,
                 };
                 if is_match {

@@ -1,6 +1,8 @@
 //! Starts brokers for the SQL tests, which are in `tests/python/sql` because their clients are
 //! Python's and their oracles are DuckDB and PostgreSQL.
 
+mod streams_reader;
+
 use std::process::Command;
 
 use keld_testkit::{Broker, CLUSTER_ID, NodeOptions, TestNode, free_port, setup};
@@ -78,6 +80,7 @@ fn every_type_reaches_every_reader_and_sink() {
         .with("keld.http.listeners", &http);
     let node = TestNode::started(Broker::Keld, options).expect("a node");
 
+    let streams = streams_reader::start(&node, &registry);
     let class_path = [
         setup::java_schemas_driver().expect("classes"),
         setup::avro_jars().expect("jars").join("*"),
@@ -92,6 +95,7 @@ fn every_type_reaches_every_reader_and_sink() {
         psql(),
     ];
     run(&node, &["test_every_type"], &variables);
+    streams.stop().expect("the application stops");
 }
 
 #[test]

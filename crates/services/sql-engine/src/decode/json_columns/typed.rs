@@ -1,18 +1,30 @@
 //! Appends Avro and Protobuf values to the columns without converting them to JSON.
 //!
-//! Only a value whose column has another type, such as a map in a text column or a string in a
-//! declared `BIGINT`, is written as JSON, so that it is converted or refused as a JSON value is.
+//! Only a value whose column has another type, such as a string in a declared `BIGINT`, is
+//! written as JSON, so that it is converted or refused as a JSON value is. A map is JSON text.
 
 use std::borrow::Cow;
 
 use jiter::Jiter;
-use keld_schemas::{LogicalType, TypedValue};
+use keld_schemas::change_event::Document as _;
+use keld_schemas::{LogicalType, TypedValue, decimal};
 
-use super::{ColumnBuilder, DAYS, DecodeError, JsonColumns, MILLIS, Values, append};
-use crate::decode::value_text::{json_text, sign_extended};
-use crate::types::ColumnType;
+use super::{
+    ColumnBuilder, DAYS, DecodeError, JsonColumns, LINEAR_SEARCH_MAX, MILLIS, Values, append,
+};
+use crate::decode::value_text::json_text;
+use crate::types::{ColumnType, scalars};
 
 impl JsonColumns {
+    /// Whether the top-level field `name` has a column, or is to be reported for lacking one.
+    pub(crate) fn wants(&self, name: &str) -> bool {
+        self.unknown.is_some()
+            || match self.columns.len() <= LINEAR_SEARCH_MAX {
+                true => self.columns.iter().any(|column| column.name == name),
+                false => self.positions.contains_key(name),
+            }
+    }
+
     /// Appends a record or a message as a row. After an error the columns are unchanged.
     pub(crate) fn push_typed(&mut self, row: &TypedValue<'_>) -> Result<(), String> {
         let Some(fields) = row.entries() else { return self.push(&json_text(row)) };
@@ -64,6 +76,11 @@ impl ColumnBuilder {
             (Values::Bytes(offsets, bytes), ColumnType::Text, TypedValue::Text(text)) => {
                 append(offsets, bytes, text.as_bytes())
             }
+            (
+                Values::Bytes(offsets, bytes),
+                ColumnType::Text,
+                TypedValue::Map(_) | TypedValue::Record(_) | TypedValue::Array(_),
+            ) => append(offsets, bytes, &json_text(value)),
             (Values::List(offsets, column), _, TypedValue::Array(items)) => {
                 for item in items {
                     column.push_typed(item)?;
@@ -92,19 +109,26 @@ impl ColumnBuilder {
 fn integer(value: &TypedValue<'_>, of: &ColumnType) -> Option<i64> {
     match (of, value) {
         (ColumnType::Boolean, TypedValue::Boolean(value)) => Some(i64::from(*value)),
-        (ColumnType::BigInt, TypedValue::Integer(number)) => Some(*number),
+        (
+            ColumnType::BigInt,
+            TypedValue::Integer(number) | TypedValue::ConnectTemporal(_, number),
+        ) => Some(*number),
         (ColumnType::BigInt, TypedValue::WideInteger(number)) => i64::try_from(*number).ok(),
         (ColumnType::BigInt, TypedValue::Temporal(LogicalType::Time(_), count)) => Some(*count),
-        (ColumnType::Date, TypedValue::Temporal(LogicalType::Date, days)) => {
-            DAYS.contains(days).then_some(*days)
-        }
+        (
+            ColumnType::Date,
+            TypedValue::Temporal(LogicalType::Date, days)
+            | TypedValue::ConnectTemporal(LogicalType::Date, days),
+        ) => DAYS.contains(days).then_some(*days),
         (
             ColumnType::Timestamp,
             TypedValue::Temporal(
                 LogicalType::Timestamp(unit) | LogicalType::LocalTimestamp(unit),
                 count,
-            ),
+            )
+            | TypedValue::ConnectTemporal(LogicalType::LocalTimestamp(unit), count),
         ) => unit.microseconds(*count).filter(|micros| MILLIS.contains(&micros.div_euclid(1000))),
+        (ColumnType::Timestamp, TypedValue::Text(text)) => scalars::timestamp(text),
         (ColumnType::Timestamp, TypedValue::EpochTime(seconds, nanos)) => {
             Some(*seconds * 1_000_000 + i64::from(*nanos / 1000))
         }
@@ -112,14 +136,26 @@ fn integer(value: &TypedValue<'_>, of: &ColumnType) -> Option<i64> {
     }
 }
 
-/// The unscaled value of a number that has the scale `wanted`.
+/// The unscaled value of a number with the scale `wanted`, unless that would round it.
 fn unscaled(value: &TypedValue<'_>, wanted: i8) -> Option<i128> {
-    match value {
-        TypedValue::Decimal(bytes, scale) if *scale == i64::from(wanted) => {
-            sign_extended::<16>(bytes).map(i128::from_be_bytes)
-        }
-        TypedValue::WideInteger(number) if wanted == 0 => Some(*number),
-        _ => None,
+    let (number, scale) = match value {
+        TypedValue::Decimal(bytes, scale) => (decimal::unscaled(bytes)?, *scale),
+        TypedValue::Integer(number) => (i128::from(*number), 0),
+        TypedValue::WideInteger(number) => (*number, 0),
+        // Debezium's `VariableScaleDecimal`.
+        _ => match value.fields(["scale", "value"])? {
+            [Some(scale), Some(TypedValue::Bytes(bytes))] => {
+                (decimal::unscaled(bytes)?, scale.integer()?)
+            }
+            _ => return None,
+        },
+    };
+
+    let shift = i64::from(wanted).checked_sub(scale)?;
+    let factor = 10_i128.checked_pow(u32::try_from(shift.unsigned_abs()).ok()?)?;
+    match shift {
+        0.. => number.checked_mul(factor),
+        _ => (number % factor == 0).then(|| number / factor),
     }
 }
 

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use keld_client::{
     Admin, ConsumerRecord, PartitionDescription, ProducerRecord, SharedLog, StoredBatches,
 };
-use keld_filter::JsonPath;
+use keld_filter::PathPattern;
 use keld_record::{BatchHeader, Header, Record, RecordBatch, stored_batches};
+use keld_schemas::LogicalFields;
 use keld_types::{
     BrokerId, ErasureList, ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName,
     TopicPartition,
@@ -62,7 +63,7 @@ pub(super) struct Matches {
     /// The selected keys that no record has had so far.
     pub(super) unseen_keys: BTreeSet<Bytes>,
     /// The fields of the condition that no record has had so far.
-    pub(super) unseen_fields: Vec<(String, JsonPath)>,
+    pub(super) unseen_fields: Vec<(String, PathPattern)>,
 }
 
 /// The search of one replica.
@@ -88,7 +89,7 @@ impl Matches {
         match selection {
             Selection::Keys(keys) => Self { unseen_keys: keys.clone(), ..Self::default() },
             Selection::Condition(search) => {
-                Self { unseen_fields: search.plain_value_fields(), ..Self::default() }
+                Self { unseen_fields: search.value_fields().to_vec(), ..Self::default() }
             }
         }
     }
@@ -160,7 +161,6 @@ impl Scanner<'_> {
         monitor.start_phase();
         let mut progress = Progress { monitor, done: 0, total };
         let mut schemas = Schemas::new(self.admin.client(), ValueFormat::Auto);
-        schemas.iter_mut().for_each(|schemas| schemas.set_zero_values(true));
         for (partition, follower, range) in replicas {
             let name = match follower {
                 Some(broker) => format!("the replica of {partition} on broker {broker}"),
@@ -337,13 +337,20 @@ impl ReplicaScan<'_> {
             (&mut tested.key, key_header, search.reads_key_fields(), &mut None),
             (&mut tested.value, value_header, search.reads_value_fields(), &mut parsed_value),
         ];
+        let mut types = LogicalFields::default();
         let is_counted = u64::from(self.follower.is_none());
         for (data, schema, is_read, parsed) in parts {
             let Some(data) = data.as_mut().filter(|_| is_read) else { continue };
             let has_schema = schema.is_some() || Schemas::id_of(data).is_some();
             if let Some(schemas) = self.schemas.as_mut().filter(|_| has_schema) {
-                match schemas.decode(data, schema.as_deref()).await {
-                    Ok(json) => *data = json.into(),
+                match schemas.decode(data, schema.as_deref(), true).await {
+                    Ok(mut decoded) => {
+                        schemas
+                            .complete(search, self.partition.topic.as_str(), &mut decoded)
+                            .await?;
+                        *data = decoded.text.into();
+                        types.merge(decoded.types);
+                    }
                     Err(Failure::Failed { .. }) => {
                         self.matches.undecoded += 1;
                         return Ok(false);
@@ -363,9 +370,9 @@ impl ReplicaScan<'_> {
             && let Some(value) = &tested.value
             && let Some(json) = parsed_value.or_else(|| serde_json::from_slice(value).ok())
         {
-            self.matches.unseen_fields.retain(|(_, path)| path.get(&json).is_none());
+            self.matches.unseen_fields.retain(|(_, path)| !path.is_in(&json));
         }
-        Ok(search.finds(&tested))
+        Ok(search.finds_decoded(&tested, &types))
     }
 }
 

@@ -1,9 +1,18 @@
-//! Shows binary keys and values that have no schema: those of Kafka's standard serializers, and
+//! Decodes binary keys and values that have no schema: those of Kafka's standard serializers, and
 //! MessagePack. Nothing in the bytes identifies these formats, so the user names them.
 
-use keld_schemas::SchemaId;
-use keld_schemas::json::{DEPTH_MAX, Json, Object};
+use std::borrow::Cow;
+use std::ops::RangeInclusive;
+
 use keld_types::base64;
+use prost_reflect::prost_types::Timestamp;
+
+use crate::json::{DEPTH_MAX, Json};
+use crate::typed_value::widen;
+use crate::{SchemaId, TypedValue};
+
+/// The seconds since the epoch of a MessagePack timestamp that is read as a time: the years 0 to 9999.
+const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_167_219_200..=253_402_300_799;
 
 /// MessagePack's extension type for timestamps.
 const TIMESTAMP_EXTENSION: i8 = -1;
@@ -25,11 +34,19 @@ pub enum SchemalessFormat {
 
 /// Why data is not in the format that the user named.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum FormatError {
+pub enum FormatError {
+    /// A number has the wrong size.
     #[error("expected {expected} bytes, but found {found}")]
-    Length { expected: usize, found: usize },
+    Length {
+        /// The size of the format's numbers.
+        expected: usize,
+        /// The size of the data.
+        found: usize,
+    },
+    /// The data has neither form of a UUID.
     #[error("expected a UUID as text or as 16 bytes")]
     NotUuid,
+    /// The data is not MessagePack, for this reason.
     #[error("invalid MessagePack: {0}")]
     MessagePack(&'static str),
 }
@@ -55,21 +72,46 @@ impl SchemalessFormat {
     }
 
     /// Converts `data` to text. MessagePack becomes JSON.
-    pub(crate) fn decode(self, data: &[u8]) -> Result<String, FormatError> {
+    pub fn to_text(self, data: &[u8]) -> Result<String, FormatError> {
+        Ok(match (self, self.decode(data)?) {
+            (Self::Double, TypedValue::Double(number)) => format!("{number:?}"),
+            (Self::Uuid, TypedValue::Text(text)) => text.into_owned(),
+            (_, value) => value.to_json(printed).to_text(),
+        })
+    }
+
+    /// Decodes `data`.
+    pub fn decode(self, data: &[u8]) -> Result<TypedValue<'_>, FormatError> {
         Ok(match self {
-            Self::Int => i32::from_be_bytes(exactly(data)?).to_string(),
-            Self::Long => i64::from_be_bytes(exactly(data)?).to_string(),
-            Self::Double => format!("{:?}", f64::from_be_bytes(exactly(data)?)),
-            Self::Uuid => SchemaId::Guid(uuid(data).ok_or(FormatError::NotUuid)?).to_string(),
+            Self::Int => integer(i32::from_be_bytes(exactly(data)?)),
+            Self::Long => integer(i64::from_be_bytes(exactly(data)?)),
+            Self::Double => TypedValue::Double(f64::from_be_bytes(exactly(data)?)),
+            Self::Uuid => {
+                let bytes = uuid(data).ok_or(FormatError::NotUuid)?;
+                TypedValue::Text(SchemaId::Guid(bytes).to_string().into())
+            }
             Self::MessagePack => {
                 let mut reader = MessagePackReader(data);
                 let value = reader.value(0)?;
                 if !reader.0.is_empty() {
                     return Err(FormatError::MessagePack("bytes follow the value"));
                 }
-                value.to_text()
+                value
             }
         })
+    }
+}
+
+fn printed(value: &TypedValue<'_>) -> Option<Json> {
+    match value {
+        TypedValue::WideInteger(number) => Some(Json::Integer(number.to_string())),
+        TypedValue::Bytes(bytes) => Some(Json::String(base64::encode(bytes))),
+        // The fraction has no trailing zeros.
+        TypedValue::EpochTime(seconds, nanos @ 1..) => {
+            let text = Timestamp { seconds: *seconds, nanos: *nanos }.to_string();
+            Some(Json::String(format!("{}Z", text.trim_end_matches(['Z', '0']))))
+        }
+        _ => None,
     }
 }
 
@@ -89,7 +131,7 @@ fn uuid(data: &[u8]) -> Option<[u8; 16]> {
 struct MessagePackReader<'a>(&'a [u8]);
 
 impl<'a> MessagePackReader<'a> {
-    fn value(&mut self, depth: usize) -> Result<Json, FormatError> {
+    fn value(&mut self, depth: usize) -> Result<TypedValue<'a>, FormatError> {
         if depth > DEPTH_MAX {
             return Err(FormatError::MessagePack("the value is nested too deeply"));
         }
@@ -97,11 +139,11 @@ impl<'a> MessagePackReader<'a> {
         let [marker] = self.array::<1>()?;
         Ok(match marker {
             0x00..=0x7f | 0xe0..=0xff => integer(i8::from_be_bytes([marker])),
-            0xc0 => Json::Null,
+            0xc0 => TypedValue::Null,
             0xc1 => return Err(FormatError::MessagePack("the marker 0xc1 is never used")),
-            0xc2 | 0xc3 => Json::Bool(marker == 0xc3),
-            0xca => float(f32::from_be_bytes(self.array()?).to_string()),
-            0xcb => float(f64::from_be_bytes(self.array()?).to_string()),
+            0xc2 | 0xc3 => TypedValue::Boolean(marker == 0xc3),
+            0xca => TypedValue::Double(widen(f32::from_be_bytes(self.array()?))),
+            0xcb => TypedValue::Double(f64::from_be_bytes(self.array()?)),
             0xcc..=0xcf => integer(self.unsigned(1 << (marker - 0xcc))?),
             0xd0 => integer(i8::from_be_bytes(self.array()?)),
             0xd1 => integer(i16::from_be_bytes(self.array()?)),
@@ -111,7 +153,7 @@ impl<'a> MessagePackReader<'a> {
             0xd9..=0xdb => self.unsigned(1 << (marker - 0xd9)).and_then(|n| self.text(n))?,
             0xc4..=0xc6 => {
                 let length = self.unsigned(1 << (marker - 0xc4))?;
-                Json::String(base64::encode(self.take(length)?))
+                TypedValue::Bytes(Cow::Borrowed(self.take(length)?))
             }
             0x90..=0x9f => self.items(u64::from(marker & 0x0f), depth)?,
             0xdc | 0xdd => {
@@ -141,49 +183,53 @@ impl<'a> MessagePackReader<'a> {
         Ok(self.take(width)?.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte)))
     }
 
-    fn text(&mut self, length: u64) -> Result<Json, FormatError> {
+    fn text(&mut self, length: u64) -> Result<TypedValue<'a>, FormatError> {
         let text = std::str::from_utf8(self.take(length)?);
-        text.map(Json::from).map_err(|_| FormatError::MessagePack("a string is not UTF-8"))
+        let text = text.map_err(|_| FormatError::MessagePack("a string is not UTF-8"))?;
+        Ok(TypedValue::Text(Cow::Borrowed(text)))
     }
 
-    fn items(&mut self, count: u64, depth: usize) -> Result<Json, FormatError> {
+    fn items(&mut self, count: u64, depth: usize) -> Result<TypedValue<'a>, FormatError> {
         let mut items = Vec::new();
         for _ in 0..count {
             items.push(self.value(depth + 1)?);
         }
-        Ok(Json::Array(items))
+        Ok(TypedValue::Array(items))
     }
 
-    fn fields(&mut self, count: u64, depth: usize) -> Result<Json, FormatError> {
-        let mut fields = Object::new();
+    fn fields(&mut self, count: u64, depth: usize) -> Result<TypedValue<'a>, FormatError> {
+        let mut fields = Vec::new();
         for _ in 0..count {
             let name = match self.value(depth + 1)? {
-                Json::String(name) => name,
+                TypedValue::Text(name) => name,
                 // Each level of such keys would double the escapes in their text.
-                Json::Array(_) | Json::Object(_) => {
+                TypedValue::Array(_) | TypedValue::Map(_) | TypedValue::Record(_) => {
                     return Err(FormatError::MessagePack("a key is not a scalar"));
                 }
-                scalar => scalar.to_text(),
+                scalar => match scalar.to_json(printed) {
+                    Json::String(text) => text.into(),
+                    json => json.to_text().into(),
+                },
             };
-            fields.insert(name, self.value(depth + 1)?);
+            fields.push((name, self.value(depth + 1)?));
         }
-        Ok(Json::Object(fields))
+        Ok(TypedValue::Map(fields))
     }
 
-    fn extension(&mut self, length: u64) -> Result<Json, FormatError> {
+    fn extension(&mut self, length: u64) -> Result<TypedValue<'a>, FormatError> {
         let kind = i8::from_be_bytes(self.array()?);
         let data = self.take(length)?;
         if let Some(time) = timestamp(data).filter(|_| kind == TIMESTAMP_EXTENSION) {
-            return Ok(Json::String(time.to_string()));
+            return Ok(time);
         }
 
-        let fields = [("type", integer(kind)), ("data", Json::String(base64::encode(data)))];
-        Ok(Json::Object(fields.into_iter().map(|(name, it)| (name.to_owned(), it)).collect()))
+        let data = TypedValue::Bytes(Cow::Borrowed(data));
+        Ok(TypedValue::Record(vec![("type".into(), integer(kind)), ("data".into(), data)]))
     }
 }
 
 /// Reads one of the three forms of MessagePack's timestamp.
-fn timestamp(data: &[u8]) -> Option<jiff::Timestamp> {
+fn timestamp(data: &[u8]) -> Option<TypedValue<'static>> {
     let mut reader = MessagePackReader(data);
     let (nanoseconds, seconds) = match data.len() {
         4 => (0, i64::try_from(reader.unsigned(4).ok()?).ok()?),
@@ -194,18 +240,13 @@ fn timestamp(data: &[u8]) -> Option<jiff::Timestamp> {
         12 => (reader.unsigned(4).ok()?, i64::from_be_bytes(reader.array().ok()?)),
         _ => return None,
     };
-    jiff::Timestamp::new(seconds, i32::try_from(nanoseconds).ok()?).ok()
+    let nanoseconds = i32::try_from(nanoseconds).ok().filter(|it| *it < 1_000_000_000)?;
+    TIMESTAMP_SECONDS.contains(&seconds).then_some(TypedValue::EpochTime(seconds, nanoseconds))
 }
 
-fn integer(number: impl Into<i128>) -> Json {
-    Json::Integer(number.into().to_string())
-}
-
-/// A float from its shortest text, so that a 32-bit 0.1 stays 0.1. JSON has no NaN or infinity, so
-/// those become strings.
-fn float(text: String) -> Json {
-    let number = text.parse::<f64>().ok().filter(|it| it.is_finite());
-    number.map_or(Json::String(text), Json::Double)
+fn integer(number: impl Into<i128>) -> TypedValue<'static> {
+    let number = number.into();
+    i64::try_from(number).map_or(TypedValue::WideInteger(number), TypedValue::Integer)
 }
 
 #[cfg(test)]
@@ -229,7 +270,7 @@ mod tests {
             (b"\x80", "{}"),
         ];
         for (data, json) in cases {
-            assert_eq!(SchemalessFormat::MessagePack.decode(data).as_deref(), Ok(json));
+            assert_eq!(SchemalessFormat::MessagePack.to_text(data).as_deref(), Ok(json));
         }
     }
 
@@ -244,7 +285,7 @@ mod tests {
             (SchemalessFormat::MessagePack, &[0x91; 1000], "nested too deeply"),
         ];
         for (format, data, reason) in cases {
-            let error = format.decode(data).unwrap_err().to_string();
+            let error = format.to_text(data).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
     }
