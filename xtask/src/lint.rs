@@ -93,7 +93,9 @@ fn lint(root: &Path, language: Language, files: &[&str]) -> Result<Vec<String>> 
             let mut javac = Command::new("javac");
             javac.args(["-Xlint:all,-path", "-Werror", "-proc:none", "-d", "target/lint", "-cp"]);
             let streams = setup::program_jars()?.join("*");
-            javac.arg(format!("{}:{}", setup::fixture_class_path()?, streams.display()));
+            let serializers = setup::avro_jars()?.join("*");
+            let libraries = format!("{}:{}", streams.display(), serializers.display());
+            javac.arg(format!("{}:{libraries}", setup::fixture_class_path()?));
             javac
         }
         Language::JavaScript => {

@@ -16,6 +16,7 @@ from confluent_kafka.schema_registry.protobuf import (
 from google.protobuf import (
     descriptor_pb2,
     descriptor_pool,
+    json_format,
     message_factory,
     text_format,
     timestamp_pb2,
@@ -179,12 +180,16 @@ class Protobuf:
         raw = b"\x00\xff" + random.randbytes(3)
         return value | {"single": signed(random, 16) / 8, "raw": raw, "color": "RED", "at": at, "chosen": "yes"}
 
+    def for_java(self, value):
+        """An input line of `ProtobufWriter`."""
+        return f"{self.row.DESCRIPTOR.file.serialized_pb.hex()} {json.dumps(json_format.MessageToDict(self.row(**value)))}"
+
     def write(self, registry, value, conf, context):
         return ProtobufSerializer(self.row, registry, conf)(self.row(**value), context)
 
     def read(self, _registry, data, context):
         message = ProtobufDeserializer(self.row)(data, context)
-        return {field.name: value for field, value in message.ListFields()} | {
+        return {field.name: getattr(message, field.name) for field in message.DESCRIPTOR.fields} | {
             "list": list(message.list),
             "map": dict(message.map),
             "nested": {"n": message.nested.n},

@@ -40,10 +40,13 @@ from test_readers import (
     registry,
 )
 
-# The schema version of each record, and how it is written. Java writes Avro, with Apache Avro.
+# The schema version of each record, and how it is written. Confluent's Java serializers are not on Maven Central, so
+# Java writes with Apache Avro, Google's Protobuf library and Apicurio's JSON Schema serializer.
 WRITERS = [(1, "prefix"), (1, "java"), (1, "header"), (2, "header"), (2, "java"), (2, "prefix")]
 
-# All transforms but `convert`. The others may change only `spare`, `copy` and the key.
+FORMS = (Avro, Protobuf, JsonSchema)
+
+# All transforms but `convert` and `typed`. The others may change only `spare`, `copy` and the key.
 STEPS = [
     "filter .ok == true",
     "compute .spare = 'secret'",
@@ -80,6 +83,8 @@ def converted(stock, value, name, to_bytes):
             return value.replace(tzinfo=stock.tzinfo)
         case datetime.time(), int():
             return (EPOCH + value * unit).time()
+        case datetime.time(), str():
+            return datetime.time.fromisoformat(value)
         case datetime.date(), int():
             return EPOCH.date() + datetime.timedelta(days=value)
         case datetime.date(), str():
@@ -156,19 +161,29 @@ class EveryType(unittest.TestCase):
 
         command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", os.environ["SCHEMAS_CLASS_PATH"]]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-        cls.java = cls.enterClassContext(subprocess.Popen([*command, "SchemasDriver", "plain"], text=True, **pipes))
-        cls.call_java(op="connect", registry=REGISTRY)
+        source = Path(__file__).parents[2] / "java" / "ProtobufWriter.java"
+        programs = {"avro": ["SchemasDriver", "plain"], "json": ["SchemasDriver"], "protobuf": [source]}
+        cls.java = {
+            kind: cls.enterClassContext(subprocess.Popen([*command, *program], text=True, **pipes))
+            for kind, program in programs.items()
+        }
+        for kind in ("avro", "json"):
+            cls.call_java(kind, op="connect", registry=REGISTRY)
 
     @classmethod
-    def call_java(cls, **command):
-        print(json.dumps(command), file=cls.java.stdin, flush=True)
-        answer = json.loads(cls.java.stdout.readline())
+    def ask_java(cls, kind, line):
+        print(line, file=cls.java[kind].stdin, flush=True)
+        return cls.java[kind].stdout.readline()
+
+    @classmethod
+    def call_java(cls, kind, **command):
+        answer = json.loads(cls.ask_java(kind, json.dumps(command)))
         assert "error" not in answer, answer
         return answer["ok"]
 
     def test_every_reader_gives_the_stock_values(self):
         random = seeded()
-        for form in (Avro, Protobuf, JsonSchema):
+        for form in FORMS:
             topic = f"every_{form.kind}"
             stock, resolved = self.write(form, topic, random)
             self.start_pipes(topic)
@@ -176,7 +191,8 @@ class EveryType(unittest.TestCase):
             for reader, read in self.readers(form, topic).items():
                 with self.subTest(format=form.kind, reader=reader):
                     is_sql = reader in ("query", "view")
-                    self.compare(read, resolved if is_sql else stock, base64.b64decode if is_sql else to_bytes)
+                    is_base64 = is_sql or reader == "typed"
+                    self.compare(read, resolved if is_sql else stock, base64.b64decode if is_base64 else to_bytes)
 
     def compare(self, read, expected, to_bytes):
         def read_all():
@@ -199,16 +215,26 @@ class EveryType(unittest.TestCase):
             value = schema.value(random)
             headers = []
             context = SerializationContext(topic, MessageField.VALUE, headers)
-            if writer == "java" and form is Avro:
-                command = {"format": "avro", "schema": schema.schema, "value": schema.for_java(value)}
-                data = bytes.fromhex(self.call_java(op="write", topic=topic, **command))
+            if writer == "java":
+                data = self.write_in_java(schema, value, context)
             else:
                 data = schema.write(registry, value, IN_HEADER if writer == "header" else None, context)
             send(topic, data, str(value["id"]), headers=headers)
+            send("every_streams_in", data, topic, headers=headers)
             stock.append(schema.read(registry, data, context))
             resolved.append(form(2).read(registry, data, context))
         flush()
         return stock, resolved
+
+    def write_in_java(self, schema, value, context):
+        if isinstance(schema, Protobuf):
+            message = bytes.fromhex(self.ask_java("protobuf", schema.for_java(value)))
+            # An empty message is the magic byte, the schema's ID and the message index.
+            return schema.write(registry, {}, None, context) + message
+
+        kind, value = ("avro", schema.for_java(value)) if isinstance(schema, Avro) else ("json", value)
+        command = {"topic": context.topic, "format": kind, "schema": schema.schema, "value": value}
+        return bytes.fromhex(self.call_java(kind, op="write", **command))
 
     def start_pipes(self, topic):
         url = f"http://127.0.0.1:{self.receiver.server_port}"
@@ -256,6 +282,10 @@ class EveryType(unittest.TestCase):
             path = f"/topics/{topic}/partitions/0/records?offset=0&timeout=30000"
             return [record["value"] for record in parse(get(path, {"accept": f"application/vnd.kafka.{form.kind}.v2+json"}))]
 
+        def in_streams():
+            count = len(WRITERS) * (FORMS.index(form) + 1)
+            return [parse(record.value()) for record in consume("every_streams_out", count) if record.key() == topic.encode()]
+
         def in_console():
             token = parse(get("/console/api/session", {}))["token"]
             stream = get(f"/console/api/records?topic={topic}&from=beginning", {"x-keld-token": token})
@@ -266,7 +296,9 @@ class EveryType(unittest.TestCase):
         return {
             "consume": lambda: [parse(line) for line in printed(topic, "--value-format", "auto")],
             "search": lambda: [parse(line) for line in printed(topic, "--where", ".nested.n != 0")],
+            "typed": lambda: [parse(line) for line in printed(topic, "--value-format", "typed")],
             "console": in_console,
+            "keld-streams": in_streams,
             "REST proxy": proxied,
             "query": lambda: query(f"select * from {topic}"),
             "view": lambda: query(f"wait for {topic}_view; select * from {topic}_view"),
