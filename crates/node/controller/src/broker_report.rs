@@ -4,7 +4,8 @@
 //! ```text
 //! report   flags u8 (1: short of space), then any number of replicas
 //! replica  topic ID [16], partition i32, leader epoch i32, state u8, then a log unless state is 0
-//!          (state 0: no usable log, 1: a log, 2: a durable log)
+//!          (state 0: no usable log, 1: a log, 2: a durable log, 3: a durable log with damage before
+//!          its end, 4: a log whose end is lost; 0.4 takes the last two for 1)
 //! log      end offset i64, count u8, then count times: epoch i32, start offset i64
 //! ```
 
@@ -55,10 +56,20 @@ pub struct ReplicaReport {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogSummary {
     pub(crate) end: Offset,
-    /// Whether the replica syncs each record before it counts, and knows of no damage.
+    /// Whether the replica syncs each record before it counts, and has not lost its end.
     pub(crate) is_durable: bool,
+    pub(crate) damage: Option<LogDamage>,
     /// The newest epochs that have records, each with its start offset, oldest first.
     epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+/// The place of a log's damage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LogDamage {
+    /// Intact records follow the damage, so the log's length is right.
+    Inner,
+    /// The damage reaches the log end, and the summary ends where it begins.
+    End,
 }
 
 impl LogSummary {
@@ -67,7 +78,13 @@ impl LogSummary {
         let with_records = epochs.iter().rev().filter(|(_, start)| *start < end);
         let mut epochs: Vec<_> = with_records.take(usize::from(EPOCHS_MAX)).copied().collect();
         epochs.reverse();
-        Self { end, is_durable, epochs }
+        Self { end, is_durable, damage: None, epochs }
+    }
+
+    /// The same summary for a log with `damage`.
+    pub fn with_damage(self, damage: Option<LogDamage>) -> Self {
+        let is_durable = self.is_durable && damage != Some(LogDamage::End);
+        Self { is_durable, damage, ..self }
     }
 
     /// The epoch of the last record.
@@ -103,7 +120,11 @@ impl BrokerReport {
                 out.put_u8(0);
                 continue;
             };
-            out.put_u8(1 + u8::from(log.is_durable));
+            out.put_u8(match log.damage {
+                Some(LogDamage::End) => 4,
+                Some(LogDamage::Inner) if log.is_durable => 3,
+                Some(LogDamage::Inner) | None => 1 + u8::from(log.is_durable),
+            });
             out.put_i64(log.end.get());
             out.put_u8(u8::try_from(log.epochs.len()).unwrap_or(EPOCHS_MAX));
             for (epoch, start) in &log.epochs {
@@ -129,7 +150,7 @@ impl BrokerReport {
             let leader_epoch = LeaderEpoch::new(input.try_get_i32().ok()?);
             let log = match input.try_get_u8().ok()? {
                 0 => None,
-                state => Some(decode_log(&mut input, state == 2)?),
+                state => Some(decode_log(&mut input, state)?),
             };
             let replica = ReplicaReport { leader_epoch, log };
             replicas.insert(TopicIdPartition { topic_id, partition }, replica);
@@ -138,14 +159,19 @@ impl BrokerReport {
     }
 }
 
-fn decode_log(input: &mut &[u8], is_durable: bool) -> Option<LogSummary> {
+fn decode_log(input: &mut &[u8], state: u8) -> Option<LogSummary> {
     let end = Offset::new(input.try_get_i64().ok()?);
     let mut epochs = Vec::new();
     for _ in 0..input.try_get_u8().ok()? {
         let epoch = LeaderEpoch::new(input.try_get_i32().ok()?);
         epochs.push((epoch, Offset::new(input.try_get_i64().ok()?)));
     }
-    Some(LogSummary::new(end, &epochs, is_durable))
+    let damage = match state {
+        3 => Some(LogDamage::Inner),
+        4 => Some(LogDamage::End),
+        _ => None,
+    };
+    Some(LogSummary::new(end, &epochs, matches!(state, 2 | 3)).with_damage(damage))
 }
 
 #[cfg(test)]

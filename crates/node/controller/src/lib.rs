@@ -42,7 +42,8 @@ mod topics;
 
 pub use api_error::ApiError;
 pub use broker_report::{
-    BrokerReport, LogSummary, REPORTS_FEATURE, ReplicaReport, controllers_support_reports,
+    BrokerReport, LogDamage, LogSummary, REPORTS_FEATURE, ReplicaReport,
+    controllers_support_reports,
 };
 pub use command::{
     BrokerRef, Command, DecideContext, Decision, ProducerIdBlock, Reply, Token, TokenCommand,

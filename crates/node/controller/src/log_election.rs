@@ -6,7 +6,7 @@
 //! committed records, the longest does.
 
 use crate::api_error::ApiError;
-use crate::broker_report::LogSummary;
+use crate::broker_report::{LogDamage, LogSummary};
 use crate::controller::Controller;
 use crate::elections::ELECTIONS_PER_ROUND_MAX;
 use crate::partition_change::{Election, PartitionChange, PartitionContext};
@@ -132,6 +132,15 @@ fn best_log(
     let safe = logs.iter().rev().filter(|it| {
         it.log.contains(longest.log) || (is_candidate(it) && it.log.end == longest.log.end)
     });
-    let best = safe.max_by_key(|it| (it.log.end, it.log.is_durable, is_candidate(it)));
-    best.map(|it| it.broker)
+    let is_intact = |it: &ReportedLog<'_>| it.log.is_durable && it.log.damage.is_none();
+    let best =
+        safe.max_by_key(|it| (it.log.end, is_intact(it), it.log.is_durable, is_candidate(it)))?;
+
+    // A replica that has not reported may have the candidate's lost end. The candidate keeps those
+    // offsets until it is repaired, while a leader without them would make that replica truncate.
+    let may_lose_end = !is_candidate(&best)
+        && best.log.end == longest.log.end
+        && logs.len() < partition.replicas.len()
+        && candidates().all(|it| it.log.damage == Some(LogDamage::End));
+    Some(if may_lose_end { longest.broker } else { best.broker })
 }

@@ -2,7 +2,7 @@
 //! that the controller can elect the best one.
 
 use crate::data_plane::replicas::partitions::PartitionTable;
-use keld_controller::{LogSummary, ReplicaReport};
+use keld_controller::{LogDamage, LogSummary, ReplicaReport};
 use keld_metadata::ClusterImage;
 use keld_replication::{AckPolicy, Partition};
 use keld_types::{BrokerId, LeaderEpoch, TopicIdPartition};
@@ -78,8 +78,12 @@ impl LeaderlessReplicas {
 fn summarize(partition: &Partition) -> Option<LogSummary> {
     let syncs = partition.settings().ack_policy == AckPolicy::Durable;
     partition.with_log(|log| {
-        let is_durable = syncs && log.damaged().is_empty() && log.lost_tail().is_none();
-        let end = log.lost_tail().unwrap_or(log.log_end_offset());
-        (!log.is_failed()).then(|| LogSummary::new(end, log.epoch_entries(), is_durable))
+        let last = log.damaged().last();
+        let lost_end = last.filter(|range| range.to >= log.log_end_offset());
+        let damage =
+            last.map(|_| if lost_end.is_some() { LogDamage::End } else { LogDamage::Inner });
+        let end = lost_end.map_or(log.log_end_offset(), |range| range.from);
+        let summary = LogSummary::new(end, log.epoch_entries(), syncs).with_damage(damage);
+        (!log.is_failed()).then_some(summary)
     })?
 }
