@@ -312,9 +312,9 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
     match code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Some("create the topic, or check its name"),
         ErrorCode::TOPIC_ALREADY_EXISTS => Some("choose another name, or alter the topic"),
-        ErrorCode::INVALID_REPLICATION_FACTOR => {
-            Some("use a replication factor no higher than the number of brokers")
-        }
+        ErrorCode::INVALID_REPLICATION_FACTOR => Some(
+            "use a replication factor no higher than the number of brokers that take new replicas",
+        ),
         ErrorCode::MESSAGE_TOO_LARGE => {
             Some("raise the topic's `max.message.bytes` or send smaller records")
         }

@@ -41,6 +41,9 @@ fn behind(leader: &ReplicaState, replica: &ReplicaState) -> Option<String> {
             plural(records, "record"),
             ms / 1000
         )),
+        (_, None) if replica.log_end_offset < 0 => {
+            Some("has not fetched from this leader, so its lag is unknown".to_owned())
+        }
         (records, None) => Some(format!(
             "is {} behind and has not caught up under this leader",
             plural(records, "record")
@@ -56,6 +59,15 @@ fn is_latest(partition: &PartitionData, replica: &ReplicaState) -> bool {
     entries
         .filter(|other| other.replica_id == replica.replica_id)
         .all(|other| other.last_fetch_timestamp <= replica.last_fetch_timestamp)
+}
+
+/// Whether the voter's node now runs as an observer, because its metadata directory was replaced.
+fn is_replaced(partition: &PartitionData, voter: &ReplicaState) -> bool {
+    partition.observers.iter().any(|observer| {
+        observer.replica_id == voter.replica_id
+            && observer.replica_directory_id != voter.replica_directory_id
+            && observer.last_fetch_timestamp > voter.last_fetch_timestamp
+    })
 }
 
 pub(super) fn check(described: &Described, snapshot: &ClusterSnapshot) -> Vec<Finding> {
@@ -91,23 +103,30 @@ pub(super) fn check(described: &Described, snapshot: &ClusterSnapshot) -> Vec<Fi
         )];
     };
     let others = voters.iter().filter(|voter| voter.replica_id != leader.replica_id);
-    let lagging: Vec<(i32, String)> =
-        others.filter_map(|voter| Some((voter.replica_id, behind(leader, voter)?))).collect();
+    let problem = |voter: &ReplicaState| {
+        let id = voter.replica_id;
+        if is_replaced(partition, voter) {
+            let what = format!("voter {id} runs with a new metadata directory and does not vote");
+            let remedy = format!(
+                "remove its old directory ID with `kafka-metadata-quorum remove-controller`, then run `add-controller` on controller {id}"
+            );
+            return Some((what, remedy));
+        }
+        let remedy = format!(
+            "start controller {id} or check its log; to replace it: `kafka-metadata-quorum remove-controller`, then `add-controller` on the new one"
+        );
+        Some((format!("voter {id} {}", behind(leader, voter)?), remedy))
+    };
+    let lagging: Vec<(String, String)> = others.filter_map(problem).collect();
     let mut findings = Vec::new();
     // The number of further voter failures that the quorum tolerates.
     let spare = voters.len().saturating_sub(lagging.len()).saturating_sub(voters.len() / 2 + 1);
-    for (id, behind) in &lagging {
+    for (what, remedy) in lagging {
         let left = match spare {
             0 => "one more failure stops the quorum".to_owned(),
             spare => format!("the quorum tolerates {}", plural(spare, "more failure")),
         };
-        findings.push(Finding::new(
-            Level::Warning,
-            format!("voter {id} {behind}; {left}"),
-            format!(
-                "start controller {id} or check its log; to replace it: `kafka-metadata-quorum remove-controller`, then `add-controller` on the new one"
-            ),
-        ));
+        findings.push(Finding::new(Level::Warning, format!("{what}; {left}"), remedy));
     }
     for observer in partition.observers.iter().filter(|it| is_latest(partition, it)) {
         // A stopped observer is already reported as a fenced broker.

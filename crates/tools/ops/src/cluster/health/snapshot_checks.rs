@@ -27,7 +27,7 @@ pub(super) fn damaged(snapshot: &ClusterSnapshot) -> Vec<Finding> {
             plural(found.len(), "replica")
         );
         let remedy = format!(
-            "corrupt records are repaired from another replica if one has them; if this persists, restore the files or fix their ownership, and restart broker {id}; or accept the loss and delete the records with `kafka-delete-records`"
+            "start any other replica that is down, because Keld copies the records from it; if this persists, restore the files or fix their ownership, and restart broker {id}; only if no replica has the records, accept the loss with `kafka-delete-records`, which also deletes all earlier records on every replica"
         );
         findings.push(Finding::new(Level::Critical, what, remedy).about(found));
     }

@@ -261,6 +261,19 @@ fn a_lagging_voter_is_reported_with_the_remaining_fault_tolerance() {
 }
 
 #[test]
+fn a_replaced_voter_is_reported_at_once_and_an_unheard_one_has_no_lag() {
+    let mut symptoms = healthy();
+    let replica_directory_id = keld_types::Uuid::from_parts(1, 2);
+    let replacement = ReplicaState { replica_directory_id, ..voter(3, 50, 89_900) };
+    let voters = vec![voter(1, 50, 90_000), voter(2, -1, -1), voter(3, 50, 89_000)];
+    symptoms.quorum = Ok(quorum(voters, vec![replacement]));
+    let found = messages(&symptoms);
+    assert_eq!(found.len(), 2, "{found:?}");
+    assert!(found[0].1.starts_with("voter 2 has not fetched from this leader"), "{found:?}");
+    assert!(found[1].1.starts_with("voter 3 runs with a new metadata directory"), "{found:?}");
+}
+
+#[test]
 fn only_the_most_recent_entry_of_a_node_is_checked_for_stale_metadata() {
     let mut symptoms = healthy();
     let voters = vec![voter(1, 50, 90_000), voter(2, 50, 89_900), voter(3, 50, 89_800)];
