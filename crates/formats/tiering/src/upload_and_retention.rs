@@ -148,6 +148,13 @@ impl<'a> Planner<'a> {
         self.expire(extents, total, policy.local_retention_ms, policy.local_retention_bytes)
     }
 
+    /// Returns the end of the first segment that reaches the offset `end`, if the store has all
+    /// records up to there. Trimming below it replaces corrupt local records with the store's.
+    pub fn uploaded_segment_end(&self, end: Offset) -> Option<Offset> {
+        let segment_end = self.sealed().map(|segment| segment.end_offset).find(|it| *it >= end)?;
+        (segment_end <= self.uploaded_end()).then_some(segment_end)
+    }
+
     /// Returns the new log start offset that retention calls for, or `None` if it stays. The leader
     /// moves the log start before it deletes remote segments (tiered storage invariant T5). The
     /// offset never passes a record that awaits its upload.

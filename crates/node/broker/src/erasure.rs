@@ -8,6 +8,7 @@ mod pass;
 
 pub(crate) use pass::EraserParts;
 
+use crate::data_plane::replicas::cleaner::erasure::pending_records;
 use keld_config::TopicConfig;
 use keld_diagnostics::{ErasureQuery, ErasureStatus};
 use keld_links::{MirrorOptions, Origins};
@@ -55,18 +56,6 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 fn list_ids(options: &ConfigMap, are_confirmed: bool) -> Vec<String> {
     let lists = ErasureOption::lists(options.keys().map(String::as_str)).into_iter();
     lists.filter(|(_, is_confirmed)| *is_confirmed == are_confirmed).map(|it| it.0.into()).collect()
-}
-
-/// The records of the lists in `options` that are not confirmed.
-fn pending_records(options: &ConfigMap) -> ErasureList {
-    let mut records = ErasureList::default();
-    for id in list_ids(options, false) {
-        if let Some(value) = options.get(&ErasureOption::List(&id).name()) {
-            // The controller accepts only valid lists.
-            records.add_value(value);
-        }
-    }
-    records
 }
 
 fn shortened(mut messages: Vec<String>) -> Vec<String> {

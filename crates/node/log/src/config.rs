@@ -37,6 +37,9 @@ pub struct LogConfig {
     /// `remote.storage.enable`: whether older records may exist only in remote storage. Such a log
     /// applies no size or time retention itself, because the limits cover both tiers.
     pub tiered: bool,
+    /// Whether other replicas may have records that this log loses. Reads of lost records then fail
+    /// until the caller has searched for them, instead of skipping them.
+    pub replicated: bool,
     /// `delete.retention.ms`: how long a tombstone is retained after it is first compacted.
     pub delete_retention_ms: i64,
     /// `min.compaction.lag.ms`: a segment that has a record younger than this is not compacted.
@@ -102,6 +105,7 @@ impl Default for LogConfig {
             delete: true,
             compact: false,
             tiered: false,
+            replicated: false,
             delete_retention_ms: 86_400_000,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,

@@ -99,6 +99,11 @@ impl DirectoryState {
         )
     }
 
+    /// Whether the log start offset checkpoint has an entry for `partition`.
+    pub(crate) fn has_log_start(&self, partition: &TopicPartition) -> bool {
+        self.checkpoints().log_starts.contains_key(partition)
+    }
+
     /// Stages a partition's offsets for the next checkpoint write.
     pub(crate) fn note_offsets(
         &self,

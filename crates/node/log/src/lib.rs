@@ -46,9 +46,9 @@ pub use keld_record::AppendOrigin;
 pub use log::{
     AppendInfo, Compactable, DamagedRange, EndMark, ErasureStart, ExpectedFiles, ExportedSegment,
     FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend, LocalSegment,
-    LocalTrim, LogStartCheckpoint, PartitionLog, Patch, PrependedSegment, ReadBounds, RemoteState,
-    ScrubStep, SegmentExport, SegmentRemoval, SegmentScrub, Shutdown, TimestampOffset,
-    TruncatedRecords,
+    LocalTrim, LogStartCheckpoint, PartitionLog, Patch, PeerBatches, PrependedSegment, ReadBounds,
+    RemoteState, ReplicaExtent, ScrubStep, SegmentExport, SegmentRemoval, SegmentRewrite,
+    SegmentScrub, Shutdown, Supply, TimestampOffset, TruncatedRecords,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

@@ -20,6 +20,7 @@ mod journaling;
 mod late_retry;
 mod load;
 mod log_start;
+mod lost_ranges;
 mod maintenance_deadlines;
 mod manifest_entry;
 mod missing_segments;
@@ -52,7 +53,7 @@ pub use log_start::LogStartCheckpoint;
 use manifest_entry::LoadOrigin;
 pub use prepend::PrependedSegment;
 pub use read::{EndMark, FetchData, FileRange, ReadBounds};
-pub use repair::Patch;
+pub use repair::{Patch, PeerBatches, ReplicaExtent, SegmentRewrite, Supply};
 use retention::PendingDeletions;
 pub use retention::SegmentRemoval;
 pub use scrub::{ScrubStep, SegmentScrub};
@@ -140,6 +141,10 @@ pub struct PartitionLog {
     /// The number of times the log has been truncated. It is used to detect a flush that started
     /// before a truncation, whose result is no longer valid.
     truncations: u64,
+    /// The number of other changes to stored batches: repairs, compactions and lost files.
+    revision: u64,
+    /// The number of segments that repairs have written again.
+    rewrites: u64,
     preallocation: preallocate::Preallocation,
     compacting: compact::CompactionState,
     failed: bool,
@@ -150,8 +155,8 @@ pub struct PartitionLog {
     txn_index: Option<Arc<dyn File>>,
     /// The log's file that was most recently found missing or inaccessible, if any.
     unusable: Option<missing_segments::UnusableFile>,
-    /// The offset ranges that reads skip because their files were removed or truncated externally.
-    lost: Vec<missing_segments::LostRange>,
+    /// The offset ranges whose files were removed or truncated externally.
+    lost: Vec<lost_ranges::LostRange>,
     recovery_state: recovery_state::RecoveryStateFile,
     /// Whether another replica's batches were found not to fit the first damaged range.
     is_patch_refused: bool,
@@ -193,6 +198,10 @@ impl PartitionLog {
 
     /// Replaces the log's configuration. The new one applies from the next operation on the log.
     pub fn set_config(&mut self, config: LogConfig) {
+        if config.replicated != self.config.replicated {
+            // A replicated log always has an entry in the log start offset checkpoint.
+            self.noted.set((Offset::NONE, Offset::NONE, Offset::NONE));
+        }
         let was_tiered = std::mem::replace(&mut self.config, config).tiered;
         if was_tiered != self.config.tiered {
             self.switch_tiering();

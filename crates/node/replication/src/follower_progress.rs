@@ -37,7 +37,7 @@ pub struct RemoteReplica {
     pub log_start: Offset,
     /// The leader's log end offset at the follower's last fetch.
     last_fetch_leader_end: Offset,
-    last_fetch_ms: i64,
+    pub(crate) last_fetch_ms: i64,
     /// When the follower was last fully caught up, in monotonic milliseconds.
     pub last_caught_up_ms: i64,
     /// The broker epoch of the follower's last fetch.

@@ -9,7 +9,7 @@ use crate::pending_maintenance::{DirtyFlag, DirtyPartitions};
 use crate::replication_context::ReplicationContext;
 use crate::tail_cache::{TailCache, TailCaches};
 use keld_env::Env;
-use keld_log::{ExpectedFiles, LogError, PartitionLog};
+use keld_log::{ExpectedFiles, LogConfig, LogError, PartitionLog};
 use keld_metadata::PartitionRegistration;
 use keld_types::{
     BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicId, TopicIdPartition, TopicPartition,
@@ -204,6 +204,12 @@ impl Partition {
         if registration.partition_epoch < state.role.partition_epoch() {
             return Applied::Stale;
         }
+        if registration.replicas.len() > 1 && !state.settings.log.replicated {
+            Arc::make_mut(&mut state.settings).log.replicated = true;
+            if let Some(log) = &mut state.log {
+                log.set_config(LogConfig { replicated: true, ..log.config().clone() });
+            }
+        }
         let mut must_commit = false;
         let is_new_epoch = registration.leader_epoch > state.role.epoch();
         let leader = registration.leader;
@@ -281,8 +287,10 @@ impl Partition {
     }
 
     /// Applies new topic settings.
-    pub fn configure(&self, settings: Settings) {
+    pub fn configure(&self, mut settings: Settings) {
         let mut state = self.state();
+        // The topic's settings do not show a single partition that has gained replicas.
+        settings.log.replicated |= state.settings.log.replicated;
         let config = settings.log_config();
         let (was_mirror, is_mirror) = (state.settings.mirror.is_some(), settings.mirror.is_some());
         state.settings = Arc::new(settings);

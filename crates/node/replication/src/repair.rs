@@ -3,8 +3,7 @@
 use crate::error::PartitionError;
 use crate::follower::{Fetched, FollowerPosition};
 use crate::partition::Partition;
-use crate::partition_state::Role;
-use keld_log::{PartitionLog, Patch};
+use keld_log::{DamagedRange, PartitionLog, Patch, SegmentRewrite};
 use keld_types::Offset;
 
 impl Partition {
@@ -15,11 +14,37 @@ impl Partition {
         self.try_peek(|state| state.log.as_ref().is_some_and(is_damaged)).unwrap_or(false)
     }
 
-    /// The base offset of a segment that was removed from the middle of the log, and that another
-    /// replica could supply. Never waits: a partition that is locked has none.
-    pub fn removed_segment(&self) -> Option<Offset> {
-        let range = self.try_peek(|state| state.log.as_ref()?.removed_segment());
-        range.flatten().map(|range| range.from)
+    /// The ranges to request from other replicas ([`PartitionLog::repair_targets`]). Never waits: a
+    /// partition that is locked has none.
+    pub fn repair_targets(&self, with_background: bool) -> Vec<DamagedRange> {
+        let targets = self.try_peek(|state| {
+            let log = state.log.as_ref().filter(|log| !log.is_failed());
+            log.map(|log| log.repair_targets(with_background))
+        });
+        targets.flatten().unwrap_or_default()
+    }
+
+    /// The end of the first range that no other replica can repair ([`PartitionLog::unrepairable_end`]).
+    /// Never waits: a partition that is locked has none.
+    pub fn unrepairable_end(&self) -> Option<Offset> {
+        self.try_peek(|state| state.log.as_ref()?.unrepairable_end()).flatten()
+    }
+
+    /// The log end offsets of this leader's followers that are behind it although they have fetched
+    /// since `since_ms` on the monotonic clock. Never waits: a partition that is locked has none.
+    pub fn lagging_offsets(&self, since_ms: i64) -> Vec<Offset> {
+        let offsets = self.try_peek(|state| {
+            let end = state.log.as_ref().map_or(Offset::ZERO, PartitionLog::log_end_offset);
+            let active =
+                state.followers.replicas().iter().filter(|it| it.last_fetch_ms >= since_ms);
+            active.map(|it| it.log_end).filter(|offset| *offset < end).collect::<Vec<_>>()
+        });
+        offsets.unwrap_or_default()
+    }
+
+    /// Whether the leader has shown that it cannot repair this follower's damage in place.
+    pub fn is_patch_refused(&self) -> bool {
+        self.peek(|state| state.log.as_ref().is_some_and(PartitionLog::is_patch_refused))
     }
 
     /// Whether [`truncate_damage`](Self::truncate_damage) would also remove intact records.
@@ -42,18 +67,30 @@ impl Partition {
     /// any role. Blocks on I/O.
     pub fn patch(&self, from: Offset, records: &[u8]) -> Result<Patch, PartitionError> {
         let now_ms = self.env.clock.wall_ms();
-        let is_last_in_sync = matches!(self.role(), Role::Leader(it) if it.isr.len() == 1);
-        let patched = self.with_log(|log| match log.patch(from, records, now_ms) {
-            Ok(Patch::Mismatch) if is_last_in_sync => log.refill(from, records, now_ms),
-            patched => patched,
-        });
+        let patched = self.with_log(|log| log.patch(from, records, now_ms));
         let patch = patched.transpose()?.unwrap_or(Patch::Nothing);
-
-        // A damaged log is never flushed, so a leader may now have records to commit.
-        if patch == Patch::Applied && self.peek(|state| state.awaits_durability()) {
-            self.start_flush();
+        if patch == Patch::Applied {
+            self.resume_commits();
         }
         Ok(patch)
+    }
+
+    /// Puts a rewritten segment into the log, in any role. Returns `false` if the log has changed
+    /// since the rewrite began. Blocks on I/O.
+    pub fn complete_rewrite(&self, rewrite: &mut SegmentRewrite) -> Result<bool, PartitionError> {
+        rewrite.finish()?;
+        let now_ms = self.env.clock.wall_ms();
+        let completed = self.with_log(|log| log.complete_rewrite(rewrite, now_ms));
+        self.resume_commits();
+        self.wake();
+        Ok(completed.transpose()?.unwrap_or(false))
+    }
+
+    /// A damaged log is never flushed, so a repaired leader may have records to commit.
+    fn resume_commits(&self) {
+        if self.peek(|state| state.awaits_durability()) {
+            self.start_flush();
+        }
     }
 
     /// Applies the leader's response to a fetch at this follower's first damaged offset. Returns
@@ -70,7 +107,7 @@ impl Partition {
 
         let was_never_committed =
             fetched.records.is_empty() && fetched.high_watermark <= asked.fetch_offset;
-        if patch == Patch::Mismatch || was_never_committed {
+        if was_never_committed {
             self.with_log(PartitionLog::refuse_patch);
         }
         Ok(patch == Patch::Applied)

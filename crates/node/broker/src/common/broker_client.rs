@@ -85,7 +85,7 @@ impl BrokerClient {
     }
 
     /// A connection to the broker's current address.
-    fn peer(&self, id: BrokerId) -> Option<Peer> {
+    pub(crate) fn peer(&self, id: BrokerId) -> Option<Peer> {
         let config = self.node_context.config();
         let image = self.node_context.image();
         let endpoint = image.broker(id)?.endpoint(config.inter_broker_listener_name.as_str())?;

@@ -7,6 +7,7 @@ pub(crate) mod fetchers;
 pub(crate) mod logs;
 pub(crate) mod partitions;
 mod peer_damage;
+pub(crate) mod peer_fetch;
 pub(crate) mod peer_repair;
 pub(crate) mod scrubber;
 pub(crate) mod settings;

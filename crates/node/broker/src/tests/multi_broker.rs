@@ -13,6 +13,7 @@ mod idle_partitions;
 mod lease;
 mod list_offsets;
 mod lost_records;
+mod lost_segments;
 mod outage;
 mod read_your_writes;
 mod registration;

@@ -3,6 +3,7 @@
 //! Topic `t` keeps everything locally, so each test decides when segments are trimmed.
 
 mod audit;
+mod corruption;
 mod followers;
 mod store_simulation;
 

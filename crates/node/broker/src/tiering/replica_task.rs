@@ -229,13 +229,23 @@ impl ReplicaTasks {
         memory: &mut TaskMemory,
     ) -> Result<RoundOutcome, TaskError> {
         let now = self.remote.node_context.env.clock.monotonic();
-        if memory.trim_after.is_none_or(|after| now >= after)
+        let may_trim = memory.trim_after.is_none_or(|after| now >= after)
             && !self.remote.store.is_wrong_store()
-            && self.remote.listings.allows_trim(round.partition.id, round.view.state.log_start)
-            && let Ok(Some(below)) = self.plan(round, |planner| planner.trim_below())
-        {
+            && self.remote.listings.allows_trim(round.partition.id, round.view.state.log_start);
+        if !may_trim {
+            return Ok(RoundOutcome::Idle);
+        }
+
+        if let Ok(Some(below)) = self.plan(round, |planner| planner.trim_below()) {
             self.block(round.replica, move |replica| replica.trim_local(below)).await?;
             memory.trimmed_to = Some((below, round.view.policy));
+        }
+        if let Some(end) = round.replica.unrepairable_end()
+            && let Ok(Some(below)) = self.plan(round, |planner| planner.uploaded_segment_end(end))
+            && self.block(round.replica, move |replica| replica.trim_local(below)).await? > 0
+        {
+            let partition = round.replica.topic_partition();
+            tracing::warn!(%partition, %below, "reading corrupt or lost records from the store");
         }
         Ok(RoundOutcome::Idle)
     }

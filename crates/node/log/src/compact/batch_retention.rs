@@ -43,6 +43,8 @@ pub(crate) struct FilterRules {
     pub(crate) now_ms: i64,
     /// The latest delete horizon that counts as passed.
     pub(crate) expired_until_ms: i64,
+    /// Tombstones and markers from this offset on stay, whatever their delete horizon.
+    pub(crate) expirable_end: Offset,
     pub(crate) delete_retention_ms: i64,
 }
 
@@ -173,7 +175,7 @@ impl FilterRules {
         let is_kept =
             self.is_last_of_producer(header) || header.next_offset() == self.end || ends_group;
         let nothing = if is_kept { IfEmpty::Empty } else { IfEmpty::Drop };
-        let may_go = !header.is_control() || horizon.is_some_and(|at| at <= self.expired_until_ms);
+        let may_go = !header.is_control() || self.has_expired(header.base_offset, horizon);
         if is_discardable && may_go {
             return nothing.into();
         }
@@ -209,6 +211,11 @@ impl FilterRules {
             }
             Some(_) | None => filter(Selection::ByKey),
         }
+    }
+
+    /// Whether the tombstone or marker at `offset` can be removed.
+    fn has_expired(&self, offset: Offset, horizon: Option<i64>) -> bool {
+        offset < self.expirable_end && horizon.is_some_and(|at| at <= self.expired_until_ms)
     }
 
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
@@ -310,8 +317,7 @@ impl FilterRules {
             Selection::ByKey => match record.key {
                 Some(key) => {
                     let is_newest = self.map.get(key).is_none_or(|newest| offset >= newest.offset);
-                    let is_visible =
-                        !record.is_tombstone || horizon.is_none_or(|at| self.expired_until_ms < at);
+                    let is_visible = !record.is_tombstone || !self.has_expired(offset, horizon);
                     is_newest && is_visible
                 }
                 None => {

@@ -108,6 +108,7 @@ impl Compaction {
             last: plan.last.clone(),
             now_ms: options.now_ms,
             expired_until_ms: options.now_ms.min(options.replicated_as_of_ms),
+            expirable_end: plan.end,
             delete_retention_ms: plan.config.delete_retention_ms,
         };
         Self {
@@ -124,6 +125,12 @@ impl Compaction {
             step_bytes: options.step_bytes.max(1),
             plan,
         }
+    }
+
+    /// Keeps the tombstones and transaction markers from `offset` on, because another replica may
+    /// still have the records that they cancel. Call it before the first step.
+    pub fn keep_deletions_from(&mut self, offset: Offset) {
+        self.rules.expirable_end = offset;
     }
 
     /// The partition whose log is being compacted.

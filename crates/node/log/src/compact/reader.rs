@@ -121,6 +121,10 @@ impl BatchReader {
         if !fits || header.last_offset_delta < 0 || header.record_count < 0 {
             return Err(plan.corrupt(spot, "invalid batch"));
         }
+        if header.record_count == 0 {
+            // An empty batch is dropped unread, so a corrupt count would lose its records.
+            self.cursor.payload(plan, source, &header)?;
+        }
         Ok(Some(header))
     }
 

@@ -341,6 +341,7 @@ impl PartitionLog {
         let written = self.write_batches(batches, &growth, first_offset, has_aborted);
         if let Err(error) = written {
             self.txn_index = None;
+            self.forget_unwritten_epochs();
             if self.forget_lost(&error)? {
                 self.check_undamaged()?;
             }

@@ -34,6 +34,16 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// Removes the epochs that a failed append has left beyond the log end. They would make the log
+    /// refuse the same batches when they are fetched again.
+    pub(super) fn forget_unwritten_epochs(&mut self) {
+        let newest = self.epochs.latest().map(|(epoch, _)| epoch);
+        if self.epochs.truncate_from_end(self.log_end.next()) {
+            self.metadata_files.lacks_epochs = true;
+            self.metadata_files.stale_epoch = self.metadata_files.stale_epoch.max(newest);
+        }
+    }
+
     /// Writes the leader epoch cache to `leader-epoch-checkpoint`. The file is durable when this
     /// returns.
     pub(super) fn write_epochs(&mut self) -> Result<(), LogError> {

@@ -135,7 +135,9 @@ impl PartitionLog {
     /// if the log cannot be compacted.
     pub fn compactable(&mut self, now_ms: i64) -> Result<Option<Compactable>, LogError> {
         self.check_usable()?;
-        if !self.config.compact || !self.damaged.is_empty() || self.segments.len() < 2 {
+        // A compaction would count the lost offsets as compacted.
+        let is_whole = self.damaged.is_empty() && !self.awaits_lost_records();
+        if !self.config.compact || !is_whole || self.segments.len() < 2 {
             return Ok(None);
         }
         self.skipping_missing_segments(|log| log.find_compactable(now_ms))
@@ -182,7 +184,7 @@ impl PartitionLog {
 
     /// Returns the first offset that is not compacted yet. This is the offset in the cleaner
     /// checkpoint if that is valid, or else the log start offset.
-    fn first_dirty(&self) -> Offset {
+    pub(super) fn first_dirty(&self) -> Offset {
         let checkpointed = self.shared.cleaned.get(&self.partition);
         let start = self.local_start;
         match checkpointed {
@@ -287,6 +289,8 @@ impl PartitionLog {
         if let Some(range) = self.damaged.first() {
             return Err(self.damaged_error(*range));
         }
+        // Voids a running repair, which may have fetched listed records.
+        self.revision += u64::from(!self.repair_targets(true).is_empty());
 
         let is_affected = |source: &SourceSegment| {
             source.size > 0 && offsets.overlaps(&(source.base..source.end))
@@ -414,6 +418,7 @@ impl PartitionLog {
                 self.schedule_deletion(SegmentFile::Snapshot, *old, due_ms)?;
             }
         }
+        self.revision += 1;
         self.segments.insert(base, cleaned.segment.clone());
         if let Some(swap) = &mut self.compacting.swap {
             swap.files.clone_from(&cleaned.files);

@@ -88,11 +88,16 @@ impl PartitionLog {
         log.names.inside.made = u64::from(is_new);
         log.names.is_own_unsynced = is_new;
         log.load_topic_id(topic_id)?;
-        log.load_segments(now_ms)?;
+        let oldest_deleted = log.load_segments(now_ms)?;
+        if log.config.replicated {
+            log.load_losses()?;
+            log.check_oldest_segment(oldest_deleted);
+        }
         log.drop_emptied_segments()?;
         log.load_epochs()?;
         let (saved_epochs, recovery_point) = (log.epochs.clone(), log.durable);
-        log.load_end(shutdown, verifies_all, now_ms)?;
+        let loaded = log.load_end(shutdown, verifies_all, now_ms);
+        log.recover_all_if_corrupt(loaded, now_ms)?;
         log.epochs.truncate_from_end(log.log_end);
         log.fill_epochs()?;
         log.restore_remote_epochs()?;
@@ -141,6 +146,8 @@ impl PartitionLog {
             damage_locations: Vec::new(),
             removed: Arc::default(),
             truncations: 0,
+            revision: 0,
+            rewrites: 0,
             preallocation: Default::default(),
             compacting: Default::default(),
             failed: false,
@@ -174,9 +181,28 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Completes or rolls back an interrupted compaction, then lists segments and snapshots.
-    fn load_segments(&mut self, now_ms: i64) -> Result<(), LogError> {
+    /// Notes a loss if the first segment begins after the checkpointed log start offset. The
+    /// checkpoint lags behind retention, which leaves the `.deleted` segment `oldest_deleted`.
+    fn check_oldest_segment(&mut self, oldest_deleted: Option<Offset>) {
+        let Some((&first, _)) = self.segments.first_key_value() else { return };
+        let from = self.local_start;
+        let is_lost = from < first
+            && !self.config.tiered
+            && self.shared.has_log_start(&self.partition)
+            && oldest_deleted.is_none_or(|deleted| deleted >= first)
+            && !self.awaits_oldest_records();
+        if is_lost {
+            self.note_lost_range(from, DamagedRange { from, to: first }, "was removed");
+        }
+    }
+
+    /// Completes or rolls back an interrupted compaction, then lists segments and snapshots. Returns
+    /// the base offset of the oldest segment that awaited its deletion.
+    fn load_segments(&mut self, now_ms: i64) -> Result<Option<Offset>, LogError> {
         let mut files = self.list_files()?;
+        let deleted =
+            files.iter().filter(|it| (it.1, it.2) == (SegmentFile::Log, FileMark::Deleted));
+        let oldest_deleted = deleted.map(|it| it.0).min();
         // The journal was replayed and removed, so these leases need no durable removal.
         for lease in files.iter().copied().filter_map(LeaseId::of_file) {
             self.shared.remove_if_there(&lease.path(&self.dir))?;
@@ -220,7 +246,7 @@ impl PartitionLog {
                 }
             }
         }
-        Ok(())
+        Ok(oldest_deleted)
     }
 
     fn file_size(&self, base: Offset) -> Result<u64, LogError> {
@@ -476,7 +502,9 @@ impl PartitionLog {
         now_ms: i64,
     ) -> Result<(), LogError> {
         let first = self.segments.first_key_value().map_or(self.log_end, |(base, _)| *base);
-        self.raise_local_start(first);
+        if !self.awaits_oldest_records() {
+            self.raise_local_start(first);
+        }
         if self.log_end < self.local_start {
             // All remaining records were already deleted by DeleteRecords or retention.
             let start = self.local_start;

@@ -36,6 +36,7 @@ impl PartitionLog {
     pub(crate) fn manifest_entry(&self) -> Option<LogEntry> {
         let is_plain = self.damaged.is_empty()
             && !self.failed
+            && !self.has_lasting_loss()
             && !self.origin.is_suspect
             && self.durable == self.log_end
             && self.unsynced.sealed.is_empty()

@@ -7,7 +7,8 @@
 //! those offsets, so they are not reassigned until the range is explicitly deleted or truncated.
 //!
 //! [`PartitionLog::trouble`] reports each loss, except for removed oldest segments: removing those
-//! is a common way to free space.
+//! is a common way to free space. A replicated log first asks the other replicas for any of these
+//! records (`lost_ranges.rs`).
 
 use super::{DamagedRange, PartitionLog};
 use crate::error::LogError;
@@ -36,19 +37,6 @@ impl UnusableFile {
     }
 }
 
-/// Offsets that reads skip, because their segment file was removed or truncated externally.
-#[derive(Debug)]
-pub(super) struct LostRange {
-    pub(super) range: DamagedRange,
-    /// The base offset of the segment that held the records.
-    base: Offset,
-    /// A message that names the segment file whose records were lost and says what happened to it.
-    cause: String,
-    /// The log keeps reporting this range of lost records as a health problem until its log start
-    /// offset reaches this offset.
-    reported_below: Offset,
-}
-
 impl PartitionLog {
     /// Returns the offset at which the log's lost records begin, if they extend to the log end and
     /// the log has no other damage. Truncating at that offset discards no readable record.
@@ -57,63 +45,6 @@ impl PartitionLog {
             [range] if range.to >= self.log_end => Some(range.from),
             _ => None,
         }
-    }
-
-    /// The offsets of the first durable segment that was removed from the middle of an undamaged log.
-    /// A compacted log has none, because another replica's offsets need not match.
-    pub fn removed_segment(&self) -> Option<DamagedRange> {
-        if self.failed || self.config.compact || !self.damaged.is_empty() {
-            return None;
-        }
-        let is_removed = |lost: &&LostRange| {
-            lost.range.from == lost.base
-                && lost.base > self.local_start
-                && lost.range.to <= self.durable
-                && !self.segments.contains_key(&lost.base)
-        };
-        self.lost.iter().filter(is_removed).map(|lost| lost.range).min_by_key(|range| range.from)
-    }
-
-    /// Turns the [`removed_segment`](Self::removed_segment) into damage, as recovery would. The log
-    /// then rejects appends until another replica has supplied the records. Blocks on I/O.
-    pub fn mark_removed_segment_damaged(&mut self) -> Result<(), LogError> {
-        self.check_usable()?;
-        let Some(range) = self.removed_segment() else { return Ok(()) };
-        self.lost.retain(|lost| lost.range != range);
-        self.damaged.push(range);
-        self.origin.is_unchanged = false;
-
-        let result = self.write_damage_mark();
-        self.note(result)
-    }
-
-    /// Logs and remembers that the offsets from `from` to the end of the segment at `base` are
-    /// lost. `what` says what happened to the file. Does nothing for the active segment, because a
-    /// loss there marks the log as damaged instead.
-    pub(super) fn note_loss(&mut self, base: Offset, from: Offset, what: &str) {
-        if let Some((&to, _)) = self.segments.range(base.next()..).next() {
-            self.note_lost_range(base, DamagedRange { from, to }, what);
-        }
-    }
-
-    /// Logs and remembers that the offsets in `range`, within the segment at `base`, are lost.
-    /// `what` says what happened to the file. Unlike with [`note_loss`](Self::note_loss), the range
-    /// need not reach the end of the segment.
-    pub(super) fn note_lost_range(&mut self, base: Offset, range: DamagedRange, what: &str) {
-        let DamagedRange { from, to } = range;
-        let cause = format!("{} {what}", SegmentFile::Log.path(&self.dir, base).display());
-        tracing::error!(partition = %self.partition, %from, %to, cause, "records are lost");
-        // The loss of the oldest records may itself move the log start offset to `to`.
-        let reported_below = if from <= self.local_start { to.next() } else { to };
-        if to > self.local_start {
-            self.lost.push(LostRange { range, base, cause, reported_below });
-        }
-    }
-
-    /// Stops reporting lost records below `offset`. Those offsets are being deleted from the local
-    /// log anyway.
-    pub(super) fn accept_losses_below(&mut self, offset: Offset) {
-        self.lost.retain(|lost| lost.range.to > offset);
     }
 
     /// Describes why the log cannot be fully served, or returns `None` if it is healthy. Also
@@ -139,10 +70,8 @@ impl PartitionLog {
                 path.display()
             ));
         }
-        self.lost.retain(|lost| lost.reported_below > local_start);
-        if let Some(LostRange { range, cause, .. }) = self.lost.first() {
-            let DamagedRange { from, to } = range;
-            return Some(format!("records from offset {from} to {to} are lost: {cause}"));
+        if let Some(loss) = self.describe_loss() {
+            return Some(loss);
         }
         let held = self.unusable.take()?;
         let is_active = held.path == SegmentFile::Log.path(&self.dir, self.active_base());
@@ -192,7 +121,10 @@ impl PartitionLog {
         if !self.is_compaction_settled() {
             return Ok(false);
         }
-        let files = self.list_files()?;
+        let files = match self.list_files() {
+            Err(error) if error.is_missing() && self.recreate_directory() => Vec::new(),
+            files => files?,
+        };
         let there: BTreeSet<Offset> = files
             .iter()
             .filter(|(_, kind, mark)| *kind == SegmentFile::Log && *mark == FileMark::None)
@@ -213,24 +145,44 @@ impl PartitionLog {
         let was_active = *last == self.active_base();
         let oldest_kept = self.segments.keys().copied().find(|base| !missing.contains(base));
         let newest_kept = self.segments.keys().copied().rfind(|base| !missing.contains(base));
+        let keeps_start = self.config.replicated && !self.config.tiered;
         for &base in &missing {
-            let is_inner = oldest_kept.is_some_and(|kept| kept < base) && Some(base) < newest_kept;
-            if is_inner && !self.lost.iter().any(|lost| lost.range.from == base) {
+            let is_oldest = oldest_kept.is_none_or(|kept| kept > base);
+            if Some(base) < newest_kept && (keeps_start || !is_oldest) {
                 self.note_loss(base, base, "was removed");
             }
         }
+        self.revision += 1;
         missing.iter().for_each(|base| self.forget_segment(*base));
         if was_active {
             self.mark_tail_damaged(&missing)?;
         }
         let start = self.segments.first_key_value().map_or(self.log_end, |(base, _)| *base);
-        if start > self.local_start && self.damaged.first().is_none_or(|range| range.from >= start)
+        if start > self.local_start
+            && self.damaged.first().is_none_or(|range| range.from >= start)
+            && !self.awaits_oldest_records()
         {
             self.raise_local_start(start);
             self.epochs.truncate_from_start(self.log_start);
             self.set_high_watermark(self.high_watermark);
         }
         Ok(true)
+    }
+
+    /// Creates a replicated log's directory again if it was removed, so that the log counts as one
+    /// that has lost its segments. Returns whether it did.
+    fn recreate_directory(&mut self) -> bool {
+        let disk = &self.shared.disk;
+        let is_removed = self.config.replicated && matches!(disk.stat(&self.dir), Ok(None));
+        if !is_removed || disk.create_dir_all(&self.dir).is_err() {
+            return false;
+        }
+
+        self.names.is_own_unsynced = true;
+        self.metadata_files.has_topic_id = false;
+        self.metadata_files.lacks_epochs = true;
+        self.snapshots.clear();
+        true
     }
 
     /// Handles the loss of the log's newest segment files: marks the offsets from the first of
@@ -242,6 +194,10 @@ impl PartitionLog {
         self.damaged.push(range);
         let (end, jitter_ms) = (self.log_end, self.jitter(self.log_end));
         self.segments.insert(end, Segment::alone(end, 0, jitter_ms));
+        if self.config.replicated {
+            // Recovery could take the gap before the new segment for one of compaction.
+            self.note_loss(range.from, range.from, "was removed");
+        }
         self.write_damage_mark()
     }
 }

@@ -136,7 +136,10 @@ impl PartitionLog {
             }
         }
         let start = self.floor_position(base, target)?;
-        self.find_batch(base, start, &mut window, |header| header.last_offset() >= target)
+        // A corrupt, negative last offset delta must not hide a batch from its checksum.
+        let is_wanted =
+            |header: &BatchHeader| header.last_offset().max(header.base_offset) >= target;
+        self.find_batch(base, start, &mut window, is_wanted)
     }
 
     /// Scans a segment from the file position `start`, and returns the position and header of the
@@ -207,7 +210,8 @@ impl PartitionLog {
     /// avoids corrupt data. This is the end of the last corrupt range before `target`, or 0 if
     /// there is none.
     pub(super) fn position_behind_damage(&self, base: Offset, target: Offset) -> u64 {
-        let spots = self.damage_locations.iter().filter(|spot| spot.base == base);
+        let spots = self.damage_locations.iter().chain(&self.scrub_findings);
+        let spots = spots.filter(|spot| spot.base == base);
         let behind = spots.filter(|spot| spot.range.to <= target).filter_map(|spot| spot.end);
         behind.max().unwrap_or(0)
     }

@@ -43,8 +43,42 @@ impl PartitionLog {
         if from >= self.log_end {
             return Ok(());
         }
+        self.replay_batches(from, self.log_end + 1)?;
+        self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
+        Ok(())
+    }
+
+    /// Rebuilds and syncs the transaction index of the sealed segment at `base`, and those back to
+    /// the last producer snapshot. The log's producer state stays as it is.
+    pub(super) fn rebuild_txn_indexes(
+        &mut self,
+        base: Offset,
+        now_ms: i64,
+    ) -> Result<(), LogError> {
+        let end = self.segments.range(base.next()..).next().map_or(self.log_end, |(next, _)| *next);
+        let current = std::mem::take(&mut self.producers);
+        // Loading a snapshot removes the later ones that it sees.
+        let later = self.snapshots.split_off(&base.next());
+        let replayed = self
+            .load_snapshot(base, now_ms)
+            .and_then(|from| self.replay_batches(from, end).map(|()| from));
+        self.snapshots.extend(later);
+        self.producers = current;
+
+        let from = replayed?;
         let first = self.segments.range(..=from).next_back().map_or(from, |(base, _)| *base);
-        let bases: Vec<Offset> = self.segments.range(first..).map(|(base, _)| *base).collect();
+        for (base, _) in self.segments.range(first..end.max(first)) {
+            self.shared.sync_file(&SegmentFile::TxnIndex.path(&self.dir, *base))?;
+        }
+        Ok(())
+    }
+
+    /// Applies the batches from `from` up to `end` to the producer state, and rebuilds the
+    /// transaction indexes of their segments. `end` is a segment's base or beyond the log end.
+    fn replay_batches(&mut self, from: Offset, end: Offset) -> Result<(), LogError> {
+        let first = self.segments.range(..=from).next_back().map_or(from, |(base, _)| *base);
+        let bases: Vec<Offset> =
+            self.segments.range(first..end.max(first)).map(|(base, _)| *base).collect();
         for base in bases {
             if self.segments.get(&base).is_some_and(|segment| segment.has_no_txn_index) {
                 continue;
@@ -57,7 +91,7 @@ impl PartitionLog {
         let mut next = from;
         loop {
             found.clear();
-            self.collect_producer_batches(next, &mut found)?;
+            self.collect_producer_batches(next, end, &mut found)?;
             for (base, position, header) in &found {
                 self.replay_batch(*base, *position, header)?;
             }
@@ -68,7 +102,6 @@ impl PartitionLog {
                 Some(_) | None => break,
             }
         }
-        self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
         Ok(())
     }
 
@@ -135,9 +168,13 @@ impl PartitionLog {
     fn collect_producer_batches(
         &mut self,
         from: Offset,
+        end: Offset,
         found: &mut Vec<(Offset, u64, BatchHeader)>,
     ) -> Result<(), LogError> {
         self.for_each_header(from, |base, position, header| {
+            if base >= end {
+                return false;
+            }
             if header.has_producer_id() && header.base_offset >= from {
                 found.push((base, position, *header));
             }

@@ -157,7 +157,10 @@ impl PartitionLog {
             return Err(self.not_local(offset));
         }
         let mut offset_max = offset_max.min(self.log_end);
-        for range in &self.damaged {
+        if self.damaged.is_empty() && self.lost.is_empty() {
+            return Ok(offset_max);
+        }
+        for range in self.damaged.iter().chain(self.urgent_losses().map(|lost| &lost.range)) {
             if range.from <= offset && offset < range.to {
                 return Err(self.damaged_error(*range));
             }
@@ -255,6 +258,9 @@ impl PartitionLog {
                 return Ok(data);
             }
             base = self.segments.range(segment.next()..).next().map(|(base, _)| *base);
+            if let Some(next) = base.filter(|_| self.config.replicated) {
+                self.check_gap(segment, offset, next)?;
+            }
         }
         Ok(FetchData::empty(offset, bounds))
     }
@@ -297,7 +303,7 @@ impl PartitionLog {
 
     /// Limits a read's `length` to the bytes that the segment file really has. The file is shorter
     /// than expected only if it was truncated externally. Fails if even the first batch is
-    /// incomplete.
+    /// incomplete. A replicated log always fails, so that it notices the loss and repairs it.
     fn check_range(
         &self,
         base: Offset,
@@ -308,7 +314,7 @@ impl PartitionLog {
         let path = || SegmentFile::Log.path(&self.dir, base);
         let end = file.len().map_err(|error| self.shared.failure("stat", &path(), error))?;
         let there = usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX);
-        if there < first.min(length) {
+        if there < first.min(length) || (there < length && self.config.replicated) {
             let reason = format!("a batch of {first} bytes, and the file ends at byte {end}");
             return Err(LogError::Corrupt { path: path(), position, reason });
         }
@@ -342,6 +348,9 @@ impl PartitionLog {
         offset: Offset,
         end: u64,
     ) -> Result<Vec<AbortedTransaction>, LogError> {
+        if !self.lost.is_empty() {
+            self.check_markers_known(base, offset, end)?;
+        }
         let upper = self.upper_bound(base, end)?;
         self.aborted_transactions(offset, upper)
     }

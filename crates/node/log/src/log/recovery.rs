@@ -72,6 +72,7 @@ impl PartitionLog {
     /// written tail, and records other corruption as damaged ranges.
     pub(super) fn recover(&mut self, from: Offset, now_ms: i64) -> Result<(), LogError> {
         let recovery_point = self.durable;
+        let was_damaged = !self.damaged.is_empty();
         self.damaged.clear();
         let first = self.segments.range(..=from).next_back().map(|(base, _)| *base);
         let bases: Vec<Offset> = match first {
@@ -82,7 +83,10 @@ impl PartitionLog {
         let (mut prefix, saved) =
             self.load_recovery_state(snapshot_max, from.min(recovery_point), now_ms)?.unzip();
         let mut end = saved.as_ref().map_or(snapshot_max, |saved| saved.end);
-        let mut has_gaps = self.config.compact || self.was_compacted();
+        let mut has_gaps = self.may_have_gaps();
+        // Keld starts each segment at the log end, so above the recovery point a gap is a lost write,
+        // which the other replicas may have. The entry shows that Keld wrote the last checkpoint.
+        let rolls_at_log_end = self.config.replicated && self.shared.has_log_start(&self.partition);
         for base in bases {
             if !self.segments.contains_key(&base) {
                 break;
@@ -90,7 +94,12 @@ impl PartitionLog {
             // A gap between segments is legitimate only in a log that was compacted, here or on the
             // replica it was copied from. Such a log also has gaps elsewhere.
             let is_behind_gap = base > end && base != snapshot_max;
-            if is_behind_gap && !has_gaps {
+            let is_known_loss = self.lost.iter().any(|lost| lost.range.contains(end));
+            let is_torn_roll = rolls_at_log_end && end >= recovery_point.max(self.local_start);
+            if is_behind_gap
+                && (!has_gaps || is_torn_roll)
+                && !(self.config.replicated && is_known_loss)
+            {
                 // The previous segment ends too early.
                 if end >= recovery_point {
                     self.drop_segments_from(base)?;
@@ -115,6 +124,10 @@ impl PartitionLog {
             end = recovery_point;
         }
         self.log_end = end;
+        self.truncate_losses(end);
+        if was_damaged {
+            self.keep_lost_end_damaged();
+        }
         // Damage below the log start offset is irrelevant.
         let local_start = self.local_start;
         self.damaged.retain(|range| range.to > local_start);
@@ -131,11 +144,25 @@ impl PartitionLog {
         self.finish_load(snapshot_max, saved, now_ms)
     }
 
+    /// Verifies the whole log if `result` has met corruption that was not recorded as damage, as
+    /// the replay of producer state can before the recovery point.
+    pub(super) fn recover_all_if_corrupt(
+        &mut self,
+        result: Result<(), LogError>,
+        now_ms: i64,
+    ) -> Result<(), LogError> {
+        if !matches!(result, Err(LogError::Corrupt { .. })) {
+            return result;
+        }
+        self.damage_locations.clear();
+        self.recover(Offset::ZERO, now_ms)
+    }
+
     /// Verifies the batches of the segment at `base` during recovery. Returns the offset after its
     /// last batch, and whether recovery truncated the segment. Sets `has_gaps` if offsets are
     /// missing, as after compaction. `prefix` is the state of the segment's first batches, if they
     /// need no verification.
-    fn recover_segment(
+    pub(super) fn recover_segment(
         &mut self,
         base: Offset,
         prefix: Option<Segment>,
@@ -263,9 +290,9 @@ impl PartitionLog {
         }
     }
 
-    /// Whether this log has ever been compacted in its current log directory.
-    fn was_compacted(&self) -> bool {
-        self.shared.cleaned.get(&self.partition).is_some()
+    /// Whether this log is compacted, or ever was in its current log directory.
+    pub(super) fn may_have_gaps(&self) -> bool {
+        self.config.compact || self.shared.cleaned.get(&self.partition).is_some()
     }
 
     fn recover_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {

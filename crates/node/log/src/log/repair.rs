@@ -2,9 +2,12 @@
 //!
 //! Replicas store identical bytes unless they were compacted. A batch is written only if it has the
 //! next damaged offset and this log's leader epoch for that offset, and fits the damaged bytes. No
-//! intact byte is touched, so a repair can be interrupted at any point.
+//! intact byte is touched, so a repair can be interrupted at any point. `rewrite.rs` handles the
+//! ranges that this cannot repair.
 
-mod refill;
+mod rewrite;
+
+pub use rewrite::{PeerBatches, ReplicaExtent, SegmentRewrite, Supply};
 
 use super::{DamageLocation, DamagedRange, PartitionLog};
 use crate::error::LogError;
@@ -37,6 +40,16 @@ impl PartitionLog {
         self.is_patch_refused = !self.damaged.is_empty();
     }
 
+    /// Whether [`refuse_patch`](Self::refuse_patch) is in effect.
+    pub fn is_patch_refused(&self) -> bool {
+        self.is_patch_refused
+    }
+
+    /// A number that changes whenever stored batches are repaired, compacted or truncated.
+    pub fn revision(&self) -> u64 {
+        self.revision + self.truncations
+    }
+
     /// The offset at which a follower must truncate this log, because its damage reaches the log
     /// end or cannot be repaired in place.
     ///
@@ -51,6 +64,7 @@ impl PartitionLog {
     /// that recovery found, and those that a scrub found.
     pub fn patchable_offsets(&self) -> Vec<Offset> {
         let scrubbed = self.scrub_findings.iter().map(|location| location.range.from);
+        let scrubbed = scrubbed.filter(|from| *from >= self.local_start);
         self.repair_offset().into_iter().chain(scrubbed).collect()
     }
 
@@ -63,6 +77,7 @@ impl PartitionLog {
             true => self.patch_damage(records, now_ms),
             false => self.patch_scrub_finding(from, records),
         };
+        self.revision += u64::from(matches!(result, Ok(Patch::Applied)));
         self.note(result)
     }
 
@@ -99,6 +114,14 @@ impl PartitionLog {
         let mut location = self.scrub_findings[index];
         let patch = self.overwrite(&mut location, records)?;
 
+        let is_sealed = location.base < self.active_base();
+        if patch == Patch::Applied
+            && let Some(segment) = self.segments.get_mut(&location.base)
+        {
+            // These may have been read from the corrupt header.
+            segment.first_timestamp = None;
+            segment.max_timestamp = segment.max_timestamp.filter(|_| !is_sealed);
+        }
         self.scrub_findings[index] = location;
         if location.range.from == location.range.to {
             self.scrub_findings.remove(index);
@@ -177,7 +200,8 @@ impl PartitionLog {
 
         self.load_damage_mark()?;
         self.damage_locations.clear();
-        self.recover(self.first_unverified(), now_ms)?;
+        let recovered = self.recover(self.first_unverified(), now_ms);
+        self.recover_all_if_corrupt(recovered, now_ms)?;
         self.write_damage_mark()?;
         self.set_high_watermark(self.high_watermark);
         if self.damaged.is_empty() {

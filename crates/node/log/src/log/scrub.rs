@@ -11,6 +11,7 @@ use super::{DamageLocation, DamagedRange, PartitionLog};
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use crate::segment_scan::{HeaderScan, SCAN_WINDOW, ScanError};
+use crate::txn_index::{self, AbortedTxn};
 use index_check::IndexCheck;
 use keld_env::{File, OpenMode};
 use keld_record::{BatchHeader, HEADER_LENGTH};
@@ -36,8 +37,11 @@ pub struct SegmentScrub {
     next: Offset,
     /// The position and header of the last intact batch.
     previous: Option<(u64, BatchHeader)>,
-    /// `None` for the active segment, whose indexes are in memory, and after a suspect batch.
+    /// `None` after a suspect batch, and if the scrub began inside the segment.
     indexes: Option<(IndexCheck, TxnCheck)>,
+    /// The active segment has only its transaction index in a file.
+    is_sealed: bool,
+    revision: u64,
     corrupt_ranges: u64,
 }
 
@@ -77,6 +81,15 @@ impl SegmentScrub {
     pub fn has_wrong_index(&self) -> bool {
         let mut checks = self.indexes.iter().filter(|_| self.position >= self.size);
         checks.any(|(offsets, txns)| !offsets.is_right() || txns.correction().is_some())
+    }
+
+    /// Whether the scrub is done, and the next segment does not begin where this one ends. The
+    /// caller then passes it to [`PartitionLog::note_early_end`].
+    pub fn ends_early(&self) -> bool {
+        self.is_sealed
+            && self.indexes.is_some()
+            && self.position >= self.size
+            && self.next < self.end
     }
 
     /// Verifies about `bytes` more bytes, and at least one batch. Blocks on I/O.
@@ -151,12 +164,12 @@ impl PartitionLog {
             }
             let open = |kind| self.open_for_scrub(kind, base);
             let kinds = [SegmentFile::OffsetIndex, SegmentFile::TimeIndex];
-            let checks = |_| {
-                // Compaction can remove the marker of a transaction that the snapshot lists.
-                let snapshot = open(SegmentFile::Snapshot).filter(|_| !self.config.compact);
-                let txns = TxnCheck::new([open(SegmentFile::TxnIndex), snapshot], end);
-                (IndexCheck::new(kinds.map(open)), txns)
-            };
+            let is_sealed = later.is_some();
+            // Compaction can remove the marker of a transaction that the snapshot lists.
+            let snapshot =
+                open(SegmentFile::Snapshot).filter(|_| !is_sealed || !self.config.compact);
+            let txns = TxnCheck::new([open(SegmentFile::TxnIndex), snapshot], end, is_sealed);
+            let offsets = IndexCheck::new(if is_sealed { kinds.map(open) } else { [None, None] });
             Some(SegmentScrub {
                 file: open(SegmentFile::Log)?,
                 identity: self.identity(),
@@ -166,10 +179,32 @@ impl PartitionLog {
                 position: 0,
                 next: base,
                 previous: None,
-                indexes: later.map(checks),
+                indexes: Some((offsets, txns)),
+                is_sealed,
+                revision: self.revision,
                 corrupt_ranges: 0,
             })
         })
+    }
+
+    /// Starts to verify the batches of a segment from shortly before `offset` on. Blocks on I/O.
+    pub fn start_scrub_at(&mut self, offset: Offset) -> Option<SegmentScrub> {
+        let (&base, _) = self.segments.range(..=offset).next_back()?;
+        let mut scrub = self.start_scrub(base).filter(|scrub| scrub.base == base)?;
+        scrub.indexes = None;
+        scrub.position = self.floor_position(base, offset).ok()?;
+        if scrub.position > 0 {
+            scrub.next = header_at(scrub.file.as_ref(), scrub.position, scrub.size)?.base_offset;
+        }
+        Some(scrub)
+    }
+
+    /// Asks the other replicas for the offsets after the segment of `scrub`, because a segment file
+    /// that was removed after a crash leaves no other trace.
+    pub fn note_early_end(&mut self, scrub: &SegmentScrub) {
+        if (scrub.identity, scrub.revision) == (self.identity(), self.revision) {
+            self.suspect_gap(DamagedRange { from: scrub.next, to: scrub.end });
+        }
     }
 
     /// Checks the batch that `scrub` suspects in the segment's current file, and records it if it
@@ -209,7 +244,10 @@ impl PartitionLog {
         let is_unchanged = scrub.identity == self.identity()
             && self.damaged.is_empty()
             && self.is_compaction_settled()
-            && self.segment_size(scrub.base) == scrub.size;
+            && match scrub.is_sealed {
+                true => self.segment_size(scrub.base) == scrub.size,
+                false => scrub.revision == self.revision && self.segments.contains_key(&scrub.base),
+            };
         if !is_unchanged {
             return Ok(false);
         }
@@ -220,7 +258,10 @@ impl PartitionLog {
         );
         self.origin.is_unchanged = false;
         let txns = scrub.indexes.as_ref().and_then(|(_, txns)| txns.correction());
-        let result = self.rewrite_indexes(scrub.base, txns);
+        let result = match scrub.is_sealed {
+            true => self.rewrite_indexes(scrub.base, txns),
+            false => self.correct_growing_txn_index(scrub, txns.unwrap_or_default()),
+        };
         self.note(result).map(|()| true)
     }
 
@@ -228,12 +269,7 @@ impl PartitionLog {
     /// new content of the transaction index, which must never be short.
     fn rewrite_indexes(&mut self, base: Offset, txns: Option<Vec<u8>>) -> Result<(), LogError> {
         if let Some(txns) = txns {
-            let kind = SegmentFile::TxnIndex;
-            self.shared.replace_file(&kind.path(&self.dir, base), &txns)?;
-            self.shared.forget(self.number, |name| name == kind.name(base));
-            if let Some(segment) = self.segments.get_mut(&base) {
-                segment.has_no_txn_index = false;
-            }
+            self.replace_txn_index(base, &txns)?;
         }
 
         self.rebuild_indexes(base)?;
@@ -243,12 +279,45 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// Replaces the entries that `scrub` has passed with `txns`, and keeps those added since.
+    fn correct_growing_txn_index(
+        &mut self,
+        scrub: &SegmentScrub,
+        mut txns: Vec<u8>,
+    ) -> Result<(), LogError> {
+        if let Some(file) = self.open_for_scrub(SegmentFile::TxnIndex, scrub.base) {
+            let later = scrub.end..self.log_end;
+            let keep = |_: u64, entry: AbortedTxn| {
+                if later.contains(&entry.last_offset) {
+                    txns.extend(entry.encode());
+                }
+                true
+            };
+            // The next scrub adds the entries that follow an unreadable one.
+            txn_index::for_each(file.as_ref(), keep).ok();
+        }
+        self.replace_txn_index(scrub.base, &txns)
+    }
+
+    fn replace_txn_index(&mut self, base: Offset, txns: &[u8]) -> Result<(), LogError> {
+        let kind = SegmentFile::TxnIndex;
+        self.shared.replace_file(&kind.path(&self.dir, base), txns)?;
+        self.shared.forget(self.number, |name| name == kind.name(base));
+        if let Some(segment) = self.segments.get_mut(&base) {
+            segment.has_no_txn_index = false;
+        }
+        Ok(())
+    }
+
     /// Reports the rest of the segment of `scrub` as lost. The log directory stays online until a
     /// request needs those bytes.
     pub fn note_unreadable(&mut self, scrub: &SegmentScrub, error: &io::Error) {
         let range = DamagedRange { from: scrub.next, to: scrub.end };
-        if !self.lost.iter().any(|lost| lost.range.from == range.from) {
-            self.note_lost_range(scrub.base, range, &format!("cannot be read: {error}"));
+        let what = format!("cannot be read: {error}");
+        if (scrub.identity, scrub.revision) == (self.identity(), self.revision)
+            && let Some(lost) = self.note_lost_range(scrub.base, range, &what)
+        {
+            lost.unreadable = Some(scrub.position..scrub.size);
         }
     }
 

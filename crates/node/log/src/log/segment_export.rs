@@ -6,6 +6,7 @@
 
 use super::PartitionLog;
 use super::boundary_producer_snapshot::SnapshotSource;
+use super::lost_ranges::Search;
 use crate::checkpoint;
 use crate::compact::encode_index;
 use crate::config::LogConfig;
@@ -85,7 +86,8 @@ impl PartitionLog {
         let Some(next) = next.filter(|_| self.segments.contains_key(&base)) else {
             return Ok(None);
         };
-        let mut losses = self.damaged.iter().chain(self.lost.iter().map(|lost| &lost.range));
+        let lost = self.lost.iter().filter(|it| it.cause.is_some() || it.search == Search::Urgent);
+        let mut losses = self.damaged.iter().chain(lost.map(|lost| &lost.range));
         if let Some(range) = losses.find(|range| range.from < next && base < range.to) {
             return Err(self.damaged_error(*range));
         }

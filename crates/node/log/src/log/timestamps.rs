@@ -262,6 +262,7 @@ impl PartitionLog {
             max = MaxTimestamp { timestamp: last.timestamp, offset };
             start = self.floor_position(base, offset)?;
         }
+        let is_index_wrong = last.is_some() && max == none && base != self.active_base();
         if start < size {
             let file = self.log_file(base)?;
             let mut window = vec![0; SCAN_WINDOW];
@@ -270,6 +271,12 @@ impl PartitionLog {
                 let position = scan.position();
                 match scan.next() {
                     Ok(Some((_, header))) => {
+                        // If the batch is wrong instead of the index, retention would come early.
+                        if is_index_wrong && !scan.crc_matches(position, &header).unwrap_or(true) {
+                            let path = SegmentFile::Log.path(&self.dir, base);
+                            let reason = "checksum mismatch".to_owned();
+                            return Err(LogError::Corrupt { path, position, reason });
+                        }
                         if header.max_timestamp > max.timestamp {
                             let timestamp = header.max_timestamp;
                             max = MaxTimestamp { timestamp, offset: header.last_offset() };

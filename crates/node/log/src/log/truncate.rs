@@ -170,7 +170,7 @@ impl PartitionLog {
             self.write_epochs()?;
         }
         self.damaged.retain(|range| range.from < end);
-        self.lost.retain(|lost| lost.range.from < end);
+        self.truncate_losses(end);
         self.damage_locations.retain(|spot| spot.range.to <= end);
         self.scrub_findings.retain(|spot| spot.range.to <= end);
         if let Some(range) = self.damaged.last_mut() {
@@ -218,7 +218,7 @@ impl PartitionLog {
             self.write_epochs()?;
         }
         self.damaged.clear();
-        self.lost.clear();
+        self.truncate_losses(Offset::ZERO);
         self.damage_locations.clear();
         self.write_damage_mark()?;
         self.producers = Default::default();

@@ -215,6 +215,7 @@ impl PartitionLog {
     fn replace_segment(&mut self, mut segment: Segment) -> Result<(), LogError> {
         self.interrupt_compaction()?;
         self.origin.is_unchanged = false;
+        self.revision += 1;
         if segment.base_offset != self.active_base() {
             segment.index_max_timestamp();
         }

@@ -128,6 +128,21 @@ fn a_full_disk_fails_the_append_but_the_log_stays_online() {
 }
 
 #[test]
+fn a_follower_accepts_the_same_epochs_again_after_a_failed_append() {
+    let (_leader_disk, _leader_directory, mut leader) = fresh(&config());
+    for epoch in [0, 1] {
+        append_bytes(&mut leader, &batch(&[b"a"], NOW, None), epoch, NOW).unwrap();
+    }
+    let records = leader.read(offset(0), &everything(&leader)).unwrap().read_all().unwrap();
+
+    let (disk, _directory, mut log) = fresh(&config());
+    fail(&disk, DiskOperation::Write, ".log", ErrorKind::StorageFull);
+    assert!(log.append_as_follower(&records, epoch(1), NOW).is_err());
+    log.append_as_follower(&records, epoch(1), NOW).unwrap();
+    assert_eq!(log.epoch_entries(), leader.epoch_entries());
+}
+
+#[test]
 fn a_write_that_runs_out_of_space_leaves_no_partial_batch() {
     let (disk, _directory, mut log) = fresh(&config());
     append(&mut log, &[b"a"]);

@@ -26,6 +26,7 @@ mod reading;
 mod recovery_state;
 mod repair;
 mod retention;
+mod segment_rewrite;
 mod shutdown_manifest;
 mod support;
 mod tiering;

@@ -1,7 +1,6 @@
 //! Tests of finding corrupt batches, and of repairing them with another replica's bytes.
 
 use crate::support::*;
-use keld_env::Disk as _;
 use keld_env::sim::{Crash, SimDisk};
 use keld_log::{LogConfig, LogDirectory, PartitionLog, Patch, ScrubStep, TruncatedRecords};
 use keld_types::Offset;
@@ -88,37 +87,6 @@ fn a_range_of_several_batches_takes_only_intact_batches_of_the_same_history() {
     repair(&mut log, &bytes);
     assert_eq!(log.damaged(), []);
     assert_eq!(disk.content(&file(SEGMENT)).unwrap(), bytes);
-}
-
-#[test]
-fn a_short_or_missing_file_is_refilled_also_across_a_crash() {
-    let size = written(0).3.len() / 5;
-    for length in [None, Some(0), Some(2 * size), Some(2 * size + 30)] {
-        let (disk, _directory, _log, bytes) = written(0);
-        let mut disk = disk.crashed(Crash::Killed);
-        match length {
-            Some(length) => disk.replace_file(&file(SEGMENT), &bytes[..length]).unwrap(),
-            None => disk.remove_file(&file(SEGMENT)).unwrap(),
-        }
-
-        for is_interrupted in [true, false] {
-            disk = disk.crashed(Crash::Killed);
-            let directory = open_directory(&disk);
-            let mut log = open_log(&directory, &LogConfig::default()).unwrap();
-            while let Some(from) = log.repair_offset() {
-                let batch = bytes.chunks(size).nth(from.get() as usize).unwrap();
-                assert_eq!(log.refill(from, batch, NOW).unwrap(), Patch::Applied, "{length:?}");
-                if is_interrupted {
-                    break;
-                }
-            }
-            if !is_interrupted {
-                assert_eq!(log.trouble(), None, "{length:?}");
-                assert_eq!(append(&mut log, &[b"next"]).first_offset, offset(5));
-                assert_eq!(read_values(&mut log).unwrap().len(), 6, "{length:?}");
-            }
-        }
-    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use keld_record::{BatchBuilder, BatchProducer, Compression, EndTxnMarker};
 use keld_types::{ProducerEpoch, ProducerId};
 
 /// Appends a record of producer `id`, or with `committed` the marker that ends its transaction.
-fn append(log: &mut PartitionLog, id: i64, committed: Option<bool>) {
+pub(crate) fn append(log: &mut PartitionLog, id: i64, committed: Option<bool>) {
     let producer = BatchProducer {
         id: ProducerId::new(id),
         epoch: ProducerEpoch::new(0),
@@ -64,4 +64,24 @@ fn a_missing_or_corrupt_transaction_index_is_corrected() {
     assert!(scrub(&mut log));
     let aborted = log.aborted_transactions(offset(0), offset(7)).unwrap();
     assert_eq!(aborted.iter().map(|it| it.first_offset.get()).collect::<Vec<_>>(), [0, 2]);
+}
+
+#[test]
+fn the_active_segments_transaction_index_is_corrected_while_it_grows() {
+    let (disk, _directory, mut log) = fresh(&LogConfig::default());
+    append(&mut log, 1, None);
+    append(&mut log, 2, None);
+    log.roll(NOW).unwrap();
+    append(&mut log, 1, Some(false));
+    assert!(!scrub(&mut log));
+
+    disk.remove_file(&file("00000000000000000002.txnindex")).unwrap();
+    let mut running = log.start_scrub(offset(2)).unwrap();
+    append(&mut log, 2, Some(false));
+    assert!(matches!(running.step(1 << 20), ScrubStep::Done));
+    assert!(running.has_wrong_index() && log.repair_indexes(&running).unwrap());
+
+    let aborted = log.aborted_transactions(offset(0), offset(4)).unwrap();
+    assert_eq!(aborted.iter().map(|it| it.first_offset.get()).collect::<Vec<_>>(), [0, 1]);
+    assert!(!scrub(&mut log));
 }

@@ -7,8 +7,8 @@
 //! compacts segments that are about to be deleted.
 //!
 //! Failure modes: an uncleanable log (corruption, or keys that do not fit in memory) is skipped
-//! until restart, logged once and counted. A full disk aborts the compaction, which is retried
-//! after the backoff.
+//! until it is repaired or the node restarts, logged once and counted. A full disk aborts the
+//! compaction, which is retried after the backoff.
 
 pub(crate) mod erasure;
 mod metrics;
@@ -18,13 +18,14 @@ pub(crate) use metrics::CleanerMetrics;
 
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
+use crate::data_plane::replicas::peer_fetch::PeerFetcher;
 use keld_config::CleanerConfig;
 use keld_env::Monotonic;
 use keld_log::{
     CompactError, CompactOptions, CompactStats, Compactable, Compaction, LogError, Step,
 };
 use keld_replication::Partition;
-use keld_types::{InjectedBug, Offset, TopicIdPartition, TopicPartition};
+use keld_types::{ErrorCode, InjectedBug, Offset, TopicIdPartition, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub(crate) struct Cleaner {
     tasks: watch::Sender<usize>,
     /// Lets one compaction on demand run beside the `log.cleaner.threads` others.
     on_demand: Semaphore,
+    peers: PeerFetcher,
 }
 
 #[derive(Debug, Default)]
@@ -56,8 +58,9 @@ struct State {
     /// The log cleaner settings that were in effect at its last search for logs to compact.
     config: Option<CleanerConfig>,
     in_progress: BTreeSet<TopicPartition>,
-    /// Partitions whose logs cannot be compacted. The cleaner skips them until the broker restarts.
-    uncleanable: BTreeSet<TopicIdPartition>,
+    /// Partitions whose logs cannot be compacted, each with its log's revision. The cleaner skips
+    /// them until that changes.
+    uncleanable: BTreeMap<TopicIdPartition, Option<u64>>,
     /// The partitions whose compaction failed temporarily, each with the time at which it is
     /// retried.
     paused: BTreeMap<TopicPartition, Monotonic>,
@@ -90,6 +93,7 @@ impl Cleaner {
         metrics: Arc<CleanerMetrics>,
     ) -> Self {
         Self {
+            peers: PeerFetcher::new(&node_context, "cleaner"),
             node_context,
             partitions,
             metrics,
@@ -154,11 +158,12 @@ impl Cleaner {
     fn dirtiest_log(&self) -> Option<Arc<Partition>> {
         let (now_ms, now) =
             (self.node_context.env.clock.wall_ms(), self.node_context.env.clock.monotonic());
-        {
-            let mut state = self.state();
-            state.paused.retain(|_, until| *until > now);
-            if !state.uncleanable.is_empty() {
-                state.uncleanable.retain(|id| self.partitions.partition_by_id(*id).is_some());
+        self.state().paused.retain(|_, until| *until > now);
+        let uncleanable = self.state().uncleanable.clone();
+        for (id, revision) in uncleanable {
+            if self.partitions.partition_by_id(id).is_none_or(|it| revision_of(&it) != revision) {
+                let mut state = self.state();
+                state.uncleanable.remove(&id);
                 self.metrics.set_uncleanable(state.uncleanable.len());
             }
         }
@@ -192,7 +197,7 @@ impl Cleaner {
         let state = self.state();
         !state.in_progress.contains(name)
             && !state.paused.contains_key(name)
-            && !state.uncleanable.contains(&partition.id())
+            && !state.uncleanable.contains_key(&partition.id())
     }
 
     /// Deletes a compacted log's segments that are past retention. Then returns the log's dirty
@@ -242,8 +247,9 @@ impl Cleaner {
     }
 
     fn mark_uncleanable(&self, partition: &Partition) {
+        let revision = revision_of(partition);
         let mut state = self.state();
-        state.uncleanable.insert(partition.id());
+        state.uncleanable.insert(partition.id(), revision);
         self.metrics.set_uncleanable(state.uncleanable.len());
     }
 
@@ -290,7 +296,7 @@ impl Cleaner {
             CompactError::Uncleanable { .. } => {
                 tracing::error!(
                     partition = %name, %error,
-                    "partition marked as uncleanable; the cleaner skips it until restart"
+                    "partition marked as uncleanable; the cleaner skips it until a repair or restart"
                 );
                 self.mark_uncleanable(partition);
             }
@@ -313,11 +319,13 @@ impl Cleaner {
         partition: &Arc<Partition>,
         config: &CleanerConfig,
     ) -> Result<Option<(CompactStats, (Offset, Offset))>, CompactError> {
+        let expirable_end = self.compacted_by_peers(partition).await;
         let options = self.compact_options(partition, config);
         let begun = Arc::clone(partition);
         let begin = move || begun.with_log(|log| log.start_compaction(&options));
         let begun = self.node_context.env.block("begin compaction", begin).await.flatten();
-        let Some(compaction) = begun.transpose()?.flatten() else { return Ok(None) };
+        let Some(mut compaction) = begun.transpose()?.flatten() else { return Ok(None) };
+        compaction.keep_deletions_from(expirable_end);
         self.run_compaction(partition, compaction, &|_: u64| {}).await
     }
 
@@ -402,6 +410,34 @@ impl Cleaner {
         }
     }
 
+    /// The offset below which every other replica has removed the records that tombstones cancel.
+    /// Only there can a log be pieced together from several replicas without bringing one back.
+    /// Replicas that cannot report it do not count.
+    async fn compacted_by_peers(&self, partition: &Partition) -> Offset {
+        let mut end = Offset::new(i64::MAX);
+        if InjectedBug::TombstonesExpireByTime.is_injected() {
+            return end;
+        }
+        if self.replicated_as_of_ms(partition) == i64::MIN {
+            return Offset::ZERO;
+        }
+
+        // A fetch here returns few records or none.
+        let from = partition.offsets().map_or(Offset::ZERO, |offsets| offsets.high_watermark);
+        let cannot_report = [ErrorCode::NONE, ErrorCode::TOPIC_AUTHORIZATION_FAILED];
+        for peer in self.peers.peers(partition) {
+            let Some(response) = self.peers.fetch(peer, partition, from, 1).await else {
+                return Offset::ZERO;
+            };
+            match response.extent {
+                Some(extent) => end = end.min(extent.compacted_end),
+                None if cannot_report.contains(&response.error_code) => {}
+                None => return Offset::ZERO,
+            }
+        }
+        end
+    }
+
     fn compact_options(&self, partition: &Partition, config: &CleanerConfig) -> CompactOptions {
         let threads = u64::try_from(config.threads).unwrap_or(1).max(1);
         let bytes = |value: i64| u64::try_from(value).unwrap_or(0) / threads;
@@ -469,6 +505,10 @@ impl Cleaner {
             );
         }
     }
+}
+
+fn revision_of(partition: &Partition) -> Option<u64> {
+    partition.with_log(|log| log.revision())
 }
 
 /// A topic's local partitions if the topic is compacted, otherwise none. Only the first partition's

@@ -25,6 +25,11 @@ const TICK: Duration = Duration::from_secs(5);
 const STEP_BYTES: u64 = 256 << 10;
 /// The least bytes that a step counts as, because opening a small segment also costs a disk read.
 const STEP_COST_MIN: u64 = 16 << 10;
+/// The bytes that are verified for a stuck follower: twice the default `replica.fetch.max.bytes`.
+const FETCH_BYTES_MAX: u64 = 2 << 20;
+/// How long a pass waits for the repairs of its findings, and how often it looks.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(8);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The file in the first log directory that holds the end of the last pass, in Unix milliseconds.
 const COMPLETED_FILE: &str = ".keld-scrubbed";
 
@@ -62,6 +67,14 @@ pub(crate) async fn scrub_all(
     let began = clock.monotonic();
     let Some(bytes) = pass(node_context, partitions, &run).await else { return };
 
+    let checked = Arc::clone(partitions);
+    node_context.env.block("scrub", move || checked.check_files()).await;
+    let deadline = clock.monotonic() + REPAIR_TIMEOUT;
+    while awaits_repair(partitions)
+        && clock.monotonic() < deadline
+        && node_context.sleep_unless_stopped(REPAIR_POLL_INTERVAL).await
+    {}
+
     let partitions = Arc::clone(partitions);
     let look = move || remaining_problems(&partitions);
     let Some(problems) = node_context.env.block("scrub", look).await else { return };
@@ -96,9 +109,15 @@ pub(crate) fn stored_age_ms(node_context: &NodeContext) -> Option<u64> {
     u64::try_from(node_context.env.clock.wall_ms().checked_sub(completed_ms)?).ok()
 }
 
+/// Whether another replica may be about to supply corrupt or lost records.
+fn awaits_repair(partitions: &PartitionTable) -> bool {
+    let awaits =
+        |it: &Arc<Partition>| !it.repair_targets(false).is_empty() && it.settings().log.replicated;
+    partitions.partitions().iter().any(awaits)
+}
+
 /// Describes the replicas that are damaged, or that the scrub could not read. Blocks.
 fn remaining_problems(partitions: &PartitionTable) -> Vec<String> {
-    partitions.check_files();
     let problem = |partition: &Arc<Partition>| {
         let offline = || (!partition.is_online()).then(|| "the log is offline".to_owned());
         let reason = partition.trouble().or_else(offline)?;
@@ -176,6 +195,15 @@ async fn scrub_segment(
     }
 }
 
+/// Verifies the batches that a follower gets for a fetch at `offset`. Blocks.
+pub(super) fn verify_at(partition: &Partition, offset: Offset) {
+    let Some(mut scrub) = partition.with_log(|log| log.start_scrub_at(offset)).flatten() else {
+        return;
+    };
+    let end = scrub.position() + FETCH_BYTES_MAX;
+    while scrub.position() < end && step(partition, &mut scrub, STEP_BYTES).is_continue() {}
+}
+
 /// The state of a segment's indexes after its scrub.
 enum Indexes {
     Unchanged,
@@ -191,14 +219,18 @@ fn step(
     let mut end = Ok(Indexes::Unchanged);
     match scrub.step(bytes) {
         ScrubStep::Continue => return ControlFlow::Continue(()),
-        ScrubStep::Done if scrub.has_wrong_index() => {
-            match partition.with_log(|log| log.repair_indexes(scrub)) {
-                Some(Ok(true)) => end = Ok(Indexes::Rebuilt),
-                Some(Err(error)) => end = Err(error),
-                Some(Ok(false)) | None => {}
+        ScrubStep::Done => {
+            if scrub.ends_early() {
+                partition.with_log(|log| log.note_early_end(scrub));
+            }
+            if scrub.has_wrong_index() {
+                match partition.with_log(|log| log.repair_indexes(scrub)) {
+                    Some(Ok(true)) => end = Ok(Indexes::Rebuilt),
+                    Some(Err(error)) => end = Err(error),
+                    Some(Ok(false)) | None => {}
+                }
             }
         }
-        ScrubStep::Done => {}
         ScrubStep::Suspect => match partition.with_log(|log| log.confirm_corruption(scrub)) {
             Some(Ok(())) => return ControlFlow::Continue(()),
             Some(Err(error)) => end = Err(error),

@@ -32,6 +32,8 @@ pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &Topic
         }
         None => from_config(node, &node.topic_defaults),
     };
+    let first = image.topic(topic).and_then(|topic| topic.partitions.values().next());
+    settings.log.replicated = first.is_some_and(|partition| partition.replicas.len() > 1);
     if topic.as_str() == METADATA_TOPIC {
         // Replicas delete their local segments on the strength of these records.
         (settings.ack_policy, settings.log.flush_sealed) = (AckPolicy::Durable, true);
@@ -90,6 +92,7 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
             // tiering is turned off, its task clears the flag once no remote segment is left.
             tiered: config.tiering.enabled
                 || (config.tiering.delete_on_disable && node.tiering.is_some()),
+            replicated: false,
             delete_retention_ms: config.delete_retention_ms,
             min_compaction_lag_ms: config.min_compaction_lag_ms,
             max_compaction_lag_ms: config.max_compaction_lag_ms,

@@ -1,4 +1,4 @@
-//! Compares a sealed segment's `.txnindex` with its transaction markers, as a scrub passes them.
+//! Compares a segment's `.txnindex` with its transaction markers, as a scrub passes them.
 //!
 //! The transactions that are open at the segment's start come from the producer snapshot there.
 //! Without one, an entry may name any first offset before the segment.
@@ -29,10 +29,12 @@ pub(super) struct TxnCheck {
     earliest_of_others: Option<Offset>,
     /// The offset after the segment.
     end: Offset,
+    /// The file of the active segment can gain entries from `end` on.
+    is_sealed: bool,
 }
 
 impl TxnCheck {
-    pub(super) fn new(files: [Option<Arc<dyn File>>; 2], end: Offset) -> Self {
+    pub(super) fn new(files: [Option<Arc<dyn File>>; 2], end: Offset, is_sealed: bool) -> Self {
         Self {
             files,
             stored: Vec::new(),
@@ -42,6 +44,7 @@ impl TxnCheck {
             earliest: BTreeMap::new(),
             earliest_of_others: None,
             end,
+            is_sealed,
         }
     }
 
@@ -50,8 +53,11 @@ impl TxnCheck {
         let [index, snapshot] = std::mem::take(&mut self.files);
         if let Some(index) = index {
             let read = txn_index::for_each(index.as_ref(), |_, entry| {
-                self.stored.push(entry);
-                true
+                let is_passed = self.is_sealed || entry.last_offset < self.end;
+                if is_passed {
+                    self.stored.push(entry);
+                }
+                is_passed
             });
             self.is_unreadable = read.is_err();
         }

@@ -3,8 +3,9 @@
 use super::on_demand::{Incomplete, POLL_INTERVAL, SETTLE_TIMEOUT};
 use super::{Cleaner, Task};
 use keld_log::{CompactError, ErasureStart, PartitionLog};
+use keld_metadata::ConfigMap;
 use keld_replication::Partition;
-use keld_types::ErasedOffsets;
+use keld_types::{ErasedOffsets, ErasureList, ErasureOption};
 use std::sync::Arc;
 
 /// The reason why a replica may still have listed records.
@@ -26,6 +27,18 @@ impl From<CompactError> for LocalErasureError {
             error => Self::Failed(error),
         }
     }
+}
+
+/// The records of the lists in a topic's `options` that are not confirmed.
+pub(crate) fn pending_records(options: &ConfigMap) -> ErasureList {
+    let mut records = ErasureList::default();
+    for (id, is_confirmed) in ErasureOption::lists(options.keys().map(String::as_str)) {
+        if !is_confirmed && let Some(value) = options.get(&ErasureOption::List(id).name()) {
+            // The controller accepts only valid lists.
+            records.add_value(value);
+        }
+    }
+    records
 }
 
 impl Cleaner {

@@ -82,10 +82,10 @@ impl ReplicaCopy {
         Ok(self.target.open_log(open)?)
     }
 
-    /// The topic's log config with automatic flushing disabled.
+    /// The topic's log config with automatic flushing disabled. No replica repairs a future log.
     fn config(&self) -> LogConfig {
         let log = self.partition.settings().log.clone();
-        LogConfig { flush_messages: i64::MAX, flush_ms: i64::MAX, ..log }
+        LogConfig { flush_messages: i64::MAX, flush_ms: i64::MAX, replicated: false, ..log }
     }
 
     fn replica<T>(
@@ -186,6 +186,7 @@ impl ReplicaCopy {
             copy.set_config(log.config().clone());
             copy.set_high_watermark(log.high_watermark());
             copy.increment_log_start_offset(log.log_start_offset())?;
+            copy.inherit_losses(log)?;
             // Preserve durability. Most data was flushed before the lock was taken.
             if flushes_each_append || log.durable_offset() > copy.durable_offset() {
                 copy.flush(now_ms)?;
@@ -205,6 +206,7 @@ fn truncate_to_match(
     copy: &mut PartitionLog,
     now_ms: i64,
 ) -> Result<Offset, MoveError> {
+    copy.restart_if_repaired(log, now_ms)?;
     let epoch = copy.latest_epoch();
     if epoch != LeaderEpoch::NONE
         && let Some(found) = log.end_offset_for_epoch(epoch)

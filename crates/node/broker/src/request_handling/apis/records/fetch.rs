@@ -13,6 +13,7 @@ use super::fetch_sessions::{FetchContext, FetchParams, ForgottenPartition, Sessi
 use super::leader_hint::{LeaderEndpoints, LeaderHint};
 use super::pending_syncs::await_syncs;
 use crate::common::error_codes::{error_code, missing_partition_code};
+use crate::data_plane::replicas::peer_fetch;
 use crate::network::reply::{FileBackedResponse, FileRange, Reply};
 use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::WaitKind;
@@ -60,6 +61,8 @@ struct Fetch {
     rack: Option<Str>,
     /// The details of the follower that sent this fetch. `None` if a consumer sent it.
     follower: Option<FollowerFetch>,
+    /// Whether another replica sent this fetch, to repair its log or to coordinate compaction.
+    is_from_peer: bool,
     /// Notified when one of the fetch session's idle partitions, which fetches skip, changes.
     /// `None` if the session does not track idle partitions.
     alarm: Option<Arc<SessionNotifier>>,
@@ -133,6 +136,7 @@ pub(crate) fn handle(
             log_start: Offset::NONE,
             arrived_ms: i64::try_from(api.node_context.env.clock.monotonic().as_millis()).ok(),
         }),
+        is_from_peer: replica_id < CONSUMER && peer_fetch::asks_for_extent(&request),
         bytes_min: bound(request.min_bytes).min(bytes_max),
         bytes_max,
         since,
@@ -347,7 +351,7 @@ impl Fetch {
     /// request arrives, because an incremental fetch does not list all its partitions.
     #[cold]
     fn may_read(&self, topic: &TopicName) -> bool {
-        if self.follower.is_some() {
+        if self.follower.is_some() || self.is_from_peer {
             return self.context.authorize_cluster(AclOperation::ClusterAction);
         }
         self.context.authorize(AclOperation::Read, ResourceType::Topic, topic.as_str())
@@ -608,7 +612,13 @@ impl Fetch {
         let mut endpoints = LeaderEndpoints::default();
         let mut results = Vec::with_capacity(round.results.len());
         for outcome in round.results {
-            let data = self.partition_data(&outcome, &mut ranges, &mut endpoints);
+            let mut data = self.partition_data(&outcome, &mut ranges, &mut endpoints);
+            if self.is_from_peer
+                && let Some(partition) = &outcome.partition
+                && partition.topic_id() == outcome.params.topic_id
+            {
+                peer_fetch::add_extent(partition, &mut data);
+            }
             results.push((outcome.params, data));
         }
         let (api, waited) = (Arc::clone(&self.api), self.waited);
@@ -639,7 +649,7 @@ impl Fetch {
             node_endpoints: endpoints.named(),
             ..FetchResponse::default()
         };
-        api.node_context.traffic.fetched(&response, self.follower.is_some());
+        api.node_context.traffic.fetched(&response, self.follower.is_some() || self.is_from_peer);
         FileBackedResponse { response: response.into(), ranges, waited }
     }
 

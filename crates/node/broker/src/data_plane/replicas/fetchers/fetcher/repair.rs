@@ -1,5 +1,6 @@
-//! Repairs a follower's damaged log from the leader: in place if the leader's batches fit, or else
-//! by truncating the log and fetching the rest again (`docs/design/log.md`).
+//! Repairs a follower's damaged log from the leader: in place if the leader's batches fit, or by
+//! truncating the log and fetching the rest again (`docs/design/log.md`). The latter is for a lost
+//! end, and for damage that `peer_repair` cannot repair either.
 
 use super::{Key, Task, request};
 use crate::data_plane::replicas::peer_damage;
@@ -53,10 +54,15 @@ impl Task {
             let registration = image.partition(partition.id());
             let outside =
                 registration.filter(|it| !it.isr.contains(&local) && !it.elr.contains(&local));
-            let Some(isr) = outside.map(|it| it.isr.clone()) else { continue };
+            let outside = outside.map(|it| (it.isr.clone(), it.last_known_elr.contains(&local)));
+            let Some((isr, is_candidate)) = outside else { continue };
             drop(image);
-            let is_safe = !partition.refetch_drops_intact_records()
-                || (may_query && self.is_any_intact(&partition, &isr).await);
+            // An election would take a candidate's shorter log for a complete one.
+            let is_refused = partition.is_patch_refused();
+            let is_safe = match partition.refetch_drops_intact_records() {
+                true => is_refused && may_query && self.is_any_intact(&partition, &isr).await,
+                false => is_refused || !is_candidate,
+            };
             if !is_safe {
                 continue;
             }
