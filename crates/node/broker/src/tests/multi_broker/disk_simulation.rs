@@ -4,6 +4,8 @@
 //! After each fault the partition must take writes again, and every replica must be in sync, report
 //! no damage and hold the last acknowledged value of every key.
 
+mod combined;
+
 use super::repair::compacting;
 use super::replication::{ALL, produce_request};
 use super::{CONTROLLER, Cluster, ErrorCode, Node, Options, host, properties, start};

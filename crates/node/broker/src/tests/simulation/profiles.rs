@@ -4,17 +4,22 @@
 
 use super::{BASE, variable};
 use keld_env::sim::SplitMix;
+use std::ops::Range;
 
 const SEEDS: u64 = 2;
 
 /// A profile takes all its choices from the generator.
 pub(in crate::tests) type Profile = fn(&mut SplitMix);
 
-pub(in crate::tests) fn run(profile: Profile) {
+/// The seeds to run: `default` of them, or as many as the environment variable `name` says.
+pub(in crate::tests) fn seeds(name: &str, default: u64) -> Range<u64> {
     let alone = variable("KELD_SIM_SEED");
     let base = alone.or(variable("KELD_SIM_BASE")).unwrap_or(BASE);
-    let count = alone.map(|_| 1).or(variable("KELD_SIM_PROFILE_SEEDS")).unwrap_or(SEEDS);
-    for seed in base..base + count {
+    base..base + alone.map(|_| 1).or(variable(name)).unwrap_or(default)
+}
+
+pub(in crate::tests) fn run(profile: Profile) {
+    for seed in seeds("KELD_SIM_PROFILE_SEEDS", SEEDS) {
         println!("KELD_SIM_SEED={seed}");
         profile(&mut SplitMix::new(seed));
     }
