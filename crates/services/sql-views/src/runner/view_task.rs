@@ -23,6 +23,9 @@ use crate::status::{self, HEARTBEAT_INTERVAL, Status};
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 const RESTART_BACKOFF: Duration = Duration::from_secs(5);
 
+/// How often an idle view checks its topics. A change of any but a lookup table also wakes it.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
 /// How long a failed or dropped view gets to leave its group. It may be stuck on a deleted topic.
 const ABANDONED_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -318,9 +321,14 @@ impl ViewTask {
         let context = &*self.runner.monitoring;
         let clock = &*context.client().env().clock;
         let (mut written, mut repeat_at) = (None, clock.monotonic());
+        let mut check_at = clock.monotonic();
         loop {
             // An application that is idle now has no changes that the status below lacks.
             let is_idle = application.is_idle();
+            if !is_idle {
+                check_at = clock.monotonic();
+            }
+
             let counts = application.counts();
             let status = Status {
                 watermark_ms: application.watermark(),
@@ -331,11 +339,14 @@ impl ViewTask {
                 ..Status::default()
             };
             if Some(&status) != written.as_ref() || clock.monotonic() >= repeat_at {
-                // The application itself reports an unreachable cluster.
-                if let Err(error) = self.check_topics(context).await
-                    && error.kind == ErrorKind::UnknownTable
-                {
-                    return error;
+                if clock.monotonic() >= check_at {
+                    check_at = clock.monotonic() + IDLE_CHECK_INTERVAL;
+                    // The application itself reports an unreachable cluster.
+                    if let Err(error) = self.check_topics(context).await
+                        && error.kind == ErrorKind::UnknownTable
+                    {
+                        return error;
+                    }
                 }
                 if let Err(error) = self.check_owner().await
                     && error.kind == ErrorKind::Denied

@@ -13,6 +13,9 @@ use std::time::Duration;
 /// The time between two attempts to sleep, each of which checks the topics.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The time between two saves of a sleeping worker, which only keep its snapshots from expiring.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
+
 impl Worker {
     /// Notes that this thread has had work. Watermark records are none, because idle tasks send them.
     pub(super) fn note_work(&mut self) {
@@ -103,10 +106,13 @@ impl Worker {
             if self.punctuation_has_work()? {
                 break;
             }
-            // This also renews the snapshots, which would expire.
-            self.enforce_memory_budget().await?;
+            if clock.monotonic() >= self.save_at {
+                self.save(|_| true).await?;
+                self.save_at = clock.monotonic() + RENEWAL_INTERVAL;
+            }
         }
 
+        self.save_at = self.save_at.min(clock.monotonic() + SAVE_INTERVAL);
         // The next turn fetches the records that woke the worker, so it must not sleep again first.
         self.idle_at = clock.monotonic() + IDLE_AFTER;
         Ok(())
