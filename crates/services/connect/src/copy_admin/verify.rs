@@ -26,6 +26,7 @@ use crate::connector_types::KINDS;
 use crate::postgres::{PgConfig, PgConnection};
 use crate::sinks::iceberg::table_reader::IcebergReader;
 use crate::sinks::postgres::{find_table, table_name};
+use crate::sources::mysql::MySqlError;
 use crate::sources::mysql::table_reader::TableReader;
 use crate::worker_context::AllowedDirectories;
 
@@ -108,6 +109,20 @@ async fn connect(client: &Client, pipe: &Pipe) -> Result<PgConnection, VerifyErr
     Ok(connection)
 }
 
+/// Whether `table` and its topic are both gone, so that a pattern no longer includes it.
+async fn is_retired(client: &Client, table: &SourceTable) -> bool {
+    let topic = TopicName::new(table.topic.as_str());
+    let is_deleted = match client.topic(&topic, false).await {
+        Err(error) => matches!(error, ClientError::Topic { .. }) && !error.is_topic_denied(),
+        Ok(_) => false,
+    };
+    is_deleted
+        && matches!(
+            OpenSource::new(client, table).await,
+            Err(VerifyError::SourceGone | VerifyError::MySql(MySqlError::TableGone))
+        )
+}
+
 impl OpenSource {
     async fn new(client: &Client, table: &SourceTable) -> Result<Self, VerifyError> {
         if table.pipe.kind().name == "mysql" {
@@ -165,18 +180,13 @@ impl CopyPair {
         }
 
         let mut tables = source_tables(client, &state).await?;
-        let mut topics: Vec<TopicName> =
-            tables.iter().map(|table| TopicName::new(table.topic.as_str())).collect();
-        topics.retain(|topic| sink.consumes(topic.as_str()));
-        // Deleting its topic retires a table from a pattern. A topic that is denied still counts.
-        let mut existing = Vec::new();
-        for topic in topics {
-            match client.topic(&topic, false).await {
-                Err(error @ ClientError::Topic { .. }) if !error.is_topic_denied() => {}
-                _ => existing.push(topic),
+        let mut topics = Vec::new();
+        for table in &tables {
+            if sink.consumes(&table.topic) && !Box::pin(is_retired(client, table)).await {
+                topics.push(table.topic.clone());
             }
         }
-        let resolved = sink.with_topics(existing.iter().map(TopicName::as_str));
+        let resolved = sink.with_topics(topics.iter().map(String::as_str));
         let from: Vec<String> = resolved.consumed_topics().map(str::to_owned).collect();
         if from.is_empty() {
             return Err(refused("`from` matches no topic of a postgres or mysql source"));

@@ -15,7 +15,9 @@ use super::settings::Settings;
 /// The reason why a table cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IcebergReadError {
-    #[error("{0} does not exist on this machine: run the command where the pipe's files are")]
+    #[error(
+        "{0} does not exist: the table has had no rows yet, or its files are on another machine"
+    )]
     Elsewhere(String),
     #[error(transparent)]
     Table(#[from] TableError),

@@ -30,6 +30,8 @@ pub(crate) enum MySqlError {
     Connection(String),
     #[error("received a malformed response: check that host and port are those of MySQL")]
     Malformed,
+    #[error("the source table no longer exists: to retire it, delete its topic")]
+    TableGone,
     #[error(transparent)]
     Binlog(#[from] BinlogError),
     /// The settings of the server or the pipe must be changed. The text says how.

@@ -52,7 +52,7 @@ impl TableReader {
         let mut connection = MySqlConnection::open(client.env(), &config).await?;
         let scope = TableScope::new(options);
         let found = scope.catalog(&mut connection, Some(table)).await?.remove(table);
-        let found = found.unwrap_or_else(|| Err("the source table no longer exists".to_owned()));
+        let found = found.ok_or(MySqlError::TableGone)?;
         let mut columns = found.map_err(MySqlError::Settings)?;
 
         let estimate = format!(

@@ -356,4 +356,8 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
         (!status.contains("copies stay")).then_some(()).ok_or(status)
     });
     assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 1);
+
+    // A table that exists is compared even without its topic.
+    test.keld(&["topic", "delete", "db.public.shop_a"]);
+    assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 1);
 }
