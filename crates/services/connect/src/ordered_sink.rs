@@ -31,7 +31,8 @@ pub(crate) struct OrderedBatch {
 /// The reason why a sink did not take a batch.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WriteError {
-    /// The destination's rows or constraints do not admit a record of `topic`.
+    /// The destination's rows or constraints do not admit a record of `topic`, and a repeated
+    /// snapshot would make up for any records that the sink skips.
     #[error("{reason}")]
     Rejected { topic: TopicName, reason: String },
     #[error("{0}")]

@@ -70,8 +70,11 @@ impl OrderedSink for OrderedPostgres {
 
     fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>> {
         Box::pin(async move {
-            self.apply(batch).await.map_err(|error| match error {
-                TransactionError::Rejected { topic, reason } => {
+            let applied = self.apply(batch).await;
+            applied.map_err(|error| match error {
+                TransactionError::Rejected { topic, reason }
+                    if self.sink.deletes_stale_rows(&topic) =>
+                {
                     WriteError::Rejected { topic, reason }
                 }
                 other => WriteError::Other(other.to_string()),

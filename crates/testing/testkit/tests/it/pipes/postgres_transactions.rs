@@ -58,7 +58,8 @@ fn transactions_are_applied_whole_and_in_commit_order() {
     // These records have no order header, like those of earlier releases.
     test.database.sql("UPDATE owners SET id = id + 10 WHERE id < 9; INSERT INTO bulk VALUES (0)");
     await_records("bulk", 1);
-    test.try_copy("copy", &tables, &["sink.transactions=true", "sink.truncate=true"]).ok();
+    let settings = ["sink.transactions=true", "sink.truncate=true", "sink.snapshot.delete=true"];
+    test.try_copy("copy", &tables, &settings).ok();
     test.await_status("copy", "failed", "needs source.transactions=true in pipe db");
     test.database.follow(&test.node, "db", &["source.transactions=true", "--replace"]);
     test.await_copies(&tables);
