@@ -302,6 +302,13 @@ class Readers(unittest.TestCase):
         expected = {"price": 0.53, "at": "1970-01-01T00:00:00Z", "new": "******", "total": 1.06}
         self.assertEqual(json.loads(consume("cheap", 1)[0].value()), expected)
 
+        server = Server()
+        self.addCleanup(server.close)
+        send("priced", None, "gone")
+        flush()
+        output("create stream deleted as select * from priced where price is null; wait for deleted")
+        self.assertIsNone(consume("deleted", 1)[0].value())
+
     def test_sql_names_a_schema_that_it_cannot_find_and_needs_none_for_json(self):
         headers = {"__value_schema_id": b"\x01" + bytes(16)}
         create("unknown")

@@ -13,6 +13,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::definitions::View;
+use keld_sql_engine::statement::Query;
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::Column;
 use keld_sql_engine::{ErrorKind, Planned, Result, Semantics, StatementContext, TopicTable};
@@ -156,6 +157,9 @@ pub(crate) fn compile(
     let columns = sink.columns();
     let records = match view.copies_values {
         true => flow.copy_records()?,
+        false if matches!(flow.upstream, Upstream::Topic(..)) && only_filters(view, &columns) => {
+            flow.filter_records(sink)?
+        }
         false => {
             flow.finish(view.is_materialized, move |changes, times| sink.records(changes, times))
         }
@@ -179,6 +183,14 @@ pub(crate) fn compile(
         lookups,
         notices,
     })
+}
+
+/// Whether `view` is a stream that keeps some records of a topic, with all of their `columns`.
+fn only_filters(view: &View, columns: &[Column]) -> bool {
+    let names = || columns.iter().map(|column| &column.name);
+    !view.is_materialized
+        && view.tables.values().all(|table| table.columns.iter().map(|it| &it.name).eq(names()))
+        && Query::parse_view(&view.query, version(view).1).is_ok_and(|query| query.only_filters())
 }
 
 impl<'t> Compiler<'t, '_> {
