@@ -4,9 +4,8 @@
 //! 0  4-byte schema ID  [Protobuf: message indexes]  value
 //! ```
 //!
-//! A value is read with the schema that its prefix or a record header names, and gets the defaults
-//! and renamed fields of the type's own schema. Each schema is fetched once, which blocks the thread
-//! that needs it.
+//! A value is read with the schema that its prefix or a record header names. Each schema is fetched
+//! once, which blocks the thread that needs it.
 
 use super::BadData;
 use keld_config::{Secret, SslOptions};
@@ -79,6 +78,8 @@ pub struct Registered {
     /// The schema that this application writes values with, and its Schema Registry ID. Set once
     /// the schema has been registered.
     own: OnceLock<(i32, Arc<Schema>)>,
+    /// Whether values that are read get the defaults and renamed fields of this schema.
+    resolves: bool,
     /// The same schema for reading, which needs no registration. `None` if it is invalid.
     reader: OnceLock<Option<Schema>>,
     known: Mutex<BTreeMap<SchemaId, Arc<Schema>>>,
@@ -109,6 +110,14 @@ impl Registered {
         Self { authorization: Some(format!("Basic {login}").as_str().into()), ..self }
     }
 
+    /// Reads each value as this schema sees it: with Protobuf's zero values, and with the defaults
+    /// and renamed fields that an older record lacks. By default a value has only the fields that
+    /// were written.
+    #[must_use]
+    pub fn with_resolution(self) -> Self {
+        Self { resolves: true, ..self }
+    }
+
     fn new(format: Format, registry: &str, subject: &str, schema: &str) -> Self {
         Self {
             registry: registry.trim_end_matches('/').to_owned(),
@@ -117,6 +126,7 @@ impl Registered {
             format,
             text: schema.to_owned(),
             own: OnceLock::new(),
+            resolves: false,
             reader: OnceLock::new(),
             known: Mutex::default(),
         }
@@ -140,13 +150,17 @@ impl Registered {
         Ok(())
     }
 
-    /// Deserializes a value as this schema sees it. A type that does not accept the added fields,
-    /// such as one with `deny_unknown_fields`, gets the value as it was written.
+    /// Deserializes a value. A type that does not accept the fields that resolution adds, such as
+    /// one with `deny_unknown_fields`, gets the value as it was written.
     pub(crate) fn deserialize<T: DeserializeOwned>(
         &self,
         bytes: &[u8],
         header: Option<&[u8]>,
     ) -> Result<T, BadData> {
+        if !self.resolves {
+            return serde_json::from_str(&self.read(bytes, header)?).map_err(BadData::new);
+        }
+
         serde_json::from_str(&self.read_as(bytes, header, true)?).or_else(|error| {
             serde_json::from_str(&self.read(bytes, header)?).map_err(|_| BadData::new(error))
         })

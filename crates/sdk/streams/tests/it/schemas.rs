@@ -23,7 +23,8 @@ static SCHEMAS: LazyLock<[Registered; 4]> = LazyLock::new(|| {
         Registered::avro(registry, "avro-next-value", AVRO),
         Registered::json(registry, "json-next-value", JSON),
         Registered::protobuf(registry, "protobuf-next-value", PROTOBUF),
-        Registered::protobuf(registry, "renamed-value", &PROTOBUF.replace("note", "remark")),
+        Registered::protobuf(registry, "renamed-value", &PROTOBUF.replace("note", "remark"))
+            .with_resolution(),
     ]
 });
 
@@ -149,7 +150,8 @@ fn schema_serdes_interoperate_with_confluent_serializers() {
     let bytes =
         from_hex(python.call("write", asked).as_str().expect("bytes")).expect("hexadecimal");
     let expected = json!({ "id": 0, "remark": "a", "note": "a" });
-    assert_eq!(decoded_by_topology::<3>(Bytes::from(bytes)), expected);
+    assert_eq!(decoded_by_topology::<3>(Bytes::from(bytes.clone())), expected);
+    assert_eq!(decoded_by_topology::<2>(Bytes::from(bytes)), json!({ "note": "a" }));
 
     let cases = [
         ("avro", AVRO, orders::<0>()),
