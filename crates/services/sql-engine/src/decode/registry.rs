@@ -101,7 +101,7 @@ impl SchemaCache {
     pub(crate) fn newer_table(&self, table: &TableSpec) -> Option<(i64, TableSpec)> {
         let tables = self.source_tables.read().unwrap_or_else(PoisonError::into_inner);
         let (version, source) = tables.get(&table.topic).filter(|_| table.is_debezium)?;
-        Some((*version, source.with_units(table)))
+        Some((source.snapshot.max(*version), source.with_units(table)))
     }
 
     /// The value of the change event `record`, with the values of the `previous` event in place of

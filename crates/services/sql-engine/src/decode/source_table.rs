@@ -17,6 +17,9 @@ pub(crate) type SourceType = (ColumnType, Option<FieldEncoding>);
 pub(crate) struct SourceTable {
     columns: Vec<SourceColumn>,
     pub(crate) since_ms: i64,
+    /// The ID of the table's newest repeated snapshot. Earlier records may have had other types.
+    #[serde(default)]
+    pub(crate) snapshot: i64,
 }
 
 #[derive(Debug, Deserialize)]
