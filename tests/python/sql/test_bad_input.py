@@ -113,7 +113,7 @@ class Statements(unittest.TestCase):
         self.assertEqual(rows("select range(5, n, -2), repeat('a', null) from t"), [([5, 3], None)])
 
     def test_a_console_query_cannot_exceed_its_memory_with_an_expression(self):
-        large = "replace(repeat(value::text, 200), '1', repeat('x', 2000))"
+        large = "regexp_replace(repeat(value::text, 200), '1', repeat('x', 2000), 'g')"
         query = f"select max(ascii(reverse({large}))) from generate_series(1, 8000)"
         done = run("--events", "--memory-limit", "16", env=os.environ | {"KELD_SQL_STATEMENT": query})
         self.assertIn(b"needs more than 288 MiB", done.stdout)
