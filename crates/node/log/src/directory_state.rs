@@ -205,6 +205,8 @@ impl DirectoryState {
     }
 
     /// Refuses an append of `bytes` that would leave less than `reserve` bytes of the volume free.
+    // As a call, this adds 27 instructions to every append.
+    #[inline(always)]
     pub(crate) fn take_space(&self, reserve: u64, bytes: u64) -> Result<(), LogError> {
         if reserve == 0 {
             return Ok(());

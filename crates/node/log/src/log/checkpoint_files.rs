@@ -171,8 +171,14 @@ impl PartitionLog {
 
     /// Writes `partition.metadata` unless it is already written. Called before the log's first
     /// record and at a clean shutdown. The next flush makes the file durable.
+    #[inline]
     pub(super) fn write_partition_metadata(&mut self) -> Result<(), LogError> {
-        if let (Some(id), false) = (self.topic_id, self.metadata_files.has_topic_id) {
+        if self.metadata_files.has_topic_id { Ok(()) } else { self.write_topic_id() }
+    }
+
+    #[cold]
+    fn write_topic_id(&mut self) -> Result<(), LogError> {
+        if let Some(id) = self.topic_id {
             let text = metadata_files::encode_partition_metadata(id);
             let path = self.dir.join(file_names::PARTITION_METADATA);
             self.write_small(&path, text.as_bytes())?;
