@@ -98,6 +98,18 @@ class ViewLifecycle(unittest.TestCase):
         self.assertEqual(rows("select count(*) from greeted"), [(100,)])
         output("drop stream greeted; drop materialized view known")
 
+    def test_a_view_that_is_dropped_while_it_starts_does_not_stall_the_server(self):
+        create("brief", [{"n": 1}])
+        for _ in range(5):
+            # The replacement ends with a restart of the view.
+            output(
+                "create materialized view passing as select sum(n) total from brief;"
+                "create or replace materialized view passing as select sum(n) total, count(*) n from brief;"
+                "drop materialized view passing"
+            )
+        self.assertEqual(rows("create stream later as select n from brief; wait for later; select * from later"), [(1,)])
+        output("drop stream later")
+
     def test_a_filter_copies_its_records(self):
         create("raw", [{"id": 1, "discount": None, "price": 1, "labels": {"a": 1}}])
         output("create stream copied as select * from raw where id is null or id > 1")

@@ -183,23 +183,29 @@ impl Application {
     /// Creates the missing internal and output topics and starts the processing threads.
     pub fn start(topology: Topology, settings: Settings) -> Result<Self, ApplicationError> {
         let description = topology.describe();
-        Self::start_plan(topology.into_plan()?, description, settings)
+        Self::start_plan(topology.into_plan()?, description, settings, std::future::pending())
     }
 
-    /// Like [`start`](Self::start), without blocking the current Tokio runtime.
+    /// Like [`start`](Self::start), without blocking the current Tokio runtime. Dropping the future
+    /// cancels the start.
     pub fn start_async(
         topology: Topology,
         settings: Settings,
     ) -> impl Future<Output = Result<Self, ApplicationError>> + Send {
         let description = topology.describe();
         let plan = topology.into_plan();
-        unblock(move || Self::start_plan(plan?, description, settings))
+        async move {
+            let (_wanted, is_dropped) = oneshot::channel::<()>();
+            let cancelled = is_dropped.map(drop);
+            unblock(move || Self::start_plan(plan?, description, settings, cancelled)).await
+        }
     }
 
     fn start_plan(
         mut plan: Plan,
         description: String,
         settings: Settings,
+        cancelled: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Self, ApplicationError> {
         let threads = settings.threads.max(1);
         let runtime = match &settings.host {
@@ -216,6 +222,13 @@ impl Application {
                 let layout = Layout::prepare(client.clone(), Arc::new(plan), &settings).await?;
                 start_position::apply(&client, &layout, &settings).await?;
                 Ok::<_, ApplicationError>((client, layout))
+            }
+        };
+        let prepare = async move {
+            tokio::select! {
+                biased;
+                () = cancelled => Err(ApplicationError::Stopped("the start was cancelled".to_owned())),
+                prepared = prepare => prepared,
             }
         };
         let (client, layout) = block_on(&env, prepare).ok_or(ApplicationError::Panic)??;

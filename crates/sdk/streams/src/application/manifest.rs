@@ -124,12 +124,19 @@ async fn read(
     let mut consumer = changelog_reader::reader(client)?;
     consumer.assign([partition])?;
 
+    // A consumer would wait forever for a topic that has been deleted in the meantime.
+    let (clock, after) = (&client.env().clock, client.config().api_timeout);
+    let deadline = clock.monotonic() + after;
     let mut stored = BTreeMap::new();
     loop {
         changelog_reader::keep_unread(&mut ends, &consumer);
         if ends.is_empty() {
             return Ok(stored);
         }
+        if clock.monotonic() >= deadline {
+            return Err(ClientError::Timeout { what: format!("reading topic {topic}"), after });
+        }
+
         for record in consumer.poll(POLL).await? {
             let name = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
             match record.value.and_then(|json| serde_json::from_slice(&json).ok()) {

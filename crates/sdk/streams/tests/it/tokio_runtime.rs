@@ -4,6 +4,9 @@ use crate::support::{RECORD_TIMEOUT, start_node, topics, write};
 use keld_streams::client::Client;
 use keld_streams::{Application, ApplicationError, Settings, Topology};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -49,4 +52,24 @@ async fn an_application_runs_beside_a_current_thread_runtime() {
     let application = start("failing").await.expect("it starts");
     let ended = timeout(RECORD_TIMEOUT, application.wait_async()).await.expect("it ends");
     assert!(matches!(ended, Err(ApplicationError::Panic)), "{ended:?}");
+}
+
+#[tokio::test]
+async fn dropping_the_future_cancels_a_start() {
+    let silent_broker = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = silent_broker.local_addr().expect("an address").to_string();
+    let topology = Topology::new();
+    topology.stream::<String, String>("visits").to("copies");
+    let mut settings = Settings::builder("stuck", &address).in_memory().build().expect("valid");
+    let day = Duration::from_secs(86_400);
+    settings.client.connect_timeout = day;
+    settings.client.request_timeout = day;
+
+    let (mut connection, _) = tokio::select! {
+        started = Application::start_async(topology, settings) => panic!("it ended: {started:?}"),
+        accepted = silent_broker.accept() => accepted.expect("a connection"),
+    };
+
+    let closed = timeout(RECORD_TIMEOUT, connection.read_to_end(&mut Vec::new())).await;
+    assert!(closed.is_ok(), "the start still waits for the broker");
 }

@@ -190,7 +190,12 @@ impl ViewTask {
                 Application::start_async(topology, self.settings(has_windows, client_id)?);
             (starting, lookups, has_windows.then_some(hold_ms))
         };
-        let application = starting.await.map_err(application_error)?;
+        // `DROP` deletes the topics that a starting view reads, and the runner waits for this task.
+        let application = tokio::select! {
+            biased;
+            _ = stop.changed() => return Ok(RunEnd::Stopped),
+            started = starting => started.map_err(application_error)?,
+        };
         tracing::info!(view = self.name, "started a view");
         let ended = tokio::select! {
             ended = application.wait_async() => match ended {
