@@ -44,10 +44,15 @@ mod time_roles;
 mod window_functions;
 
 /// The first word of a layout, with the semantics of such views. New views get the last one. Add a
-/// version when the result of an expression, or the format of the state or of the repartition
-/// topics, changes.
-const VERSIONS: [(&str, Semantics); 4] =
-    [("v1", Semantics::V1), ("v2", Semantics::V2), ("v3", Semantics::V3), ("v4", Semantics::V4)];
+/// version when the result of an expression, the decoding of the inputs, or the format of the state
+/// or of the repartition topics, changes.
+const VERSIONS: [(&str, Semantics); 5] = [
+    ("v1", Semantics::V1),
+    ("v2", Semantics::V2),
+    ("v3", Semantics::V3),
+    ("v4", Semantics::V4),
+    ("v5", Semantics::V4),
+];
 
 /// The version in the layout of `view`, or the newest if it has none or an unknown one.
 pub(crate) fn version(view: &View) -> (&'static str, Semantics) {

@@ -57,10 +57,10 @@ async fn check_state(
     let Compiled { state_expressions, .. } = compile(&planned, view, name, context)?;
 
     let next = &draft.view;
-    if version(view).0 != version(next).0 {
+    if version(view).1 != version(next).1 {
         return Err(refusal(name, "its state follows the evaluation rules of an earlier version"));
     }
-    if view.layout != next.layout
+    if view.layout.strip_prefix(version(view).0) != next.layout.strip_prefix(version(next).0)
         || state_expressions != draft.state_expressions
         || (view.grace_ms, view.keep_ms, &view.time_field)
             != (next.grace_ms, next.keep_ms, &next.time_field)
