@@ -225,6 +225,11 @@ impl Layout {
         self.rules.declared.iter().filter(is_ignored).map(|(name, _)| name.as_str())
     }
 
+    /// Whether the table has a column `name` of type `string`.
+    pub fn is_text(&self, name: &str) -> bool {
+        self.table.schema().find(name).is_some_and(|column| column.kind == ColumnType::String)
+    }
+
     pub(crate) fn is_legacy(&self) -> bool {
         self.is_legacy
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::source_snapshot::{SOURCE_SNAPSHOT, SourceSnapshot};
 use crate::table::Table;
 
-/// What has gone wrong since the newest snapshot of the source began.
+/// The defects of a copy since the newest snapshot of the source began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CopyDefects {
@@ -20,6 +20,8 @@ pub struct CopyDefects {
     pub has_rejected: bool,
     /// Whether another engine has undone commits of the pipe.
     pub is_rolled_back: bool,
+    /// Whether a text column has received dates or timestamps as numbers.
+    pub has_numeric_times: bool,
 }
 
 impl CopyDefects {

@@ -295,6 +295,8 @@ impl TableSink {
             }
         }
         table.writer.defects.note_batch(&batch.items, &refused);
+        table.writer.defects.has_numeric_times |=
+            table.source_types.has_numeric_times(&batch.items, &layout);
         (buffer.next, buffer.is_dirty) = (buffer.next.max(next), true);
         table.since.get_or_insert(self.settings.env.clock.monotonic());
         self.has_open_batch = true;

@@ -6,13 +6,15 @@ use keld_tables::{CopyDefects, Table};
 
 use crate::dead_letters::rejected_changes;
 
-/// What the records of one topic add to the defects that its table has stored.
+/// The defects of one topic's copy that its table has not stored yet.
 #[derive(Default)]
 pub(super) struct DefectLog {
     /// The ID of the newest repeated snapshot among the records.
     snapshot: i64,
     /// The snapshot ID and the timestamp of the newest rejected record since the last commit.
     rejected: Option<(i64, i64)>,
+    /// Whether a text column has received a date or a timestamp as a number since the last commit.
+    pub(super) has_numeric_times: bool,
 }
 
 impl DefectLog {
@@ -27,11 +29,13 @@ impl DefectLog {
     /// Notes that the table has stored the result of [`Self::of`].
     pub(super) fn note_commit(&mut self) {
         self.rejected = None;
+        self.has_numeric_times = false;
     }
 
     /// The defects of `table`, including those that it has yet to store.
     pub(super) fn of(&self, table: &Table) -> CopyDefects {
         let mut defects = CopyDefects::of(table, self.snapshot);
+        defects.has_numeric_times |= self.has_numeric_times;
         if let Some((id, time_ms)) = self.rejected {
             let mark = SnapshotMark { id, ..SnapshotMark::default() };
             defects.has_rejected |= !mark.is_replaced_by(defects.snapshot, time_ms);
@@ -41,7 +45,9 @@ impl DefectLog {
 
     /// The warning for the table of `topic`, if it has defects.
     pub(super) fn warning(&self, topic: &str, table: &Table) -> Option<String> {
-        let CopyDefects { incomplete_rows, has_rejected, is_rolled_back, .. } = self.of(table);
+        let CopyDefects {
+            incomplete_rows, has_rejected, is_rolled_back, has_numeric_times, ..
+        } = self.of(table);
         let mut warnings = Vec::new();
         if has_rejected {
             warnings.push(rejected_changes(topic));
@@ -57,6 +63,12 @@ impl DefectLog {
             warnings.push(format!(
                 "the copy of {topic} lacks changes, because it was rolled back to an earlier \
                  snapshot: run keld pipe resync"
+            ));
+        }
+        if has_numeric_times {
+            warnings.push(format!(
+                "the copy of {topic} has numbers in a text column, because that column is now a \
+                 date or a timestamp in the source: copy the topic to a new table"
             ));
         }
         (!warnings.is_empty()).then(|| warnings.join("; "))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use keld_client::Client;
 use keld_pipes::Item;
 use keld_pipes::change_event::SnapshotMark;
-use keld_tables::TypeHint;
+use keld_tables::{Layout, TypeHint};
 use serde_json::Value;
 
 use crate::connector_traits::Batch;
@@ -23,6 +23,8 @@ pub(super) struct SourceTypes {
     /// The ID of the newest repeated snapshot, which follows each change of a type.
     snapshot: i64,
     hint: Option<Arc<TypeHint>>,
+    /// The names of the date and timestamp columns.
+    times: Vec<String>,
 }
 
 impl SourceTypes {
@@ -40,10 +42,22 @@ impl SourceTypes {
         if snapshot > self.snapshot || fields.iter().any(|name| !self.fields.contains(name)) {
             let columns = captured_tables::columns(client, batch.partition.topic.as_str()).await?;
             self.hint = Some(Arc::new(TypeHint::of_change_events(&columns, has_times)));
+            let times = columns.iter().filter(|column| column.of.debezium_time_name().is_some());
+            self.times = times.map(|column| column.name.clone()).collect();
             self.fields = fields.into_iter().collect();
             self.snapshot = self.snapshot.max(snapshot);
         }
         Ok(self.hint.clone())
+    }
+
+    /// Whether `items` have a date or a timestamp as a number, for a column that is text in `layout`.
+    pub(super) fn has_numeric_times(&self, items: &[Item], layout: &Layout) -> bool {
+        let names: Vec<&String> = self.times.iter().filter(|name| layout.is_text(name)).collect();
+        !names.is_empty()
+            && items.iter().filter_map(Item::bytes).any(|bytes| {
+                let event: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+                names.iter().any(|name| event["after"][name.as_str()].is_number())
+            })
     }
 }
 

@@ -91,7 +91,9 @@ fn a_new_type_or_key_is_followed_with_auto_alter_and_otherwise_named() {
     test.copy("copy", &tables, &[&owning[..], &["sink.auto.alter=true"]].concat());
     test.copy("plain", &["retyped"], &[&owning[..], &["sink.table=plain"]].concat());
     test.copy("spread", &["spread"], &[]);
+    test.lake(&["retyped"]);
     test.await_copies(&[&tables[..], &["spread"]].concat());
+    test.await_lake(&["retyped"]);
     let plain = || test.database.ask_in("copy", "SELECT n FROM plain");
     eventually("plain has its row", || (plain()? == "1\n").then_some(()).ok_or(String::new()));
 
@@ -104,6 +106,7 @@ fn a_new_type_or_key_is_followed_with_auto_alter_and_otherwise_named() {
     );
     test.await_copies(&tables);
     test.await_status("spread", "running", "table spread may differ from its source");
+    test.await_status("lake", "running", "retyped has numbers in a text column");
     test.await_status("plain", "running", "column day has another type in the source");
     test.await_status("plain", "running", "the copy of plain lacks changes");
     assert_eq!(plain(), Ok("1\n".to_owned()), "a rejected row is not stale");
