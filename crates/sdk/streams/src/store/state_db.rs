@@ -123,7 +123,7 @@ impl fmt::Debug for StateDb {
     }
 }
 
-/// What the state database keeps between reads.
+/// The cache sizes of the state database.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caches {
     pub(crate) block_bytes: u64,

@@ -1,4 +1,4 @@
-//! Applies the hosts of ACLs to a PostgreSQL client's address, for a broker that cannot be told it.
+//! Applies the hosts of ACLs to a PostgreSQL client's address, if the broker cannot do that.
 //!
 //! Such a broker sees the server's address. The server cannot narrow a session's permissions, so it
 //! refuses a client whose address would narrow them.

@@ -47,7 +47,7 @@ pub struct PeerBatches<'a> {
     pub extent: Option<&'a ReplicaExtent>,
 }
 
-/// What another replica has contributed to a rewrite.
+/// The result of reading from another replica during a rewrite.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Supply {
     /// The rewrite has reached a later offset.

@@ -36,7 +36,7 @@ pub(super) struct CopyState {
     /// Whether a change has gone to the dead-letter topic since the newest snapshot began.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_rejected: bool,
-    /// What else has gone wrong since then.
+    /// The other defects since then.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) defects: BTreeSet<Defect>,
     /// Whether the source is known to have had no key, so that the table's rows have none either.
