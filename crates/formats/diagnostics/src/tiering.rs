@@ -235,8 +235,8 @@ impl FaultKind {
                  store and the broker's log."
             }
             Self::ObjectMissing | Self::ObjectDamaged => {
-                "Restore the object from a backup or an older version, or give up its records with \
-                 keld topic trim."
+                "Restore the object from a backup or an older version, or give up its records and all \
+                 older ones with keld topic trim."
             }
             Self::ObjectEncrypted => "Read these records through a Kafka broker with the plugin.",
             Self::ObjectArchived => {

@@ -1,7 +1,7 @@
 //! A throwaway cluster for other programs' tests: `keld dev --fixture` and `keld dev -- COMMAND`.
 //!
 //! It picks every port, keeps its data in a temporary directory, and removes that when it ends.
-//! Standard output has only JSON lines; `docs/design/fixtures.md` gives the contract.
+//! Standard output has only JSON lines (`docs/design/fixtures.md`).
 
 use std::fs::{self, DirBuilder};
 use std::io;

@@ -83,7 +83,7 @@ async fn check(
 
     if !audit.lost.is_empty() {
         let message = format!("a restore would lack records of {}", audit.lost.join("; "));
-        let hint = "put the objects back, or give up their records with `keld topic trim`";
+        let hint = "put the objects back, or give up their records and all older ones with `keld topic trim`";
         return Err(Failure::failed(message).with_hint(hint));
     }
     if !audit.replaced.is_empty() {

@@ -41,7 +41,7 @@ The file has one setting per line:
   source=http                       the source: http, file, syslog, otlp, postgres, mysql, generate
   source.listen=127.0.0.1:8088      a source setting
   to=shop-{class}                   the topic; {class} is critical, normal or debug
-  step.1=filter .level != trace     a transform: also rename, project, remove, mask, compute, key, enrich, route, class
+  step.1=filter .level != trace     a transform: also rename, project, remove, mask, compute, convert, typed, key, enrich, route, class
 
   from=orders                       or read from topics
   sink=http                         the sink: table, postgres, opensearch, file, objects, http
@@ -112,7 +112,7 @@ pub(super) struct Create {
     /// Replace an existing pipe of the same name.
     #[arg(long)]
     replace: bool,
-    /// Do not check the database of a PostgreSQL pipe first.
+    /// Do not check the database of a PostgreSQL or MySQL pipe first.
     #[arg(long)]
     no_check: bool,
     #[command(flatten)]
