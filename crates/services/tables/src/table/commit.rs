@@ -158,7 +158,10 @@ impl TableChange {
             }
             Isolation::SameSnapshot => table.list_path() == base.list_path(),
         };
+        // This commit would hide a rollback that its author has not stored as a defect.
+        let hides_rollback = table.is_rolled_back() && !base.is_rolled_back();
         !is_isolated
+            || hides_rollback
             || !table.is_same_table(base)
             || table.schema != base.schema
             || table.default_spec_id() != base.default_spec_id()

@@ -143,6 +143,7 @@ fn a_rollback_is_a_defect_until_the_source_is_read_again() {
     let base = Arc::clone(&table.table);
     table.append(&["{}"]);
     assert_eq!(CopyDefects::of(&table.table, 0).property(&table.table), None);
+    let prepared = TableChange::new(&table.table).expect("a change");
 
     let document =
         |table: &Table| serde_json::from_slice::<Value>(&table.metadata()).expect("JSON");
@@ -150,6 +151,9 @@ fn a_rollback_is_a_defect_until_the_source_is_read_again() {
     rolled_back["current-snapshot-id"] = document(&base)["current-snapshot-id"].clone();
     table.files.insert(format!("{LOCATION}/{}", Table::path_of(3)), rolled_back.to_string().into());
     table.table = Arc::new(table.load(LOCATION, 3));
+    let rebased = table.table.next(&prepared, table.context());
+    assert_eq!(rebased.err(), Some(CommitError::Conflict), "it would hide the rollback");
+
     for (snapshot, is_rolled_back) in [(0, true), (7, false)] {
         let mut change = TableChange::new(&table.table).expect("a change");
         change.properties.extend(CopyDefects::of(&table.table, snapshot).property(&table.table));

@@ -8,9 +8,10 @@ use keld_client::{Client, ClientConfig, parse_addresses};
 use keld_config::SslOptions;
 use keld_env::Env;
 use keld_env::os::OsRuntime;
-use keld_pipes::{Item, Pipe};
-use keld_tables::{Commit, CommitContext, Table, TableChange};
+use keld_pipes::{Item, Payload, Pipe};
+use keld_tables::{Commit, CommitContext, CopyDefects, Table, TableChange};
 use keld_types::{Offset, PartitionIndex, TopicPartition};
+use serde_json::{Value, json};
 
 use super::TableSink;
 use super::catalog::Catalog;
@@ -170,6 +171,57 @@ fn a_stopping_sink_does_not_commit_a_batch_whose_dead_letters_may_be_unwritten()
         sink.write(&batch(1)).await.expect("buffered");
         assert_eq!(sink.settle(true).await, Ok(Vec::new()));
         assert_eq!(directory_commit::hint(&writer.store).await, Ok(Some(1)));
+    });
+}
+
+/// Opens an upsert sink for the table in `directory`, and assigns it the only partition of `t`.
+async fn upsert_sink(writer: &Catalog, directory: &Path) -> (TableSink, TopicPartition) {
+    let env = &writer.settings.env;
+    let root = directory.parent().expect("a parent");
+    let settings = settings(env, root, "sink.location=ROOT sink.mode=upsert").await.expect("valid");
+    let client = Client::lazy(env.clone(), ClientConfig::new(Vec::new()));
+
+    let mut sink = TableSink::new(client, Arc::new(settings));
+    let partition = TopicPartition::new("t".parse().expect("a name"), PartitionIndex::new(0));
+    sink.assign(&partition, "id".to_owned(), 1, "").await.expect("assigned");
+    (sink, partition)
+}
+
+/// A change event with the operation `op` for the row `id`.
+fn event(offset: i64, op: &str, id: i64) -> Item {
+    let after = (op != "d").then(|| json!({ "id": id }));
+    let value = json!({ "before": null, "after": after, "op": op, "source": { "lsn": offset } });
+    let value = Payload::Bytes(value.to_string().into());
+    Item { offset, key: Some(id.to_string().into()), value, ..Item::default() }
+}
+
+fn batch_of(partition: &TopicPartition, item: Item) -> Batch {
+    let next = Offset::new(item.offset + 1);
+    Batch { partition: partition.clone(), items: vec![item], next, schemas: vec![None] }
+}
+
+#[test]
+fn a_review_stores_the_rollback_of_an_idle_table() {
+    with_writers(|mut writer, _, directory| async move {
+        let (mut sink, partition) = upsert_sink(&writer, &directory).await;
+        let mut documents: Vec<Value> = Vec::new();
+        for offset in 0..2 {
+            sink.write(&batch_of(&partition, event(offset, "c", offset))).await.expect("buffered");
+            sink.settle(false).await.expect("settled");
+            sink.settle(true).await.expect("committed");
+            let table = writer.metadata().await.expect("loaded");
+            documents.push(serde_json::from_slice(&table.metadata()).expect("JSON"));
+        }
+        documents[1]["current-snapshot-id"] = documents[0]["current-snapshot-id"].clone();
+        let path = Table::path_of(writer.metadata().await.expect("loaded").version() + 1);
+        std::fs::write(directory.join(path), documents[1].to_string()).expect("written");
+
+        let (mut sink, _) = upsert_sink(&writer, &directory).await;
+        let warning = sink.review().await.expect("reviewed").warning.unwrap_or_default();
+        assert!(warning.contains("rolled back"), "{warning}");
+        let table = writer.metadata().await.expect("loaded");
+        let stored = table.property(CopyDefects::PROPERTY).unwrap_or_default();
+        assert!(stored.contains(r#""is_rolled_back":true"#), "{stored}");
     });
 }
 

@@ -140,7 +140,14 @@ impl TableWriter {
             }
         }
 
-        let table = self.catalog.recent().await?;
+        let mut table = self.catalog.recent().await?;
+        let defects = self.defects.of(&table);
+        // Only the table's snapshots show a rollback, and they may expire before the next record
+        // arrives. Every other defect comes with a record, whose commit stores it.
+        if defects.is_rolled_back && defects.property(&table).is_some() {
+            self.flush(&mut BTreeMap::new()).await?;
+            table = self.catalog.recent().await?;
+        }
         Ok(self.defects.warning(topic, &table))
     }
 
