@@ -48,3 +48,23 @@ pub fn committable_rows(partitions: &[&[Arc<Row>]]) -> Vec<usize> {
     }
     lengths
 }
+
+/// If `rows` end with the delete event of a key change, with or without its tombstone, returns the
+/// number of those rows. Otherwise returns 0.
+pub fn unfinished_key_change(rows: &[Arc<Row>]) -> usize {
+    let begins_key_change = |row: &Row| {
+        let change = row.change.as_ref();
+        change.is_some_and(|it| it.operation == Operation::Delete && it.key_change.is_some())
+    };
+    match rows {
+        [.., delete] if begins_key_change(delete) => 1,
+        [.., delete, last]
+            if begins_key_change(delete)
+                && last.record.value.is_none()
+                && last.record.key == delete.record.key =>
+        {
+            2
+        }
+        _ => 0,
+    }
+}

@@ -39,7 +39,7 @@ pub use copy_defects::CopyDefects;
 pub use data_file::{DataFile, EncodedFile, OffsetRange, relative_path};
 pub use error::{RecordError, TableError};
 pub use iceberg_schema::Schema;
-pub use key_changes::committable_rows;
+pub use key_changes::{committable_rows, unfinished_key_change};
 pub use key_positions::{FileKeys, PositionDeletes, RowIndex};
 pub use parquet_reader::{FileParts, Projection};
 pub use partition::{PartitionSpec, TimeTransform};

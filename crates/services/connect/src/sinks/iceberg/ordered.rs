@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use keld_types::{Offset, TopicPartition};
+use keld_tables::unfinished_key_change;
+use keld_types::{Offset, TopicName, TopicPartition};
 
 use super::TableSink;
 use crate::connector_traits::{Batch, Review, Sink as _, SinkContext};
@@ -15,7 +16,7 @@ use crate::schema_decoding::Decoding;
 
 const RESTORED: &str = "a table has lost records that it had: writing them again";
 
-struct OrderedTables {
+pub(super) struct OrderedTables {
     sink: TableSink,
     /// The setting `sink.transaction.bytes`.
     transaction_bytes_max: usize,
@@ -23,21 +24,34 @@ struct OrderedTables {
     whole_bytes: usize,
     /// Whether a part of a transaction is staged.
     is_split: bool,
+    /// The index of the partition that has each topic's newest record.
+    newest_partitions: BTreeMap<TopicName, i32>,
 }
 
 pub(crate) async fn open_ordered(ctx: &SinkContext) -> Result<Box<dyn OrderedSink>, String> {
     let bytes_max = ctx.options.number("transaction.bytes");
-    Ok(Box::new(OrderedTables {
-        sink: TableSink { is_ordered: true, ..TableSink::open(ctx).await? },
-        transaction_bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
-        whole_bytes: 0,
-        is_split: false,
-    }))
+    let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+    Ok(Box::new(OrderedTables::new(TableSink::open(ctx).await?, bytes_max)))
 }
 
 impl OrderedTables {
+    pub(super) fn new(sink: TableSink, transaction_bytes_max: usize) -> Self {
+        Self {
+            sink: TableSink { is_ordered: true, ..sink },
+            transaction_bytes_max,
+            whole_bytes: 0,
+            is_split: false,
+            newest_partitions: BTreeMap::new(),
+        }
+    }
+
     async fn apply(&mut self, batch: OrderedBatch) -> Result<(), String> {
         let ends_unit = batch.ends_unit;
+        for (topic, records) in &batch.records {
+            if let Some((item, _)) = records.last() {
+                self.newest_partitions.insert(topic.clone(), item.partition);
+            }
+        }
         for batch in by_partition(batch) {
             let outcome = self.sink.buffer(&batch).await?;
             if let Some((index, reason)) = outcome.refused.first() {
@@ -63,12 +77,16 @@ impl OrderedTables {
 
     /// Writes the buffered rows of every table, and commits them if they end a unit.
     async fn commit(&mut self, ends_unit: bool) -> Result<(), String> {
-        let now = self.sink.settings.env.clock.monotonic();
         let mut committed = Vec::new();
         for (topic, table) in self.sink.tables.iter_mut().filter(|(_, it)| it.since.is_some()) {
             if !ends_unit {
-                // The two events of a key change stay together.
-                table.hold_key_changes(now, false);
+                // The events of a key change stay together. They are adjacent in commit order, so
+                // only the newest record can still get its partner.
+                for (partition, buffer) in &mut table.partitions {
+                    if self.newest_partitions.get(topic) == Some(&partition.partition.get()) {
+                        buffer.held = unfinished_key_change(&buffer.rows);
+                    }
+                }
                 table.writer.catalog.begin_staging().await?;
             }
             table.writer.flush(&mut table.partitions).await?;

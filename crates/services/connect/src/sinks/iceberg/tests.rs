@@ -16,9 +16,11 @@ use serde_json::{Value, json};
 use super::TableSink;
 use super::catalog::Catalog;
 use super::directory_commit::{self, HINT};
+use super::ordered::OrderedTables;
 use super::settings::Settings;
 use super::storage::CommitOutcome;
 use crate::connector_traits::{Batch, Sink as _};
+use crate::ordered_sink::{OrderedBatch, OrderedSink as _};
 use crate::worker_context::AllowedDirectories;
 
 async fn settings(env: &Env, root: &Path, lines: &str) -> Result<Settings, String> {
@@ -222,6 +224,35 @@ fn a_review_stores_the_rollback_of_an_idle_table() {
         let table = writer.metadata().await.expect("loaded");
         let stored = table.property(CopyDefects::PROPERTY).unwrap_or_default();
         assert!(stored.contains(r#""is_rolled_back":true"#), "{stored}");
+    });
+}
+
+#[test]
+fn a_large_transaction_holds_back_only_the_key_change_at_the_end_of_a_part() {
+    with_writers(|writer, _, directory| async move {
+        let (sink, partition) = upsert_sink(&writer, &directory).await;
+        let mut sink = OrderedTables::new(sink, 0);
+        let half = |item: Item, name: &'static str, key: &'static str| Item {
+            headers: vec![(name.into(), Some(key.into()))],
+            ..item
+        };
+        let items = [
+            // A filter has dropped the delete event of this key change.
+            half(event(0, "c", 2), "__debezium.oldkey", "1"),
+            event(1, "c", 3),
+            half(event(2, "d", 3), "__debezium.newkey", "4"),
+            Item { value: Payload::Nothing, ..event(3, "d", 3) },
+            half(event(4, "c", 4), "__debezium.oldkey", "3"),
+        ];
+
+        for (item, staged) in items.into_iter().zip([1, 2, 2, 2, 5]) {
+            let positions = vec![(partition.clone(), Offset::new(item.offset + 1))];
+            let records = [(partition.topic.clone(), vec![(item, None)])].into();
+            sink.write(OrderedBatch { records, positions, ends_unit: false })
+                .await
+                .expect("staged");
+            assert_eq!(sink.stored(&partition), staged);
+        }
     });
 }
 
