@@ -109,6 +109,19 @@ pub(crate) struct StoredRow {
     pub(crate) before: Option<ChangeOrder>,
 }
 
+impl Record {
+    /// Copies the key, the value and the headers, so that they keep no larger buffer in memory.
+    #[must_use]
+    pub fn detached(mut self) -> Self {
+        let headers =
+            self.headers.iter_mut().flat_map(|(name, value)| [Some(name), value.as_mut()]);
+        for bytes in [self.key.as_mut(), self.value.as_mut()].into_iter().chain(headers).flatten() {
+            *bytes = Bytes::copy_from_slice(bytes);
+        }
+        self
+    }
+}
+
 impl Row {
     /// Parses a Kafka record as a row change for a table in upsert mode. Returns the change and the
     /// fields of the new row.

@@ -269,6 +269,9 @@ impl TableSink {
 
         let mut refused = Vec::new();
         let mut next = batch.next.get();
+        // A record shares its memory with the whole fetched batch, but `Row::bytes` counts only the
+        // record. Even a few dropped records can be most of that memory.
+        let has_gaps = usize::try_from(next - buffer.next).is_ok_and(|it| it > batch.items.len());
         for (index, (item, hint)) in batch.items.iter().zip(hints).enumerate() {
             if waiting == Some(index) {
                 next = item.offset;
@@ -286,7 +289,7 @@ impl TableSink {
                 headers: item.headers.clone(),
                 hint: hint.or_else(|| source_hint.clone()),
             };
-            match layout.admit(record) {
+            match layout.admit(if has_gaps { record.detached() } else { record }) {
                 Ok(row) => {
                     buffer.bytes += row.bytes();
                     buffer.rows.push(Arc::new(row));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use keld_client::{Client, ClientConfig, parse_addresses};
 use keld_config::SslOptions;
 use keld_env::Env;
@@ -253,6 +254,21 @@ fn a_large_transaction_holds_back_only_the_key_change_at_the_end_of_a_part() {
                 .expect("staged");
             assert_eq!(sink.stored(&partition), staged);
         }
+    });
+}
+
+#[test]
+fn a_buffered_row_does_not_keep_filtered_records_in_memory() {
+    with_writers(|writer, _, directory| async move {
+        let (mut sink, partition) = upsert_sink(&writer, &directory).await;
+        let fetched = Bytes::from(br#"{"id":1} and nine other records"#.to_vec());
+        let key = Some(fetched.slice(..8));
+        let value = Payload::Bytes(fetched.slice(..8));
+        let batch = batch_of(&partition, Item { offset: 9, key, value, ..Item::default() });
+
+        let outcome = sink.write(&batch).await.expect("buffered");
+        drop(batch);
+        assert!(outcome.refused.is_empty() && fetched.is_unique());
     });
 }
 
