@@ -30,9 +30,48 @@ pub(crate) struct CapturedTable {
     /// Whether sinks should still wait for rows of that snapshot.
     #[serde(default)]
     pub(crate) is_snapshot_open: bool,
+    /// Whether columns have only been added or widened since that snapshot began.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) extends_snapshot: bool,
     /// The source's response to the newest `keld pipe resync` of the table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resync: Option<ResyncResponse>,
+}
+
+impl CapturedTable {
+    /// Describes a table that has `columns` from `now_ms` on. `known` is its previous description.
+    pub(crate) fn new(
+        name: (String, String),
+        columns: Vec<Column>,
+        now_ms: i64,
+        known: Option<&Self>,
+    ) -> Self {
+        Self {
+            name: Some(name),
+            extends_snapshot: known
+                .is_some_and(|it| it.fits_snapshot() && is_extension(&it.columns, &columns)),
+            columns,
+            since_ms: now_ms,
+            snapshot: known.map_or(0, |it| it.snapshot),
+            is_snapshot_open: known.is_some_and(|it| it.is_snapshot_open),
+            resync: known.and_then(|it| it.resync),
+        }
+    }
+
+    /// Whether the records of the newest repeated snapshot fit a table with these columns and key.
+    pub(crate) fn fits_snapshot(&self) -> bool {
+        self.snapshot >= self.since_ms || self.extends_snapshot
+    }
+}
+
+/// Whether `new` has the key of `old`, and each of its columns with the same or a wider type.
+fn is_extension(old: &[Column], new: &[Column]) -> bool {
+    let is_kept = |old: &Column| {
+        let same = new.iter().find(|it| it.name == old.name && it.is_key == old.is_key);
+        same.is_some_and(|it| it.of == old.of || it.of.is_wider_than(old.of))
+    };
+    let key_length = |columns: &[Column]| columns.iter().filter(|it| it.is_key).count();
+    old.iter().all(is_kept) && key_length(old) == key_length(new)
 }
 
 /// The response of a source to a request to read a table again.
@@ -75,4 +114,40 @@ pub(crate) async fn table(client: &Client, topic: &str) -> Result<Option<Capture
     let tables = positions.values().filter_map(|table| CapturedTable::deserialize(table).ok());
     // A deleted pipe may have written to the same topic.
     Ok(tables.max_by_key(|table| table.since_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_pipes::postgres::Type;
+
+    use super::*;
+
+    const BIGINT: u32 = 20;
+    const INT: u32 = 23;
+    const TEXT: u32 = 25;
+
+    /// Describes a table whose key is the columns that start with `k`.
+    fn describe(known: Option<&CapturedTable>, columns: &[(&str, u32)]) -> CapturedTable {
+        let column = |&(name, id): &(&str, u32)| Column {
+            name: name.to_owned(),
+            of: Type { id, modifier: -1 },
+            is_key: name.starts_with('k'),
+        };
+        let now_ms = known.map_or(0, |it| it.since_ms) + 10;
+        CapturedTable::new(Default::default(), columns.iter().map(column).collect(), now_ms, known)
+    }
+
+    #[test]
+    fn a_snapshot_fits_added_and_widened_columns_but_no_new_key_or_type() {
+        let first = describe(None, &[("k", INT), ("a", INT)]);
+        let read = CapturedTable { snapshot: first.since_ms + 1, ..first };
+        let added = describe(Some(&read), &[("k", INT), ("a", INT), ("b", INT)]);
+        let widened = describe(Some(&added), &[("k", INT), ("a", BIGINT), ("b", INT)]);
+        assert!(added.fits_snapshot() && widened.fits_snapshot());
+
+        let rekeyed = describe(Some(&read), &[("k", INT), ("a", INT), ("k2", INT)]);
+        let retyped = describe(Some(&read), &[("k", TEXT), ("a", INT)]);
+        let later = describe(Some(&retyped), &[("k", TEXT), ("a", INT), ("b", INT)]);
+        assert!(!rekeyed.fits_snapshot() && !retyped.fits_snapshot() && !later.fits_snapshot());
+    }
 }

@@ -71,7 +71,7 @@ impl PostgresSink {
         name: &str,
     ) -> Result<(), String> {
         let source = captured_tables::table(&self.client, topic.as_str()).await?;
-        let Some(source) = source.filter(|it| it.snapshot >= it.since_ms) else { return Ok(()) };
+        let Some(source) = source.filter(|it| it.fits_snapshot()) else { return Ok(()) };
         let (oid, _) = tables::version(connection, name).await?.unwrap_or_default();
         let mut key: Vec<String> =
             source.columns.iter().filter(|it| it.is_key).map(|it| it.name.clone()).collect();

@@ -153,14 +153,9 @@ impl<'a> Checkpoint<'a> {
         if known.is_some_and(|it| it.columns == columns) {
             return;
         }
-        let description = CapturedTable {
-            name: Some((self.capture.envelope.database.clone(), table.to_owned())),
-            columns,
-            since_ms: self.ctx.place.env.clock.wall_ms(),
-            snapshot: known.map_or(0, |it| it.snapshot),
-            is_snapshot_open: known.is_some_and(|it| it.is_snapshot_open),
-            resync: known.and_then(|it| it.resync),
-        };
+        let name = (self.capture.envelope.database.clone(), table.to_owned());
+        let now_ms = self.ctx.place.env.clock.wall_ms();
+        let description = CapturedTable::new(name, columns, now_ms, known);
         self.unsaved.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&description))));
         self.descriptions.insert(topic.to_owned(), description);
     }

@@ -194,14 +194,9 @@ impl<'a> Checkpoint<'a> {
         }
 
         let is_known = known.is_some();
-        let captured = CapturedTable {
-            name,
-            columns: columns.clone(),
-            since_ms: self.ctx.place.env.clock.wall_ms(),
-            snapshot: known.map_or(0, |it| it.snapshot),
-            is_snapshot_open: known.is_some_and(|it| it.is_snapshot_open),
-            resync: known.and_then(|it| it.resync),
-        };
+        let name = (table.schema.clone(), table.name.clone());
+        let now_ms = self.ctx.place.env.clock.wall_ms();
+        let captured = CapturedTable::new(name, columns.clone(), now_ms, known);
         self.store_table(topic, captured);
         is_known
     }
