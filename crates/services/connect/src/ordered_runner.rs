@@ -209,10 +209,8 @@ impl<'a> Runner<'a> {
                     return Ok(());
                 }
                 job.report.differs(review.difference);
-                // The supervisor warns of a missing topic.
-                if self.topics.len() == job.pipe.consumed_topics().count() {
-                    job.report.warn(&warning.or(review.warning).unwrap_or_default());
-                }
+                let warnings: Vec<String> = warning.into_iter().chain(review.warning).collect();
+                job.report.warn(&warnings.join("; "));
                 review_at = clock.monotonic() + POLL;
             }
             positions.wait(POLL).await?;

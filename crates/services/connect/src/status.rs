@@ -46,6 +46,8 @@ pub(crate) struct StatusReporter {
     /// A warning that the pipe's status shows in its `reason` field while the pipe is running.
     /// Empty if there is none.
     warning: Mutex<String>,
+    /// The warning about a missing input topic. Another task sets it, so it is kept apart.
+    input_warning: Mutex<String>,
     /// Whether each `mask` and `remove` has hidden anything. It outlasts restarts after a failure.
     pub(crate) matches: Arc<MatchCounts>,
     /// Wakes the task that publishes pipe statuses when this pipe's status changes.
@@ -135,6 +137,7 @@ impl StatusReporter {
             status: Mutex::new(Status { since_ms: clock.wall_ms(), ..Status::default() }),
             progress: Mutex::default(),
             warning: Mutex::default(),
+            input_warning: Mutex::default(),
             news: Arc::clone(news),
         })
     }
@@ -156,7 +159,12 @@ impl StatusReporter {
             status = Status { state: "failed".to_owned(), reason, since_ms, ..status };
         }
         if status.state == "running" && status.reason.is_empty() {
-            status.reason.clone_from(&self.warning.lock().unwrap_or_else(PoisonError::into_inner));
+            let mut warnings = Vec::new();
+            for slot in [&self.input_warning, &self.warning] {
+                let text = slot.lock().unwrap_or_else(PoisonError::into_inner);
+                warnings.extend((!text.is_empty()).then(|| text.clone()));
+            }
+            status.reason = warnings.join("; ");
         }
         if let Some(pipe) = &self.pipe {
             if status.state == "running" {
@@ -222,7 +230,16 @@ impl StatusReporter {
 
     /// Sets the warning of a running pipe, or clears it if empty. Returns whether it changed.
     pub(crate) fn warn(&self, text: &str) -> bool {
-        let mut warning = self.warning.lock().unwrap_or_else(PoisonError::into_inner);
+        self.set_warning(&self.warning, text)
+    }
+
+    /// Sets the warning about a missing input topic, or clears it if empty.
+    pub(crate) fn warn_of_input(&self, text: &str) {
+        self.set_warning(&self.input_warning, text);
+    }
+
+    fn set_warning(&self, slot: &Mutex<String>, text: &str) -> bool {
+        let mut warning = slot.lock().unwrap_or_else(PoisonError::into_inner);
         let is_changed = *warning != text;
         if is_changed {
             text.clone_into(&mut warning);
@@ -358,6 +375,18 @@ mod tests {
         assert_eq!(reason(&progress, 123 + 95), None);
         progress.failed(error(), seconds(86_400), seconds(90_000));
         assert_eq!(reason(&progress, 90_005), None, "an idle pipe recovers soon");
+    }
+
+    #[test]
+    fn a_missing_input_topic_hides_no_other_warning() {
+        let runtime = keld_env::os::OsRuntime::start(1, 1).expect("a runtime");
+        let report = StatusReporter::new(&runtime.env().clock, &Arc::default(), None);
+        report.is("running", "");
+        report.warn("b lacks changes");
+        report.warn_of_input("a does not exist");
+        assert_eq!(report.status().reason, "a does not exist; b lacks changes");
+        report.warn("");
+        assert_eq!(report.status().reason, "a does not exist");
     }
 
     #[test]

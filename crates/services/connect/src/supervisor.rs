@@ -79,6 +79,8 @@ async fn attempt(job: &PipeContext) -> Option<String> {
     let scope = TaskScope::default();
     let place = WorkerContext { env: scope.env(&job.place.env), ..job.place.clone() };
     let job = PipeContext { place, end: job.end.child_token(), ..job.clone() };
+    // This attempt may have other input topics than the last.
+    job.report.warn_of_input("");
     // A source with listeners runs only once they are bound, so that clients can connect.
     match has_listeners(&job) {
         true => job.report.is("waiting", "opening the listeners"),
@@ -144,19 +146,15 @@ async fn warn_of_missing_inputs(job: &PipeContext) -> Infallible {
         return std::future::pending().await;
     };
     let topics: Vec<TopicName> = from.iter().map(|it| TopicName::new(it.as_str())).collect();
-    // An earlier attempt may have left the warning.
-    let mut has_warned = true;
+    // An earlier attempt may have left a warning of its sink.
+    job.report.warn("");
     loop {
         if let Ok(metadata) = job.place.client.refresh_topics(topics.clone(), false).await {
             let missing = topics.iter().find(|topic| !metadata.topics.contains_key(*topic));
-            if let Some(topic) = missing {
-                job.report.warn(&format!(
-                    "input topic {topic} does not exist: check `from`, or create it"
-                ));
-            } else if has_warned {
-                job.report.warn("");
-            }
-            has_warned = missing.is_some();
+            let warning = missing.map(|topic| {
+                format!("input topic {topic} does not exist: check `from`, or create it")
+            });
+            job.report.warn_of_input(&warning.unwrap_or_default());
         }
         timer::sleep(&*job.place.env.clock, INPUT_CHECK_INTERVAL).await;
     }
