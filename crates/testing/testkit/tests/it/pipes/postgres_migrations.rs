@@ -3,6 +3,7 @@
 
 use super::postgres_copy_fixture::Fixture;
 use super::postgres_fixture::PASSWORD;
+use super::postgres_to_iceberg::read_tables;
 use super::{create, read, try_read};
 use crate::transactions::commands::keld;
 use keld_testkit::{eventually, setup};
@@ -290,6 +291,7 @@ fn verify_finds_differences_and_resync_repairs_them() {
 fn empty_arrays_and_generated_columns_are_copied_and_what_cannot_be_is_named() {
     let test = Fixture::start(
         "CREATE TABLE lists (id int PRIMARY KEY, tags text[], counts int[]);
+         CREATE TABLE times (id int PRIMARY KEY, day date, at timestamp);
          CREATE FUNCTION own(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1';
          CREATE TABLE sums (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);
          CREATE TABLE texts (id int PRIMARY KEY, body text, tags text,
@@ -301,11 +303,12 @@ fn empty_arrays_and_generated_columns_are_copied_and_what_cannot_be_is_named() {
          ALTER TABLE odd ALTER body SET STORAGE EXTERNAL;
          CREATE TABLE ranks (id int PRIMARY KEY DEFERRABLE); ALTER TABLE ranks REPLICA IDENTITY FULL",
         "INSERT INTO lists VALUES (1, '{}', '{}'), (2, NULL, '{}'); INSERT INTO sums VALUES (1);
+         INSERT INTO times VALUES (1, '2026-03-01', '2026-03-01 10:00:00.123456');
          INSERT INTO texts VALUES (1, repeat('a', 5000)); INSERT INTO odd VALUES (1, repeat('a', 5000))",
         &[],
     );
     let tables = ["lists", "sums", "texts"];
-    test.lake(&tables);
+    test.lake_with(&[&tables[..], &["times"]].concat(), &["sink.source.times=true"]);
 
     test.await_status(
         "db",
@@ -323,6 +326,15 @@ fn empty_arrays_and_generated_columns_are_copied_and_what_cannot_be_is_named() {
     );
     test.await_status("db", "running", "column mixed in db.public.odd may be outdated");
     test.await_lake(&tables);
+
+    eventually("PyIceberg reads a date and a timestamp", || {
+        let response = read_tables(&[test.directory("times")]).remove(0);
+        let table: Value = serde_json::from_str(&response).expect("JSON");
+        let found = ["day", "at"].map(|name| json!([table["types"][name], table["rows"][0][name]]));
+        let expected =
+            [json!(["date", "2026-03-01"]), json!(["timestamp", "2026-03-01 10:00:00.123456"])];
+        (found == expected).then_some(()).ok_or(response)
+    });
 
     // This variable names the directory of that version's programs.
     if let Some(programs) = std::env::var_os("KELD_TEST_POSTGRES_18") {
