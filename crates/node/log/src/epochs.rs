@@ -4,6 +4,7 @@
 //! basis for truncating a log to match the leader's (KIP-101, KIP-279).
 
 use keld_types::{LeaderEpoch, Offset};
+use std::ops::Range;
 
 /// Result of looking up the end offset of a leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,6 +68,29 @@ impl LeaderEpochCache {
             self.entries.pop();
         }
         self.entries.push((epoch, start));
+        true
+    }
+
+    /// Whether records of `epoch` at `offsets` fit between the known epochs, and begin that epoch
+    /// earlier than the cache says. A cache that was rebuilt without them lacks such an entry.
+    pub(crate) fn lacks(&self, epoch: LeaderEpoch, offsets: Range<Offset>) -> bool {
+        let mut entries = self.entries.iter();
+        epoch.get() >= 0
+            && entries.all(|&(known, start)| match start < offsets.start {
+                true => known < epoch,
+                false => known >= epoch && start >= offsets.end,
+            })
+    }
+
+    /// Records that `epoch` starts at `start` if the cache [lacks](Self::lacks) that, and keeps the
+    /// later epochs. Returns whether the cache changed.
+    pub(crate) fn insert(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
+        if !self.lacks(epoch, start..start.next()) {
+            return false;
+        }
+        self.entries.retain(|(known, _)| *known != epoch);
+        let index = self.entries.partition_point(|(known, _)| *known < epoch);
+        self.entries.insert(index, (epoch, start));
         true
     }
 

@@ -148,6 +148,35 @@ fn a_removed_or_shortened_segment_is_never_skipped_and_comes_back() {
     }
 }
 
+#[test]
+fn a_segment_that_was_lost_with_the_epoch_checkpoint_comes_back_with_its_epochs() {
+    let write = || {
+        let (disk, directory, mut log) = fresh(&config());
+        for at in 0..RECORDS {
+            if at % RECORDS_PER_SEGMENT == 0 {
+                log.roll(NOW).unwrap();
+            }
+            log.assign_epoch(epoch(at as i32 / 3), offset(at)).unwrap();
+            append_bytes(&mut log, &batch(&[b"value"], NOW, None), at as i32 / 3, NOW).unwrap();
+        }
+        checkpoint(&directory, &mut log);
+        (disk, directory, log)
+    };
+    let (_peer_disk, _peer_directory, mut peer) = write();
+    for base in [0, 8] {
+        let (disk, _directory, _log) = write();
+        let disk = disk.crashed(Crash::Killed);
+        disk.remove_file(&file("leader-epoch-checkpoint")).unwrap();
+        lose(&disk, base, None);
+
+        let (_directory, mut log) = reopened(&disk, &config());
+        repair_all(&mut log, &mut peer, &format!("segment {base}"));
+        assert_eq!(log.epoch_entries(), peer.epoch_entries(), "segment {base}");
+        let (_directory, log) = reopened(&disk.crashed(Crash::PowerLossAll), &config());
+        assert_eq!(log.epoch_entries(), peer.epoch_entries(), "segment {base}");
+    }
+}
+
 /// In a compacted log, only the stored loss tells a gap from one that compaction has left.
 #[test]
 fn a_repair_continues_after_a_power_loss_at_any_point() {

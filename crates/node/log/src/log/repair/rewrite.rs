@@ -15,7 +15,7 @@ use crate::file_names::SegmentFile;
 use crate::log::lost_ranges::Search;
 use crate::segment::Segment;
 use keld_env::{File, OpenMode};
-use keld_types::{ErasedOffsets, Offset};
+use keld_types::{ErasedOffsets, LeaderEpoch, Offset};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -78,7 +78,13 @@ pub struct SegmentRewrite {
     dir: Arc<Path>,
     /// The log's identity and revision. The rewrite is void if either has changed.
     version: ((u64, u64), u64),
+    /// The log's leader epochs, with `new_epochs`.
     epochs: LeaderEpochCache,
+    /// The leader epochs that begin in the fetched batches, and that the log lacks.
+    new_epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The offset up to which a committed batch may add a leader epoch. Above its own high watermark,
+    /// the log may have another history, and the new epoch would hide that from truncation.
+    new_epochs_end: Offset,
     segment_bytes: u64,
     free_bytes_min: u64,
     /// The log's compacted end, if it may have gaps.
@@ -183,6 +189,8 @@ impl PartitionLog {
             dir: Arc::clone(&self.dir),
             version: (self.identity(), self.revision),
             epochs: self.epochs.clone(),
+            new_epochs: Vec::new(),
+            new_epochs_end: self.epoch_for_offset(from).map_or(NEVER, |_| self.high_watermark),
             segment_bytes: self.config.segment_bytes,
             free_bytes_min: self.config.free_bytes_min,
             compacted_end: self.may_have_gaps().then(|| self.first_dirty()),
@@ -324,6 +332,13 @@ impl PartitionLog {
         // The other replica may have records that this one had compacted away.
         self.shared.cleaned.lower(&self.partition, repaired.from);
         self.shared.write_cleaned()?;
+        // Recovery adds only epochs that are newer than all others.
+        if !rewrite.new_epochs.is_empty() {
+            for &(epoch, start) in &rewrite.new_epochs {
+                self.metadata_files.lacks_epochs |= self.epochs.insert(epoch, start);
+            }
+            self.write_epochs()?;
+        }
 
         let size = self.segment_size(rewrite.base);
         if let Some(old) = &mut rewrite.old

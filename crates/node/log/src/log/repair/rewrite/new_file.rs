@@ -73,13 +73,20 @@ impl SegmentRewrite {
             }
             if !self.fits(&header, next, peer.high_watermark) {
                 // The high watermark of a replica that has just started can be too low.
-                if self.is_damage || header.next_offset() <= peer.high_watermark {
+                let is_settled = header.next_offset() <= peer.high_watermark
+                    && (header.next_offset() <= self.new_epochs_end
+                        || !self.begins_epoch(&header, next));
+                if self.is_damage || is_settled {
                     obstacle = Supply::Lacks(NEVER);
                 }
                 break;
             }
             if !self.take(&header, length as u64) {
                 break;
+            }
+            if self.adds_epoch(&header, next, peer.high_watermark) {
+                self.epochs.insert(header.partition_leader_epoch, next);
+                self.new_epochs.push((header.partition_leader_epoch, next));
             }
             length += header.size();
             next = header.next_offset();
@@ -148,7 +155,22 @@ impl SegmentRewrite {
             && header.next_offset() <= high_watermark
             && self.epochs.latest().is_some_and(|(latest, _)| epoch <= latest);
         let own_epoch = self.epochs.epoch_for_offset(next).unwrap_or(LeaderEpoch::NONE);
-        is_in_place && (epoch == own_epoch || is_committed)
+        is_in_place
+            && (epoch == own_epoch || is_committed || self.adds_epoch(header, next, high_watermark))
+    }
+
+    /// Whether the batch at `next` may begin an epoch that the log has lost with its checkpoint.
+    fn begins_epoch(&self, header: &BatchHeader, next: Offset) -> bool {
+        // After the latest epoch, another one shows that the logs have diverged.
+        let is_last = self.epochs.latest().is_some_and(|(_, start)| start <= next);
+        (!is_last || self.new_epochs_end == NEVER)
+            && self.epochs.lacks(header.partition_leader_epoch, next..header.next_offset())
+    }
+
+    /// Whether the batch [begins an epoch](Self::begins_epoch), and is known to be committed.
+    fn adds_epoch(&self, header: &BatchHeader, next: Offset, high_watermark: Offset) -> bool {
+        header.next_offset() <= high_watermark.min(self.new_epochs_end)
+            && self.begins_epoch(header, next)
     }
 
     /// Accounts for a batch that follows `pending` unwritten bytes, if the segment has room for it.
