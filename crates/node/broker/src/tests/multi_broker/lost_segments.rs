@@ -156,6 +156,30 @@ fn two_damaged_replicas_elect_a_leader_while_the_third_stays_down() {
     await_repair(&cluster);
 }
 
+#[test]
+fn a_loss_that_a_peer_has_not_noticed_is_not_taken_for_compaction() {
+    let mut cluster = Cluster::with(3, |id| {
+        let mut options = rolling(id);
+        options.push(("log.cleanup.policy", "compact".to_owned()));
+        options.push(("log.cleaner.min.compaction.lag.ms", "3600000".to_owned()));
+        options
+    });
+    cluster.create(1, &[&[1, 2, 3]]);
+    fill(&cluster);
+    let intact = cluster.disk(3).content(&segment(2)).unwrap();
+    let disk = cluster.kill(2);
+    disk.remove_file(&segment(2)).unwrap();
+    cluster.wait("it has left the ISR", |cluster| cluster.known(1, 0).isr.len() == 2);
+    cluster.start(2, disk);
+    cluster.wait("it is in sync again", |cluster| cluster.known(1, 0).isr.len() == 3);
+
+    cluster.disk(1).remove_file(&segment(2)).unwrap();
+    check_health(&cluster, 1);
+    cluster.wait("broker 3 has supplied the segment", |cluster| {
+        cluster.disk(1).content(&segment(2)).is_ok_and(|found| found == intact)
+    });
+}
+
 /// Only broker 1 compacts.
 fn compacting_first(id: i32) -> Vec<(&'static str, String)> {
     let mut options = compacting(id);

@@ -56,7 +56,10 @@ pub enum Supply {
     Lacks(Offset),
     /// The replica has lost the records too, up to the given offset.
     Damaged(Offset),
-    /// The response shows neither.
+    /// The replica has no batch before the given offset. Compaction may have removed them, or the
+    /// replica has not noticed a loss yet ([`SegmentRewrite::skip_gap`]).
+    Gap(Offset),
+    /// The response shows none of these.
     Unknown,
 }
 

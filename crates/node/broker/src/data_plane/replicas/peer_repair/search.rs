@@ -1,5 +1,9 @@
 //! Searches the other replicas for the ranges that a partition cannot repair in place, and rewrites
 //! their segments. A range that none has is given up only once all of them have responded.
+//!
+//! A gap at either end of a compacted range is accepted once every reachable replica has been asked.
+//! One that is compacted less cannot bring back a deleted key, because a tombstone stays until every
+//! replica has compacted past it.
 
 use crate::data_plane::replicas::cleaner::erasure::pending_records;
 use crate::data_plane::replicas::directory_assignments::Assignments;
@@ -26,6 +30,16 @@ struct Refusal {
     peer: BrokerId,
     supply: Supply,
     log_start: Option<Offset>,
+}
+
+impl Refusal {
+    /// The next offset that the replica may have, if it has said so.
+    fn resume_offset(&self) -> Option<Offset> {
+        match self.supply {
+            Supply::Lacks(resume) | Supply::Damaged(resume) | Supply::Gap(resume) => Some(resume),
+            Supply::Advanced | Supply::Unknown => None,
+        }
+    }
 }
 
 impl Search<'_> {
@@ -78,7 +92,7 @@ impl Search<'_> {
     }
 
     async fn repair(&self, target: DamagedRange) -> Result<(), PartitionError> {
-        let peers = self.fetcher.peers(self.partition);
+        let mut peers = self.fetcher.peers(self.partition);
         if peers.is_empty() {
             return self.give_up(target, &[]).await;
         }
@@ -91,13 +105,13 @@ impl Search<'_> {
         }
 
         let mut refusals = Vec::new();
+        let mut has_supplier = false;
         while let Some(from) = rewrite.next_offset()
             && let Some(&peer) = peers.get(refusals.len())
         {
             let response = self.fetcher.fetch(peer, self.partition, from, FETCH_BYTES).await;
             let extent = response.as_ref().and_then(|it| it.extent.as_ref());
             let log_start = extent.map(|extent| extent.log_start);
-            let is_first = !rewrite.has_advanced();
             let work = move || -> Result<_, LogError> {
                 let supply = append(&mut rewrite, response.as_ref())?;
                 Ok((rewrite, supply))
@@ -108,10 +122,20 @@ impl Search<'_> {
 
             if supply != Supply::Advanced {
                 refusals.push(Refusal { peer, supply, log_start });
+                if refusals.len() == peers.len()
+                    && let Some(end) = common_gap_end(&refusals, from)
+                {
+                    rewrite.skip_gap(end);
+                    refusals.clear();
+                }
                 continue;
             }
+            // The rest of the other replica's gap would now pass for one between two batches.
+            if common_gap_end(&refusals, from).is_some() {
+                peers.rotate_left(refusals.len());
+            }
             refusals.clear();
-            if is_first {
+            if !std::mem::replace(&mut has_supplier, true) {
                 self.give_way_to(peer).await;
             }
         }
@@ -148,10 +172,7 @@ impl Search<'_> {
         target: DamagedRange,
         refusals: &[Refusal],
     ) -> Result<(), PartitionError> {
-        let resumes = refusals.iter().filter_map(|refusal| match refusal.supply {
-            Supply::Lacks(resume) | Supply::Damaged(resume) => Some(resume),
-            Supply::Advanced | Supply::Unknown => None,
-        });
+        let resumes = refusals.iter().filter_map(Refusal::resume_offset);
         let range = DamagedRange { from: target.from, to: resumes.fold(target.to, Offset::min) };
         let is_final = refusals.iter().all(|refusal| refusal.supply != Supply::Unknown);
         let deleted_below = refusals.iter().filter_map(|refusal| refusal.log_start).max();
@@ -195,6 +216,13 @@ impl Search<'_> {
     ) -> Option<T> {
         self.assignments.node_context.env.block("repair", work).await
     }
+}
+
+/// If a replica has reported a gap, the first offset after `from` at which any may have a batch.
+fn common_gap_end(refusals: &[Refusal], from: Offset) -> Option<Offset> {
+    let has_gap = refusals.iter().any(|refusal| matches!(refusal.supply, Supply::Gap(_)));
+    let resumes = refusals.iter().filter_map(Refusal::resume_offset);
+    resumes.filter(|resume| has_gap && *resume > from).min()
 }
 
 /// Passes a replica's response to `rewrite`. Blocks.

@@ -68,7 +68,12 @@ impl SegmentRewrite {
                     obstacle = Supply::Lacks(header.base_offset);
                     break;
                 }
-                next = header.base_offset.min(limit);
+                // Asking every replica about each gap between two batches would take too long.
+                if self.fetched_end.is_none() || header.base_offset >= limit {
+                    obstacle = Supply::Gap(header.base_offset.min(limit));
+                    break;
+                }
+                next = header.base_offset;
                 continue;
             }
             if !self.fits(&header, next, peer.high_watermark) {
@@ -99,6 +104,12 @@ impl SegmentRewrite {
         }
         self.missing.from = next;
         Ok(if next > from { Supply::Advanced } else { obstacle })
+    }
+
+    /// Accepts that compaction has removed the records before `end`, because one replica has a
+    /// [gap](Supply::Gap) there and no other has supplied any.
+    pub fn skip_gap(&mut self, end: Offset) {
+        self.missing.from = end.min(self.missing.to).max(self.missing.from);
     }
 
     /// Returns `None` if no erasure is pending.
