@@ -114,6 +114,7 @@ impl PartitionLog {
         if log.log_end > log.durable {
             log.unsynced.since_ms = Some(now_ms);
         }
+        log.load_findings()?;
         Ok(log)
     }
 

@@ -37,6 +37,7 @@ impl PartitionLog {
         let is_plain = self.damaged.is_empty()
             && !self.failed
             && !self.has_lasting_loss()
+            && self.finding_offsets().next().is_none()
             && !self.origin.is_suspect
             && self.durable == self.log_end
             && self.unsynced.sealed.is_empty()

@@ -5,6 +5,7 @@
 //! appends or retention: the log's offsets and producer state are still right.
 
 mod index_check;
+mod stored_findings;
 mod txn_check;
 
 use super::{DamageLocation, DamagedRange, PartitionLog};
@@ -233,6 +234,7 @@ impl PartitionLog {
                 %from, to = %range.to, "the scrub found corrupt records"
             );
             self.scrub_findings.push(location);
+            self.store_findings();
         }
         Ok(())
     }
@@ -318,6 +320,7 @@ impl PartitionLog {
             && let Some(lost) = self.note_lost_range(scrub.base, range, &what)
         {
             lost.unreadable = Some(scrub.position..scrub.size);
+            self.store_findings();
         }
     }
 

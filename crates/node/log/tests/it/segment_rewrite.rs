@@ -9,7 +9,7 @@ use keld_log::{
     DamagedRange, LogConfig, LogDirectory, LogError, PartitionLog, PeerBatches, ReadBounds,
     ScrubStep, SegmentRewrite, Supply,
 };
-use keld_types::ErasedOffsets;
+use keld_types::{BrokerEpoch, ErasedOffsets};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -321,6 +321,34 @@ fn an_unreadable_range_is_replaced_whole_and_spares_later_appends() {
         append(replica, &[b"later"]);
     }
     repair_all(&mut log, &mut peer, "truncated");
+}
+
+#[test]
+fn a_scrub_finding_is_reported_after_a_restart_until_it_is_repaired() {
+    let (_peer_disk, _peer_directory, mut peer) = written(&config());
+    for is_clean in [false, true] {
+        let (disk, directory, mut log) = written(&config());
+        let size = disk.content(&segment(4)).unwrap().len() as u64;
+        disk.flip_bits(&segment(4), size / 2 - 2, 1).unwrap();
+        let mut scrub = log.start_scrub(offset(4)).unwrap();
+        assert!(matches!(scrub.step(size), ScrubStep::Suspect));
+        log.confirm_corruption(&mut scrub).unwrap();
+        let trouble = log.trouble().unwrap();
+        if is_clean {
+            assert!(directory.close_logs(vec![log], NOW).is_empty());
+            directory.close_cleanly(BrokerEpoch::new(1)).unwrap();
+        }
+
+        let disk = disk.crashed(Crash::Killed);
+        let (_directory, mut log) = reopened(&disk, &config());
+        assert_eq!(log.trouble(), Some(trouble), "clean: {is_clean}");
+        assert!(rewrite(&mut log, &mut peer, usize::MAX));
+
+        let disk = disk.crashed(Crash::Killed);
+        let (_directory, mut log) = reopened(&disk, &config());
+        assert_eq!(log.trouble(), None);
+        assert!(disk.content(&file(".keld-corrupt")).is_err());
+    }
 }
 
 #[test]
