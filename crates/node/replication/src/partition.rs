@@ -14,7 +14,7 @@ use keld_metadata::PartitionRegistration;
 use keld_types::{
     BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicId, TopicIdPartition, TopicPartition,
 };
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 pub use crate::settings::{AckPolicy, Mirror, Settings};
@@ -331,6 +331,11 @@ impl Partition {
     /// The number of producers whose state this replica keeps in memory.
     pub fn producer_count(&self) -> usize {
         self.peek(|state| state.log.as_ref().map_or(0, PartitionLog::producer_count))
+    }
+
+    /// Whether [`log_dir`](Self::log_dir) is `dir`. Never waits: `false` if the partition is locked.
+    pub fn has_log_dir(&self, dir: Option<&Path>) -> bool {
+        self.try_peek(|state| state.log.as_ref().map(PartitionLog::log_dir) == dir).unwrap_or(false)
     }
 
     /// The replica's log directory, or `None` while it is offline.

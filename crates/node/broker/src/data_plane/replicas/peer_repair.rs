@@ -16,12 +16,14 @@ use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::directory_assignments::Assignments;
 use crate::data_plane::replicas::peer_fetch::PeerFetcher;
 use crate::data_plane::replicas::scrubber;
+use futures_util::future::join_all;
 use keld_controller::controllers_support_reports;
 use keld_log::Patch;
 use keld_replication::Partition;
 use keld_types::{DirectoryId, Offset, TopicIdPartition};
 use search::{FETCH_BYTES, Search};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,6 +44,16 @@ struct Pause {
 
 /// Repairs the node's corrupt replicas until it stops.
 pub(crate) async fn run(assignments: Arc<Assignments>) {
+    // Each log directory has its own loop, so that a hung disk delays no other.
+    let mut loops = vec![repair_directory(&assignments, None)];
+    for dir in assignments.logs.dirs.iter().filter(|dir| dir.holds_partitions) {
+        loops.push(repair_directory(&assignments, Some(dir.path.as_path())));
+    }
+    join_all(loops).await;
+}
+
+/// Repairs the replicas in `log_dir`. `None` selects those without a log, which can only step aside.
+async fn repair_directory(assignments: &Assignments, log_dir: Option<&Path>) {
     let node_context = &assignments.node_context;
     let fetcher = PeerFetcher::new(node_context, "repair");
     let mut lagging = LaggingOffsets::new();
@@ -50,7 +62,8 @@ pub(crate) async fn run(assignments: Arc<Assignments>) {
     while node_context.sleep_unless_stopped(TICK).await {
         let with_background = ticks.is_multiple_of(BACKGROUND_TICKS);
         ticks += 1;
-        let partitions = assignments.partitions.partitions();
+        let mut partitions = assignments.partitions.partitions();
+        partitions.retain(|partition| partition.has_log_dir(log_dir));
         lagging = verify_for_stuck_followers(node_context, &partitions, &lagging).await;
 
         // A rewrite can take long, so every replica steps aside before the first one.
@@ -58,15 +71,16 @@ pub(crate) async fn run(assignments: Arc<Assignments>) {
             while !node_context.is_stopping() && patch_some(node_context, &fetcher, partition).await
             {
             }
-            if must_step_aside(&assignments, partition) {
+            if must_step_aside(assignments, partition) {
                 let name = partition.topic_partition();
                 tracing::warn!(partition = %name, "the damaged replica leaves the ISR");
                 assignments.try_assign(&[(partition.id(), DirectoryId::LOST)]).await;
             }
         }
+        let Some(log_dir) = log_dir else { continue };
         for partition in &partitions {
             let pause = pauses.get(&partition.id()).copied().unwrap_or_default();
-            let search = Search { assignments: &assignments, fetcher: &fetcher, partition };
+            let search = Search { assignments, fetcher: &fetcher, partition, log_dir };
             if ticks >= pause.until && !search.run(with_background).await {
                 let length = (pause.length * 2).clamp(1, BACKGROUND_TICKS);
                 pauses.insert(partition.id(), Pause { length, until: ticks + length });

@@ -1,6 +1,6 @@
 //! Tests that replicas on hung, full and failed disks give way to the others.
 
-use super::replication::ALL;
+use super::replication::{ALL, produce_request};
 use super::{Arc, BrokerId, Cluster, Duration, ErrorCode, Node, host, properties, wire};
 use crate::tests::simulation::disk_and_clock::Machine;
 use crate::tests::support::{formatted, topic_on};
@@ -62,6 +62,48 @@ fn writes_do_not_wait_for_a_follower_on_a_hung_disk() {
     assert_eq!(cluster.produce(1, "delayed", ALL).0, ErrorCode::NONE);
     assert!(cluster.now() - began < Duration::from_secs(10), "{:?}", cluster.now() - began);
     assert_eq!(cluster.isr().len(), 2);
+}
+
+#[test]
+fn a_repair_that_hangs_delays_no_other_log_directory() {
+    let mut cluster = Cluster::new(1);
+    let disk = formatted(2);
+    let meta = MetaProperties {
+        cluster_id: ClusterId::new("qJ8oL0l0RkCkKmSvbSjSZQ"),
+        node_id: BrokerId::new(2),
+        directory_id: Some(DirectoryId::new(Uuid::from_parts(2, 7))),
+    };
+    LogDirectory::format(&disk, Path::new("/more"), &meta).unwrap();
+    let mut options = properties(2);
+    options.set("log.dirs", "/data,/more");
+    options.set("keld.scrub.interval.ms", "5000");
+    let machine = Arc::new(Machine::default());
+    let process = cluster.simulation.process_on(&host(2), disk);
+    let starting = Node::start(options, machine.env(&process));
+    let node = cluster.simulation.run(&process, starting).unwrap().unwrap();
+    cluster.brokers.insert(2, (process, node));
+    cluster.wait("both are active", |cluster| cluster.active().len() == 2);
+
+    cluster.create(1, &[&[1, 2], &[1, 2]]);
+    for index in [0, 1] {
+        let mut request = produce_request("value", ALL);
+        request.topic_data[0].partition_data[0].index = index;
+        let response = cluster.ask(1, request, 9);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+    }
+    cluster.run_for(2_000);
+
+    machine.hang_next_repair();
+    let mut segments = Vec::new();
+    for replica in cluster.node(2).partitions.partitions() {
+        let dir = replica.log_dir().unwrap().join(replica.topic_partition().to_string());
+        let path = dir.join("00000000000000000000.log");
+        segments.push((cluster.disk(2).content(&path).unwrap(), path.clone()));
+        cluster.disk(2).flip_bits(&path, 65, 1).unwrap();
+    }
+    cluster.wait("one of the replicas is repaired", |cluster| {
+        segments.iter().any(|(intact, path)| cluster.disk(2).content(path).unwrap() == *intact)
+    });
 }
 
 #[test]

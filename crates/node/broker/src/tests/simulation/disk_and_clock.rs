@@ -3,7 +3,7 @@
 use keld_env::sim::Process;
 use keld_env::{BoxFuture, Clock, Env, Monotonic, Spawn, Wakeup};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The faults injected into a simulated machine, a slow disk and clock skew. They can change while
@@ -14,6 +14,8 @@ pub(in crate::tests) struct Machine {
     disk_ms: AtomicU64,
     /// The delay that is added only to each round of partition syncs, in milliseconds.
     sync_ms: AtomicU64,
+    /// Whether the next disk operation of a repair never ends.
+    hangs_next_repair: AtomicBool,
     /// How far the simulated machine's wall clock is shifted from the true time, in milliseconds.
     wall_shift_ms: AtomicI64,
 }
@@ -54,6 +56,10 @@ impl Machine {
         self.sync_ms.store(u64::try_from(each.as_millis()).unwrap(), Ordering::Relaxed);
     }
 
+    pub(in crate::tests) fn hang_next_repair(&self) {
+        self.hangs_next_repair.store(true, Ordering::Relaxed);
+    }
+
     pub(super) fn shift_wall(&self, milliseconds: i64) {
         self.wall_shift_ms.store(milliseconds, Ordering::Relaxed);
     }
@@ -76,6 +82,9 @@ impl Clock for ShiftedClock {
 impl SlowSpawn {
     /// The delay before a disk operation; `None` if the disk is not slow.
     fn wait(&self, name: &str) -> Option<BoxFuture<()>> {
+        if name == "repair" && self.machine.hangs_next_repair.swap(false, Ordering::Relaxed) {
+            return Some(Box::pin(std::future::pending()));
+        }
         let sync_ms =
             if name == "commit" { self.machine.sync_ms.load(Ordering::Relaxed) } else { 0 };
         let wait = Duration::from_millis(self.machine.disk_ms.load(Ordering::Relaxed) + sync_ms);

@@ -13,6 +13,7 @@ use keld_log::{DamagedRange, LogError, PartitionLog, PeerBatches, SegmentRewrite
 use keld_metadata::{ConfigResource, PartitionRegistration};
 use keld_replication::{Partition, PartitionError};
 use keld_types::{BrokerId, DirectoryId, ErasedOffsets, ErrorCode, Offset};
+use std::path::Path;
 use std::sync::Arc;
 
 /// The bytes to fetch at a time. A larger batch is still returned whole.
@@ -23,6 +24,7 @@ pub(super) struct Search<'a> {
     pub(super) assignments: &'a Assignments,
     pub(super) fetcher: &'a PeerFetcher,
     pub(super) partition: &'a Arc<Partition>,
+    pub(super) log_dir: &'a Path,
 }
 
 /// The response of a replica that has not supplied the next offset.
@@ -97,7 +99,13 @@ impl Search<'_> {
             return self.give_up(target, &[]).await;
         }
 
-        let started = self.on_log(move |log| log.start_rewrite(target.from)).await;
+        // After a move, the other directory's search may be writing the same file.
+        let log_dir = self.log_dir.to_owned();
+        let start = move |log: &mut PartitionLog| match log.log_dir() == log_dir {
+            true => log.start_rewrite(target.from),
+            false => Ok(None),
+        };
+        let started = self.on_log(start).await;
         let Some(mut rewrite) = started.transpose()?.flatten() else { return Ok(()) };
         // A list that arrives after this point voids the rewrite when the replica applies it.
         if let Some(offsets) = self.pending_erasure() {
