@@ -103,6 +103,37 @@ fn a_leader_and_a_follower_compact_on_demand() {
     }
 }
 
+/// Runs `task` on broker 1, and returns its problems.
+fn problems(cluster: &Cluster, task: StorageTask) -> Vec<String> {
+    query(cluster, 1, &StorageQuery::Start(task.clone()));
+    cluster.run_for(3_000);
+    match query(cluster, 1, &StorageQuery::Progress(task)) {
+        StorageResponse::Progress(progress) if !progress.is_running => progress.problems,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_replica_that_awaits_lost_records_is_not_reported_as_compacted() {
+    let mut cluster = Cluster::with(2, |id| {
+        let mut options = compacting(id);
+        options.push(("log.cleaner.min.compaction.lag.ms", "3600000".to_owned()));
+        options
+    });
+    cluster.create(1, &[&[1, 2]]);
+    for _ in 0..4 {
+        write(&cluster, "key", Some("value"));
+        cluster.run_for(1000);
+    }
+    cluster.stop(2);
+    let middle = Path::new("/data/t-0/00000000000000000001.log");
+    keld_env::Disk::remove_file(cluster.disk(1), middle).unwrap();
+    cluster.ask(1, wire::DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
+
+    let problems = problems(&cluster, StorageTask::Compact("t".to_owned()));
+    assert!(problems.concat().contains("offline or damaged"), "{problems:?}");
+}
+
 #[test]
 fn producer_ids_beyond_the_limit_wait_and_the_client_is_named() {
     let cluster = Cluster::with(1, |_| vec![("keld.producer.ids.per.minute", "2".to_owned())]);

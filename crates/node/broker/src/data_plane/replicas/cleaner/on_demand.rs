@@ -181,7 +181,8 @@ impl Cleaner {
         let now_ms = self.node_context.env.clock.wall_ms();
         let locked = move || {
             let result = partition.with_log(|log| {
-                (log.config().compact && log.damaged().is_empty()).then(|| work(log, now_ms))
+                let is_whole = log.damaged().is_empty() && !log.awaits_lost_records();
+                (log.config().compact && is_whole).then(|| work(log, now_ms))
             });
             result.flatten()
         };
