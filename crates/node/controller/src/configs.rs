@@ -324,6 +324,10 @@ impl Controller {
         let mut all = existing.clone();
         for (name, value) in changes {
             check_min_isr(image, resource, name, value.is_none())?;
+            // Unlike Kafka, this allows removing a value, which an earlier version may have stored.
+            if value.is_some() && value.as_ref() != existing.get(name) {
+                check_cordon_support(image, resource, name)?;
+            }
             match value {
                 None => {
                     all.remove(name);
@@ -631,6 +635,23 @@ fn check_min_isr(
     if concerns && removes {
         return Err(invalid_config(
             "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
+        ));
+    }
+    Ok(())
+}
+
+fn check_cordon_support(
+    image: &ClusterImage,
+    resource: &ConfigResource,
+    name: &str,
+) -> Result<(), ApiError> {
+    if name == "cordoned.log.dirs"
+        && resource.resource_type == ConfigResourceType::Broker
+        && !image.features.metadata_version().has_cordoned_directories()
+    {
+        return Err(invalid_config(
+            "The cordoned.log.dirs configuration value cannot be set because it requires \
+             metadata.version >= 4.3-IV0",
         ));
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! AlterConfigs and IncrementalAlterConfigs.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, feature};
 use keld_controller::{Command, Reply};
 use keld_metadata::{ClusterDelta, ConfigResource, MetadataRecord, Provenance, VersionedRecord};
 use keld_types::ErrorCode;
@@ -193,6 +193,19 @@ fn invalid_config_changes_get_kafkas_error_codes_and_messages() {
         alter(&mut cluster, 2, "t", &[("leader.replication.throttled.replicas", 0, Some(&long))]);
     assert_eq!(code, ErrorCode::INVALID_CONFIG);
     assert!(message.contains("maximum value size of 32767 bytes"), "{message}");
+}
+
+#[test]
+fn cordoning_needs_metadata_version_4_3() {
+    let mut cluster = with_topic(false);
+    let mut delta = ClusterDelta::new(&cluster.image);
+    delta.replay(&feature("metadata.version", 29).record).unwrap();
+    cluster.image = delta.finish(Provenance::EMPTY);
+
+    let (code, message, _) =
+        alter(&mut cluster, 4, "1", &[("cordoned.log.dirs", 0, Some("/data"))]);
+    assert_eq!(code, ErrorCode::INVALID_CONFIG);
+    assert!(message.ends_with("requires metadata.version >= 4.3-IV0"), "{message}");
 }
 
 #[test]
