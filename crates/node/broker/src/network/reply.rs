@@ -98,6 +98,21 @@ impl Reply {
         }
     }
 
+    /// Waits until the response of a deferred reply is ready.
+    pub(crate) async fn completed(mut self) -> Self {
+        loop {
+            match self {
+                Self::Eventually(future) => self = future.await,
+                Self::Later(future) => return Self::Now(future.await),
+                Self::Awaited(future) => {
+                    let output = future.await;
+                    return Self::Awaited(Box::pin(std::future::ready(output)));
+                }
+                immediate => return immediate,
+            }
+        }
+    }
+
     /// Completes a deferred reply in a task of its own if `is_audited`. A failed connection drops
     /// its replies, so a client could otherwise make a change that leaves no audit event.
     pub(crate) fn detached_if(self, is_audited: bool, env: &Env) -> Self {
@@ -108,20 +123,8 @@ impl Reply {
 
         let (sender, receiver) = oneshot::channel();
         let task = async move {
-            let mut reply = self;
-            let completed = loop {
-                match reply {
-                    Self::Eventually(future) => reply = future.await,
-                    Self::Later(future) => break Self::Now(future.await),
-                    Self::Awaited(future) => {
-                        let output = future.await;
-                        break Self::Awaited(Box::pin(std::future::ready(output)));
-                    }
-                    immediate => break immediate,
-                }
-            };
             // The client may have gone.
-            sender.send(completed).ok();
+            sender.send(self.completed().await).ok();
         };
         env.spawn.spawn("audited request", Box::pin(task));
         Self::Eventually(Box::pin(async move { receiver.await.unwrap_or(Self::Close) }))

@@ -5,6 +5,7 @@
 //! cause and a fix.
 
 mod coalesce;
+mod cordons;
 mod quota_cache;
 mod quota_enforcement;
 mod unsupported_version_hint;
@@ -259,6 +260,10 @@ impl Dispatch {
         });
         let is_audited = audited.is_some();
         let env = &self.node_context.env;
+        let cordoned = cordons::before(&self.apis.admin, &context);
+        let finish = |reply: Reply| {
+            cordons::hold(&self.apis.admin, cordoned, reply.detached_if(is_audited, env))
+        };
         let is_for_controller = is_forwarded(context.api_key)
             && !context.is_controller_listener
             && self.controller.is_elsewhere()
@@ -271,7 +276,7 @@ impl Dispatch {
         let reply = match validation {
             Some(Validation::Passed) => {
                 let (context, reply) = self.forward(context, api, input, audited);
-                return Ok((context, reply.detached_if(is_audited, env)));
+                return Ok((context, finish(reply)));
             }
             Some(Validation::Partial { body, edit }) => {
                 let (_, reply) = self.forward(context.clone(), api, Decoder::new(body), None);
@@ -284,7 +289,7 @@ impl Dispatch {
             Some(audited) => reply.amended(Box::new(move |response| audited.completed(response))),
             None => reply,
         };
-        Ok((context, reply.detached_if(is_audited, env)))
+        Ok((context, finish(reply)))
     }
 
     /// Forwards a request to the active controller. If no controller responds, the API's handler

@@ -120,11 +120,9 @@ fn cordoning_at_runtime_keeps_new_replicas_off_a_broker() {
         let response =
             cluster.ask(1, alter(BROKER_RESOURCE, "1", &[("cordoned.log.dirs", value)]), 1);
         assert_eq!(response.responses[0].error_code, ErrorCode::NONE, "{response:?}");
-        cluster.wait("the controller knows the cordon", |cluster| {
-            let image = cluster.controller.1.image();
-            let broker = image.brokers.values().next().unwrap();
-            broker.cordoned_directories.as_ref().map_or(0, Vec::len) == value.iter().len()
-        });
+        let image = cluster.node(1).image();
+        let registered = &image.broker(keld_types::BrokerId::new(1)).unwrap().cordoned_directories;
+        assert_eq!(registered.as_ref().map_or(0, Vec::len), value.iter().len());
         let mut request = topic_on(std::iter::empty());
         request.topics[0].replication_factor = 2;
         cluster.ask(2, request, 7).topics[0].error_code
