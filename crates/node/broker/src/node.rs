@@ -294,13 +294,14 @@ impl Node {
         }
         spawn.spawn("background", Box::pin(Arc::clone(&self.maintenance).run()));
         spawn.spawn("cleaner", Box::pin(Arc::clone(&self.cleaner).run()));
+        let scrub = scrubber::run(
+            Arc::clone(&self.node_context),
+            Arc::clone(&self.partitions),
+            self.quorum.clone(),
+            Arc::clone(&self.task_runs),
+        );
+        spawn.spawn("scrub", Box::pin(scrub));
         if roles.broker {
-            let scrub = scrubber::run(
-                Arc::clone(&self.node_context),
-                Arc::clone(&self.partitions),
-                Arc::clone(&self.task_runs),
-            );
-            spawn.spawn("scrub", Box::pin(scrub));
             let repair = peer_repair::run(Arc::clone(&self.assignments));
             spawn.spawn("repair", Box::pin(repair));
         }

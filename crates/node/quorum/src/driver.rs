@@ -121,6 +121,7 @@ impl OpenQuorum {
             publications,
             published_progress: (None, false),
         };
+        driver.handle.shared.core.get_or_init(|| Arc::downgrade(&driver.core));
         env.spawn.spawn("quorum", Box::pin(driver.run()));
         published
     }
@@ -342,6 +343,6 @@ fn foreign_cluster(peer: &Peer, own: &ClientContext) -> ApiError {
     ApiError::new(ErrorCode::INCONSISTENT_CLUSTER_ID, why)
 }
 
-fn lock(core: &Mutex<Core>) -> std::sync::MutexGuard<'_, Core> {
+pub(crate) fn lock(core: &Mutex<Core>) -> std::sync::MutexGuard<'_, Core> {
     core.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -113,6 +113,8 @@ pub(crate) struct Core {
     sends: Vec<Outgoing>,
     pub(crate) deltas: Vec<LoadedDelta>,
     pub(crate) snapshots: SnapshotProgress,
+    /// The scrub that waits for a snapshot to replace corrupt files.
+    pub(crate) file_replacement: Option<oneshot::Sender<()>>,
     /// The time of the last append to the metadata log, including an append that failed on a full
     /// disk.
     pub(crate) appended_at_ms: i64,
@@ -197,6 +199,7 @@ impl Core {
                 bytes_since: bytes_since_snapshot,
                 at_ms: now_ms,
             },
+            file_replacement: None,
             appended_at_ms: now_ms,
             tally: QuorumMetrics { vote, ..QuorumMetrics::default() },
             env,

@@ -39,6 +39,8 @@ pub(crate) enum Event {
     ChangeVoter(VoterRequest),
     /// This node is about to stop and resigns leadership.
     Resign,
+    /// The scrub has found corruption, and waits for a snapshot that replaces all earlier files.
+    ReplaceFiles(oneshot::Sender<()>),
 }
 
 /// A Raft request from another node.

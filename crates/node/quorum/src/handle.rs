@@ -1,6 +1,7 @@
 //! The handle through which the rest of the node submits commands and observes the quorum.
 
 use crate::active_controller::ActiveController;
+use crate::driver_state::Core;
 use crate::event::{Event, VoterEdit, VoterRequest};
 use crate::status::QuorumStatus;
 use arc_swap::ArcSwapOption;
@@ -8,7 +9,7 @@ use keld_config::NodeConfig;
 use keld_controller::{ApiError, Command, Reply};
 use keld_env::Env;
 use keld_types::{BrokerId, ClusterId, ErrorCode};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -46,6 +47,9 @@ pub(crate) struct Shared {
     /// them.
     inbox: Mutex<Option<Inbox>>,
     pub(crate) status: ArcSwapOption<QuorumStatus>,
+    /// The driver's state while it runs. Only the scrub uses it.
+    pub(crate) core: OnceLock<Weak<Mutex<Core>>>,
+    pub(crate) corruption: ArcSwapOption<String>,
     pub(crate) failure: watch::Sender<Option<String>>,
     /// A token that is cancelled to stop the metadata quorum's event loop.
     pub(crate) stop: CancellationToken,
@@ -107,6 +111,8 @@ impl QuorumHandle {
             controller_listener: listener.map(|name| name.as_str().to_owned()),
             inbox: Mutex::new(Some(Inbox { submissions, events: received })),
             status: ArcSwapOption::empty(),
+            core: OnceLock::new(),
+            corruption: ArcSwapOption::empty(),
             failure: watch::Sender::new(None),
             stop: CancellationToken::new(),
             stopped: watch::Sender::new(true),

@@ -36,6 +36,7 @@ mod outbound_rpc;
 mod pending_batches;
 mod recovery_point;
 mod rpc_handlers;
+mod scrub;
 mod snapshot_files;
 mod snapshotting;
 mod state_file;

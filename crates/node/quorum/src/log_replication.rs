@@ -65,6 +65,10 @@ impl Core {
             }
             Event::ChangeVoter(request) => self.change_voter(request, now_ms),
             Event::Resign => self.step(Input::Resign, now_ms),
+            Event::ReplaceFiles(done) => {
+                self.file_replacement = Some(done);
+                Ok(())
+            }
         }
     }
 

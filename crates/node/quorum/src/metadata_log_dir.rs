@@ -24,7 +24,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Name of the metadata log's directory within a log directory.
-const NAME: &str = "__cluster_metadata-0";
+pub const NAME: &str = "__cluster_metadata-0";
 
 /// Size limit in bytes for reading the metadata log's initial snapshot, which holds only the
 /// quorum's voters.

@@ -4,6 +4,7 @@ use crate::driver_state::{Core, SnapshotProgress};
 use crate::error::QuorumError;
 use keld_metadata::snapshot::{Snapshot, SnapshotHeader, SnapshotId};
 use keld_raft::Input;
+use keld_types::Offset;
 use std::collections::VecDeque;
 
 impl Core {
@@ -26,7 +27,9 @@ impl Core {
         let waited = now_ms.saturating_sub(self.snapshots.at_ms);
         let is_due = self.snapshots.bytes_since > 0
             && (self.snapshots.bytes_since >= bytes_max || (interval > 0 && waited >= interval));
-        if !is_due || self.loader.in_transaction() {
+        let replaces_files = self.file_replacement.as_ref().is_some_and(|done| !done.is_closed())
+            && self.loader.image().provenance.offset >= Offset::ZERO;
+        if !(is_due || replaces_files) || self.loader.in_transaction() {
             return Ok(());
         }
         let image = self.loader.image();
@@ -34,7 +37,7 @@ impl Core {
             end_offset: image.provenance.offset.next(),
             epoch: image.provenance.epoch,
         };
-        if self.snapshots.last.is_some_and(|last| last >= id) {
+        if self.snapshots.last.is_some_and(|last| last > id || (last == id && !replaces_files)) {
             return Ok(());
         }
         let known = self.voters.at(id.end_offset);
@@ -48,8 +51,35 @@ impl Core {
         self.snapshots = SnapshotProgress { last: Some(id), bytes_since: 0, at_ms: now_ms };
         tracing::info!(snapshot = %id, "wrote a metadata snapshot");
         self.voters.settle(id.end_offset);
+        if replaces_files {
+            self.delete_files_before(id, now_ms)?;
+        }
         self.apply_retention(now_ms)?;
         self.report_snapshots(now_ms)
+    }
+
+    /// Deletes the snapshots and the log before `snapshot`, whatever the retention settings.
+    fn delete_files_before(
+        &mut self,
+        snapshot: SnapshotId,
+        now_ms: i64,
+    ) -> Result<(), QuorumError> {
+        // The active segment cannot be deleted, and its successor must be durable first.
+        self.log.roll(now_ms)?;
+        self.log.flush(now_ms)?;
+
+        for older in self.files.list()?.into_iter().filter(|id| *id < snapshot) {
+            self.files.remove(older)?;
+        }
+        self.log.increment_log_start_offset(snapshot.end_offset)?;
+        self.log.delete_old_segments(now_ms)?;
+        self.step(Input::LogStartAdvanced(snapshot.end_offset), now_ms)?;
+
+        if let Some(done) = self.file_replacement.take() {
+            // The scrub may have timed out.
+            done.send(()).ok();
+        }
+        Ok(())
     }
 
     pub(crate) fn report_snapshots(&mut self, now_ms: i64) -> Result<(), QuorumError> {

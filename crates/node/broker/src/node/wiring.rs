@@ -457,6 +457,7 @@ impl Components {
                     node_context: Arc::clone(&base.node_context),
                     partitions: Arc::clone(&data_plane.partitions),
                     cleaner: Arc::clone(&data_plane.cleaner),
+                    quorum: base.quorum.clone(),
                     runs: Arc::clone(&data_plane.task_runs),
                     producer_ids: Arc::clone(&base.metrics.producer_ids),
                 }),

@@ -72,6 +72,11 @@ impl SegmentScrub {
         self.position
     }
 
+    /// The offset after the last batch that the scrub has passed.
+    pub fn next_offset(&self) -> Offset {
+        self.next
+    }
+
     /// The number of corrupt ranges that the log has confirmed.
     pub fn corrupt_ranges(&self) -> u64 {
         self.corrupt_ranges

@@ -1,5 +1,6 @@
 //! The background scrub: rereads every local segment once per `keld.scrub.interval.ms`, at
 //! `keld.scrub.bytes.per.second`. Health reports what it finds, and `peer_repair` repairs it.
+//! Each pass ends with the metadata log and its snapshots, which the quorum repairs itself.
 //!
 //! Only the end of the last pass is stored. A pass starts at a random partition, so that a node that restarts often
 //! still reaches all of them. `keld cluster scrub` starts an extra pass, or waits for the one that
@@ -10,6 +11,7 @@ use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::task_runs::{TaskRun, TaskRuns};
 use keld_diagnostics::StorageTask;
 use keld_log::{LogError, ScrubStep, SegmentScrub};
+use keld_quorum::{QuorumHandle, metadata_log_dir};
 use keld_replication::Partition;
 use keld_types::Offset;
 use std::ops::ControlFlow;
@@ -37,6 +39,7 @@ const COMPLETED_FILE: &str = ".keld-scrubbed";
 pub(crate) async fn run(
     node_context: Arc<NodeContext>,
     partitions: Arc<PartitionTable>,
+    quorum: QuorumHandle,
     runs: Arc<TaskRuns>,
 ) {
     let clock = &node_context.env.clock;
@@ -52,7 +55,7 @@ pub(crate) async fn run(
         delay_max = Duration::MAX;
 
         if let Some(run) = runs.begin(&StorageTask::Scrub) {
-            scrub_all(&node_context, &partitions, run).await;
+            scrub_all(&node_context, &partitions, &quorum, run).await;
         }
     }
 }
@@ -61,11 +64,21 @@ pub(crate) async fn run(
 pub(crate) async fn scrub_all(
     node_context: &NodeContext,
     partitions: &Arc<PartitionTable>,
+    quorum: &QuorumHandle,
     run: TaskRun,
 ) {
     let clock = &node_context.env.clock;
     let began = clock.monotonic();
     let Some(bytes) = pass(node_context, partitions, &run).await else { return };
+
+    let Some(rate) = rate(node_context) else { return };
+    let stop = node_context.stop_token();
+    let Some(()) = stop.run_until_cancelled(quorum.scrub(&node_context.env, rate)).await else {
+        return;
+    };
+    if let Some(reason) = quorum.corruption() {
+        run.add_problem(format!("{}: {reason}", metadata_log_dir::NAME));
+    }
 
     let checked = Arc::clone(partitions);
     node_context.env.block("scrub", move || checked.check_files()).await;
@@ -89,7 +102,8 @@ pub(crate) async fn scrub_all(
 }
 
 fn completed_path(node_context: &NodeContext) -> Option<PathBuf> {
-    node_context.config().log_dirs.first().map(|dir| dir.join(COMPLETED_FILE))
+    let config = node_context.config();
+    config.log_dirs.first().filter(|_| config.roles.broker).map(|dir| dir.join(COMPLETED_FILE))
 }
 
 async fn store_completion(node_context: &NodeContext) {

@@ -9,6 +9,7 @@ use crate::common::node_context::NodeContext;
 use crate::data_plane::producer_id_usage::ProducerIdUsage;
 use keld_diagnostics::{StorageQuery, StorageResponse, StorageStatus, StorageTask, Truncation};
 use keld_log::TruncatedRecords;
+use keld_quorum::QuorumHandle;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ const TRUNCATIONS_MAX: usize = 20;
 pub(crate) struct StorageQueries {
     pub(crate) node_context: Arc<NodeContext>,
     pub(crate) partitions: Arc<PartitionTable>,
+    pub(crate) quorum: QuorumHandle,
     pub(crate) cleaner: Arc<Cleaner>,
     pub(crate) runs: Arc<TaskRuns>,
     pub(crate) producer_ids: Arc<ProducerIdUsage>,
@@ -75,7 +77,13 @@ impl StorageQueries {
                 if let Some(run) = self.runs.begin(task) {
                     let this = Arc::clone(self);
                     let work = async move {
-                        scrubber::scrub_all(&this.node_context, &this.partitions, run).await;
+                        scrubber::scrub_all(
+                            &this.node_context,
+                            &this.partitions,
+                            &this.quorum,
+                            run,
+                        )
+                        .await;
                     };
                     self.node_context.env.spawn.spawn("scrub", Box::pin(work));
                 }

@@ -135,6 +135,27 @@ fn a_replica_that_awaits_lost_records_is_not_reported_as_compacted() {
 }
 
 #[test]
+fn the_scrub_replaces_a_corrupt_metadata_log_and_snapshot() {
+    let mut cluster = Cluster::new(1);
+    let dir = Path::new("/data/__cluster_metadata-0");
+    let mut corrupt = dir.join("00000000000000000000.log");
+    for _ in 0..2 {
+        cluster.disk(1).flip_bits(&corrupt, 30, 1).unwrap();
+        assert_eq!(problems(&cluster, StorageTask::Scrub), [""; 0]);
+
+        let files = keld_env::Disk::list(cluster.disk(1), dir).unwrap();
+        let snapshots: Vec<_> =
+            files.iter().filter(|it| it.name.ends_with(".checkpoint")).collect();
+        let [snapshot] = snapshots[..] else { panic!("{files:?}") };
+        corrupt = dir.join(&snapshot.name);
+    }
+
+    let disk = cluster.stop(1);
+    cluster.start(1, disk);
+    cluster.wait("it is back", |cluster| cluster.active() == [1]);
+}
+
+#[test]
 fn producer_ids_beyond_the_limit_wait_and_the_client_is_named() {
     let cluster = Cluster::with(1, |_| vec![("keld.producer.ids.per.minute", "2".to_owned())]);
     let ask = || {

@@ -80,7 +80,11 @@ fn describe(api: &AdminApi, wanted: &PartitionFilter) -> Vec<DescribeLogDirsResu
     if let Some(first) = results.first_mut().filter(|_| wanted.is_none()) {
         let troubled = api.partitions.troubled().into_iter();
         let named = troubled.map(|(partition, reason)| (partition.to_string(), reason));
-        first.set_troubled(&named.collect::<Vec<_>>());
+        let metadata = api
+            .quorum
+            .corruption()
+            .map(|reason| (keld_quorum::metadata_log_dir::NAME.to_owned(), reason.to_string()));
+        first.set_troubled(&metadata.into_iter().chain(named).collect::<Vec<_>>());
     }
     results
 }
