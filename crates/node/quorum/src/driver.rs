@@ -5,8 +5,8 @@
 use crate::active_controller::ActiveController;
 use crate::driver_state::{Core, Outgoing, TurnOutput};
 use crate::error::QuorumError;
-use crate::event::Event;
-use crate::handle::{Inbox, QuorumHandle, Submission};
+use crate::event::{Event, Submission};
+use crate::handle::{Inbox, QuorumHandle};
 use crate::outbound_rpc::{ClientContext, RpcError, exchange};
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_controller::{ApiError, Reply};

@@ -4,8 +4,7 @@
 use crate::addresses::Addresses;
 use crate::error::QuorumError;
 use crate::event;
-use crate::event::ServedResponse;
-use crate::handle::Submission;
+use crate::event::{ServedResponse, Submission};
 use crate::load_metadata::{LoadedState, epochs, load};
 use crate::metadata_log_dir;
 use crate::outbound_rpc::ClientContext;

@@ -1,6 +1,7 @@
 //! Events that the quorum driver processes, mostly messages from other nodes.
 
 use bytes::Bytes;
+use keld_controller::{Command, Reply};
 use keld_env::Address;
 use keld_raft::{
     EpochReply, FetchReply, FetchSnapshotReply, ReplicaKey, Request, RequestId, Response, VoteReply,
@@ -41,6 +42,13 @@ pub(crate) enum Event {
     Resign,
     /// The scrub has found corruption, and waits for a snapshot that replaces all earlier files.
     ReplaceFiles(oneshot::Sender<()>),
+}
+
+/// A queued controller command with its reply channel.
+#[derive(Debug)]
+pub(crate) struct Submission {
+    pub(crate) command: Command,
+    pub(crate) reply: oneshot::Sender<Reply>,
 }
 
 /// A Raft request from another node.

@@ -2,7 +2,7 @@
 
 use crate::active_controller::ActiveController;
 use crate::driver_state::Core;
-use crate::event::{Event, VoterEdit, VoterRequest};
+use crate::event::{Event, Submission, VoterEdit, VoterRequest};
 use crate::status::QuorumStatus;
 use arc_swap::ArcSwapOption;
 use keld_config::NodeConfig;
@@ -20,13 +20,6 @@ const SUBMISSIONS_MAX: usize = 4096;
 
 /// Capacity of the queue of Raft requests and responses from other nodes.
 const EVENTS_MAX: usize = 1024;
-
-/// A queued controller command with its reply channel.
-#[derive(Debug)]
-pub(crate) struct Submission {
-    pub(crate) command: Command,
-    pub(crate) reply: oneshot::Sender<Reply>,
-}
 
 /// The receiving ends of the queues that carry controller commands and Raft events to the quorum's
 /// event loop.

@@ -6,7 +6,7 @@ mod corrupt_responses;
 
 use crate::driver_state::Core;
 use crate::error::QuorumError;
-use crate::handle::Submission;
+use crate::event::Submission;
 use crate::{FormatRequest, InitialControllers, format};
 use keld_config::{BrokerLayers, NodeConfig, Properties};
 use keld_controller::{BrokerRef, Command, Reply, supported_features};
