@@ -78,6 +78,10 @@ pub(super) fn without_leader(snapshot: &ClusterSnapshot) -> Vec<Finding> {
     waiting
         .into_iter()
         .map(|((needed, needs_all), found)| {
+            if !needed.is_empty() && needed.iter().all(|id| is_silent(snapshot, *id)) {
+                return awaits_fencing(&needed, &found);
+            }
+
             let what = format!(
                 "{} without a leader: reads and writes fail; {}",
                 plural(found.len(), "partition"),
@@ -111,6 +115,25 @@ pub(super) fn without_leader(snapshot: &ClusterSnapshot) -> Vec<Finding> {
             Finding::new(Level::Critical, what, remedy).about(names(&found))
         })
         .collect()
+}
+
+/// Whether a broker that is not fenced has not responded at all.
+fn is_silent(snapshot: &ClusterSnapshot, broker: BrokerId) -> bool {
+    matches!(snapshot.directories.get(&broker), Some(Err(error)) if error.code().is_none())
+}
+
+/// The controller elects by the other replicas' logs only after it has fenced the `silent` brokers,
+/// so an unclean election would be premature.
+fn awaits_fencing(silent: &BTreeSet<BrokerId>, found: &[TopicPartition]) -> Finding {
+    let silent = list(silent, "or");
+    let what = format!(
+        "{} without a leader: reads and writes fail; the controller waits for broker {silent}, which does not respond",
+        plural(found.len(), "partition")
+    );
+    let remedy = format!(
+        "start broker {silent}, or check again in 20 s: once its session has timed out, a running replica that has every record can be elected"
+    );
+    Finding::new(Level::Critical, what, remedy).about(names(found))
 }
 
 /// Reports partitions that have too few in-sync replicas to accept `acks=all` writes. Also reports

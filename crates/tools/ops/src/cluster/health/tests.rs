@@ -188,6 +188,18 @@ fn a_leaderless_partition_whose_eligible_leader_is_up_reports_a_missing_disk() {
 }
 
 #[test]
+fn no_unclean_election_is_advised_before_a_dead_broker_is_fenced() {
+    let mut symptoms = symptoms(vec![partition(0, -1, &[1, 2, 3], &[2])]);
+    let error = ClientError::Disconnected { broker: "2".to_owned(), reason: "reset".to_owned() };
+    symptoms.snapshot.directories.insert(BrokerId::new(2), Err(error));
+
+    let findings = diagnose(&symptoms);
+    let finding = findings.iter().find(|it| it.what.contains("without a leader")).expect("found");
+    assert!(finding.what.ends_with("waits for broker 2, which does not respond"), "{finding:?}");
+    assert!(!finding.remedy.contains("unclean"), "{finding:?}");
+}
+
+#[test]
 fn too_few_in_sync_replicas_are_critical() {
     let mut symptoms = symptoms(vec![partition(0, 1, &[1, 2, 3], &[1])]);
     fence(&mut symptoms, 2);
