@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use keld_client::{Admin, ConfigResourceType};
 use keld_diagnostics::{ErasureQuery, ErasureStatus};
+use keld_transport::timer;
 use keld_types::{BrokerId, ErrorCode, TopicName};
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -189,7 +190,11 @@ async fn ask_broker(
         }],
         ..DescribeConfigsRequest::default()
     };
-    let response = admin.client().call_broker(broker, request, i16::MAX, QUERY_TIMEOUT).await;
+    // The call would first wait for the address of a broker that has just been fenced.
+    let clock = &*admin.client().env().clock;
+    let call = admin.client().call_broker(broker, request, i16::MAX, QUERY_TIMEOUT);
+    let response = timer::until(clock, clock.monotonic() + QUERY_TIMEOUT, call).await;
+    let response = response.map_err(|_| NoStatus::Failed("the request timed out".to_owned()))?;
     let response = response.map_err(|error| NoStatus::Failed(error.to_string()))?;
 
     let result = response.results.first().ok_or(NoStatus::Unsupported)?;
