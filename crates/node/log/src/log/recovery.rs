@@ -383,7 +383,9 @@ impl PartitionLog {
         let mut at = fault.position + 1;
         while at + HEADER_LENGTH as u64 <= size {
             let read = file.read_at(&mut window, at).map_err(failure)?;
-            let held = window.get(..read).unwrap_or_default();
+            // The file may have grown since a scrub took its size.
+            let left = usize::try_from(size - at).unwrap_or(usize::MAX);
+            let held = window.get(..read.min(left)).unwrap_or_default();
             if held.len() < HEADER_LENGTH {
                 break;
             }

@@ -352,6 +352,27 @@ fn a_scrub_finding_is_reported_after_a_restart_until_it_is_repaired() {
 }
 
 #[test]
+fn a_scrub_confirms_corruption_in_a_segment_that_has_grown() {
+    let (disk, _directory, mut log) = fresh(&config());
+    let append = |log: &mut PartitionLog| {
+        append_bytes(log, &batch(&[b"value".as_slice()], NOW, None), 0, NOW).unwrap();
+        log.flush(NOW).unwrap();
+    };
+    append(&mut log);
+    // The checksum covers the attributes.
+    disk.flip_bits(&segment(0), 22, 1).unwrap();
+    let mut scrub = log.start_scrub(offset(0)).unwrap();
+    assert!(matches!(scrub.step(1), ScrubStep::Suspect));
+
+    append(&mut log);
+    append(&mut log);
+    log.confirm_corruption(&mut scrub).unwrap();
+
+    assert_eq!(scrub.corrupt_ranges(), 1);
+    assert!(log.trouble().is_some());
+}
+
+#[test]
 fn a_copy_inherits_a_loss_and_restarts_after_its_repair() {
     let (_peer_disk, _peer_directory, mut peer) = written(&config());
     let (disk, _directory, mut log) = written(&config());
