@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use crate::TypedValue;
+use crate::json::Json;
 
 /// The record header with the ID of the snapshot that an event of Keld's source belongs to or
 /// follows. Each change of a column's type starts a snapshot, so it is also the version of the types.
@@ -106,6 +107,18 @@ pub fn source_lsn<D: Document>(source: D) -> Option<i64> {
     lsn?.integer()
 }
 
+/// Whether one of Keld's sources wrote a change event, given the event's `source`. Its columns then
+/// have a [`SourceColumnType`](crate::SourceColumnType), and its decimals are strings of digits.
+pub fn is_keld_source<D: Document>(source: D) -> bool {
+    let Some([Some(version)]) = source.fields(["version"]) else { return false };
+    version.text().is_some_and(|text| text.starts_with("keld-"))
+}
+
+/// The version of a change event's column types, given its [`SNAPSHOT_HEADER`]. The first is 0.
+pub fn types_version(header: Option<&[u8]>) -> i64 {
+    header.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()).unwrap_or(0)
+}
+
 /// The schema of the rows, given the Kafka Connect schema of an envelope.
 pub fn row_schema(envelope: &Value) -> Option<&Value> {
     envelope["fields"].as_array()?.iter().find(|field| field["field"] == "after")
@@ -160,6 +173,25 @@ impl Document for &Value {
 
     fn is_null_value(self) -> bool {
         self.is_null()
+    }
+}
+
+impl Document for &Json {
+    fn fields<const N: usize>(self, names: [&str; N]) -> Option<[Option<Self>; N]> {
+        let fields = self.as_object()?;
+        Some(names.map(|name| fields.get(name)))
+    }
+
+    fn text(&self) -> Option<&str> {
+        self.as_str()
+    }
+
+    fn integer(self) -> Option<i64> {
+        self.as_i64()
+    }
+
+    fn is_null_value(self) -> bool {
+        *self == Json::Null
     }
 }
 

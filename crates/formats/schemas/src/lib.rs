@@ -18,6 +18,7 @@ pub mod protobuf;
 mod registry_record;
 mod schema_guid;
 mod schemaless;
+mod source_column;
 mod tags;
 mod typed_value;
 pub mod unchanged_toast;
@@ -33,6 +34,7 @@ pub use logical_type::{LogicalType, TimeUnit};
 pub use registry_record::REFERENCES_MAX;
 pub use schema_guid::schema_guid;
 pub use schemaless::{FormatError, SchemalessFormat};
+pub use source_column::SourceColumnType;
 pub use tags::{TagChange, Tagged};
 pub use typed_value::{Branch, Entries, FieldFilter, TypedValue};
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::avro::{AvroSchema, Kind, Type, TypeId};
 use crate::change_event::leading_wrapper_parts;
 use crate::typed_value::TIMESTAMP_SECONDS;
-use crate::{LogicalType, TimeUnit, decimal};
+use crate::{Framed, LogicalType, TimeUnit, TypedValue, decimal};
 
 const SECOND_NS: i128 = 1_000_000_000;
 const DAY_NS: i128 = 86_400 * SECOND_NS;
@@ -38,6 +38,17 @@ impl LogicalFields {
     pub fn of_avro(schema: &AvroSchema, value: &Value) -> Self {
         let mut fields = Self::default();
         fields.add_avro(schema, schema.root(), "", value, true);
+        fields
+    }
+
+    /// The types of a key or a value of `schema`, given its `data` and its schema ID `header`. Unlike
+    /// the plain form, the data shows the branch of each union.
+    pub fn of_avro_data(schema: &AvroSchema, data: &[u8], header: Option<&[u8]>) -> Self {
+        let decode = |header| schema.decode(Framed::split(data, header).ok()?.payload).ok();
+        let mut fields = Self::default();
+        if let Some(value) = decode(header).or_else(|| decode(None)) {
+            fields.add_typed(schema, schema.root(), "", &value, true);
+        }
         fields
     }
 
@@ -244,6 +255,52 @@ impl LogicalFields {
         }
     }
 
+    /// Like [`Self::add_avro`], for a value that `schema` has decoded.
+    fn add_typed(
+        &mut self,
+        schema: &AvroSchema,
+        id: TypeId,
+        name: &str,
+        value: &TypedValue<'_>,
+        is_row: bool,
+    ) {
+        let index = match value {
+            TypedValue::Null => return self.add_avro(schema, id, name, &Value::Null, is_row),
+            TypedValue::Union(branch, _) => branch.index,
+            _ => 0,
+        };
+        let Some(avro) = schema.branches(&id).get(index).map(|it| schema.get(*it)) else { return };
+
+        let of = avro.logical_type().or_else(|| avro.connect_type());
+        match (&avro.kind, value.without_union()) {
+            (Kind::Array(item), TypedValue::Array(items)) => {
+                let items = items.iter().filter(|it| !matches!(it, TypedValue::Null));
+                for value in items.chain([&TypedValue::Null]) {
+                    self.add_typed(schema, *item, name, value, is_row);
+                }
+            }
+            (Kind::Map(item), TypedValue::Map(entries)) => {
+                self.add(name, None, &Value::Null, is_row);
+                entries.iter().for_each(|(key, it)| self.add_typed(schema, *item, key, it, false));
+            }
+            (Kind::Record(_, record), TypedValue::Record(fields)) if of.is_none() => {
+                self.add(name, None, &Value::Null, is_row);
+                let has_row = is_row && matches!(name, "" | "after" | "before");
+                for (field, (_, value)) in record.fields.iter().zip(fields) {
+                    self.add_typed(schema, field.of, &field.name, value, has_row);
+                }
+            }
+            (_, TypedValue::Text(text)) => self.add(name, of, &Value::from(&**text), is_row),
+            (_, TypedValue::Integer(count) | TypedValue::Temporal(_, count)) => {
+                self.add(name, of, &Value::from(*count), is_row);
+            }
+            (_, other) => {
+                let plain = other.to_json(|_| None).to_text().parse().unwrap_or_default();
+                self.add(name, of, &plain, is_row);
+            }
+        }
+    }
+
     fn add_connect(&mut self, schema: &Value, name: &str, value: &Value) {
         match (LogicalType::of_connect(schema), value) {
             (None, Value::Array(items)) => {
@@ -374,5 +431,24 @@ mod tests {
             value.to_string(),
             format!(r#"{{"grade":"A","price":0.65,"raw":"/w==","items":{items}}}"#)
         );
+    }
+
+    #[test]
+    fn the_data_gives_the_types_of_the_plain_form_and_the_branch_of_a_union() {
+        let of_data = |schema: &str, value: Value| {
+            let schema = AvroSchema::parse(schema, &[], true).unwrap();
+            let payload = schema.write(&crate::json::Json::parse(&value.to_string()).unwrap());
+            let data = [&[0, 0, 0, 0, 1], &payload.unwrap()[..]].concat();
+            LogicalFields::of_avro_data(&schema, &data, None)
+        };
+        let (fields, value) = record();
+        assert_eq!(of_data(SCHEMA, value), fields);
+
+        let schema = r#"{"type":"record","name":"R","fields":[{"name":"price","type":[
+            {"type":"bytes","logicalType":"decimal","precision":9,"scale":2}, "string"]}]}"#;
+        for (branch, expected) in [("string", None), ("bytes", Some("72210.89"))] {
+            let fields = of_data(schema, json!({ "price": { branch: "n/a" } }));
+            assert_eq!(fields.decimal("price", &json!("n/a")).as_deref(), expected);
+        }
     }
 }

@@ -55,11 +55,51 @@ pub fn is_unchanged_typed(value: &TypedValue<'_>) -> bool {
 /// Whether the text `json` may have a placeholder anywhere. It is much faster than parsing.
 pub fn may_have_unchanged(json: &[u8]) -> bool {
     let [bytes, uuid, _] = UNCHANGED_FORMS;
-    let forms = [UNCHANGED, bytes, uuid, UNCHANGED_INTEGERS];
+    // The standard library searches with SIMD only for up to 32 bytes.
+    let forms = [UNCHANGED, &bytes[..32], &uuid[..32], UNCHANGED_INTEGERS];
     std::str::from_utf8(json).is_ok_and(|text| forms.iter().any(|form| text.contains(*form)))
+}
+
+/// Like [`may_have_unchanged`], for data in any format of Schema Registry.
+pub fn may_have_unchanged_binary(data: &[u8]) -> bool {
+    // `__d` as the zigzag-encoded items of an Avro array, which may each follow a union's index.
+    let is_integers = |rest: &[u8]| {
+        matches!(rest, [0xbe, 1, 0xbe, 1, 0xc8, 1, ..] | [0xbe, 1, _, 0xbe, 1, _, 0xc8, 1, ..])
+    };
+
+    may_have_unchanged(String::from_utf8_lossy(data).as_bytes()) || data.windows(8).any(is_integers)
 }
 
 /// Like [`is_unchanged`], for the JSON text of a value.
 pub fn is_unchanged_json(json: &[u8]) -> bool {
     may_have_unchanged(json) && serde_json::from_slice(json).is_ok_and(|it| is_unchanged(&it))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::avro::AvroSchema;
+    use crate::json::Json;
+
+    #[test]
+    fn the_placeholders_of_arrays_are_found_in_avro_data() {
+        let [_, uuid, _] = UNCHANGED_FORMS;
+        for (items, value, expected) in [
+            ("int", json!(UNCHANGED.as_bytes()), true),
+            ("string", json!([uuid]), true),
+            ("int", json!([95, 95]), false),
+        ] {
+            let schema = json!({ "type": "array", "items": ["null", items] }).to_string();
+            let optional = AvroSchema::parse(&schema, &[], true).unwrap();
+            let schema = json!({ "type": "array", "items": items }).to_string();
+            let required = AvroSchema::parse(&schema, &[], true).unwrap();
+
+            for schema in [optional, required] {
+                let data = schema.write(&Json::parse(&value.to_string()).unwrap()).unwrap();
+                assert_eq!(may_have_unchanged_binary(&data), expected, "{value}");
+            }
+        }
+    }
 }

@@ -1,7 +1,10 @@
 //! Places the change events of a table among its snapshots, by their record headers.
 
 use bytes::Bytes;
-pub use keld_schemas::change_event::{ChangeEvent, ChangeKind, source_lsn, unwrap_payload};
+use keld_schemas::change_event::types_version;
+pub use keld_schemas::change_event::{
+    ChangeEvent, ChangeKind, is_keld_source, source_lsn, unwrap_payload,
+};
 pub use keld_schemas::unchanged_toast::{UNCHANGED, is_unchanged};
 
 use crate::pipe_record::Item;
@@ -46,9 +49,8 @@ impl SnapshotMark {
     /// Reads the headers of a record.
     pub fn of(headers: &[(Bytes, Option<Bytes>)]) -> Self {
         let header = |name: &str| headers.iter().rfind(|(known, _)| known == name);
-        let id = || std::str::from_utf8(header(SNAPSHOT)?.1.as_deref()?).ok()?.parse().ok();
         Self {
-            id: id().unwrap_or(0),
+            id: types_version(header(SNAPSHOT).and_then(|(_, value)| value.as_deref())),
             is_complete: header(SNAPSHOT_CONTINUES).is_none(),
             is_empty: header(SNAPSHOT_EMPTY).is_some(),
         }

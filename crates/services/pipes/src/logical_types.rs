@@ -34,6 +34,11 @@ pub(crate) fn decode_connect(
     for element in value.as_array_mut().into_iter().flatten() {
         decode_connect(&schema["items"], element, decode);
     }
+    if schema["type"] == "map" {
+        for entry in value.as_object_mut().into_iter().flat_map(|entries| entries.values_mut()) {
+            decode_connect(&schema["values"], entry, decode);
+        }
+    }
     for field in schema["fields"].as_array().into_iter().flatten() {
         if let Some(inner) = field["field"].as_str().and_then(|name| value.get_mut(name)) {
             decode_connect(field, inner, decode);

@@ -57,6 +57,11 @@ impl LookupTables {
         Ok(())
     }
 
+    /// Whether the pipe has an `enrich` transform.
+    pub(crate) fn has_topics(&self) -> bool {
+        !self.topics.is_empty()
+    }
+
     /// The latest value of `key` in `topic`.
     pub(crate) fn get(&self, topic: &str, key: &Value) -> Option<Value> {
         let text = self.topics.get(topic)?.get(&*name(key))?;
@@ -138,6 +143,15 @@ mod tests {
         let mut latest = LookupTables::new(["a"].into_iter(), 1000);
         latest.put("a", Some(key.as_bytes()), Some(value.to_string().as_bytes())).expect("room");
         assert_eq!(latest.get("a", &json!(5)), Some(json!({ "price": 19.99 })));
+    }
+
+    #[test]
+    fn the_decimals_in_a_map_of_kafka_connect_are_decoded() {
+        let name = "org.apache.kafka.connect.data.Decimal";
+        let price = json!({ "name": name, "parameters": { "scale": "2" } });
+        let value =
+            json!({ "schema": { "type": "map", "values": price }, "payload": { "eu": "B88=" } });
+        assert_eq!(content(value.to_string().as_bytes(), None), Some(json!({ "eu": 19.99 })));
     }
 
     #[test]

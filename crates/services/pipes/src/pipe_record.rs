@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use keld_filter::{Condition, Content, RecordView};
 
+use crate::change_event::is_keld_source;
 use crate::error::RecordError;
 use crate::logical_types::LogicalFields;
 
@@ -41,6 +42,9 @@ pub struct Item {
     pub logical_fields: LogicalFields,
     /// The top-level fields of a Protobuf value that were not on the wire, if the sink needs them.
     pub absent_fields: Vec<String>,
+    /// Whether the value was a change event of Keld's sources, whose decimals are strings of digits.
+    /// [`Item::json`] sets it, because a transform may then remove the envelope.
+    pub has_text_decimals: bool,
 }
 
 /// The character between the whole and the fractional part of the numbers in CSV cells.
@@ -87,7 +91,11 @@ impl Item {
                 Payload::Json(read.map_err(|error| RecordError::NotJson(error.to_string()))?);
         }
         match &mut self.value {
-            Payload::Json(value) => Ok(value),
+            Payload::Json(value) => {
+                self.has_text_decimals =
+                    self.has_text_decimals || value.get("source").is_some_and(is_keld_source);
+                Ok(value)
+            }
             Payload::Nothing | Payload::Bytes(_) => Err(RecordError::Tombstone),
         }
     }

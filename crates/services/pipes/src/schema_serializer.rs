@@ -8,6 +8,7 @@ use keld_schemas::Schema;
 use keld_schemas::json::Json;
 use serde_json::{Map, Value};
 
+use crate::change_event::is_keld_source;
 use crate::csv_cell_types::{self, CellType};
 use crate::error::RecordError;
 use crate::pipe_record::{DecimalMark, Item, Payload};
@@ -37,13 +38,33 @@ impl RegisteredSchema {
     /// Serializes the JSON value of `item`. The cells of a CSV row first get the types of their
     /// fields. Fails if the value does not match the schema.
     pub fn serialize(&self, item: &Item) -> Result<Bytes, RecordError> {
+        self.serialize_enriched(item, false)
+    }
+
+    /// Like [`Self::serialize`]. If the item `is_enriched`, it may also have the bytes of Avro
+    /// decimals, and a short one can look like an integer.
+    pub(crate) fn serialize_enriched(
+        &self,
+        item: &Item,
+        is_enriched: bool,
+    ) -> Result<Bytes, RecordError> {
         let text = match (item.untyped, &item.value) {
             (Some(mark), Payload::Json(Value::Object(cells))) => {
                 self.typed(cells, mark)?.to_string().into()
             }
             _ => item.text(),
         };
-        let value = Json::parse(&text).map_err(|error| RecordError::NotJson(error.to_string()))?;
+        let mut value =
+            Json::parse(&text).map_err(|error| RecordError::NotJson(error.to_string()))?;
+        if let Schema::Avro(schema) = &*self.schema
+            && (item.has_text_decimals || value.get("source").is_some_and(is_keld_source))
+        {
+            let is_numeral = |text: &str| {
+                text.parse::<f64>().is_ok() && !(is_enriched && text.parse::<i64>().is_ok())
+            };
+            schema.unquote_decimals(&mut value, &is_numeral);
+        }
+
         let data = self.schema.write_data(&value);
         let data =
             data.map_err(|error| RecordError::Schema { id: self.id, reason: error.to_string() })?;

@@ -32,6 +32,7 @@ use self::words::{first_word, words};
 use crate::did_you_mean::did_you_mean;
 use crate::error::{ConfigError, InvalidTransform, RecordError};
 use crate::expression::{Assignment, parse_assignment};
+use crate::logical_types::LogicalFields;
 use crate::lookup_tables::LookupTables;
 use crate::pipe_record::{Item, Payload};
 use keld_filter::{Condition, JsonPath, PathPattern};
@@ -304,7 +305,13 @@ impl Transform {
             Action::Enrich { topic, key, place, is_needed } => {
                 let value = item.json()?;
                 let asked = key.get(value).filter(|key| !key.is_null());
-                match asked.and_then(|key| latest.get(topic, key)) {
+                // A lookup table has the decimals of Kafka Connect's wrapper as numbers.
+                let by_decimal = |asked: &Value| {
+                    let types = LogicalFields::of_wrapper(value)?;
+                    let digits = types.decimal(key.last_field()?, asked)?;
+                    latest.get(topic, &digits.parse().ok()?)
+                };
+                match asked.and_then(|it| latest.get(topic, it).or_else(|| by_decimal(it))) {
                     Some(found) => place.put(value, found).map_err(RecordError::Path)?,
                     None if *is_needed => {
                         let key = asked.unwrap_or(&Value::Null).to_string();
@@ -328,7 +335,8 @@ impl Transform {
             Action::Convert { subject } => {
                 let unknown = || RecordError::NoSchema(subject.clone());
                 let registered = latest.schema.as_ref().ok_or_else(unknown)?;
-                item.value = Payload::Bytes(registered.serialize(item)?);
+                item.value =
+                    Payload::Bytes(registered.serialize_enriched(item, latest.has_topics())?);
             }
         }
         Ok(true)

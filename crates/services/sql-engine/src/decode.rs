@@ -15,7 +15,7 @@ use keld_schemas::{Schema, TypedValue};
 
 use crate::Result;
 use crate::table::{Metadata, RowSource, TableSpec};
-use crate::types::{Column, UTC};
+use crate::types::{Column, PATH_SEPARATOR, UTC};
 
 pub(crate) mod envelope;
 mod json_columns;
@@ -45,7 +45,8 @@ pub struct RecordDecoder {
     schema: SchemaRef,
     /// `None` if no field of the value is selected.
     fields: Option<JsonColumns>,
-    converter: FieldConverter,
+    /// `None` if no selected field has to be converted.
+    converter: Option<FieldConverter>,
     /// The version of the source's column types from which another table converts the fields.
     newer: Option<(i64, TableSpec)>,
     /// Whether the record that is being decoded has that version.
@@ -82,13 +83,21 @@ impl RecordDecoder {
         };
         let (reports, has_all) = (!table.is_declared, selected.len() == table.columns.len());
         let fields = JsonColumns::reporting(&selected, reports && has_all, reports);
+
+        let newer = schemas.newer_table(table);
+        let newer_paths = newer.iter().flat_map(|(_, it)| it.encodings.keys());
+        let converts = table.encodings.keys().chain(newer_paths).any(|path| {
+            let name = path.split(PATH_SEPARATOR).next().unwrap_or_default();
+            selected.iter().any(|column| column.name == name || column.name == *path)
+        });
+
         Ok(Self {
             table: Arc::clone(table),
             schemas: Arc::clone(schemas),
             schema: Arc::new(table.schema().project(projection)?),
             fields: Some(fields).filter(|_| !selected.is_empty()),
-            converter: FieldConverter::default(),
-            newer: schemas.newer_table(table),
+            converter: converts.then(FieldConverter::default),
+            newer,
             is_newer: false,
             has_unchanged: false,
             outputs: projection.iter().map(output).collect(),
@@ -242,7 +251,7 @@ impl RecordDecoder {
         if let (Some(fields), Some(row)) = (&mut self.fields, row) {
             let newer = self.newer.as_ref().filter(|_| self.is_newer);
             let table = newer.map_or(&*self.table, |(_, table)| table);
-            let converted = self.converter.convert(table, value, row);
+            let converted = self.converter.as_mut().and_then(|it| it.convert(table, value, row));
             fields.push(converted.as_deref().unwrap_or(row))?;
             self.has_unchanged |= self.table.is_debezium && envelope::has_unchanged(row);
         }

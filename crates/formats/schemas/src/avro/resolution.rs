@@ -19,6 +19,25 @@ impl AvroSchema {
         Resolution { writer, reader: self }.complete(writer.root(), self.root(), value);
     }
 
+    /// Whether [`Self::complete_json`] may add a `wanted` field to a value of `writer`. It is much
+    /// faster than parsing the value.
+    pub fn may_complete(&self, writer: &Self, wanted: FieldFilter<'_>) -> bool {
+        self.types.iter().any(|read| {
+            let Kind::Record(name, read) = &read.kind else { return false };
+            let written = writer.types.iter().find_map(|it| match &it.kind {
+                Kind::Record(other, record) if other.name == name.name => Some(&record.fields[..]),
+                _ => None,
+            });
+            let written = written.unwrap_or_default();
+
+            read.fields.iter().enumerate().any(|(index, field)| {
+                // Most fields keep their position.
+                let mut candidates = written.get(index).into_iter().chain(written);
+                !candidates.any(|it| it.name == field.name) && wanted(&field.name)
+            })
+        })
+    }
+
     /// Gives `value`, the plain JSON of another version of this schema, the `wanted` fields that it
     /// lacks: by renaming an alias, or else from their default. An alias that is `wanted` itself
     /// keeps its name. Adds the fields to `types`, and returns whether there were any.

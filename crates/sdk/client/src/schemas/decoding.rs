@@ -84,9 +84,7 @@ impl Schemas {
         json: &mut String,
         types: &mut LogicalFields,
     ) -> Result<(), ClientError> {
-        if !matches!(**writer, Schema::Avro(_)) {
-            return Ok(());
-        }
+        let Schema::Avro(written) = &**writer else { return Ok(()) };
         let reader = self.reader(topic).await?.filter(|reader| !Arc::ptr_eq(reader, writer));
         let Some(Schema::Avro(reader)) = reader.as_deref() else { return Ok(()) };
 
@@ -94,7 +92,8 @@ impl Schemas {
         let paths = || text.split(is_separator).flat_map(|word| word.split('.').skip(1));
         let is_quoted = |name: &str| text.contains(&format!(".\"{name}\""));
         let is_named = |name: &str| paths().any(|it| it == name) || is_quoted(name);
-        if let Ok(mut value) = serde_json::from_str::<Value>(json)
+        if reader.may_complete(written, &is_named)
+            && let Ok(mut value) = serde_json::from_str::<Value>(json)
             && reader.name() == writer.name()
             && reader.complete_json(&mut value, types, &is_named)
         {

@@ -1,7 +1,7 @@
 //! Converts between PostgreSQL values and Debezium's JSON encoding with
 //! `decimal.handling.mode=string`.
 
-use keld_schemas::{LogicalType, TimeUnit};
+use keld_schemas::{LogicalType, SourceColumnType, TimeUnit};
 use keld_types::base64;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -105,7 +105,7 @@ impl Type {
 
     /// Whether Debezium encodes values of the type as a number of days, milliseconds or microseconds.
     pub fn is_temporal(self) -> bool {
-        matches!(self.id, DATE | TIME | TIMESTAMP)
+        self.as_source().temporal_type().is_some()
     }
 
     /// The name that Debezium's schemas give a `date`, a `timestamp` or a `timestamptz`.
@@ -122,9 +122,11 @@ impl Type {
     /// The precision and the scale of a `numeric(P,S)`. Returns `None` for a negative scale, for
     /// an unconstrained `numeric` and for other types.
     pub fn precision_and_scale(self) -> Option<(i64, i64)> {
-        let bits = i64::from(self.modifier) - 4;
-        let (precision, scale) = (bits >> 16, bits & 0x7ff);
-        (self.id == NUMERIC && bits >= 0 && scale < 0x400).then_some((precision, scale))
+        self.as_source().precision_and_scale()
+    }
+
+    fn as_source(self) -> SourceColumnType {
+        SourceColumnType { id: self.id, modifier: self.modifier }
     }
 
     /// The value, in PostgreSQL's text format, that Debezium emits for a `NOT NULL` column which
@@ -133,10 +135,9 @@ impl Type {
         match self.id {
             BOOLEAN => "f",
             BIGINT | SMALLINT | INTEGER | OID | REAL | DOUBLE => "0",
-            // The modifier is 4 more than the precision and the scale, which has the low 11 bits.
             NUMERIC => {
-                let scale = if self.modifier < 4 { 0 } else { (self.modifier - 4) & 0x7ff };
-                let scale = usize::try_from(scale).ok().filter(|it| *it < 0x400).unwrap_or(0);
+                let scale = self.precision_and_scale().and_then(|it| usize::try_from(it.1).ok());
+                let scale = scale.unwrap_or(0);
                 return format!("{:.scale$}", 0.0);
             }
             DATE => "1970-01-01",
@@ -215,7 +216,7 @@ impl Type {
 
     /// The unit of Debezium's numeric encoding of this time or timestamp type, in microseconds.
     fn unit_us(self) -> i64 {
-        if (0..=3).contains(&self.modifier) { 1000 } else { 1 }
+        if self.as_source().time_unit() == TimeUnit::Millis { 1000 } else { 1 }
     }
 
     /// The JSON type of the elements, if values of this type become JSON arrays.

@@ -231,3 +231,37 @@ fn a_decimal_keeps_its_type_and_its_bytes_when_it_is_renamed_or_copied() {
     }
     assert_eq!(item.text(), r#"{"s":"5","p":"5","c":"5","t":5.53}"#);
 }
+
+#[test]
+fn enrich_finds_a_row_by_a_decimal_of_kafka_connect() {
+    let name = "org.apache.kafka.connect.data.Decimal";
+    let id = json!({ "field": "id", "name": name, "parameters": { "scale": "0" } });
+    let schema = json!({ "type": "struct", "fields": [id] });
+    let wrapped = json!({ "schema": schema, "payload": { "id": "BQ==" } });
+    let mut latest = customers();
+    latest.put("customers", Some(wrapped.to_string().as_bytes()), Some(b"1")).expect("room");
+
+    let step = Transform::parse("enrich customers by .id as .found or fail").expect("valid");
+    assert_eq!(step.apply(&mut Item::new(wrapped, 0), &latest), Ok(true));
+}
+
+#[test]
+fn convert_reads_the_decimals_of_a_captured_row_as_numbers() {
+    let schema = r#"{"type":"record","name":"R","fields":[{"name":"price","type":["null",
+        {"type":"bytes","logicalType":"decimal","precision":10,"scale":2}]}]}"#;
+    let schema = Schema::parse(Format::Avro, schema, &[]).expect("a schema");
+    let mut latest = customers();
+    latest.schema = Some(RegisteredSchema::new(1, schema.into()));
+    let converted = |price: &str| {
+        let event = json!({ "after": { "price": price }, "source": { "version": "keld-0.4.0" } });
+        let mut item = Item::new(event, 0);
+        for step in ["rename .after.price .price", "project .price", "convert a-value"] {
+            Transform::parse(step).expect(step).apply(&mut item, &latest).ok()?;
+        }
+        item.bytes()
+    };
+
+    // The union's index, the length and 950.
+    assert_eq!(converted("9.50").as_deref(), Some(&[0, 0, 0, 0, 1, 2, 4, 0x03, 0xb6][..]));
+    assert_eq!((converted("NaN"), converted("9.505")), (None, None));
+}

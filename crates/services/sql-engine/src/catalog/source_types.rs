@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use keld_record::Record;
 use keld_schemas::Schema;
+use keld_schemas::change_event::is_keld_source;
 
 use crate::decode::logical_types::{avro_types, connect_types};
 use crate::decode::source_table::{SourceTable, SourceType};
@@ -124,7 +125,8 @@ fn of_connect_schemas(table: &TableSpec, sample: &[Record]) -> SourceTypes {
 fn is_from_pipe(sample: &[Record]) -> bool {
     let version = |record: &Record| {
         let source = envelope::fields(record.value.as_deref()?, ["source"])?[0]?;
-        Some(envelope::fields(source, ["version"])?[0]?.starts_with(b"\"keld-"))
+        envelope::fields(source, ["version"])?[0]
+            .map(|_| is_keld_source(envelope::JsonText(source)))
     };
     sample.iter().find_map(version) == Some(true)
 }

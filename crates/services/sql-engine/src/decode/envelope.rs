@@ -88,8 +88,10 @@ pub(super) fn replace_fields<'j>(
     let mut replaced = Vec::new();
     let mut copied = 0;
 
-    let mut key = parser.next_object().ok()?.map(str::to_owned);
-    while let Some(name) = key {
+    let mut name = String::new();
+    let mut key = parser.next_object().ok()?;
+    while let Some(next) = key {
+        next.clone_into(&mut name);
         let peek = parser.peek().ok()?;
         let start = parser.current_index();
         parser.known_skip(peek).ok()?;
@@ -98,7 +100,7 @@ pub(super) fn replace_fields<'j>(
             replaced.extend(value);
             copied = parser.current_index();
         }
-        key = parser.next_key().ok()?.map(str::to_owned);
+        key = parser.next_key().ok()?;
     }
 
     (copied > 0).then(|| [&replaced[..], &json[copied..]].concat())

@@ -7,7 +7,7 @@ use keld_client::{Client, SchemaFault, Schemas};
 use keld_record::{Header, Record};
 use keld_schemas::json::Json;
 use keld_schemas::protobuf::AbsentFields;
-use keld_schemas::unchanged_toast::UNCHANGED;
+use keld_schemas::unchanged_toast::may_have_unchanged_binary;
 use keld_schemas::{
     FieldFilter, Framed, FramingError, JsonForm, Schema, SchemaError, SchemaId, TypedValue,
     is_json_object,
@@ -111,7 +111,7 @@ impl SchemaCache {
         if !self.applies_to(event) {
             return fill_unchanged_event(event.data, previous.data);
         }
-        if !String::from_utf8_lossy(event.data).contains(UNCHANGED) {
+        if !may_have_unchanged_binary(event.data) {
             return None;
         }
 

@@ -3,7 +3,8 @@
 //! A change of a type starts a snapshot, whose ID in each record is thus the version of the types.
 
 use keld_record::{Header, Record};
-use keld_schemas::change_event::SNAPSHOT_HEADER;
+use keld_schemas::change_event::{self, SNAPSHOT_HEADER};
+use keld_schemas::{LogicalType, SourceColumnType, TimeUnit};
 use serde::Deserialize;
 
 use crate::table::{FieldEncoding, TableSpec};
@@ -26,27 +27,17 @@ pub(crate) struct SourceTable {
 struct SourceColumn {
     name: String,
     #[serde(rename = "type")]
-    postgres_type: PostgresType,
-}
-
-#[derive(Clone, Copy, Debug, Deserialize)]
-struct PostgresType {
-    /// The OID.
-    id: u32,
-    modifier: i64,
+    of: SourceColumnType,
 }
 
 /// The version of the column types with which `record` was written. The first is 0.
 pub(crate) fn types_version(record: &Record) -> i64 {
-    let header = Header::last_value(&record.headers, SNAPSHOT_HEADER);
-    header.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()).unwrap_or(0)
+    change_event::types_version(Header::last_value(&record.headers, SNAPSHOT_HEADER))
 }
 
 impl SourceTable {
     pub(crate) fn types(&self) -> impl Iterator<Item = (String, SourceType)> {
-        self.columns
-            .iter()
-            .filter_map(|it| Some((it.name.clone(), it.postgres_type.source_type()?)))
+        self.columns.iter().filter_map(|it| Some((it.name.clone(), source_type(it.of)?)))
     }
 
     /// `table` with the units that its timestamps have in this version. The columns stay.
@@ -64,30 +55,26 @@ impl SourceTable {
     }
 }
 
-impl PostgresType {
-    fn source_type(self) -> Option<SourceType> {
-        let column_type = match self.id {
-            16 => ColumnType::Boolean,
-            17 => ColumnType::Bytes,
-            20 | 21 | 23 => ColumnType::BigInt,
-            25 | 1042 | 1043 => ColumnType::Text,
-            700 | 701 => ColumnType::Double,
-            1082 => ColumnType::Date,
-            // A `timestamp` with more than three fractional digits is written in microseconds.
-            1114 if !(0..=3).contains(&self.modifier) => {
-                return Some((ColumnType::Timestamp, Some(FieldEncoding::Micros)));
-            }
-            1114 | 1184 => ColumnType::Timestamp,
-            1700 if self.modifier < 4 => {
-                return Some((UNSCALED_DECIMAL, Some(FieldEncoding::DecimalText)));
-            }
-            // The modifier of a `numeric` is 4 more than its precision and its 11 bits of scale.
-            1700 => {
-                let bits = self.modifier - 4;
-                ColumnType::decimal((bits >> 16).unsigned_abs(), bits & 0x7ff)?
-            }
-            _ => return None,
-        };
-        Some((column_type, None))
+fn source_type(of: SourceColumnType) -> Option<SourceType> {
+    if of.is_unconstrained_numeric() {
+        return Some((UNSCALED_DECIMAL, Some(FieldEncoding::DecimalText)));
     }
+    if let Some((precision, scale)) = of.precision_and_scale() {
+        return Some((ColumnType::decimal(precision.unsigned_abs(), scale)?, None));
+    }
+
+    let column_type = match (of.temporal_type(), of.id) {
+        (Some(LogicalType::Date), _) => ColumnType::Date,
+        (Some(LogicalType::LocalTimestamp(TimeUnit::Micros)), _) => {
+            return Some((ColumnType::Timestamp, Some(FieldEncoding::Micros)));
+        }
+        (Some(LogicalType::LocalTimestamp(_)), _) | (_, 1184) => ColumnType::Timestamp,
+        (_, 16) => ColumnType::Boolean,
+        (_, 17) => ColumnType::Bytes,
+        (_, 20 | 21 | 23) => ColumnType::BigInt,
+        (_, 25 | 1042 | 1043) => ColumnType::Text,
+        (_, 700 | 701) => ColumnType::Double,
+        _ => return None,
+    };
+    Some((column_type, None))
 }
