@@ -13,7 +13,9 @@ use crate::task::Task;
 use crate::task_state::{Failure, StoreId};
 use crate::topology_graph::Topic;
 use keld_client::{Client, Consumer, ConsumerRecord};
-use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
+use keld_env::Monotonic;
+use keld_transport::timer;
+use keld_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +23,13 @@ use tokio::sync::oneshot;
 
 /// The poll timeout of the restore consumer.
 const POLL: Duration = Duration::from_millis(100);
+
+/// How often a restore checks that its topics still exist. The consumer would wait for a deleted
+/// one without a limit.
+const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The topic ID of a changelog whose ID the cluster has not reported.
+const NO_TOPIC_ID: [u8; 16] = [0; 16];
 
 /// The maximum age, in milliseconds, of a local state snapshot from which a restore may continue.
 /// An older one could miss deletions, because compaction removes changelog tombstones after one
@@ -36,6 +45,8 @@ struct ChangelogProgress {
     /// known. The consumer may read past it.
     end: Option<Offset>,
     saving: Option<PendingSave>,
+    /// Whether the last check did not find the topic.
+    is_missing: bool,
 }
 
 impl ChangelogProgress {
@@ -57,6 +68,7 @@ pub(super) struct Restorer {
     task: Task,
     consumer: Consumer,
     followed: BTreeMap<TopicPartition, ChangelogProgress>,
+    topic_check_at: Monotonic,
 }
 
 /// A task restored to its last committed state.
@@ -81,7 +93,9 @@ impl Restorer {
         task.set_ahead_max(process.settings.ahead_max);
         task.restrict_to(&process.layout.subtopologies[at.place].part);
         let (consumer, followed) = (changelog_reader::reader(&client)?, BTreeMap::new());
-        let mut copy = Self { process, client, at, claim, task, consumer, followed };
+        let topic_check_at = process.env.clock.monotonic() + TOPIC_CHECK_INTERVAL;
+        let mut copy =
+            Self { process, client, at, claim, task, consumer, followed, topic_check_at };
         let stores = copy.process.layout.subtopologies[at.place].part.stores.clone();
         let logged = stores.into_iter().filter(|store| !copy.process.layout.is_table(*store));
         let logged: Vec<StoreId> = logged.collect();
@@ -106,19 +120,77 @@ impl Restorer {
         if stores.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let mut partitions = stores.iter().map(|store| self.log(*store));
-        let all = partitions.clone();
-        let ends =
-            changelog_reader::ends(&self.client, all, IsolationLevel::ReadUncommitted).await?;
-        if let Some(partition) = partitions.find(|partition| !ends.contains_key(partition)) {
-            let advice = &self.process.layout.reset_advice;
-            let what = format!(
-                "the changelog {partition} was deleted: restore it with `keld topic undelete`. To \
-                 start over, {advice}"
-            );
-            return Err(ApplicationError::Topics(what));
+        let partitions = || stores.iter().map(|store| self.log(*store));
+        let clock = &*self.process.env.clock;
+        let deadline = clock.monotonic() + TOPIC_CHECK_INTERVAL;
+        loop {
+            let isolation = IsolationLevel::ReadUncommitted;
+            let ends = changelog_reader::ends(&self.client, partitions(), isolation).await;
+            let known = self.client.metadata();
+            let missing = match &ends {
+                Ok(ends) => partitions().find(|it| !ends.contains_key(it)),
+                // The worker would retry this error without a limit.
+                Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                    partitions().find(|it| {
+                        known.refused.contains_key(&it.topic)
+                            || known.partition(&it.topic, it.partition).is_none()
+                    })
+                }
+                Err(_) => None,
+            };
+            let Some(missing) = missing else { return Ok(ends?) };
+
+            // A broker may not know of a new topic yet.
+            if clock.monotonic() >= deadline {
+                return Err(self.deleted(&missing));
+            }
+            timer::sleep(clock, POLL).await;
         }
-        Ok(ends)
+    }
+
+    fn deleted(&self, partition: &TopicPartition) -> ApplicationError {
+        let advice = &self.process.layout.reset_advice;
+        ApplicationError::Topics(format!(
+            "the changelog {partition} was deleted: restore it with `keld topic undelete`. To \
+             start over, {advice}"
+        ))
+    }
+
+    /// Fails if a topic was deleted during the restore, even if a new one has taken its name.
+    async fn check_topics(&mut self) -> Result<(), ApplicationError> {
+        let now = self.process.env.clock.monotonic();
+        if now < self.topic_check_at || self.followed.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<_> = self.followed.keys().map(|it| it.topic.clone()).collect();
+        let known = self.client.refresh_topics(names, false).await;
+        self.topic_check_at = self.process.env.clock.monotonic() + TOPIC_CHECK_INTERVAL;
+        // After a failed refresh, check again at the next interval.
+        let Ok(known) = known else { return Ok(()) };
+
+        let mut deleted = None;
+        for (partition, followed) in &mut self.followed {
+            let error = known.refused.get(&partition.topic);
+            let id = known.topics.get(&partition.topic).map(|topic| *topic.id.uuid().as_bytes());
+            let is_missing = error
+                .is_some_and(|it| it.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                || id.is_some_and(|id| id != followed.topic && followed.topic != NO_TOPIC_ID);
+            // Require two misses in a row: a broker that has just started may not know all topics.
+            if std::mem::replace(&mut followed.is_missing, is_missing) && is_missing {
+                deleted = Some((partition.clone(), followed.store));
+            }
+        }
+        match deleted {
+            None => Ok(()),
+            Some((partition, store)) if self.process.layout.is_table(store) => {
+                Err(ApplicationError::Topics(format!(
+                    "topic {} was deleted, but the topology uses it: recreate it, then restart \
+                     the application",
+                    partition.topic
+                )))
+            }
+            Some((partition, _)) => Err(self.deleted(&partition)),
+        }
     }
 
     /// Starts consuming the changelog of each state store in `stores`, from where the store's local
@@ -131,9 +203,10 @@ impl Restorer {
         for (store, end) in stores {
             let partition = self.log(store);
             let id = known.topics.get(&partition.topic).map(|topic| topic.id);
-            let topic = id.map_or([0; 16], |id| *id.uuid().as_bytes());
+            let topic = id.map_or(NO_TOPIC_ID, |id| *id.uuid().as_bytes());
             let snapshot = self.open(store, topic, end).await?;
-            let followed = ChangelogProgress { store, topic, end: None, saving: None };
+            let followed =
+                ChangelogProgress { store, topic, end: None, saving: None, is_missing: false };
             self.followed.insert(partition.clone(), followed);
             begun.push((partition, snapshot));
         }
@@ -194,6 +267,7 @@ impl Restorer {
 
     /// Polls the restore consumer once and applies the changelog records to the state stores.
     async fn read(&mut self) -> Result<(), ApplicationError> {
+        self.check_topics().await?;
         let records = self.consumer.poll(POLL).await?;
         let wall_ms = self.process.env.clock.wall_ms();
         for record in records {

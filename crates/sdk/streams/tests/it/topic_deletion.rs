@@ -1,11 +1,12 @@
 //! Deleting a topic while an application uses it.
 
 use crate::fixture::{StringNode, await_read, keyed, topic};
-use crate::support::{connect, read_all, start_node, topics, write};
-use keld_client::Admin;
+use crate::support::{RECORD_TIMEOUT, connect, read_all, start_node, topics, write};
+use keld_client::{Admin, ProducerConfig, TransactionConfig, TransactionalProducer};
 use keld_env::os::OsRuntime;
-use keld_streams::{Application, ApplicationError, GroupProtocol, Settings, Topology};
-use keld_types::TopicName;
+use keld_streams::{Application, ApplicationError, Event, GroupProtocol, Settings, Topology};
+use keld_types::{TopicName, TransactionalId};
+use std::sync::{Mutex, mpsc};
 
 #[test]
 fn deleting_an_input_topic_stops_the_application_with_an_error_naming_it() {
@@ -78,4 +79,63 @@ fn a_stream_continues_at_the_start_of_a_recreated_topic_and_a_table_stops() {
     node.recreate("rows");
     let error = node.failure(application).to_string();
     assert!(error.contains("topic rows was deleted and recreated"), "{error}");
+}
+
+#[test]
+fn deleting_a_changelog_before_its_restore_stops_the_application() {
+    delete_changelog_at(
+        |event| matches!(event, Event::TasksAssigned { tasks, .. } if !tasks.is_empty()),
+    );
+}
+
+#[test]
+fn deleting_a_changelog_during_its_restore_stops_the_application() {
+    delete_changelog_at(|event| matches!(event, Event::Restoring { .. }));
+}
+
+/// Holds a restarted application at an event, deletes its changelog, and expects it to fail.
+fn delete_changelog_at(is_moment: fn(&Event) -> bool) {
+    let changelog = "counter-sums-changelog";
+    let node = StringNode::start(vec![topic("visits", 1)]);
+    let topology = || {
+        let topology = Topology::new();
+        topology.stream::<String, String>("visits").group_by_key().count("sums");
+        topology
+    };
+    let application = node.application("counter", topology()).expect("it starts");
+    node.produce([keyed("visits", "ann", "")]);
+    await_read(&application, 1);
+    application.stop().expect("it stops");
+
+    // The next restore cannot read past this open transaction.
+    let _producer = node.run(|client| async move {
+        let transactions = TransactionConfig::new(TransactionalId::new("open"));
+        let producer =
+            TransactionalProducer::init(&client, ProducerConfig::default(), transactions);
+        let mut producer = producer.await.expect("a producer");
+        producer.begin().expect("a transaction");
+        let delivery = producer.send(keyed(changelog, "bob", "")).await.expect("accepted");
+        delivery.await.expect("written");
+        producer
+    });
+    let (sender, reached) = mpsc::channel();
+    let (hold, released) = mpsc::channel::<()>();
+    let released = Mutex::new(released);
+    let settings = node.settings("counter").on_event(move |event| {
+        if is_moment(event) {
+            sender.send(()).ok();
+            released.lock().expect("no panic").recv().ok();
+        }
+    });
+    let settings = settings.build().expect("valid settings");
+    let application = Application::start(topology(), settings).expect("it starts");
+    reached.recv_timeout(RECORD_TIMEOUT).expect("the event");
+
+    let deleted = node.run(|client| async move {
+        Admin::new(client).delete_topics(&[TopicName::new(changelog)]).await
+    });
+    assert!(deleted.expect("a response").values().all(Result::is_ok));
+    drop(hold);
+    let error = node.failure(application).to_string();
+    assert!(error.contains(&format!("the changelog {changelog}-0 was deleted")), "{error}");
 }
