@@ -10,6 +10,7 @@ mod compaction;
 mod entry;
 mod key_layout;
 mod memory_entries;
+mod resident_ranges;
 mod restore_buffer;
 mod state_db;
 
@@ -18,6 +19,7 @@ pub(crate) use key_layout::{Raw, session_key, session_of, window_key, window_of}
 pub(crate) use state_db::{Caches, DiskError, Keyspace, OpenError, Snapshot, StateDb};
 
 use memory_entries::{CommittedEntry, Slot, Slots};
+use resident_ranges::ResidentRanges;
 use restore_buffer::RestoreBuffer;
 use std::collections::BTreeMap;
 
@@ -105,6 +107,7 @@ pub(crate) struct Store {
     keyspace: Option<Keyspace>,
     /// Whether some of the state store's entries are not in memory and exist only on disk.
     is_partly_out: bool,
+    resident: ResidentRanges,
     /// Changelog records that were read during a restore and wait to be written to disk. While all
     /// of the state store's entries are on disk, restored records go here instead of into its
     /// in-memory map.
@@ -125,6 +128,7 @@ impl Store {
             len: 0,
             keyspace: None,
             is_partly_out: false,
+            resident: ResidentRanges::default(),
             run: RestoreBuffer::default(),
         }
     }
@@ -142,7 +146,8 @@ impl Store {
         {
             let entry = keyspace.get(key)?;
             self.bytes += size(key, entry.as_ref());
-            let slot = Slot { entry, before: None, is_saved: true, is_used: true };
+            let may_be_on_disk = entry.is_some();
+            let slot = Slot { entry, before: None, is_saved: true, may_be_on_disk, is_used: true };
             self.slots.insert(Raw::from_slice(key), slot);
         }
         Ok(())
@@ -191,12 +196,13 @@ impl Store {
         count_max: usize,
     ) -> Result<Vec<(Raw, Entry)>, DiskError> {
         let here = self.slots.range(from, to);
-        let Some(keyspace) = self.out() else {
+        let Some(keyspace) = self.out().filter(|_| !self.resident.contains(from, to)) else {
             let there =
                 here.into_iter().filter_map(|(key, slot)| Some((key.clone(), slot.entry.clone()?)));
             return Ok(there.take(count_max).collect());
         };
         let mut found = Vec::new();
+        let mut is_resident = true;
         let mut here = here.into_iter().peekable();
         let mut stored = keyspace.range(from, to).peekable();
         while found.len() < count_max {
@@ -208,7 +214,12 @@ impl Store {
                 None => None,
             };
             match (here.peek(), next_stored) {
-                (None, None) => break,
+                (None, None) => {
+                    if is_resident {
+                        self.resident.insert(from, to);
+                    }
+                    break;
+                }
                 (Some((key, _)), stored_key) if stored_key.is_none_or(|it| *key <= it) => {
                     // The entry in memory is newer than the one on disk.
                     let is_both = stored_key == Some(*key);
@@ -221,7 +232,10 @@ impl Store {
                         stored.next();
                     }
                 }
-                _ => found.extend(stored.next().transpose()?),
+                _ => {
+                    is_resident = false;
+                    found.extend(stored.next().transpose()?);
+                }
             }
         }
         Ok(found)
@@ -318,7 +332,8 @@ impl Store {
                     false => CommittedEntry::Known(None),
                 };
                 let before = is_change.then(|| Box::new(before));
-                let slot = Slot { entry, before, is_saved: false, is_used: true };
+                let may_be_on_disk = self.is_partly_out;
+                let slot = Slot { entry, before, is_saved: false, may_be_on_disk, is_used: true };
                 let key = Raw::from_slice(key);
                 if is_change {
                     self.changed.push(key.clone());
@@ -459,14 +474,24 @@ impl Store {
         !self.changed.is_empty()
     }
 
-    /// Returns the changes since the last commit, in order of first change.
+    /// Whether `key` is a window with a final result that the watermark has closed, and that the
+    /// next commit drops.
+    fn is_closed_window(&self, key: &[u8]) -> bool {
+        matches!(self.shape.kind, Kind::Windows { .. })
+            && self.shape.is_timed
+            && self.counters.watermark.is_some()
+            && window_of(key).is_some_and(|(_, start)| start < self.horizon().saturating_sub(1))
+    }
+
+    /// Returns the changes since the last commit, in order of first change. Windows that have both
+    /// opened and closed since then are left out, because a restore would only drop them.
     pub(crate) fn changes(&self) -> Result<Vec<Changed>, DiskError> {
         let mut changes = Vec::with_capacity(self.changed.len());
         for key in &self.changed {
             let Some(slot) = self.slots.get(key) else { continue };
             let Some(before) = slot.before.as_deref() else { continue };
             let before = self.entry_before(before, key)?;
-            if slot.entry != before {
+            if slot.entry != before && (before.is_some() || !self.is_closed_window(key)) {
                 changes.push(Changed { key: key.clone(), before, now: slot.entry.clone() });
             }
         }
@@ -481,8 +506,10 @@ impl Store {
             let Some(slot) = self.slots.get_mut(&key) else { continue };
             slot.before = None;
             slot.is_saved = false;
-            // With a keyspace, the tombstone must stay until it is written to disk.
-            if slot.entry.is_none() && self.keyspace.is_none() {
+            // A tombstone must stay until it is written over the key's value on disk, which can
+            // also be an expired one. Any other would only slow down the scans of its range.
+            let may_be_on_disk = slot.may_be_on_disk || self.shape.kind.retention().is_some();
+            if slot.entry.is_none() && !(may_be_on_disk && self.keyspace.is_some()) {
                 self.forget(&key);
             }
         }
@@ -520,6 +547,7 @@ impl Store {
 
     /// Undoes all changes since the last commit.
     pub(crate) fn roll_back(&mut self) {
+        self.resident.clear();
         for key in std::mem::take(&mut self.changed) {
             let Some(slot) = self.slots.get_mut(&key) else { continue };
             match slot.before.take().map(|before| *before) {
@@ -567,6 +595,7 @@ impl Store {
                 self.set(&key, Some(entry), false);
                 if let Some(slot) = self.slots.get_mut(&key) {
                     slot.is_saved = true;
+                    slot.may_be_on_disk = true;
                 }
             }
             self.counters = Counters { latest, seen, number, watermark: None };
@@ -583,6 +612,7 @@ impl Store {
         afterwards: AfterSave,
     ) -> Option<(Keyspace, Changes, [i64; 3])> {
         let keyspace = self.keyspace.clone()?;
+        self.resident.clear();
         debug_assert!(self.changed.is_empty(), "only committed changes are written to disk");
         let Counters { latest, seen, number, .. } = self.counters;
         let counters = [latest, seen, i64::from(number)];
@@ -598,6 +628,7 @@ impl Store {
         self.slots.for_each(|key, slot| {
             self.is_partly_out |= is_left && slot.entry.is_some();
             if !std::mem::replace(&mut slot.is_saved, true) {
+                slot.may_be_on_disk = true;
                 let entry = if is_left { slot.entry.take() } else { slot.entry.clone() };
                 changes.push((key.clone(), entry));
             }
@@ -619,6 +650,7 @@ impl Store {
         if self.keyspace.is_none() {
             return;
         }
+        self.resident.clear();
         let (may_go, mut bytes, mut is_out) = (!self.shape.is_timed, 0, false);
         self.slots.retain(|key, slot| {
             let is_needed = !slot.is_saved || slot.before.is_some();

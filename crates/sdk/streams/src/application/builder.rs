@@ -105,6 +105,14 @@ impl SettingsBuilder {
         self
     }
 
+    /// How long a thread may postpone a commit while it is at least 10,000 records behind, up to a
+    /// quarter of the transaction timeout. A thread processes nothing during a commit, and logs each
+    /// changed key once per commit, so it catches up sooner with fewer. Default: zero.
+    pub fn backlog_commit_interval(mut self, interval: Duration) -> Self {
+        self.settings.backlog_commit_interval = interval;
+        self
+    }
+
     /// `session.timeout.ms`: the time after which an unresponsive instance's tasks are reassigned.
     /// Only for [`GroupProtocol::Classic`]. Default: 15 s.
     pub fn session_timeout(mut self, timeout: Duration) -> Self {

@@ -85,6 +85,9 @@ pub struct Settings {
     pub updates: Updates,
     /// `commit.interval.ms`: how often results are committed and become visible. Default: 100 ms.
     pub commit_interval: Duration,
+    /// How long a thread may postpone a commit while it is at least 10,000 records behind, up to a
+    /// quarter of `transaction_timeout`. Default: zero.
+    pub backlog_commit_interval: Duration,
     /// `session.timeout.ms`: the time after which an unresponsive instance's tasks are reassigned.
     ///
     /// Default: 15 s, a third of Kafka's, because there are no garbage collection pauses. The
@@ -152,6 +155,7 @@ impl Settings {
             serve_at: None,
             updates: Updates::default(),
             commit_interval: Duration::from_millis(100),
+            backlog_commit_interval: Duration::ZERO,
             session_timeout: Duration::from_secs(15),
             transaction_timeout: Duration::from_secs(10),
             replication_factor: None,

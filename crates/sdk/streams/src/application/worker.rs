@@ -185,6 +185,8 @@ pub(super) struct Worker {
     transaction: Transaction,
     membership: Membership,
     commit_at: Monotonic,
+    /// The latest time to which a backlog postpones the next commit.
+    backlog_commit_at: Monotonic,
     purge_at: Monotonic,
     trim_at: Monotonic,
     save_at: Monotonic,
@@ -302,6 +304,7 @@ impl Worker {
             consumer,
             membership,
             commit_at: now,
+            backlog_commit_at: now,
             purge_at: now + PURGE_INTERVAL,
             trim_at: now,
             save_at: now + SAVE_INTERVAL,
@@ -379,6 +382,7 @@ impl Worker {
             records = self.consumer.poll(timeout) => records?,
             () = self.process.call(self.thread) => Vec::new(),
         };
+        let has_records = !records.is_empty();
         self.apply_rewinds()?;
         // Queue records for existing tasks before applying the assignment, because a commit uses
         // the consumer's position.
@@ -398,8 +402,9 @@ impl Worker {
         if self.await_upstream() {
             self.process_records().await?;
         }
-        if clock.monotonic() >= self.commit_at {
+        if self.is_commit_due(has_records) {
             self.commit().await?;
+            self.schedule_backlog_commit();
             self.purge();
             self.trim_changelogs();
             self.enforce_memory_budget().await?;

@@ -17,6 +17,8 @@ pub(super) struct Slot {
     pub(super) before: Option<Box<CommittedEntry>>,
     /// Whether the key's last committed value has been written to disk.
     pub(super) is_saved: bool,
+    /// Whether the disk may have a value of the key. If not, deleting the key needs no tombstone.
+    pub(super) may_be_on_disk: bool,
     /// Whether the key has been read or written since the state store last evicted entries from
     /// memory.
     pub(super) is_used: bool,

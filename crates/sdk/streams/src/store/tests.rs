@@ -216,6 +216,63 @@ fn with_keyspace(state_db: &StateDb, kind: Kind) -> Store {
     store
 }
 
+fn save(store: &mut Store, afterwards: AfterSave) {
+    store.commit();
+    let (keyspace, changes, counters) = store.unsaved(afterwards).expect("a keyspace");
+    keyspace.write(changes, &Snapshot { counters, ..Snapshot::default() }, || ()).expect("written");
+}
+
+#[test]
+fn only_a_key_that_was_saved_leaves_a_tombstone() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let state_db = StateDb::open(&OsDisk, folder.path(), CACHES).expect("it opens");
+    let mut store = with_keyspace(&state_db, Kind::Keys { kept: None });
+    put(&mut store, b"saved", 1);
+    save(&mut store, AfterSave::InMemoryToo);
+    put(&mut store, b"unsaved", 2);
+    store.commit();
+
+    store.remove(b"saved");
+    store.remove(b"unsaved");
+    store.commit();
+    assert!(store.slots.get(b"saved").is_some());
+    assert!(store.slots.get(b"unsaved").is_none());
+}
+
+#[test]
+fn a_range_is_scanned_in_memory_until_its_entries_are_evicted() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let state_db = StateDb::open(&OsDisk, folder.path(), CACHES).expect("it opens");
+    let mut store = with_keyspace(&state_db, Kind::Keys { kept: None });
+    put(&mut store, b"a1", 1);
+    save(&mut store, AfterSave::OnDiskOnly);
+    put(&mut store, b"b1", 2);
+    save(&mut store, AfterSave::InMemoryToo);
+
+    assert_eq!(store.range(b"a", b"b", 9), Ok(vec![(raw(b"a1"), entry(1))]));
+    assert_eq!(store.range(b"b", b"c", 9), Ok(vec![(raw(b"b1"), entry(2))]));
+    assert!(store.resident.contains(b"b", b"c") && !store.resident.contains(b"a", b"b"));
+
+    store.shrink();
+    store.shrink();
+    assert!(store.slots.is_empty());
+    assert_eq!(store.range(b"b", b"c", 9), Ok(vec![(raw(b"b1"), entry(2))]));
+}
+
+#[test]
+fn a_window_that_opens_and_closes_within_one_commit_is_not_logged() {
+    let mut store = Store::new(StoreOptions::new(Kind::Windows { retention: 10 }).timed(true));
+    store.load_watermark(None);
+    for start in [0, 20] {
+        put(&mut store, &window_key(b"a", start, 0), start);
+    }
+    assert_eq!(store.changes().expect("in memory").len(), 2);
+
+    store.advance_watermark(20);
+    let logged = store.changes().expect("in memory").into_iter().map(|it| it.key);
+    assert!(logged.eq([window_key(b"a", 20, 0)]));
+}
+
 #[test]
 fn a_restore_that_spills_to_disk_keeps_the_last_value_of_each_key() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -19,6 +19,9 @@ use keld_transport::timer;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The consumer lag, over all of a worker's partitions, from which it may postpone a commit.
+const BACKLOG_RECORDS: i64 = 10_000;
+
 /// A worker's current transaction. It begins lazily, at the first write.
 #[derive(Debug)]
 pub(super) struct Transaction {
@@ -128,6 +131,24 @@ async fn check_partition_counts(client: &Client, layout: &Layout) -> Result<(), 
 }
 
 impl Worker {
+    /// `has_records` is whether the last poll returned any. A worker without records never
+    /// postpones its commit, because its own tasks may be waiting for it.
+    pub(super) fn is_commit_due(&self, has_records: bool) -> bool {
+        let now = self.process.env.clock.monotonic();
+        let has_backlog = || {
+            let partitions = self.consumer.assignment().into_iter();
+            partitions.filter_map(|it| self.consumer.lag(&it)).sum::<i64>() >= BACKLOG_RECORDS
+        };
+        now >= self.commit_at && !(has_records && now < self.backlog_commit_at && has_backlog())
+    }
+
+    /// Call after a commit, so that a slow one does not shorten the time for processing.
+    pub(super) fn schedule_backlog_commit(&mut self) {
+        let settings = &self.process.settings;
+        let interval = settings.backlog_commit_interval.min(settings.transaction_timeout / 4);
+        self.backlog_commit_at = self.process.env.clock.monotonic() + interval;
+    }
+
     /// Commits the output records, changelog records and input offsets in one transaction.
     pub(super) async fn commit(&mut self) -> Result<(), WorkerError> {
         let settings = &self.process.settings;
