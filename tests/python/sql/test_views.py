@@ -62,12 +62,21 @@ class Streams(unittest.TestCase):
         server.kill()
         output(f"create materialized view rounded as {query}; create materialized view truncated as {query}")
         stored = json.loads(rows("select _value from latest(_keld_sql) where _key = 'truncated'")[0][0])
-        stored["view"]["layout"] = stored["view"]["layout"].replace("v5;", "v1;")
+        stored["view"]["layout"] = stored["view"]["layout"].replace("v6;", "v1;")
         send("_keld_sql", stored, "truncated")
         flush()
         server.start()
         self.assertEqual(rows("wait for rounded; select * from rounded"), [(3,)])
         self.assertEqual(rows("wait for truncated; select * from truncated"), [(2,)])
+
+    def test_a_repeated_aggregate_is_computed_once(self):
+        create("ticks", [{"n": 1}])
+        counts = "select window_end, count(*) n from tumble(ticks, _time, interval '1 minute') group by 1"
+        joined = f"({counts}) a join ({counts}) b on a.window_end = b.window_end"
+        output(f"create stream twice as select a.n + b.n total from {joined}")
+        stored = json.loads(rows("select _value from latest(_keld_sql) where _key = 'twice'")[0][0])
+        self.assertEqual(stored["view"]["layout"].count("; aggregate"), 1)
+        output("drop stream twice")
 
     def test_a_lookup_join_sees_the_rows_of_its_time(self):
         create("clicks", [{"user": "u1"}, {"user": "u2"}, {"user": None}], partitions=2)

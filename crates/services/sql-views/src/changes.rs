@@ -6,7 +6,7 @@ use bytes::{BufMut as _, Bytes};
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use datafusion::common::DFSchema;
+use datafusion::common::{DFSchema, HashMap};
 use keld_sql_engine::decode::JsonColumns;
 use keld_sql_engine::json_rows::JsonRows;
 use keld_sql_engine::types::{Column, ColumnType};
@@ -29,7 +29,7 @@ pub(crate) struct Change {
 }
 
 /// A batch of changes with decoded rows.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Changes {
     pub(crate) rows: RecordBatch,
     /// One entry per row.
@@ -75,6 +75,25 @@ impl Data for Change {
         };
         parse().ok_or_else(|| BadData::new("the change is truncated"))
     }
+}
+
+/// The positions of `changes`, without the rows that are added and then taken back again.
+pub(crate) fn net_positions(changes: &[&Change]) -> Vec<usize> {
+    let mut is_kept = vec![true; changes.len()];
+    if changes.iter().any(|change| change.weight < 0) {
+        let mut added: HashMap<&[u8], usize> = HashMap::with_capacity(changes.len());
+        for (position, change) in changes.iter().enumerate() {
+            if change.weight > 0 {
+                added.insert(&change.id[..], position);
+            } else if let Some(earlier) = added.remove(&change.id[..])
+                && changes[earlier].row == change.row
+            {
+                is_kept[earlier] = false;
+                is_kept[position] = false;
+            }
+        }
+    }
+    (0..changes.len()).filter(|position| is_kept[*position]).collect()
 }
 
 /// The JSON array of `parts`, which are JSON values.
@@ -140,6 +159,13 @@ impl RowCodec {
         Ok(slices(rows.num_rows(), |row, out| json.write_object(row, out)))
     }
 
+    /// One JSON object for each row in `positions`.
+    pub(crate) fn encode_at(&self, rows: &RecordBatch, positions: &[usize]) -> Result<Vec<Bytes>> {
+        let stored = self.stored(rows)?;
+        let mut json = JsonRows::new(&stored)?;
+        Ok(slices(positions.len(), |index, out| json.write_object(positions[index], out)))
+    }
+
     /// One JSON array per row. Equal rows give equal bytes.
     pub(crate) fn encode_keys(&self, rows: &RecordBatch) -> Result<Vec<Bytes>> {
         let stored = self.stored(rows)?;
@@ -185,4 +211,16 @@ fn slices(count: usize, mut write: impl FnMut(usize, &mut Vec<u8>)) -> Vec<Bytes
     let lengths: Vec<usize> = (0..count).map(length).collect();
     let mut all = Bytes::from(all);
     lengths.into_iter().map(|length| all.split_to(length)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_that_is_added_and_taken_back_is_left_out() {
+        let changes = [(-1, "a", "1"), (1, "a", "2"), (1, "b", "2"), (-1, "a", "2"), (1, "a", "3")]
+            .map(|(weight, id, row)| Change { weight, id: id.into(), row: row.into() });
+        assert_eq!(net_positions(&changes.each_ref()), [0, 2, 4]);
+    }
 }

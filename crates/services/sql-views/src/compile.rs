@@ -7,9 +7,11 @@ use std::time::Duration;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::default_table_source::source_as_provider;
 use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{
-    Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, TableScan, Union, Unnest, lit,
+    Aggregate, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, TableScan, Union, Unnest,
+    lit,
 };
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::definitions::View;
@@ -46,12 +48,13 @@ mod window_functions;
 /// The first word of a layout, with the semantics of such views. New views get the last one. Add a
 /// version when the result of an expression, the decoding of the inputs, or the format of the state
 /// or of the repartition topics, changes.
-const VERSIONS: [(&str, Semantics); 5] = [
+const VERSIONS: [(&str, Semantics); 6] = [
     ("v1", Semantics::V1),
     ("v2", Semantics::V2),
     ("v3", Semantics::V3),
     ("v4", Semantics::V4),
     ("v5", Semantics::V4),
+    ("v6", Semantics::V4),
 ];
 
 /// The version in the layout of `view`, or the newest if it has none or an unknown one.
@@ -93,6 +96,11 @@ struct Compiler<'t, 's> {
     is_materialized: bool,
     /// Whether a window's distinct values have their own state entries, as they do from `v3` on.
     splits_distinct_values: bool,
+    /// Whether an inner join of inputs that only add rows counts as such an input itself, as it
+    /// does from `v6` on. Later operators then store no rows that could only replace a removed one.
+    has_append_only_joins: bool,
+    /// The aggregations so far, if a repeated one is computed only once.
+    shared_aggregates: Option<Vec<(Aggregate, Flow<'t>)>>,
     grace_ms: i64,
     time_field: Option<String>,
     keep_ms: Option<i64>,
@@ -118,6 +126,7 @@ pub(crate) fn compile(
     context: &Arc<StatementContext>,
 ) -> Result<Compiled> {
     let topology = Topology::new();
+    let is_before_v6 = matches!(version(view).0, "v1" | "v2" | "v3" | "v4" | "v5");
     let mut compiler = Compiler {
         topology: &topology,
         state: &planned.state,
@@ -128,6 +137,8 @@ pub(crate) fn compile(
         application: view.application.clone(),
         is_materialized: view.is_materialized,
         splits_distinct_values: !matches!(version(view).1, Semantics::V1 | Semantics::V2),
+        has_append_only_joins: !is_before_v6,
+        shared_aggregates: None,
         grace_ms: view.grace_ms,
         time_field: view.time_field.clone(),
         keep_ms: view.keep_ms,
@@ -147,7 +158,14 @@ pub(crate) fn compile(
         plan = LogicalPlanBuilder::from(plan).project([lit(true)])?.build()?;
     }
     let plan = prepare::optimized(plan, &planned.state)?;
+    // A union, or the join of a materialized view, could merge a shared aggregation with a result
+    // of it. That subtopology would read its own repartition topic.
+    let has_union = plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(_))))?;
+    if !is_before_v6 && !view.is_materialized && !has_union {
+        compiler.shared_aggregates = Some(Vec::new());
+    }
     let flow = compiler.flow(&plan)?;
+    compiler.shared_aggregates = None;
     if view.keep_ms.is_some() && !compiler.uses_keep {
         return Err(ErrorKind::Invalid.error(if view.is_materialized {
             "the option keep has no effect on a view that reads only latest() and materialized views"

@@ -23,6 +23,19 @@ use crate::operators::aggregate::{
 
 impl<'t> Compiler<'t, '_> {
     pub(super) fn aggregate(&mut self, aggregate: &Aggregate) -> Result<Flow<'t>> {
+        let known = self.shared_aggregates.iter().flatten().find(|(it, _)| it == aggregate);
+        if let Some((_, flow)) = known {
+            return Ok(flow.clone());
+        }
+
+        let flow = self.new_aggregate(aggregate)?;
+        if let Some(shared) = &mut self.shared_aggregates {
+            shared.push((aggregate.clone(), flow.clone()));
+        }
+        Ok(flow)
+    }
+
+    fn new_aggregate(&mut self, aggregate: &Aggregate) -> Result<Flow<'t>> {
         let (input, input_schema) = (self.input(&aggregate.input)?, aggregate.input.schema());
         let schema = schema_of(&aggregate.schema);
         let codec = RowCodec::numbered(&schema, FIELD_PREFIX)?;
@@ -159,7 +172,8 @@ impl<'t> Compiler<'t, '_> {
             Function::ArrayAgg { .. } | Function::Percentile(_) => true,
             _ => call.params.distinct,
         };
-        let call = Call { function, keeps_values, argument: stored, result: result.clone() };
+        let call =
+            Call { function, keeps_values, is_updating, argument: stored, result: result.clone() };
         // The state of a stream's window is one record, which could not hold all values.
         if call.reads_all_values() && !self.is_materialized {
             return Err(unsupported(&format!("{name} in a stream"))

@@ -10,7 +10,7 @@ use keld_streams::{BatchError, BatchOutput, Stream};
 
 use super::sink::Sink;
 use super::time_roles::TimeRole;
-use crate::changes::{Change, Changes, Origin, RowCodec};
+use crate::changes::{Change, Changes, Origin, RowCodec, net_positions};
 use crate::operators::source::{self, TopicSource};
 use crate::operators::stateless::{self, Step};
 
@@ -19,11 +19,13 @@ pub(super) const BATCH_RECORDS: usize = 4096;
 
 pub(super) type TopicStream<'t> = Stream<'t, Option<Bytes>, Option<Bytes>>;
 
+#[derive(Clone)]
 pub(super) enum Upstream<'t> {
     Topic(TopicStream<'t>, TopicSource),
     Changes(Stream<'t, (), Change>, RowCodec),
 }
 
+#[derive(Clone)]
 pub(super) struct Flow<'t> {
     pub(super) upstream: Upstream<'t>,
     pub(super) steps: Vec<Arc<Step>>,
@@ -46,19 +48,15 @@ pub(super) fn batch_error(error: SqlError) -> BatchError {
     }
 }
 
-fn decode<'c>(
-    codec: &RowCodec,
-    changes: impl ExactSizeIterator<Item = &'c Change> + Clone,
-) -> Result<Changes> {
-    let origin = |(input, it): (usize, &Change)| Origin {
-        input,
-        weight: it.weight,
-        id: it.id.clone(),
-        key: None,
+fn decode(codec: &RowCodec, changes: &[&Change]) -> Result<Changes> {
+    let positions = net_positions(changes);
+    let origin = |input: usize| {
+        let change = changes[input];
+        Origin { input, weight: change.weight, id: change.id.clone(), key: None }
     };
     Ok(Changes {
-        rows: codec.decode(changes.clone().map(|it| &it.row[..]))?,
-        origins: changes.enumerate().map(origin).collect(),
+        rows: codec.decode(positions.iter().map(|it| &changes[*it].row[..]))?,
+        origins: positions.into_iter().map(origin).collect(),
     })
 }
 
@@ -86,7 +84,7 @@ impl<'t> Flow<'t> {
         let (Upstream::Changes(_, codec), Some(initial)) = (&self.upstream, &self.initial) else {
             return Ok(None);
         };
-        stateless::apply(&self.steps, decode(codec, [initial].into_iter())?)
+        stateless::apply(&self.steps, decode(codec, &[initial])?)
     }
 
     /// Attaches the pending filters, and passes on the topic's records that they keep.
@@ -156,7 +154,7 @@ impl<'t> Flow<'t> {
             Upstream::Changes(stream, codec) => {
                 stream.flat_map_batches(BATCH_RECORDS, move |inputs| {
                     run(
-                        decode(&codec, inputs.iter().map(|it| &it.value)),
+                        decode(&codec, &inputs.iter().map(|it| &it.value).collect::<Vec<_>>()),
                         inputs.iter().map(|it| it.timestamp).collect(),
                     )
                 })

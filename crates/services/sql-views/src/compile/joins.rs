@@ -105,6 +105,10 @@ impl<'t> Compiler<'t, '_> {
                     .to_owned(),
             );
         }
+        let is_updating = is_outer
+            || left_flow.is_updating
+            || right_flow.is_updating
+            || !self.has_append_only_joins;
         let codecs = (
             RowCodec::numbered(&left_flow.schema, LEFT)?,
             RowCodec::numbered(&right_flow.schema, RIGHT)?,
@@ -125,7 +129,7 @@ impl<'t> Compiler<'t, '_> {
         let left = keyed(left_flow, (keys.0, codecs.0), LEFT, is_outer);
         let right = keyed(right_flow, (keys.1, codecs.1), RIGHT, false);
         let joined = left.merge(&right).repartition(&name).process(&name, Join { is_outer });
-        Ok(Flow::of_changes(joined, codec, schema, true))
+        Ok(Flow::of_changes(joined, codec, schema, is_updating))
     }
 
     fn lookup_join(

@@ -15,10 +15,10 @@ use super::Compiler;
 use super::flow::Flow;
 use super::prepare::unsupported;
 use super::time_roles::TimeRole;
-use crate::changes::{Change, RowCodec, schema_of};
+use crate::changes::{Change, Origin, RowCodec, schema_of};
 use crate::operators::aggregate::STATE_KEY_BYTES_MAX;
 use crate::operators::sort_key::SortKey;
-use crate::operators::top_rows::{FirstArrival, TopRows};
+use crate::operators::top_rows::{FirstArrival, TopRows, first_of_each_group};
 
 /// The highest row number, because one change can renumber that many rows.
 const LIMIT_MAX: usize = 1000;
@@ -94,11 +94,11 @@ impl<'t> Compiler<'t, '_> {
         let layout = format!("{} by {} limit {limit}", row_codec.describe(), key_codec.describe());
         let name = self.add_stage("top", &layout);
 
+        let drops_outranked = self.is_materialized && !is_updating;
         let keyed = input.finish(self.is_materialized, move |changes, timestamps| {
             let groups = key_codec.encode_keys(&keys.evaluate(&changes.rows)?)?;
-            let rows = row_codec.encode(&changes.rows)?.into_iter().zip(order.of(&changes.rows)?);
-            let mut outputs = Vec::with_capacity(groups.len());
-            for ((origin, key), (row, mut id)) in changes.origins.iter().zip(groups).zip(rows) {
+            let mut ids = order.of(&changes.rows)?;
+            for ((origin, key), id) in changes.origins.iter().zip(&groups).zip(&mut ids) {
                 // With its length first, the ID of a partition's earlier record wins a tie.
                 id.extend((origin.id.len() as u64).to_be_bytes());
                 id.extend_from_slice(&origin.id);
@@ -108,11 +108,24 @@ impl<'t> Compiler<'t, '_> {
                          {STATE_KEY_BYTES_MAX} bytes"
                     )));
                 }
-                let value = Change { weight: origin.weight, id: id.into(), row };
-                let timestamp = timestamps[origin.input];
-                outputs.push(BatchOutput { input: origin.input, key, value, timestamp });
             }
-            Ok(outputs)
+
+            let positions = match drops_outranked {
+                true => first_of_each_group(&groups, &ids, limit),
+                false => (0..ids.len()).collect(),
+            };
+            let rows = row_codec.encode_at(&changes.rows, &positions)?;
+            let outputs = positions.into_iter().zip(rows).map(|(position, row)| {
+                let Origin { input, weight, .. } = changes.origins[position];
+                let value = Change { weight, id: std::mem::take(&mut ids[position]).into(), row };
+                BatchOutput {
+                    input,
+                    key: groups[position].clone(),
+                    value,
+                    timestamp: timestamps[input],
+                }
+            });
+            Ok(outputs.collect())
         });
         let keyed = keyed.repartition(&name);
 

@@ -1,12 +1,12 @@
 //! Turns the result of a view into the records of its topic.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, AsArray as _};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, SchemaRef, TimestampMicrosecondType};
+use datafusion::common::HashMap;
 use keld_sql_engine::definitions::{OutputSchema, View};
 use keld_sql_engine::json_rows::unique_names;
 use keld_sql_engine::table::Metadata;
@@ -14,7 +14,7 @@ use keld_sql_engine::types::{Column, ColumnType};
 use keld_sql_engine::{ErrorKind, Result};
 use keld_streams::BatchOutput;
 
-use crate::changes::{Changes, RowCodec};
+use crate::changes::{Changes, Origin, RowCodec};
 use crate::output_formats;
 
 pub(crate) type OutputRecord = BatchOutput<Option<Bytes>, Option<Bytes>>;
@@ -65,28 +65,41 @@ impl Sink {
         changes: &Changes,
         timestamps: &[i64],
     ) -> Result<Vec<OutputRecord>> {
+        let origins = &changes.origins;
+        let key = |origin: &Origin| match self.is_materialized {
+            true => Some(record_key(&origin.id)),
+            false => origin.key.clone(),
+        };
+        let mut keys: Vec<Option<Bytes>> = origins.iter().map(key).collect();
+        let mut written: Vec<usize> = (0..origins.len()).collect();
+        if self.is_materialized {
+            // Only the last change of a row matters, which also turns an update into one record.
+            let last: HashMap<&Option<Bytes>, usize> = keys.iter().zip(0..).collect();
+            written.retain(|row| last.get(&&keys[*row]) == Some(row));
+        }
+
+        let added: Vec<usize> =
+            written.iter().copied().filter(|it| origins[*it].weight > 0).collect();
         let rows = changes.rows.project(&self.fields)?;
         let values = match self.output {
             Some(schema) => {
-                output_formats::encode(schema, &self.codec.columns, &self.codec.stored(&rows)?)?
+                let all = output_formats::encode(
+                    schema,
+                    &self.codec.columns,
+                    &self.codec.stored(&rows)?,
+                )?;
+                added.iter().map(|row| all[*row].clone()).collect()
             }
-            None => self.codec.encode(&rows)?,
+            None => self.codec.encode_at(&rows, &added)?,
         };
-        let mut records: Vec<OutputRecord> = Vec::with_capacity(values.len());
-        for (origin, value) in changes.origins.iter().zip(values) {
-            let key = if self.is_materialized {
-                Some(record_key(&origin.id))
-            } else {
-                origin.key.clone()
-            };
-            let value = (origin.weight > 0).then_some(value);
-            records.push(BatchOutput {
-                input: origin.input,
-                key,
-                value,
-                timestamp: timestamps[origin.input],
-            });
-        }
+        let mut values = values.into_iter();
+        let record = |row: usize| {
+            let Origin { input, weight, .. } = origins[row];
+            let value = if weight > 0 { values.next() } else { None };
+            BatchOutput { input, key: keys[row].take(), value, timestamp: timestamps[input] }
+        };
+        let mut records: Vec<OutputRecord> = written.into_iter().map(record).collect();
+
         let column = |index: Option<usize>, as_type: ColumnType| -> Result<Option<ArrayRef>> {
             Ok(index.map(|index| cast(changes.rows.column(index), &as_type.arrow())).transpose()?)
         };
@@ -104,13 +117,6 @@ impl Sink {
                     .ok_or_else(|| ErrorKind::Data.error("_time is null or before 1970"))?
                     / 1000;
             }
-        }
-        if self.is_materialized {
-            // Only the last change of a row matters, which also turns an update into one record.
-            let last: HashMap<Option<Bytes>, usize> =
-                records.iter().map(|it| it.key.clone()).zip(0..).collect();
-            let mut positions = 0..;
-            records.retain(|record| last.get(&record.key).copied() == positions.next());
         }
         Ok(records)
     }

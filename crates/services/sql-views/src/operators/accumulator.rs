@@ -51,6 +51,8 @@ pub(crate) struct Call {
     /// Whether each distinct value is stored with its count. `DISTINCT` needs that, and so do `min`
     /// and `max` if rows can be taken back.
     pub(crate) keeps_values: bool,
+    /// Whether rows can be taken back.
+    pub(crate) is_updating: bool,
     pub(crate) argument: ColumnType,
     pub(crate) result: ColumnType,
 }
@@ -434,6 +436,7 @@ mod tests {
         let call = Call {
             function: Function::Variance { is_sample: true, is_root: false },
             keeps_values: false,
+            is_updating: true,
             argument: ColumnType::Double,
             result: ColumnType::Double,
         };

@@ -1,6 +1,8 @@
 //! Grouped aggregation. Each batch is aggregated before it is repartitioned by group.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -124,16 +126,21 @@ impl PartialAggregate {
                 key: None,
             });
         }
+
+        let all = Changes { rows: changes.rows.clone(), origins };
+        // Calls often have the same `FILTER`, which is applied once.
+        let mut filtered: Vec<(&dyn PhysicalExpr, Changes)> = Vec::new();
         for (index, (input, call)) in self.inputs.iter().zip(&*self.calls.0).enumerate() {
-            let filtered = input.filter.as_ref().map(|condition| {
-                stateless::filter(
-                    condition,
-                    Changes { rows: changes.rows.clone(), origins: origins.clone() },
-                )
-            });
-            let filtered = filtered.transpose()?;
-            let (rows, origins) =
-                filtered.as_ref().map_or((&changes.rows, &origins), |it| (&it.rows, &it.origins));
+            let Changes { rows, origins } = match &input.filter {
+                None => &all,
+                Some(condition) => {
+                    let known = filtered.iter().position(|(it, _)| **it == **condition);
+                    if known.is_none() {
+                        filtered.push((&**condition, stateless::filter(condition, all.clone())?));
+                    }
+                    &filtered[known.unwrap_or(filtered.len() - 1)].1
+                }
+            };
             if origins.is_empty() {
                 continue;
             }
@@ -251,10 +258,17 @@ impl Calls {
             serde_json::from_slice(key).unwrap_or_default();
         let results =
             state.calls.iter().zip(&*self.0).map(|(accumulator, call)| accumulator.result(call));
-        let values = keys.iter().map(|key| key.get().to_owned()).chain(results);
-        let fields: Vec<String> =
-            values.enumerate().map(|(at, it)| format!("\"{FIELD_PREFIX}{at}\":{it}")).collect();
-        format!("{{{}}}", fields.join(",")).into()
+        let values = keys.iter().map(|key| Cow::Borrowed(key.get())).chain(results.map(Cow::Owned));
+
+        let mut row = String::with_capacity(key.len() + 16 * (keys.len() + self.0.len()));
+        row.push('{');
+        for (at, value) in values.enumerate() {
+            row.push_str(if at == 0 { "" } else { "," });
+            write!(row, "\"{FIELD_PREFIX}{at}\":").expect("a string accepts every write");
+            row.push_str(&value);
+        }
+        row.push('}');
+        row.into()
     }
 
     /// Moves the values of one call from the group's state into their own entries.
@@ -268,6 +282,10 @@ impl Calls {
         for (value, weight) in std::mem::take(&mut accumulator.values) {
             let entry = value_entry(prefix, &value)?;
             let before = context.get(&entry)?.map_or(0, |state| state.rows);
+            // Only the presence of such a value matters, so a repetition needs no changelog record.
+            if before > 0 && !call.is_updating && !call.reads_all_values() {
+                continue;
+            }
             match before + weight {
                 0 => context.remove(&entry)?,
                 rows => context.put(&entry, &GroupState { rows, calls: Vec::new() })?,

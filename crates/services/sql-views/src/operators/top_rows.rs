@@ -27,6 +27,15 @@ pub(crate) struct FirstArrival {
 /// The IDs and rows of one part of a group, in order.
 type Rows = Vec<(Bytes, Bytes)>;
 
+/// The positions of the first `limit` rows of each group in a batch. Unless rows can be taken back,
+/// no other row can be a result. They are in order, so that they do not renumber each other.
+pub(crate) fn first_of_each_group(groups: &[Bytes], ids: &[Vec<u8>], limit: usize) -> Vec<usize> {
+    let mut positions: Vec<usize> = (0..ids.len()).collect();
+    positions.sort_unstable_by_key(|it| (&groups[*it], &ids[*it]));
+    let by_group = positions.chunk_by(|one, other| groups[*one] == groups[*other]);
+    by_group.flat_map(|group| group.iter().take(limit)).copied().collect()
+}
+
 fn numbered(key: &[u8], row: &[u8], field: &str, number: usize, weight: i8) -> Change {
     let fields = row.strip_suffix(b"}").unwrap_or(row);
     let separator = if fields == b"{" { "" } else { "," };
@@ -132,5 +141,17 @@ impl Processor for FirstArrival {
 
         let value = numbered(key, &change.row, &self.field, 1, 1);
         context.forward(Record { key: &(), value: &value, timestamp })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_keeps_only_the_first_rows_of_each_group() {
+        let groups = ["a", "b", "a", "a"].map(Bytes::from);
+        let ids = [3, 9, 2, 1].map(|id| vec![id]);
+        assert_eq!(first_of_each_group(&groups, &ids, 2), [3, 2, 1]);
     }
 }

@@ -32,6 +32,9 @@ const ABANDONED_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Results become visible at a commit, and each repartition topic adds one.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 
+/// A view that is far behind gains more from throughput than from frequent commits.
+const BACKLOG_COMMIT_INTERVAL: Duration = Duration::from_millis(300);
+
 /// Without windows, a timestamp in the future does no harm.
 const NO_TIMESTAMP_LIMIT: Duration = Duration::from_secs(10_000 * 365 * 86_400);
 
@@ -299,6 +302,7 @@ impl ViewTask {
             .session_timeout(own.failover_timeout)
             .transaction_timeout(own.failover_timeout)
             .commit_interval(COMMIT_INTERVAL)
+            .backlog_commit_interval(BACKLOG_COMMIT_INTERVAL)
             .fail_on_data_loss(true);
         if !has_windows {
             builder = builder.ahead_max(NO_TIMESTAMP_LIMIT);
