@@ -5,13 +5,13 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_pipes::{Item, Kind, LevelScale, Options, Pipe, Setting, SettingType};
 use keld_schemas::Schema;
 use keld_types::{Offset, TopicPartition};
 
+use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::TopicOrigins;
 use crate::source_writer::SourceWriter;
@@ -40,10 +40,10 @@ pub(crate) const LEVEL_SCALE: Setting = Setting {
     about: "the meaning of numeric log levels; auto reads 0 to 7 as syslog's and 10 to 60 as Bunyan's",
 };
 
-type Sample = fn(&Options, &[u8], i64) -> Result<Vec<Item>, String>;
+type Sample = fn(&Options, &[u8], i64) -> Result<Vec<Item>, PipeError>;
 
 /// The future that runs a pipe's source. It completes only if the source fails.
-pub(crate) type SourceFuture = BoxFuture<'static, Result<Infallible, String>>;
+pub(crate) type SourceFuture = BoxFuture<'static, Result<Infallible, PipeError>>;
 
 /// The configuration and services of a running source.
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ pub(crate) struct SinkKind {
 }
 
 /// The future that opens a sink.
-pub(crate) type SinkFuture = BoxFuture<'static, Result<Box<dyn Sink>, String>>;
+pub(crate) type SinkFuture = BoxFuture<'static, Result<Box<dyn Sink>, PipeError>>;
 
 /// The configuration and services of a sink.
 #[derive(Clone, Debug)]
@@ -94,7 +94,7 @@ pub(crate) trait Sink: Send {
         &'a mut self,
         _partition: &'a TopicPartition,
         _note: &'a str,
-    ) -> BoxFuture<'a, Result<(), String>> {
+    ) -> BoxFuture<'a, Result<(), PipeError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
@@ -104,7 +104,7 @@ pub(crate) trait Sink: Send {
     /// Writes a batch of records to the sink's destination. On success every record is durable,
     /// unless the result reports it as refused, deferred or buffered. After an error the same batch
     /// is retried.
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>>;
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>>;
 
     /// How the sink needs values that have a registered schema.
     fn decoding(&self) -> Decoding {
@@ -117,7 +117,7 @@ pub(crate) trait Sink: Send {
     }
 
     /// Compares the destination with what the sink has written. Called about once per second.
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
         Box::pin(std::future::ready(Ok(Review::default())))
     }
 
@@ -137,7 +137,7 @@ pub(crate) trait Sink: Send {
     fn settle(
         &mut self,
         _is_last: bool,
-    ) -> BoxFuture<'_, Result<Vec<(TopicPartition, Offset)>, String>> {
+    ) -> BoxFuture<'_, Result<Vec<(TopicPartition, Offset)>, PipeError>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 }
@@ -182,19 +182,4 @@ pub(crate) struct Review {
     pub(crate) difference: Option<String>,
     /// A warning for the pipe's status.
     pub(crate) warning: Option<String>,
-}
-
-/// A failure of a sink's destination rather than of one record. The sink's write of the whole batch
-/// is retried.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct SinkError {
-    pub(crate) reason: String,
-    /// The minimum time to wait before retrying, as requested by the sink's destination.
-    pub(crate) retry_after: Duration,
-}
-
-impl From<String> for SinkError {
-    fn from(reason: String) -> Self {
-        Self { reason, retry_after: Duration::ZERO }
-    }
 }

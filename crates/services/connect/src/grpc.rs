@@ -26,21 +26,15 @@ pub(crate) fn is_call(headers: &HeaderMap) -> bool {
 
 /// Extracts and decompresses the single message in the body of a unary gRPC call.
 pub(crate) fn message(head: &Parts, body: &[u8], bytes_max: usize) -> Result<Vec<u8>, BodyError> {
-    let rejected = |status, reason: &str| BodyError(status, reason.to_owned());
-    let wrong =
-        || rejected(StatusCode::BAD_REQUEST, "the call must contain exactly one complete message");
     let ([is_compressed, length @ ..], message) =
-        body.split_first_chunk::<5>().ok_or_else(wrong)?;
+        body.split_first_chunk::<5>().ok_or(BodyError::NotOneMessage)?;
     if usize::try_from(u32::from_be_bytes(*length)) != Ok(message.len()) {
-        return Err(wrong());
+        return Err(BodyError::NotOneMessage);
     }
     match (is_compressed, head.headers.get("grpc-encoding").map(HeaderValue::as_bytes)) {
         (0, _) => Ok(message.to_vec()),
         (1, Some(b"gzip")) => unpacked(head, message, bytes_max),
-        _ => {
-            let text = "unsupported grpc-encoding: use gzip or identity";
-            Err(rejected(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
-        }
+        _ => Err(BodyError::GrpcEncoding),
     }
 }
 

@@ -26,6 +26,7 @@ use keld_transport::timer;
 use tokio::sync::Semaphore;
 
 use crate::connector_traits::{SourceContext, SourceFuture};
+use crate::pipe_error::PipeError;
 use crate::source_writer::WriteError;
 
 /// The setting `source.token` of HTTP-based sources: the bearer token that clients must send.
@@ -132,8 +133,8 @@ impl RequestGuard {
         drop(reading);
         let late = |_| refusal(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body");
         let body = read.map_err(late)?.map_err(|error| match error {
-            keld_http::BodyError::TooLarge { bytes_max } => too_long(bytes_max),
-            _ => BodyError(error.status(), error.to_string()),
+            keld_http::BodyError::TooLarge { bytes_max } => BodyError::TooLarge { bytes_max },
+            _ => BodyError::Read(error),
         })?;
         let packing = head.headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes);
         let body = match packing {
@@ -163,18 +164,31 @@ impl RequestGuard {
     }
 }
 
-/// The status and message with which a request body is rejected.
-pub(crate) struct BodyError(pub(crate) StatusCode, pub(crate) String);
-
-impl From<BodyError> for Response {
-    fn from(BodyError(status, reason): BodyError) -> Self {
-        refusal(status, &reason)
-    }
+/// The reason why a request body is rejected.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BodyError {
+    #[error("the body is larger than source.body.bytes.max ({bytes_max} bytes)")]
+    TooLarge { bytes_max: usize },
+    #[error("the body is not valid gzip")]
+    InvalidGzip,
+    #[error("the call must contain exactly one complete message")]
+    NotOneMessage,
+    #[error("unsupported grpc-encoding: use gzip or identity")]
+    GrpcEncoding,
+    #[error("{0}")]
+    Read(keld_http::BodyError),
 }
 
-fn too_long(bytes_max: usize) -> BodyError {
-    let text = format!("the body is larger than source.body.bytes.max ({bytes_max} bytes)");
-    BodyError(StatusCode::PAYLOAD_TOO_LARGE, text)
+impl From<BodyError> for Response {
+    fn from(error: BodyError) -> Self {
+        let status = match &error {
+            BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            BodyError::InvalidGzip | BodyError::NotOneMessage => StatusCode::BAD_REQUEST,
+            BodyError::GrpcEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            BodyError::Read(error) => error.status(),
+        };
+        refusal(status, &error.to_string())
+    }
 }
 
 /// Decompresses gzip data. Fails if the result would exceed `bytes_max` bytes, or the memory that
@@ -187,14 +201,12 @@ pub(crate) fn unpacked(
     let mut unpacked = Vec::new();
     let most = bytes_max as u64 + 1;
     let read = MultiGzDecoder::new(packed).take(most).read_to_end(&mut unpacked);
-    let wrong = |_| BodyError(StatusCode::BAD_REQUEST, "the body is not valid gzip".to_owned());
-    read.map_err(wrong)?;
+    read.map_err(|_| BodyError::InvalidGzip)?;
     if unpacked.len() > bytes_max {
-        return Err(too_long(bytes_max));
+        return Err(BodyError::TooLarge { bytes_max });
     }
 
-    keld_http::charge_body(head, unpacked.len())
-        .map_err(|error| BodyError(error.status(), error.to_string()))?;
+    keld_http::charge_body(head, unpacked.len()).map_err(BodyError::Read)?;
     Ok(unpacked)
 }
 
@@ -241,7 +253,7 @@ pub(crate) fn refusal(status: StatusCode, reason: &str) -> Response {
 
 /// A 503 response that asks the client to retry.
 pub(crate) fn later(refused: &WriteError) -> Response {
-    let mut response = refusal(StatusCode::SERVICE_UNAVAILABLE, &refused.reason());
+    let mut response = refusal(StatusCode::SERVICE_UNAVAILABLE, &refused.to_string());
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     response
 }
@@ -278,7 +290,7 @@ where
 }
 
 /// Listens on the addresses in `source.listen` until the source stops.
-async fn listen(guard: &RequestGuard, routes: Router) -> Result<(), String> {
+async fn listen(guard: &RequestGuard, routes: Router) -> Result<(), PipeError> {
     let (ctx, access) = (guard.ctx(), &guard.access);
     let needs_credentials = !ctx.options.text(TOKEN.name).is_empty()
         || (access.is_controlled() && !access.methods().anonymous);
@@ -297,7 +309,7 @@ async fn listen(guard: &RequestGuard, routes: Router) -> Result<(), String> {
     let config = HttpConfig { listeners, explicit: true };
     let site = Site { name: "a pipe's source", option: "source.listen", routes };
     let at = keld_http::serve_on_node(&ctx.place.env, &config, site, &guard.security).await;
-    let at = at.map_err(|error| error.to_string())?;
+    let at = at.map_err(PipeError::config)?;
     ctx.report.listens(at.iter().map(ToString::to_string).collect());
     Ok(())
 }
@@ -308,11 +320,11 @@ pub(crate) fn listener(
     text: &str,
     safe: &str,
     https: Option<&SslOptions>,
-) -> Result<HttpListener, String> {
+) -> Result<HttpListener, PipeError> {
     let at = HostPort::parse(text).ok_or_else(|| {
-        format!(
+        PipeError::config(format!(
             "source.listen: {text} is not a valid address: write HOST:PORT, such as 127.0.0.1:8088"
-        )
+        ))
     })?;
     let is_safe =
         text.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case(safe));
@@ -320,9 +332,9 @@ pub(crate) fn listener(
         (false, _) => None,
         (true, Some(ssl)) => Some(ssl.clone()),
         (true, None) => {
-            return Err(format!(
+            return Err(PipeError::config(format!(
                 "source.listen: {text} uses TLS, so the node needs ssl.keystore.location"
-            ));
+            )));
         }
     };
     Ok(HttpListener { at, ssl })

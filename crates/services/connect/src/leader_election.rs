@@ -14,7 +14,9 @@ use tokio::sync::watch;
 
 use crate::config_store::make_topic;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, join};
+use crate::pipe_error::PipeError;
 use crate::sink_positions::Offsets;
+use crate::status::PipeState;
 
 /// The poll timeout of the consumer whose group membership elects the leader.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -23,22 +25,25 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// new value of `commits` to the group. Returns the error, or `None` if the pipe was cancelled.
 pub(crate) async fn run_as_leader<'a>(
     job: &PipeContext,
-    start: &(dyn Fn() -> BoxFuture<'a, Result<Infallible, String>> + Sync),
+    start: &(dyn Fn() -> BoxFuture<'a, Result<Infallible, PipeError>> + Sync),
     mut commits: Option<watch::Receiver<Offsets>>,
-) -> Option<String> {
+) -> Option<PipeError> {
     let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
     // A cluster whose pipes all run with `keld pipe run` lacks the topic.
     if let Err(ClientError::Topic { .. }) = job.place.client.topic(&topics[0], false).await
         && let Err(error) = make_topic(&job.place.client, TOPIC).await
     {
-        return Some(format!("cannot create {TOPIC}, which elects the pipe's node: {error}"));
+        return Some(
+            PipeError::from(error)
+                .context(format!("cannot create {TOPIC}, which elects the pipe's node")),
+        );
     }
     let mut consumer = match join(&job.place.client, &job.pipe, topics, config) {
         Ok(consumer) => consumer,
-        Err(error) => return Some(error.to_string()),
+        Err(error) => return Some(error.into()),
     };
-    job.report.is("waiting", "another node runs the pipe");
-    let mut running: Option<BoxFuture<'a, Result<Infallible, String>>> = None;
+    job.report.is(PipeState::Waiting, "another node runs the pipe");
+    let mut running: Option<BoxFuture<'a, Result<Infallible, PipeError>>> = None;
     let mut group_wait = GroupWait::new(&job.report);
     let ended = loop {
         let run = async {
@@ -53,7 +58,7 @@ pub(crate) async fn run_as_leader<'a>(
             Err(reason) = run => break Some(reason),
             polled = consumer.poll(POLL_TIMEOUT) => {
                 if let Err(error) = polled {
-                    break Some(error.to_string());
+                    break Some(error.into());
                 }
             }
         }
@@ -69,8 +74,8 @@ pub(crate) async fn run_as_leader<'a>(
             }
         }
         match running {
-            Some(_) => job.report.is("running", ""),
-            None => job.report.is("waiting", "another node runs the pipe"),
+            Some(_) => job.report.is(PipeState::Running, ""),
+            None => job.report.is(PipeState::Waiting, "another node runs the pipe"),
         }
 
         if let Some(commits) = &mut commits

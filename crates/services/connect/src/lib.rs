@@ -27,6 +27,7 @@ mod ordered_runner;
 mod ordered_sink;
 mod output_topics;
 mod pipe_context;
+mod pipe_error;
 mod pipe_owner_acls;
 mod pipe_transactions;
 mod postgres;
@@ -52,6 +53,7 @@ mod worker_context;
 
 pub use config_store::{PipeStore, StoreError};
 pub use connector_types::KINDS;
+pub use pipe_error::{ErrorReason, PipeError};
 pub use pipe_owner_acls::PipeAuthorizer;
 pub use preview::{PreviewError, latest, sample};
 pub use rest::{ConnectServerInfo, SecretError, keep_secrets, route_table, routes};

@@ -18,6 +18,7 @@ use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use tokio::sync::watch;
 
+use crate::pipe_error::PipeError;
 use crate::schema_decoding::{Decoding, decode};
 
 /// The poll timeout for the topics that `enrich` transforms read, and the interval at which the
@@ -50,6 +51,19 @@ pub(crate) enum LookupError {
     Schema(#[from] SchemaFault),
     #[error(transparent)]
     Client(#[from] ClientError),
+}
+
+impl From<LookupError> for PipeError {
+    fn from(error: LookupError) -> Self {
+        match error {
+            LookupError::Client(error) => error.into(),
+            LookupError::Schema(error) => error.into(),
+            LookupError::NoTopic(_) | LookupError::NoSchema(_) | LookupError::Full(_) => {
+                Self::config(error)
+            }
+            LookupError::Damaged(..) => Self::data(error),
+        }
+    }
 }
 
 /// The topic contents and the schema that the `enrich` and `convert` transforms of one running pipe

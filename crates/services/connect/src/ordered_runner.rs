@@ -22,6 +22,7 @@ use crate::lookup_table_loader::Lookups;
 use crate::ordered_records::OrderedRecords;
 use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError, rejection};
 use crate::pipe_context::{PipeContext, group_id};
+use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{self, KEY_PREFIX};
 use crate::schema_decoding::{after_steps, decode_for};
 use crate::sink_positions::{Offsets, PartitionIdentity, position_note};
@@ -55,21 +56,31 @@ enum RunError {
     Client(#[from] ClientError),
     #[error(transparent)]
     Write(#[from] WriteError),
-    #[error("{0}")]
-    Other(String),
+    #[error(transparent)]
+    Pipe(#[from] PipeError),
 }
 
-impl From<String> for RunError {
-    fn from(reason: String) -> Self {
-        Self::Other(reason)
+impl From<RunError> for PipeError {
+    fn from(error: RunError) -> Self {
+        match error {
+            RunError::Unnumbered(_) | RunError::SeveralSources(_) => Self::config(error),
+            RunError::Gap { .. } => Self::data(error),
+            RunError::Client(error) => error.into(),
+            RunError::Write(WriteError::Rejected { reason, .. } | WriteError::Failed(reason))
+            | RunError::Pipe(reason) => reason,
+        }
     }
 }
 
 /// Runs the sink. Returns the error if it failed, or `None` if it was cancelled.
-pub(crate) async fn run(job: &PipeContext, lookups: &Lookups, ctx: SinkContext) -> Option<String> {
+pub(crate) async fn run(
+    job: &PipeContext,
+    lookups: &Lookups,
+    ctx: SinkContext,
+) -> Option<PipeError> {
     let (commits, committed) = watch::channel(Offsets::new());
     let (ctx, commits) = (&ctx, &commits);
-    let start = move || -> BoxFuture<'_, Result<Infallible, String>> {
+    let start = move || -> BoxFuture<'_, Result<Infallible, PipeError>> {
         Box::pin(async move {
             lookups.ready().await;
             let mut skips_to = BTreeMap::new();
@@ -92,7 +103,7 @@ pub(crate) async fn run(job: &PipeContext, lookups: &Lookups, ctx: SinkContext) 
                             return Err(reason);
                         }
                     }
-                    Err(error) => return Err(error.to_string()),
+                    Err(error) => return Err(error.into()),
                 }
             }
         })
@@ -250,9 +261,8 @@ impl<'a> Runner<'a> {
         }
 
         let decoding = self.sink.decoding();
-        let decoded = decode_for(&mut self.schemas, &mut item, decoding, &self.job.pipe.steps)
-            .await
-            .map_err(|error| error.to_string())?;
+        let decoded =
+            decode_for(&mut self.schemas, &mut item, decoding, &self.job.pipe.steps).await?;
         let schema = decoded.map_err(|error| rejection(&topic, &item, &error.to_string()))?;
         let carried = self.lookups.carry(&mut item);
         let is_kept = carried.map_err(|(_, reason)| rejection(&topic, &item, &reason))?;

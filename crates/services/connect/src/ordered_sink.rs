@@ -9,6 +9,7 @@ use keld_schemas::Schema;
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use crate::connector_traits::Review;
+use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
 
 /// The ID and the partition count of each input topic that exists.
@@ -34,9 +35,9 @@ pub(crate) enum WriteError {
     /// The destination's rows or constraints do not admit a record of `topic`, and a repeated
     /// snapshot would make up for any records that the sink skips.
     #[error("{reason}")]
-    Rejected { topic: TopicName, reason: String },
+    Rejected { topic: TopicName, reason: PipeError },
     #[error("{0}")]
-    Other(String),
+    Failed(PipeError),
 }
 
 /// A destination for `sink.transactions=true`. It is dropped after an error.
@@ -49,7 +50,7 @@ pub(crate) trait OrderedSink: Send {
         &mut self,
         topics: InputTopics,
         partitions: Vec<TopicPartition>,
-    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, String>>;
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, PipeError>>;
 
     /// Takes the next records. The sink commits them only at the end of a unit.
     fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>>;
@@ -61,14 +62,14 @@ pub(crate) trait OrderedSink: Send {
     fn stored(&self, partition: &TopicPartition) -> i64;
 
     /// Compares the destination with what the sink has committed.
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>>;
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>>;
 }
 
 /// The error for a record that cannot be written.
-pub(crate) fn rejection(topic: &TopicName, item: &Item, reason: &str) -> String {
-    format!(
+pub(crate) fn rejection(topic: &TopicName, item: &Item, reason: &str) -> PipeError {
+    PipeError::data(format!(
         "offset {} of {topic}-{} was rejected, so its transaction is not applied: {reason}; correct \
          the table, or drop the record with a transform",
         item.offset, item.partition
-    )
+    ))
 }

@@ -15,6 +15,7 @@ use keld_pipes::Class;
 use keld_security::acl::AclOperation;
 use keld_types::{ErrorCode, TopicName};
 
+use crate::pipe_error::PipeError;
 use crate::pipe_owner_acls::OwnerPermissions;
 
 /// Creates a topic. Returns false if it already exists.
@@ -64,10 +65,6 @@ pub(crate) fn is_record_rejection(error: &ClientError) -> bool {
             ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP | ErrorCode::MESSAGE_TOO_LARGE
         )
     )
-}
-
-fn message(error: ClientError) -> String {
-    error.to_string()
 }
 
 /// Returns an upper bound on the size in bytes of a batch that contains only `record`.
@@ -165,8 +162,8 @@ impl Topics {
         name: &str,
         class: &Class,
         role: TopicRole,
-    ) -> Result<TopicLimits, String> {
-        let brokers = self.admin.describe_cluster(false).await.map_err(message)?.brokers.len();
+    ) -> Result<TopicLimits, PipeError> {
+        let brokers = self.admin.describe_cluster(false).await?.brokers.len();
         let mut configs = class.of_topic(brokers);
         if role == TopicRole::DeadLetters {
             configs.insert(MAX_MESSAGE_BYTES.to_owned(), RECORD_BYTES_MAX.to_string());
@@ -197,13 +194,13 @@ impl Topics {
         &self,
         name: &str,
         model: &TopicName,
-    ) -> Result<TopicLimits, String> {
+    ) -> Result<TopicLimits, PipeError> {
         let metadata = self.admin.client().refresh_topics([model.clone()], false).await;
-        let metadata = metadata.map_err(message)?;
+        let metadata = metadata?;
         let partitions = metadata.topics.get(model).map(|topic| &topic.partitions);
         let replicas = partitions.and_then(|all| all.iter().map(|it| it.replicas.len()).min());
         let resource = ConfigResource::new(ConfigResourceType::Topic, model.as_str());
-        let configs = self.configs(&resource).await.map_err(message)?.into_iter();
+        let configs = self.configs(&resource).await?.into_iter();
         let configs = configs.filter(|(name, _)| INHERITED_CONFIGS.contains(&name.as_str()));
         let new = NewTopic {
             partitions: partitions.and_then(|all| i32::try_from(all.len()).ok()),
@@ -221,7 +218,7 @@ impl Topics {
         &self,
         name: &str,
         class: &Class,
-    ) -> Result<TopicLimits, String> {
+    ) -> Result<TopicLimits, PipeError> {
         self.permissions.check(AclOperation::Write, name)?;
         match self.limits(name) {
             Some(limits) => Ok(limits),
@@ -231,17 +228,17 @@ impl Topics {
 
     /// Creates the topic `new` after checking that the pipe's owner has `WRITE` and `CREATE` on it.
     /// Returns false if the topic already exists, in which case only `WRITE` is checked.
-    async fn create_as_owner(&self, new: NewTopic) -> Result<bool, String> {
+    async fn create_as_owner(&self, new: NewTopic) -> Result<bool, PipeError> {
         let (client, topic) = (self.admin.client(), new.name.clone());
         self.permissions.check_new_output(topic.as_str())?;
-        let known = client.refresh_topics([topic.clone()], false).await.map_err(message)?;
+        let known = client.refresh_topics([topic.clone()], false).await?;
         if known.topics.contains_key(&topic) {
             return Ok(false);
         }
         self.permissions.check(AclOperation::Create, topic.as_str())?;
-        let is_new = create(&self.admin, new).await.map_err(message)?;
+        let is_new = create(&self.admin, new).await?;
         // Wait until the topic appears in the metadata.
-        client.topic(&topic, true).await.map_err(message)?;
+        client.topic(&topic, true).await?;
         Ok(is_new)
     }
 
@@ -276,9 +273,9 @@ impl Topics {
             .collect())
     }
 
-    async fn set(&self, name: &str, configs: BTreeMap<String, String>) -> Result<(), String> {
+    async fn set(&self, name: &str, configs: BTreeMap<String, String>) -> Result<(), PipeError> {
         let topic = ConfigResource::new(ConfigResourceType::Topic, name);
-        let there = self.configs(&topic).await.map_err(message)?;
+        let there = self.configs(&topic).await?;
         let changes: Vec<(String, ConfigOperation)> = configs
             .into_iter()
             .filter(|(name, value)| there.get(name).is_some_and(|it| it.as_ref() != Some(value)))
@@ -289,9 +286,9 @@ impl Topics {
         }
         self.permissions.check(AclOperation::AlterConfigs, name)?;
         let altered = self.admin.alter_configs(&[(topic, changes)].into(), false).await;
-        match altered.map_err(message)?.into_values().find_map(Result::err) {
+        match altered?.into_values().find_map(Result::err) {
             None => Ok(()),
-            Some(error) => Err(message(ClientError::Api {
+            Some(error) => Err(PipeError::from(ClientError::Api {
                 what: format!("changing the configuration of topic {name}"),
                 error,
             })),

@@ -11,6 +11,7 @@ use keld_types::{GroupId, IsolationLevel, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::pipe_error::PipeError;
 use crate::pipe_owner_acls::OwnerPermissions;
 use crate::status::{StatusReporter, Wait};
 use crate::worker_context::WorkerContext;
@@ -34,6 +35,23 @@ pub(crate) struct PipeContext {
     pub(crate) report: Arc<StatusReporter>,
     pub(crate) permissions: Arc<OwnerPermissions>,
     pub(crate) end: CancellationToken,
+}
+
+impl PipeContext {
+    /// Logs a failure without the pipe's secrets: as a warning if a retry may succeed, and as an
+    /// error if the user must act.
+    pub(crate) fn log_failure(&self, error: &PipeError, event: &str) {
+        let reason = self.pipe.redact(&error.to_string());
+        let cause = error.cause_name();
+        match error {
+            PipeError::Unavailable { .. } => {
+                tracing::warn!(pipe = self.pipe.name, cause, reason, "{event}")
+            }
+            PipeError::Config(_) | PipeError::Denied(_) | PipeError::Data(_) => {
+                tracing::error!(pipe = self.pipe.name, cause, reason, "{event}")
+            }
+        }
+    }
 }
 
 /// Reports a stall in the pipe's status while its consumer has not joined the group. Polling alone

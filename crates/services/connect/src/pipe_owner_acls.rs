@@ -12,6 +12,8 @@ use keld_pipes::{Classes, Ownership, Pipe};
 use keld_security::acl::{AclOperation, Action, CLUSTER_NAME, ResourceType};
 use keld_types::Principal;
 
+use crate::pipe_error::PipeError;
+
 /// The broker's authorizer, as pipes use it.
 pub trait PipeAuthorizer: Send + Sync + Debug {
     /// Whether the current ACLs allow `action` for `principal` at `host`.
@@ -49,7 +51,7 @@ impl OwnerPermissions {
     }
 
     /// Checks one operation on a topic. The error is the pipe's status message.
-    pub(crate) fn check(&self, operation: AclOperation, topic: &str) -> Result<(), String> {
+    pub(crate) fn check(&self, operation: AclOperation, topic: &str) -> Result<(), PipeError> {
         let Some(authorizer) = &self.authorizer else { return Ok(()) };
         let on_topic = Action { operation, resource_type: ResourceType::Topic, name: topic };
         let on_cluster =
@@ -60,19 +62,19 @@ impl OwnerPermissions {
         };
         match self.users.iter().enumerate().find(|(_, user)| !is_allowed(user)) {
             None => Ok(()),
-            Some((0, (user, _))) => Err(format!(
+            Some((0, (user, _))) => Err(PipeError::denied(format!(
                 "the pipe's owner {user} lacks {operation} on topic {topic}: the pipe continues \
                  once an ACL grants it"
-            )),
-            Some((_, (user, _))) => Err(format!(
+            ))),
+            Some((_, (user, _))) => Err(PipeError::denied(format!(
                 "{user}, who changed the pipe, lacks {operation} on topic {topic}: grant it, or \
                  have the owner run `keld pipe create --replace`"
-            )),
+            ))),
         }
     }
 
     /// Checks `WRITE` on `topic`, and includes the topic in later calls of [`Self::check_all`].
-    pub(crate) fn check_new_output(&self, topic: &str) -> Result<(), String> {
+    pub(crate) fn check_new_output(&self, topic: &str) -> Result<(), PipeError> {
         if self.is_limited() {
             self.written.lock().unwrap_or_else(PoisonError::into_inner).insert(topic.to_owned());
         }
@@ -80,13 +82,13 @@ impl OwnerPermissions {
     }
 
     /// Checks `READ` on the topics that the pipe consumes or looks values up in.
-    pub(crate) fn check_inputs(&self, pipe: &Pipe) -> Result<(), String> {
+    pub(crate) fn check_inputs(&self, pipe: &Pipe) -> Result<(), PipeError> {
         pipe.input_topics().into_iter().try_for_each(|it| self.check(AclOperation::Read, it))
     }
 
     /// Checks that the ACLs of the pipe's owner allow reading all input topics and writing all
     /// output topics that are known so far.
-    pub(crate) fn check_all(&self, pipe: &Pipe, classes: &Classes) -> Result<(), String> {
+    pub(crate) fn check_all(&self, pipe: &Pipe, classes: &Classes) -> Result<(), PipeError> {
         self.check_inputs(pipe)?;
         let named = pipe.output_topics(classes);
         let written = self.written.lock().unwrap_or_else(PoisonError::into_inner);

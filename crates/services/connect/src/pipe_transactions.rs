@@ -16,6 +16,7 @@ use keld_env::Env;
 use keld_types::{TopicPartition, TransactionalId};
 
 use crate::output_topics::{BATCH_BYTES, RECORD_BYTES_MAX, is_record_rejection};
+use crate::pipe_error::PipeError;
 use crate::status::StatusReporter;
 
 /// The timeout for closing the transactional producer.
@@ -52,10 +53,6 @@ fn rejection(error: &TransactionError) -> Option<&ClientError> {
     error.cause().filter(|cause| is_record_rejection(cause))
 }
 
-fn message(error: TransactionError) -> String {
-    error.to_string()
-}
-
 impl PipeTransactions {
     /// Fences the earlier producer of `pipe` on `worker`, and aborts its open transaction.
     pub(crate) async fn init(
@@ -63,7 +60,7 @@ impl PipeTransactions {
         report: &Arc<StatusReporter>,
         (pipe, worker): (&str, &str),
         timeout: Duration,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PipeError> {
         let id = TransactionalId::new(format!("keld-pipe-{pipe}-{worker}"));
         let mut transactions = TransactionConfig::new(id);
         transactions.timeout = timeout;
@@ -77,9 +74,9 @@ impl PipeTransactions {
         let producer = TransactionalProducer::init(client, config, transactions).await;
         let producer = producer.map_err(|error| match error {
             TransactionError::Unanswered(cause) => {
-                format!("no response from {COORDINATOR}: {cause}")
+                PipeError::unavailable(format!("no response from {COORDINATOR}: {cause}"))
             }
-            error => error.to_string(),
+            error => error.into(),
         })?;
         let (env, report) = (client.env().clone(), Arc::clone(report));
         Ok(Self { producer: Some(producer), env, report, sent: Vec::new() })
@@ -89,16 +86,16 @@ impl PipeTransactions {
         self.producer.as_mut().expect("it is taken when this is dropped")
     }
 
-    pub(crate) fn begin(&mut self) -> Result<(), String> {
-        self.producer().begin().map_err(message)
+    pub(crate) fn begin(&mut self) -> Result<(), PipeError> {
+        Ok(self.producer().begin()?)
     }
 
     /// Sends `record` in the open transaction without awaiting its delivery. The commit awaits it.
-    pub(crate) async fn send(&mut self, record: ProducerRecord) -> Result<(), String> {
+    pub(crate) async fn send(&mut self, record: ProducerRecord) -> Result<(), PipeError> {
         self.sent.push(record.clone());
         match self.producer().send(record).await {
             // The commit fails with the same rejection.
-            Err(error) if rejection(&error).is_none() => Err(message(error)),
+            Err(error) if rejection(&error).is_none() => Err(error.into()),
             _ => Ok(()),
         }
     }
@@ -108,18 +105,18 @@ impl PipeTransactions {
     pub(crate) async fn commit(
         &mut self,
         consumed: Option<&Consumed>,
-    ) -> Result<Option<Vec<AbortedRecord>>, String> {
+    ) -> Result<Option<Vec<AbortedRecord>>, PipeError> {
         let committed = self.try_commit(consumed).await;
         let records = std::mem::take(&mut self.sent);
         match committed {
             Ok(()) => return Ok(None),
-            Err(error) if rejection(&error).is_none() => return Err(message(error)),
-            Err(_) => self.producer().abort().await.map_err(message)?,
+            Err(error) if rejection(&error).is_none() => return Err(error.into()),
+            Err(_) => self.producer().abort().await?,
         }
         let mut reasons = BTreeMap::new();
         let mut suspects = vec![(0, &records[..])];
         while let Some((start, part)) = suspects.pop() {
-            let Some(reason) = self.trial(part).await.map_err(message)? else { continue };
+            let Some(reason) = self.trial(part).await? else { continue };
             if part.len() == 1 {
                 reasons.insert(start, reason);
             } else {
@@ -135,12 +132,12 @@ impl PipeTransactions {
         &mut self,
         records: Vec<ProducerRecord>,
         consumed: Option<&Consumed>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         self.begin()?;
         for record in records {
-            self.producer().send(record).await.map(drop).map_err(message)?;
+            self.producer().send(record).await.map(drop)?;
         }
-        self.try_commit(consumed).await.map_err(message)
+        Ok(self.try_commit(consumed).await?)
     }
 
     async fn try_commit(&mut self, consumed: Option<&Consumed>) -> Result<(), TransactionError> {

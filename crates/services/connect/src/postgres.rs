@@ -16,6 +16,7 @@ use postgres_protocol::message::frontend;
 
 pub(crate) use self::config::PgConfig;
 use self::wire::{Incoming, MessageStream, TIMEOUT, malformed, server_error, within};
+use crate::pipe_error::PipeError;
 
 /// The SQLSTATE of a missing privilege.
 pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
@@ -29,14 +30,12 @@ const SESSION_SETTINGS: &str = "SET extra_float_digits = 3; SET bytea_output = h
 impl PgConfig {
     /// If `error` is a PostgreSQL permission error, adds the `GRANT` statement for `privilege`,
     /// such as `SELECT ON orders`, to its text. Returns other errors unchanged.
-    pub(crate) fn suggest_grant(&self, error: String, privilege: &str) -> String {
-        if sqlstate(&error) != INSUFFICIENT_PRIVILEGE {
+    pub(crate) fn suggest_grant(&self, error: PipeError, privilege: &str) -> PipeError {
+        if error.sqlstate() != INSUFFICIENT_PRIVILEGE {
             return error;
         }
-        format!(
-            "{error}: as an administrator, run GRANT {privilege} TO {};",
-            identifier(&self.user)
-        )
+        let user = identifier(&self.user);
+        error.with_advice(format!("as an administrator, run GRANT {privilege} TO {user};"))
     }
 }
 
@@ -66,29 +65,13 @@ pub(crate) struct CopyData {
     pub(crate) oversized_bytes: Option<usize>,
 }
 
-/// Extracts the SQLSTATE code from the end of a formatted PostgreSQL error message.
-pub(crate) fn sqlstate(error: &str) -> &str {
-    error.rsplit_once('(').map_or("", |(_, code)| code.trim_end_matches(')'))
-}
-
-/// Whether a PostgreSQL error was caused by the data being written: a cardinality violation, data
-/// exception, constraint or check option violation, a value too large for an index or nested too
-/// deeply, or a trigger's `RAISE EXCEPTION` or `ASSERT`.
-pub(crate) fn is_data_error(server_error: &str) -> bool {
-    let code = sqlstate(server_error);
-    // These types report an invalid value with the code of an SQL syntax error.
-    let types = ["tsvector", "tsquery", "jsonpath", "ltree", "hstore"];
-    ["21", "22", "23", "44", "54000", "54001", "P0"].iter().any(|class| code.starts_with(class))
-        || code == "42601" && types.iter().any(|name| server_error.contains(name))
-}
-
 impl PgConnection {
     /// Connects and authenticates. `is_replication` opens a logical replication connection.
     pub(crate) async fn open(
         env: &Env,
         config: &PgConfig,
         is_replication: bool,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PipeError> {
         let connected = Box::pin(startup::connect(env, config, is_replication));
         let stream = within(&*env.clock, Some(TIMEOUT), connected).await??;
         let mut connection = Self { stream, timeout: Some(TIMEOUT) };
@@ -106,11 +89,11 @@ impl PgConnection {
     }
 
     /// Sends a query. Read its result with [`Self::next_row`].
-    pub(crate) async fn send_query(&mut self, sql: &str) -> Result<(), String> {
+    pub(crate) async fn send_query(&mut self, sql: &str) -> Result<(), PipeError> {
         self.stream.send(self.timeout, |out| frontend::query(sql, out)).await
     }
 
-    pub(crate) async fn next_row(&mut self) -> Result<Row, String> {
+    pub(crate) async fn next_row(&mut self) -> Result<Row, PipeError> {
         loop {
             return match self.stream.next(self.timeout).await? {
                 Incoming::Message(Message::RowDescription(body)) => {
@@ -128,7 +111,7 @@ impl PgConnection {
 
     /// Collects rows until the server is ready for the next query. The inner error is the server's
     /// rejection of a statement, after which the connection is still usable.
-    async fn results(&mut self) -> Result<Result<Vec<Vec<Option<String>>>, String>, String> {
+    async fn results(&mut self) -> Result<Result<Vec<Vec<Option<String>>>, PipeError>, PipeError> {
         let (mut rows, mut error) = (Vec::new(), None);
         loop {
             // A fatal error is followed by the end of the connection instead of `ReadyForQuery`.
@@ -148,7 +131,7 @@ impl PgConnection {
     }
 
     /// Runs a query and collects all rows in memory.
-    pub(crate) async fn rows(&mut self, sql: &str) -> Result<Vec<Vec<Option<String>>>, String> {
+    pub(crate) async fn rows(&mut self, sql: &str) -> Result<Vec<Vec<Option<String>>>, PipeError> {
         self.send_query(sql).await?;
         self.results().await?
     }
@@ -158,7 +141,7 @@ impl PgConnection {
     pub(crate) async fn texts<const N: usize>(
         &mut self,
         sql: &str,
-    ) -> Result<Vec<[String; N]>, String> {
+    ) -> Result<Vec<[String; N]>, PipeError> {
         let row = |row: Vec<Option<String>>| {
             let texts: Vec<String> = row.into_iter().map(Option::unwrap_or_default).collect();
             texts.try_into().map_err(|_row| malformed())
@@ -167,26 +150,26 @@ impl PgConnection {
     }
 
     /// Runs a query and returns its single value as text, or an empty string if there is no row.
-    pub(crate) async fn value(&mut self, sql: &str) -> Result<String, String> {
+    pub(crate) async fn value(&mut self, sql: &str) -> Result<String, PipeError> {
         Ok(self.texts(sql).await?.pop().map(|[value]| value).unwrap_or_default())
     }
 
     /// Runs SQL statements that PostgreSQL may reject. The inner error is the server's rejection,
     /// after which the connection is still usable.
-    pub(crate) async fn attempt(&mut self, sql: &str) -> Result<Result<(), String>, String> {
+    pub(crate) async fn attempt(&mut self, sql: &str) -> Result<Result<(), PipeError>, PipeError> {
         self.send_query(sql).await?;
         Ok(self.results().await?.map(drop))
     }
 
     /// The primary key columns of the named table.
-    pub(crate) async fn primary_key(&mut self, table: &str) -> Result<Vec<String>, String> {
+    pub(crate) async fn primary_key(&mut self, table: &str) -> Result<Vec<String>, PipeError> {
         self.index_columns(&format!("{}::regclass", literal(&quoted(table))), "i.indisprimary")
             .await
     }
 
     /// Returns the columns that form the Kafka record key for changes of table `oid`: those of its
     /// replica identity index, or else of its primary key.
-    pub(crate) async fn record_key(&mut self, oid: u32) -> Result<Vec<String>, String> {
+    pub(crate) async fn record_key(&mut self, oid: u32) -> Result<Vec<String>, PipeError> {
         let is_key = "CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END";
         self.index_columns(&oid.to_string(), is_key).await
     }
@@ -197,7 +180,7 @@ impl PgConnection {
         &mut self,
         relation: &str,
         condition: &str,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, PipeError> {
         let query = format!(
             "SELECT a.attname FROM pg_class c JOIN pg_index i ON i.indrelid = c.oid \
              JOIN pg_attribute a ON a.attrelid = c.oid \
@@ -209,7 +192,7 @@ impl PgConnection {
 
     /// If `of` is a PostgreSQL domain, replaces it by its base type, as the server does in query
     /// results.
-    pub(crate) async fn resolve_domain(&mut self, of: &mut Type) -> Result<(), String> {
+    pub(crate) async fn resolve_domain(&mut self, of: &mut Type) -> Result<(), PipeError> {
         while !of.is_built_in() {
             let query = format!(
                 "SELECT typbasetype, typtypmod FROM pg_type WHERE typtype = 'd' AND oid = {}",
@@ -224,7 +207,7 @@ impl PgConnection {
     }
 
     /// Returns the SQL name of each of `types`, or `text` for one that the server does not know.
-    pub(crate) async fn type_names(&mut self, types: &[Type]) -> Result<Vec<String>, String> {
+    pub(crate) async fn type_names(&mut self, types: &[Type]) -> Result<Vec<String>, PipeError> {
         let list = |part: fn(&Type) -> String| types.iter().map(part).collect::<Vec<_>>().join(",");
         let query = format!(
             "SELECT coalesce(nullif(format_type(id, modifier), '???'), 'text') \
@@ -237,14 +220,14 @@ impl PgConnection {
 
     /// Runs a replication command that starts `CopyBoth` mode. Read the stream with
     /// [`Self::next_copied`].
-    pub(crate) async fn begin_copy(&mut self, command: &str) -> Result<(), String> {
+    pub(crate) async fn begin_copy(&mut self, command: &str) -> Result<(), PipeError> {
         self.send_query(command).await?;
         while !matches!(self.stream.next(self.timeout).await?, Incoming::CopyBoth) {}
         Ok(())
     }
 
     /// Receives the next message of the replication stream. Cancel-safe.
-    pub(crate) async fn next_copied(&mut self) -> Result<CopyData, String> {
+    pub(crate) async fn next_copied(&mut self) -> Result<CopyData, PipeError> {
         loop {
             return match self.stream.next(self.timeout).await? {
                 Incoming::Message(Message::CopyData(body)) => {
@@ -254,7 +237,7 @@ impl PgConnection {
                     Ok(CopyData { content: prefix, oversized_bytes: Some(bytes) })
                 }
                 Incoming::Message(Message::CopyDone) => {
-                    Err("PostgreSQL ended the replication stream".to_owned())
+                    Err(PipeError::unavailable("PostgreSQL ended the replication stream"))
                 }
                 _ => continue,
             };
@@ -268,7 +251,7 @@ impl PgConnection {
         lsn: u64,
         now_ms: i64,
         wants_reply: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let lsn = lsn.to_be_bytes();
         let time = (now_ms.saturating_mul(1000) - EPOCH_US).to_be_bytes();
         let status = [&b"r"[..], &lsn, &lsn, &lsn, &time, &[u8::from(wants_reply)]].concat();
@@ -278,7 +261,7 @@ impl PgConnection {
     }
 }
 
-fn columns(body: &RowDescriptionBody) -> Result<Vec<(String, Type)>, String> {
+fn columns(body: &RowDescriptionBody) -> Result<Vec<(String, Type)>, PipeError> {
     let columns = body.fields().map(|field| {
         Ok((
             field.name().to_owned(),
@@ -288,7 +271,7 @@ fn columns(body: &RowDescriptionBody) -> Result<Vec<(String, Type)>, String> {
     columns.collect().map_err(|_error| malformed())
 }
 
-fn values(body: &DataRowBody) -> Result<Vec<Option<String>>, String> {
+fn values(body: &DataRowBody) -> Result<Vec<Option<String>>, PipeError> {
     let text = |range| String::from_utf8_lossy(body.buffer().get(range).unwrap_or_default());
     let values = body.ranges().map(|range: Option<std::ops::Range<usize>>| {
         Ok(range.map(|range| text(range).into_owned()))

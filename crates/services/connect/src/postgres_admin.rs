@@ -10,6 +10,7 @@ use keld_env::Env;
 use keld_pipes::{Options, Pipe, PipeDirection};
 use keld_transport::timer;
 
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConfig, PgConnection};
 use crate::sinks;
 use crate::sources::mysql;
@@ -29,13 +30,13 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(15);
 pub enum PostgresAdminError {
     /// The pipe's connection settings contradict each other.
     #[error("{0}")]
-    InvalidSettings(String),
+    InvalidSettings(PipeError),
     /// The pipe's stored state cannot be read from the cluster.
     #[error("cannot read the pipe's stored position: {0}")]
-    Cluster(String),
+    Cluster(PipeError),
     /// The database cannot be reached from this machine, or rejected a request.
     #[error("{0}")]
-    Database(String),
+    Database(PipeError),
 }
 
 /// A pipe that has a `postgres` source or sink, or a `mysql` source.
@@ -83,7 +84,7 @@ impl PostgresPipe {
         let check = async {
             if self.is_mysql {
                 let checked = Box::pin(mysql::preflight::check(env, &config, &self.options)).await;
-                return checked.map_err(|error| error.to_string());
+                return checked.map_err(PipeError::from);
             }
             let Some(topics) = &self.from else {
                 return preflight::check(env, &config, &self.name, &self.options).await;
@@ -112,8 +113,8 @@ impl PostgresPipe {
     }
 }
 
-fn no_response(timeout: Duration) -> String {
-    format!("no response within {} s", timeout.as_secs())
+fn no_response(timeout: Duration) -> PipeError {
+    PipeError::unavailable(format!("no response within {} s", timeout.as_secs()))
 }
 
 /// The replication slot of a `postgres` source, with the publications that the source created.

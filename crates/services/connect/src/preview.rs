@@ -1,5 +1,6 @@
 //! Prepares the input for previewing a pipe without running it: sample records and lookup tables.
 
+use crate::pipe_error::PipeError;
 use crate::{connector_types, lookup_table_loader};
 use keld_client::Client;
 use keld_pipes::{Item, LookupTables, Pipe, PipeDirection};
@@ -9,10 +10,10 @@ use keld_pipes::{Item, LookupTables, Pipe, PipeDirection};
 pub enum PreviewError {
     /// A topic or schema that a transform looks values up in cannot be read, for the given reason.
     #[error("{0}")]
-    LookupTable(String),
+    LookupTable(PipeError),
     /// The pipe's source connector cannot parse the sample input, for the given reason.
     #[error("{0}")]
-    Sample(String),
+    Sample(PipeError),
     /// The pipe names a source connector that does not exist.
     #[error("unknown source {0}")]
     UnknownSource(String),
@@ -22,7 +23,7 @@ pub enum PreviewError {
 pub async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, PreviewError> {
     lookup_table_loader::latest(client, pipe)
         .await
-        .map_err(|error| PreviewError::LookupTable(error.to_string()))
+        .map_err(|error| PreviewError::LookupTable(error.into()))
 }
 
 /// Parses `bytes` as sample input for the pipe's source, and returns the records that the source
@@ -36,7 +37,7 @@ pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, Previ
         PipeDirection::Out { from, .. } => {
             let topic = from.first().cloned().unwrap_or_default();
             let values = keld_pipes::json_request_bodies::values(bytes)
-                .map_err(|error| PreviewError::Sample(error.to_string()))?;
+                .map_err(|error| PreviewError::Sample(error.into()))?;
             let now_ms = now_ns.div_euclid(1_000_000);
             Ok(values
                 .into_iter()

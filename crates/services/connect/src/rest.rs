@@ -43,6 +43,7 @@ use self::plugins::{described, plugins, settings_of, validated};
 use self::route_table::{ConnectorRoute, Handler, ROUTES};
 use crate::connector_types::KINDS;
 use crate::http_server::answer;
+use crate::pipe_error::PipeError;
 
 /// The server information that `GET /` of the Connect REST API returns.
 #[derive(Clone, Debug)]
@@ -88,12 +89,12 @@ async fn serve(
     let caller = match guard.admit(&head, rule).await {
         Ok(caller) => caller,
         Err(rejection) => {
-            let response = error_response(RestError(rejection.status(), rejection.to_string()));
-            return (rejection.headers(), response).into_response();
+            let headers = rejection.headers();
+            return (headers, error_response(RestError::Access(rejection))).into_response();
         }
     };
     let Some((route, parameters)) = found else {
-        return error_response(RestError(StatusCode::NOT_FOUND, "HTTP 404 Not Found".to_owned()));
+        return error_response(RestError::NotFound("HTTP 404 Not Found".to_owned()));
     };
     let requester = (about.has_authorizer && caller.is_restricted()).then(|| requester(&caller));
     let editor = PipeEditor::new(client, requester);
@@ -131,8 +132,9 @@ async fn serve(
     response
 }
 
-fn error_response(RestError(status, message): RestError) -> Response {
-    answer(status, &json!({ "error_code": status.as_u16(), "message": message }))
+fn error_response(error: RestError) -> Response {
+    let status = error.status();
+    answer(status, &json!({ "error_code": status.as_u16(), "message": error.to_string() }))
 }
 
 fn requester(caller: &Identity) -> Requester {
@@ -148,14 +150,12 @@ fn requester(caller: &Identity) -> Requester {
 async fn checked_body(head: &Parts, handler: Handler, body: Body) -> Result<Vec<u8>, RestError> {
     let body = read_body(head, body, BODY_BYTES_MAX).await;
     let body = body.map_err(|error| match error {
-        keld_http::BodyError::NoMemory => RestError(error.status(), error.to_string()),
-        _ => RestError::invalid(error.to_string()),
+        keld_http::BodyError::NoMemory => RestError::Body(error),
+        _ => RestError::invalid(error),
     })?;
     let is_read_only = head.method == Method::GET || handler == Handler::Validate;
     let query = head.uri.query().unwrap_or_default();
-    if !is_read_only
-        && is_dry_run(query, &body).map_err(|error| RestError::invalid(error.to_string()))?
-    {
+    if !is_read_only && is_dry_run(query, &body).map_err(RestError::invalid)? {
         return Err(RestError::invalid(DRY_RUN_UNSUPPORTED));
     }
     Ok(body)
@@ -209,8 +209,7 @@ async fn handle(handler: Handler, call: &Call<'_>, mut editor: PipeEditor) -> Re
             let name = wanted["name"].as_str().unwrap_or_default().to_owned();
             let config = texts(&wanted["config"])?;
             if editor.store.state().pipes.contains_key(&name) {
-                let text = format!("Connector {name} already exists");
-                return Err(RestError(StatusCode::CONFLICT, text));
+                return Err(RestError::AlreadyExists(name));
             }
             declare(&mut editor, &name, &config).await?;
             match wanted["initial_state"].as_str() {
@@ -305,34 +304,34 @@ fn texts(config: &Value) -> Result<Settings, RestError> {
 }
 
 /// Converts a connector configuration to pipe settings. It must not name an owner.
-fn caller_settings(config: &Settings, class: &str) -> Result<Settings, String> {
+fn caller_settings(config: &Settings, class: &str) -> Result<Settings, PipeError> {
     let settings = settings_of(config, class)?;
     if settings.contains_key(OWNER_SETTING) {
-        return Err(format!(
+        return Err(PipeError::config(format!(
             "{OWNER_SETTING} cannot be set through this API, where the caller owns the pipe: remove it"
-        ));
+        )));
     }
     Ok(settings)
 }
 
 /// Converts a connector configuration to pipe settings, and validates them.
-fn parsed(name: &str, config: &Settings, class: &str) -> Result<Settings, String> {
+fn parsed(name: &str, config: &Settings, class: &str) -> Result<Settings, PipeError> {
     let settings = caller_settings(config, class)?;
-    Pipe::parse(name, &settings, KINDS).map(|_| settings).map_err(String::from)
+    Pipe::parse(name, &settings, KINDS).map(|_| settings).map_err(PipeError::config)
 }
 
 async fn declare(editor: &mut PipeEditor, name: &str, config: &Settings) -> Result<(), RestError> {
     let class = config.get("connector.class").cloned().unwrap_or_default();
-    let invalid = |reason: String| {
+    let invalid = |reason: PipeError| {
         RestError::invalid(format!(
             "Connector configuration is invalid and contains the following 1 error(s):\n{reason}"
         ))
     };
     let mut settings = caller_settings(config, &class).map_err(invalid)?;
     if let Ok(there) = pipe(editor.store.state(), name) {
-        keep_secrets(&there, &mut settings).map_err(|error| invalid(error.to_string()))?;
+        keep_secrets(&there, &mut settings).map_err(|error| invalid(PipeError::config(error)))?;
     }
-    Pipe::parse(name, &settings, KINDS).map_err(|error| invalid(error.to_string()))?;
+    Pipe::parse(name, &settings, KINDS).map_err(|error| invalid(PipeError::config(error)))?;
     let name = name.to_owned();
     editor.change(Change::Declare { name, settings, is_replaced: true }).await
 }

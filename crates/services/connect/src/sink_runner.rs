@@ -19,16 +19,17 @@ use keld_schemas::Schema;
 use keld_transport::timer;
 use keld_types::{Offset, TopicPartition};
 
-use crate::connector_traits::{Batch, Review, Sink, SinkError, WriteOutcome};
+use crate::connector_traits::{Batch, Review, Sink, WriteOutcome};
 use crate::dead_letters::DeadLetter;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::{RECORD_BYTES_MAX, Topics};
 use crate::pipe_context::{
     GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, group_id,
 };
+use crate::pipe_error::PipeError;
 use crate::schema_decoding::{after_steps, decode, decode_for};
 use crate::sink_positions::{Offsets, SinkPositions};
-use crate::status::Wait;
+use crate::status::{PipeState, Wait};
 
 /// The consumer's poll timeout.
 const POLL: Duration = Duration::from_secs(1);
@@ -62,10 +63,10 @@ pub(crate) async fn drain(
     lookups: &Lookups,
     from: &[String],
     sink: Box<dyn Sink>,
-) -> Option<String> {
+) -> Option<PipeError> {
     let consumer = match consume(job, from, RECORDS_MAX) {
         Ok(consumer) => consumer,
-        Err(error) => return Some(error.to_string()),
+        Err(error) => return Some(error.into()),
     };
     let topics = Topics::new(&job.place.client, &job.permissions);
     let schemas = Schemas::new(&job.place.client);
@@ -101,14 +102,14 @@ pub(crate) async fn drain(
 }
 
 impl SinkRunner<'_> {
-    async fn run(&mut self) -> Result<Infallible, String> {
+    async fn run(&mut self) -> Result<Infallible, PipeError> {
         let mut group_wait = GroupWait::new(&self.job.report);
         let clock = Arc::clone(&self.job.place.env.clock);
         let mut skip_at = clock.monotonic();
         loop {
             self.resume_deferred();
-            let mut records = self.consumer.poll(POLL).await.map_err(|error| error.to_string())?;
-            let recreated = self.take_recreated(&mut records).map_err(|error| error.to_string())?;
+            let mut records = self.consumer.poll(POLL).await?;
+            let recreated = self.take_recreated(&mut records)?;
             self.positions.record_poll(&records);
             group_wait.update(&self.consumer);
             self.take_partitions().await?;
@@ -151,7 +152,7 @@ impl SinkRunner<'_> {
     }
 
     /// Makes the sink begin `partitions` anew, because their topic was recreated.
-    async fn start_over(&mut self, partitions: &[TopicPartition]) -> Result<(), String> {
+    async fn start_over(&mut self, partitions: &[TopicPartition]) -> Result<(), PipeError> {
         // An offset of the old topic may have been committed since, and the flush below can fail.
         self.positions.forget(partitions);
         for partition in partitions {
@@ -203,7 +204,7 @@ impl SinkRunner<'_> {
 
     /// Flushes the sink's due buffers and commits their offsets. Retries until that succeeds or the
     /// group rebalances.
-    async fn settle(&mut self) -> Result<(), String> {
+    async fn settle(&mut self) -> Result<(), PipeError> {
         let mut restarts = RestartBackoff::default();
         let safe = loop {
             let wait = self.wait_for_sink();
@@ -212,14 +213,14 @@ impl SinkRunner<'_> {
             match settled {
                 Ok(safe) => break safe,
                 Err(reason) => {
-                    if !self.back_off(reason.into(), &mut restarts).await? {
+                    if !self.back_off(reason, &mut restarts).await? {
                         return Ok(());
                     }
                 }
             }
         };
         if !safe.is_empty() {
-            self.job.report.is("running", "");
+            self.job.report.is(PipeState::Running, "");
             self.commit_settled(safe).await;
         }
         Ok(())
@@ -227,7 +228,7 @@ impl SinkRunner<'_> {
 
     /// Reports how the destination differs from what the sink has written, and delivers lost
     /// records again. Retries until that succeeds or the group rebalances.
-    async fn review(&mut self) -> Result<(), String> {
+    async fn review(&mut self) -> Result<(), PipeError> {
         let mut restarts = RestartBackoff::default();
         let mut has_failed = false;
         let Review { rewinds, difference, warning } = loop {
@@ -238,8 +239,8 @@ impl SinkRunner<'_> {
                 Ok(review) => break review,
                 Err(reason) => {
                     has_failed = true;
-                    if !self.back_off(reason.into(), &mut restarts).await? {
-                        self.job.report.is("running", "");
+                    if !self.back_off(reason, &mut restarts).await? {
+                        self.job.report.is(PipeState::Running, "");
                         return Ok(());
                     }
                 }
@@ -247,7 +248,7 @@ impl SinkRunner<'_> {
         };
 
         if has_failed {
-            self.job.report.is("running", "");
+            self.job.report.is(PipeState::Running, "");
         }
         self.job.report.differs(difference);
         if self.deferred.is_empty() && (warning.is_some() || self.has_sink_warning) {
@@ -262,24 +263,24 @@ impl SinkRunner<'_> {
 
     /// Reads a partition again from `offset`, because the destination has lost the later records.
     /// Fails if the topic no longer has them.
-    async fn rewind(&mut self, partition: TopicPartition, offset: Offset) -> Result<(), String> {
+    async fn rewind(&mut self, partition: TopicPartition, offset: Offset) -> Result<(), PipeError> {
         let log = SharedLog::new(&self.job.place.client, partition.clone());
-        let start = log.start().await.map_err(|error| error.to_string())?;
+        let start = log.start().await?;
         if start > offset {
-            return Err(format!(
+            return Err(PipeError::data(format!(
                 "the destination is back at offset {offset} of {partition}, but the topic starts \
                  at offset {start}: restore a later state of the destination, or accept the gap: \
                  pause the pipe and run keld group reset {} {} --to earliest --execute",
                 group_id(&self.job.pipe),
                 partition.topic
-            ));
+            )));
         }
 
         tracing::warn!(
             pipe = self.job.pipe.name,
             "the destination is back at offset {offset} of {partition}: writing the later records again"
         );
-        self.consumer.seek(&partition, offset).map_err(|error| error.to_string())?;
+        self.consumer.seek(&partition, offset)?;
         self.commit(partition, offset, String::new()).await;
         Ok(())
     }
@@ -310,7 +311,7 @@ impl SinkRunner<'_> {
     }
 
     /// Passes rebalance events to the sink. Returns whether there were any.
-    async fn take_partitions(&mut self) -> Result<bool, String> {
+    async fn take_partitions(&mut self) -> Result<bool, PipeError> {
         let events = self.consumer.take_events();
         let is_changed = !events.is_empty();
         for event in events {
@@ -325,7 +326,7 @@ impl SinkRunner<'_> {
                 }
             };
             let committed = self.consumer.committed(&partitions).await;
-            let committed = committed.map_err(|error| error.to_string())?;
+            let committed = committed?;
             for partition in &partitions {
                 let known = committed.get(partition).and_then(|known| known.as_ref().ok());
                 let note = known.map_or("", |known| &known.metadata);
@@ -347,7 +348,7 @@ impl SinkRunner<'_> {
     async fn transform(
         &mut self,
         item: &mut Item,
-    ) -> Result<Result<(bool, Option<Arc<Schema>>), (String, String)>, String> {
+    ) -> Result<Result<(bool, Option<Arc<Schema>>), (String, String)>, PipeError> {
         let steps = &self.job.pipe.steps;
         let wanted = self.sink.decoding();
         let decoding = wanted.with_steps(steps);
@@ -355,10 +356,7 @@ impl SinkRunner<'_> {
             decoding.absent != wanted.absent && !steps.iter().any(Transform::changes_value);
         let original = keeps_value.then(|| item.clone());
 
-        let schema = match decode_for(&mut self.schemas, item, wanted, steps)
-            .await
-            .map_err(|error| error.to_string())?
-        {
+        let schema = match decode_for(&mut self.schemas, item, wanted, steps).await? {
             Ok(schema) => schema,
             Err(error) => return Ok(Err(("schema".to_owned(), error.to_string()))),
         };
@@ -370,10 +368,7 @@ impl SinkRunner<'_> {
         // A filter sees zero values and defaults, but does not add them to the sink's output.
         if let Some(mut original) = original
             && matches!(schema.as_deref(), Some(Schema::Protobuf(_) | Schema::Avro(_)))
-            && decode(&mut self.schemas, &mut original, wanted)
-                .await
-                .map_err(|error| error.to_string())?
-                .is_ok()
+            && decode(&mut self.schemas, &mut original, wanted).await?.is_ok()
         {
             item.value = original.value;
         }
@@ -385,7 +380,7 @@ impl SinkRunner<'_> {
 
     /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.
     /// Returns false if the consumer group rebalanced meanwhile.
-    async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
+    async fn carry(&mut self, mut batch: Batch) -> Result<bool, PipeError> {
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
         for mut item in std::mem::take(&mut batch.items) {
             let transformed = self.transform(&mut item).await?;
@@ -423,7 +418,7 @@ impl SinkRunner<'_> {
         if let Some(offset) = rewind {
             return self.rewind(batch.partition, offset).await.map(|()| true);
         }
-        self.job.report.is("running", "");
+        self.job.report.is(PipeState::Running, "");
         let mut next = batch.next;
         if let Some((index, reason)) = deferred
             && let Some(item) = batch.items.get(index)
@@ -432,7 +427,7 @@ impl SinkRunner<'_> {
             batch.items.truncate(index);
             dead_letters.retain(|letter| letter.item.offset < next.get());
             filtered.retain(|offset| *offset < next.get());
-            self.defer(&batch.partition, next, &reason).map_err(|error| error.to_string())?;
+            self.defer(&batch.partition, next, &reason)?;
         } else if self.deferred.remove(&batch.partition).is_some() && self.deferred.is_empty() {
             self.job.report.warn("");
         }
@@ -464,11 +459,14 @@ impl SinkRunner<'_> {
     /// Reports a sink failure and backs off. Returns false if the group rebalanced meanwhile.
     async fn back_off(
         &mut self,
-        error: SinkError,
+        error: PipeError,
         restarts: &mut RestartBackoff,
-    ) -> Result<bool, String> {
-        self.job.report.is("failed", &error.reason);
-        let is_same = self.rest(restarts.failed(Duration::ZERO).max(error.retry_after)).await?;
+    ) -> Result<bool, PipeError> {
+        let pause = restarts.failed(Duration::ZERO).max(error.retry_after());
+        self.job.log_failure(&error, &format!("sink failed: retrying in {} s", pause.as_secs()));
+        self.job.report.is(PipeState::Failed, &error.to_string());
+
+        let is_same = self.rest(pause).await?;
         if is_same {
             self.job.report.restarted();
         }
@@ -477,21 +475,18 @@ impl SinkRunner<'_> {
 
     /// Waits for `pause`, and keeps polling with all partitions paused so that the consumer stays
     /// in its group. Returns false if the group rebalances.
-    async fn rest(&mut self, pause: Duration) -> Result<bool, String> {
+    async fn rest(&mut self, pause: Duration) -> Result<bool, PipeError> {
         let clock = Arc::clone(&self.job.place.env.clock);
         let until = clock.monotonic() + pause;
-        let told = |error: ClientError| error.to_string();
         while clock.monotonic() < until {
             let held = self.consumer.assignment();
-            self.consumer.pause(&held).map_err(told)?;
+            self.consumer.pause(&held)?;
             let left = until.saturating_sub(clock.monotonic());
-            let records = self.consumer.poll(left.min(POLL)).await.map_err(told)?;
+            let records = self.consumer.poll(left.min(POLL)).await?;
             // Records can only come from newly assigned partitions. Seek back to read them again.
             for batch in batches(records) {
                 if let Some(first) = batch.items.first() {
-                    self.consumer
-                        .seek(&batch.partition, Offset::new(first.offset))
-                        .map_err(told)?;
+                    self.consumer.seek(&batch.partition, Offset::new(first.offset))?;
                 }
             }
             if self.take_partitions().await? {
@@ -499,19 +494,19 @@ impl SinkRunner<'_> {
             }
         }
         let held = self.consumer.assignment();
-        self.consumer.resume(&held).map_err(told)?;
+        self.consumer.resume(&held)?;
         Ok(true)
     }
 
     /// Writes to the dead-letter topic, and waits for the acknowledgements.
-    async fn post(&mut self, dead_letters: Vec<DeadLetter>) -> Result<(), String> {
+    async fn post(&mut self, dead_letters: Vec<DeadLetter>) -> Result<(), PipeError> {
         let (pipe, class) = (&self.job.pipe, self.job.classes.borrow().strictest());
         let limits = self.topics.dead_letter_limits(&pipe.errors, &class).await?;
         let records =
             dead_letters.into_iter().map(|it| it.into_record(pipe, limits.record_bytes_max));
         let records = records.collect();
         let _wait = self.job.report.wait_for("the brokers to accept dead-letter records");
-        self.produce(records).await.map_err(|error| error.to_string())
+        self.produce(records).await.map_err(PipeError::from)
     }
 
     async fn produce(&mut self, records: Vec<ProducerRecord>) -> Result<(), ClientError> {

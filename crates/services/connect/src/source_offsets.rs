@@ -16,6 +16,7 @@ use serde_json::Value;
 use crate::config_store::make_topic;
 use crate::connector_traits::SourceContext;
 use crate::dead_letters::DeadLetter;
+use crate::pipe_error::PipeError;
 use crate::pipe_transactions::PipeTransactions;
 use crate::source_writer::{EventCounts, TURN_EVENTS};
 use crate::topic_defects::TopicDefects;
@@ -68,9 +69,9 @@ impl Positions {
     pub(crate) async fn begin(
         ctx: &SourceContext,
         scope: PositionScope,
-    ) -> Result<(Self, BTreeMap<String, Value>), String> {
+    ) -> Result<(Self, BTreeMap<String, Value>), PipeError> {
         let client = &ctx.place.client;
-        make_topic(client, TOPIC).await.map_err(|error| error.to_string())?;
+        make_topic(client, TOPIC).await?;
         let place = match scope {
             PositionScope::Worker => &ctx.place.name,
             PositionScope::Cluster => "*",
@@ -80,7 +81,7 @@ impl Positions {
         let transactions =
             PipeTransactions::init(client, &ctx.report, id, TRANSACTION_TIMEOUT).await?;
         // Another pipe's transaction may hold this up for its timeout, which is no fault of this one.
-        let known = read(client, &prefix).await.map_err(|error| error.to_string())?;
+        let known = read(client, &prefix).await?;
         let defects = TopicDefects::load(&known);
         Ok((Self { transactions, prefix, scope, defects }, known))
     }
@@ -112,7 +113,7 @@ impl Positions {
         ctx: &SourceContext,
         items: Vec<Item>,
         positions: Vec<Position>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let classes = ctx.writer.classes();
         let mut tally = EventCounts::new();
         let mut sent_classes = Vec::with_capacity(items.len());
@@ -122,7 +123,7 @@ impl Positions {
                 ctx.writer.turn().await;
             }
             let ready = ctx.writer.prepare(&classes, item, &mut tally).await;
-            if let Some(ready) = ready.map_err(|refused| refused.reason())? {
+            if let Some(ready) = ready? {
                 if ready.class.is_empty() {
                     self.note_dead_letter(&ready.record);
                 } else {
@@ -145,7 +146,7 @@ impl Positions {
                         counts.written -= 1;
                         counts.errors += 1;
                         let letter = DeadLetter::rejected(record, reason);
-                        ctx.writer.dead_letter(&classes, letter).await.map_err(|it| it.reason())?
+                        ctx.writer.dead_letter(&classes, letter).await?
                     }
                     None => record,
                 });

@@ -26,8 +26,9 @@ use crate::fair_queue::FairQueue;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::{BATCH_BYTES, RECORD_BYTES_MAX, TopicRole, Topics, is_record_rejection};
 use crate::pipe_context::PipeContext;
+use crate::pipe_error::PipeError;
 use crate::pipe_owner_acls::OwnerPermissions;
-use crate::status::StatusReporter;
+use crate::status::{PipeState, StatusReporter};
 
 /// How long a source's write waits for space in the memory budget, and then again for its records
 /// to be acknowledged. The source's clients typically give up after a minute.
@@ -62,33 +63,28 @@ pub(crate) type EventCounts = BTreeMap<String, Counts>;
 
 /// The reason why a source failed to write a group of events to topics. Some of the events may have
 /// been written.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum WriteError {
     /// The memory budget is exhausted. The client should retry later.
+    #[error("the pipe's memory budget (memory.bytes) is exhausted: retry later")]
     Busy,
     /// The events cannot be written, for the given reason.
-    Failed(String),
+    #[error(transparent)]
+    Failed(#[from] PipeError),
 }
 
-impl WriteError {
-    pub(crate) fn reason(&self) -> String {
-        match self {
-            Self::Busy => "the pipe's memory budget (memory.bytes) is exhausted: retry later",
-            Self::Failed(reason) => reason,
+impl From<WriteError> for PipeError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Busy => Self::unavailable(error),
+            WriteError::Failed(error) => error,
         }
-        .to_owned()
-    }
-}
-
-impl From<String> for WriteError {
-    fn from(reason: String) -> Self {
-        Self::Failed(reason)
     }
 }
 
 impl From<ClientError> for WriteError {
     fn from(error: ClientError) -> Self {
-        Self::Failed(error.to_string())
+        Self::Failed(error.into())
     }
 }
 
@@ -190,7 +186,7 @@ impl SourceWriter {
         let ready =
             timer::until(clock, clock.monotonic() + WRITE_TIMEOUT, self.lookups.ready()).await;
         let reason = "the lookup data of `enrich` or `convert` is still loading: retry later";
-        ready.map_err(|timer::Elapsed| WriteError::Failed(reason.to_owned()))
+        ready.map_err(|timer::Elapsed| WriteError::Failed(PipeError::unavailable(reason)))
     }
 
     /// Yields the CPU to other clients of the source. Called before a long piece of work.
@@ -332,7 +328,7 @@ impl SourceWriter {
         self.report.count(tally.clone());
         match &written {
             Err(WriteError::Failed(reason)) if !self.end.is_cancelled() => {
-                self.report.is("failed", reason);
+                self.report.is(PipeState::Failed, &reason.to_string());
             }
             _ => {}
         }
@@ -345,7 +341,9 @@ impl SourceWriter {
         tally: &mut EventCounts,
     ) -> Result<(), WriteError> {
         if self.end.is_cancelled() {
-            return Err(WriteError::Failed("the pipe is paused or deleted".to_owned()));
+            return Err(WriteError::Failed(PipeError::unavailable(
+                "the pipe is paused or deleted",
+            )));
         }
         let classes = self.classes();
         let mut sent = Vec::new();

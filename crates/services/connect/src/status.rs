@@ -34,6 +34,33 @@ const PROBATION_MIN: Duration = Duration::from_secs(5);
 /// bound is not counted, because it must have been healthy for most of that time.
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
+/// The state of a pipe on this node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PipeState {
+    Running,
+    /// Another node runs the pipe, or its listeners are not bound yet.
+    Waiting,
+    Failed,
+}
+
+impl PipeState {
+    /// `None` if the status has no state yet, or one that this version does not know.
+    pub(crate) fn of(status: &Status) -> Option<Self> {
+        [Self::Running, Self::Waiting, Self::Failed]
+            .into_iter()
+            .find(|it| it.name() == status.state)
+    }
+
+    /// The value of `state` in the status's JSON.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Waiting => "waiting",
+            Self::Failed => "failed",
+        }
+    }
+}
+
 /// The status of one pipe on this node.
 #[derive(Debug)]
 pub(crate) struct StatusReporter {
@@ -154,11 +181,12 @@ impl StatusReporter {
         let mut status = self.lock().clone();
         let problem = self.progress().problem(self.clock.monotonic());
         if let Some(Problem { reason, since_ms }) = problem
-            && (status.state != "failed" || status.reason == reason)
+            && (PipeState::of(&status) != Some(PipeState::Failed) || status.reason == reason)
         {
-            status = Status { state: "failed".to_owned(), reason, since_ms, ..status };
+            status =
+                Status { state: PipeState::Failed.name().to_owned(), reason, since_ms, ..status };
         }
-        if status.state == "running" && status.reason.is_empty() {
+        if PipeState::of(&status) == Some(PipeState::Running) && status.reason.is_empty() {
             let mut warnings = Vec::new();
             for slot in [&self.input_warning, &self.warning] {
                 let text = slot.lock().unwrap_or_else(PoisonError::into_inner);
@@ -167,7 +195,7 @@ impl StatusReporter {
             status.reason = warnings.join("; ");
         }
         if let Some(pipe) = &self.pipe {
-            if status.state == "running" {
+            if PipeState::of(&status) == Some(PipeState::Running) {
                 let mut warnings = self.matches.warnings(&pipe.steps);
                 warnings.extend((!status.reason.is_empty()).then_some(status.reason));
                 status.reason = warnings.join("; ");
@@ -188,7 +216,7 @@ impl StatusReporter {
         });
         progress.failed(error, ran, now + backoff);
         drop(progress);
-        self.is("failed", reason);
+        self.is(PipeState::Failed, reason);
     }
 
     /// Starts timing a call to the cluster, so that the pipe's status reports a stall if it takes
@@ -249,10 +277,10 @@ impl StatusReporter {
     }
 
     /// Sets the pipe's state, and the reason for it.
-    pub(crate) fn is(&self, state: &str, reason: &str) {
+    pub(crate) fn is(&self, state: PipeState, reason: &str) {
         let mut status = self.lock();
-        if status.state != state || status.reason != reason {
-            state.clone_into(&mut status.state);
+        if status.state != state.name() || status.reason != reason {
+            state.name().clone_into(&mut status.state);
             reason.clone_into(&mut status.reason);
             status.since_ms = self.clock.wall_ms();
             drop(status);
@@ -268,7 +296,7 @@ impl StatusReporter {
     pub(crate) fn listens(&self, at: Vec<String>) {
         self.lock().at = at;
         self.recovered();
-        self.is("running", "");
+        self.is(PipeState::Running, "");
         self.news.notify_one();
     }
 
@@ -280,12 +308,12 @@ impl StatusReporter {
         for (class, more) in counts {
             status.counts.entry(class).or_default().add(more);
         }
-        let is_failed = status.state == "failed";
+        let is_failed = PipeState::of(&status) == Some(PipeState::Failed);
         drop(status);
         if has_written {
             self.recovered();
             if is_failed {
-                self.is("running", "");
+                self.is(PipeState::Running, "");
             }
         }
     }
@@ -381,7 +409,7 @@ mod tests {
     fn a_missing_input_topic_hides_no_other_warning() {
         let runtime = keld_env::os::OsRuntime::start(1, 1).expect("a runtime");
         let report = StatusReporter::new(&runtime.env().clock, &Arc::default(), None);
-        report.is("running", "");
+        report.is(PipeState::Running, "");
         report.warn("b lacks changes");
         report.warn_of_input("a does not exist");
         assert_eq!(report.status().reason, "a does not exist; b lacks changes");

@@ -18,10 +18,12 @@ use crate::leader_election::run_as_leader;
 use crate::lookup_table_loader::Lookups;
 use crate::ordered_runner;
 use crate::pipe_context::PipeContext;
+use crate::pipe_error::PipeError;
 use crate::sink_positions::TopicOrigins;
 use crate::sink_runner::drain;
 use crate::source_writer::SourceWriter;
 use crate::sources::file::with_topic_schema;
+use crate::status::PipeState;
 use crate::task_scope::TaskScope;
 use crate::topic_copier;
 use crate::topic_patterns::TopicMatcher;
@@ -39,15 +41,14 @@ pub(crate) async fn supervise(job: PipeContext) {
     let mut restarts = RestartBackoff::default();
     while job.end.run_until_cancelled(until_permitted(&job)).await.is_some() {
         let began = clock.monotonic();
-        let Some(reason) = attempt(&job).await else { continue };
+        let Some(error) = attempt(&job).await else { continue };
         if denial(&job).is_some() {
             continue;
         }
         let ran = clock.monotonic() - began;
         let pause = restarts.failed(ran);
-        let (seconds, reason) = (pause.as_secs(), job.pipe.redact(&reason));
-        tracing::warn!(pipe = job.pipe.name, reason, "pipe failed: restarting in {seconds} s");
-        job.report.failed(&reason, ran, pause);
+        job.log_failure(&error, &format!("pipe failed: restarting in {} s", pause.as_secs()));
+        job.report.failed(&job.pipe.redact(&error.to_string()), ran, pause);
         tokio::select! {
             () = job.end.cancelled() => return,
             () = timer::sleep(&*clock, pause) => job.report.restarted(),
@@ -56,18 +57,18 @@ pub(crate) async fn supervise(job: PipeContext) {
 }
 
 /// The permission that the pipe's owner lacks, if any.
-fn denial(job: &PipeContext) -> Option<String> {
+fn denial(job: &PipeContext) -> Option<PipeError> {
     let classes = Arc::clone(&job.classes.borrow());
     job.permissions.check_all(&job.pipe, &classes).err()
 }
 
 async fn until_permitted(job: &PipeContext) {
-    let mut logged = String::new();
-    while let Some(reason) = denial(job) {
-        job.report.is("failed", &reason);
-        if reason != logged {
-            tracing::warn!(pipe = job.pipe.name, reason, "pipe stopped: authorization denied");
-            logged = reason;
+    let mut logged = None;
+    while let Some(error) = denial(job) {
+        job.report.is(PipeState::Failed, &error.to_string());
+        if logged.as_ref() != Some(&error) {
+            job.log_failure(&error, "pipe stopped: authorization denied");
+            logged = Some(error);
         }
         timer::sleep(&*job.place.env.clock, PERMISSION_INTERVAL).await;
     }
@@ -75,7 +76,7 @@ async fn until_permitted(job: &PipeContext) {
 
 /// Runs a pipe once. Returns the error if it failed, or `None` if it was cancelled, its owner
 /// lost a permission, or its topics changed.
-async fn attempt(job: &PipeContext) -> Option<String> {
+async fn attempt(job: &PipeContext) -> Option<PipeError> {
     let scope = TaskScope::default();
     let place = WorkerContext { env: scope.env(&job.place.env), ..job.place.clone() };
     let job = PipeContext { place, end: job.end.child_token(), ..job.clone() };
@@ -83,8 +84,8 @@ async fn attempt(job: &PipeContext) -> Option<String> {
     job.report.warn_of_input("");
     // A source with listeners runs only once they are bound, so that clients can connect.
     match has_listeners(&job) {
-        true => job.report.is("waiting", "opening the listeners"),
-        false => job.report.is("running", ""),
+        true => job.report.is(PipeState::Waiting, "opening the listeners"),
+        false => job.report.is(PipeState::Running, ""),
     }
     let stop_when_denied = async {
         while denial(&job).is_none() {
@@ -97,13 +98,14 @@ async fn attempt(job: &PipeContext) -> Option<String> {
         biased;
         never = stop_when_denied, if job.permissions.is_limited() => never,
         ended = AssertUnwindSafe(with_matching_topics(&job)).catch_unwind() => {
-            ended.unwrap_or_else(|_panic| Some("internal error: see the node's log".to_owned()))
+            let reason = "internal error: see the node's log";
+            ended.unwrap_or_else(|_panic| Some(PipeError::unavailable(reason)))
         }
     }
 }
 
 /// Runs a pipe once, on the topics that its patterns match.
-async fn with_matching_topics(job: &PipeContext) -> Option<String> {
+async fn with_matching_topics(job: &PipeContext) -> Option<PipeError> {
     let Some(matcher) = TopicMatcher::of(job) else { return Box::pin(once(job)).await };
     let pipe = match job.end.run_until_cancelled(matcher.resolve()).await? {
         Ok(pipe) => Arc::new(pipe),
@@ -124,7 +126,7 @@ fn has_listeners(job: &PipeContext) -> bool {
 
 /// Runs a pipe once, without restarting it. Returns the error if the pipe failed, or `None` if it
 /// was cancelled.
-async fn once(job: &PipeContext) -> Option<String> {
+async fn once(job: &PipeContext) -> Option<PipeError> {
     let pipe = match job.end.run_until_cancelled(with_topic_schema(job)).await? {
         Ok(pipe) => pipe.map_or_else(|| Arc::clone(&job.pipe), Arc::new),
         Err(reason) => return Some(reason),
@@ -133,7 +135,7 @@ async fn once(job: &PipeContext) -> Option<String> {
     let lookups = Arc::new(Lookups::new(&job.pipe, &job.report.matches));
     tokio::select! {
         biased;
-        Err(error) = lookups.keep(&job.place.client) => Some(error.to_string()),
+        Err(error) = lookups.keep(&job.place.client) => Some(error.into()),
         never = warn_of_missing_inputs(job) => match never {},
         ended = carry(job, &lookups) => ended,
     }
@@ -169,11 +171,11 @@ async fn topic_origins(job: &PipeContext) -> Result<TopicOrigins, ClientError> {
     }
 }
 
-async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
+async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<PipeError> {
     match &job.pipe.way {
         PipeDirection::In { kind, options, .. } => {
             let Some(source) = source(kind) else {
-                return Some(format!("unknown connector type {}", kind.name));
+                return Some(PipeError::config(format!("unknown connector type {}", kind.name)));
             };
             let writer = Arc::new(SourceWriter::new(job, lookups));
             let PipeContext { place, pipe, report, .. } = job.clone();
@@ -193,12 +195,12 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
                 return topic_copier::run(job, lookups, (from, to), options).await;
             }
             let Some(sink) = sink(kind) else {
-                return Some(format!("unknown connector type {}", kind.name));
+                return Some(PipeError::config(format!("unknown connector type {}", kind.name)));
             };
             let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
             let origins = match job.end.run_until_cancelled(topic_origins(job)).await? {
                 Ok(origins) => Arc::new(origins),
-                Err(error) => return Some(error.to_string()),
+                Err(error) => return Some(error.into()),
             };
             let ctx = SinkContext { place, pipe, options: options.clone(), origins };
             if options.is("transactions") {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use keld_client::{ClientError, Consumer, ConsumerRecord, ProducerRecord, Schemas};
+use keld_client::{Consumer, ConsumerRecord, ProducerRecord, Schemas};
 use keld_pipes::{Counts, Item, Kind, Options, Payload, Setting, SettingType, Transform};
 use keld_record::Header;
 use keld_security::acl::AclOperation;
@@ -19,6 +19,7 @@ use crate::dead_letters::DeadLetter;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item};
+use crate::pipe_error::PipeError;
 use crate::pipe_transactions::{Consumed, PipeTransactions};
 use crate::schema_decoding::{Decoding, decode_for};
 
@@ -53,11 +54,11 @@ pub(crate) async fn run(
     lookups: &Lookups,
     (from, to): (&[String], &str),
     options: &Options,
-) -> Option<String> {
+) -> Option<PipeError> {
     let records_max = usize::try_from(options.number("batch")).unwrap_or(1);
     let mut consumer = match consume(job, from, records_max) {
         Ok(consumer) => consumer,
-        Err(error) => return Some(error.to_string()),
+        Err(error) => return Some(error.into()),
     };
     let client = &job.place.client;
     let (topics, schemas) = (Topics::new(client, &job.permissions), Schemas::new(client));
@@ -73,9 +74,8 @@ pub(crate) async fn run(
 }
 
 impl TopicCopier<'_> {
-    async fn copy(&mut self, consumer: &mut Consumer) -> Result<Infallible, String> {
+    async fn copy(&mut self, consumer: &mut Consumer) -> Result<Infallible, PipeError> {
         let PipeContext { place, pipe, report, permissions, .. } = self.job;
-        let message = |error: ClientError| error.to_string();
         let id = (&*pipe.name, &*place.name);
         let mut transactions =
             PipeTransactions::init(&place.client, report, id, TRANSACTION_TIMEOUT).await?;
@@ -83,7 +83,7 @@ impl TopicCopier<'_> {
         let mut group_wait = GroupWait::new(report);
         let mut committed = BTreeMap::new();
         loop {
-            let records = consumer.poll(POLL_TIMEOUT).await.map_err(message)?;
+            let records = consumer.poll(POLL_TIMEOUT).await?;
             group_wait.update(consumer);
             // Nothing is buffered between polls, so a rebalance needs no action.
             consumer.take_events();
@@ -94,7 +94,7 @@ impl TopicCopier<'_> {
             }
             let group = match consumer.group_metadata() {
                 Err(_) if records.is_empty() => continue,
-                group => group.map_err(message)?,
+                group => group?,
             };
             permissions.check_inputs(pipe)?;
             let consumed = (offsets, group);
@@ -108,7 +108,7 @@ impl TopicCopier<'_> {
         transactions: &mut PipeTransactions,
         records: Vec<ConsumerRecord>,
         consumed: &Consumed,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let mut counts: BTreeMap<TopicName, Counts> = BTreeMap::new();
         // The input partition and offset of each sent record.
         let mut origins: Vec<(TopicPartition, i64)> = Vec::new();
@@ -161,7 +161,7 @@ impl TopicCopier<'_> {
     async fn transform(
         &mut self,
         record: ConsumerRecord,
-    ) -> Result<Result<Option<ProducerRecord>, Box<DeadLetter>>, String> {
+    ) -> Result<Result<Option<ProducerRecord>, Box<DeadLetter>>, PipeError> {
         let steps = &self.job.pipe.steps;
         let source = record.partition.clone();
         let (key, value) = (record.key.clone(), record.value.clone());
@@ -170,10 +170,7 @@ impl TopicCopier<'_> {
         if !steps.is_empty() {
             // Binary data may only look as if it had a schema. A step that needs JSON reports it.
             let headers = item.headers.clone();
-            decode_for(&mut self.schemas, &mut item, Decoding::default(), steps)
-                .await
-                .map_err(|error| error.to_string())?
-                .ok();
+            decode_for(&mut self.schemas, &mut item, Decoding::default(), steps).await?.ok();
             item.headers = headers;
             let carried = self.lookups.carry(&mut item);
             // A key or value that no transform changes keeps its bytes, and so its schema.
@@ -231,7 +228,7 @@ impl TopicCopier<'_> {
         &mut self,
         mut letter: DeadLetter,
         (input, offset): &(TopicPartition, i64),
-    ) -> Result<ProducerRecord, String> {
+    ) -> Result<ProducerRecord, PipeError> {
         letter.item.topic = input.topic.to_string();
         (letter.item.partition, letter.item.offset) = (input.partition.get(), *offset);
         let (pipe, class) = (&self.job.pipe, self.job.classes.borrow().strictest());

@@ -11,6 +11,7 @@ use keld_security::acl::AclOperation;
 use keld_transport::timer;
 
 use crate::pipe_context::PipeContext;
+use crate::pipe_error::PipeError;
 
 /// How often a pipe with a pattern lists the cluster's topics.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -32,8 +33,8 @@ impl<'a> TopicMatcher<'a> {
 
     /// The pipe with the matching topics. As in Kafka, a pattern skips those that the pipe's owner
     /// may not read.
-    async fn current(&self) -> Result<Pipe, String> {
-        let topics = self.admin.list_topics(false).await.map_err(|error| error.to_string())?;
+    async fn current(&self) -> Result<Pipe, PipeError> {
+        let topics = self.admin.list_topics(false).await?;
         let names = topics.iter().map(|topic| topic.name.as_str());
         let names = names.filter(|name| self.job.pipe.consumes(name));
         let is_readable =
@@ -42,7 +43,7 @@ impl<'a> TopicMatcher<'a> {
     }
 
     /// Waits until the pipe has a topic to read, and returns it with its topics.
-    pub(crate) async fn resolve(&self) -> Result<Pipe, String> {
+    pub(crate) async fn resolve(&self) -> Result<Pipe, PipeError> {
         loop {
             let pipe = self.current().await?;
             if pipe.consumed_topics().next().is_some() {

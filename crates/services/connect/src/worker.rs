@@ -19,7 +19,7 @@ use crate::config_store::PipeStore;
 use crate::connector_types::KINDS;
 use crate::pipe_context::PipeContext;
 use crate::pipe_owner_acls::{OwnerPermissions, PipeAuthorizer};
-use crate::status::{StatusPublisher, StatusReporter};
+use crate::status::{PipeState, StatusPublisher, StatusReporter};
 use crate::supervisor::supervise;
 use crate::worker_context::WorkerContext;
 
@@ -85,7 +85,7 @@ impl PipeWorker {
         // Pipe, class and topic names contain no characters that need escaping.
         for (pipe, report) in &reports {
             let status = report.status();
-            let is_failed = u8::from(status.state == "failed");
+            let is_failed = u8::from(PipeState::of(&status) == Some(PipeState::Failed));
             failures.push_str(&format!("keld_pipe_failed{{pipe=\"{pipe}\"}} {is_failed}\n"));
             for (class, counts) in &status.counts {
                 for (outcome, count) in counts.named() {
@@ -223,7 +223,7 @@ async fn follow(place: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runni
                     running.spawn(&job.place.clone(), started, supervise(job));
                 }
                 // The pipe was created by a newer release.
-                Err(error) => report.is("failed", &error.to_string()),
+                Err(error) => report.is(PipeState::Failed, &error.to_string()),
             }
             pipes.insert(
                 name.clone(),

@@ -7,6 +7,8 @@ use keld_config::{SslOptions, StoreOptions};
 use keld_env::Env;
 use keld_pipes::{Options, Setting, SettingType};
 
+use crate::pipe_error::PipeError;
+
 /// The context of a process that runs pipes: a cluster node or `keld pipe run`.
 #[derive(Clone, Debug)]
 pub struct WorkerContext {
@@ -36,7 +38,7 @@ pub(crate) const CA_CERTIFICATES: Setting = Setting {
 
 impl WorkerContext {
     /// The TLS configuration for a pipe's outbound connections.
-    pub(crate) fn outbound_tls(&self, options: &Options) -> Result<SslOptions, String> {
+    pub(crate) fn outbound_tls(&self, options: &Options) -> Result<SslOptions, PipeError> {
         let mut truststore = StoreOptions::default();
         let file = options.text(CA_CERTIFICATES.name);
         if !file.is_empty() {
@@ -64,19 +66,20 @@ pub enum AllowedDirectories {
 impl AllowedDirectories {
     /// Checks that pipes may access `path`, which must exist. The error names the option that the
     /// user must change to allow it.
-    pub(crate) fn check(&self, path: &Path) -> Result<(), String> {
+    pub(crate) fn check(&self, path: &Path) -> Result<(), PipeError> {
         let Self::Below(folders) = self else { return Ok(()) };
-        let real = path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?;
+        let real =
+            path.canonicalize().map_err(|error| PipeError::from(error).context(path.display()))?;
         // Ignore configured directories that do not exist.
         let mut folders = folders.iter().filter_map(|folder| folder.canonicalize().ok());
         if folders.any(|folder| real.starts_with(folder)) {
             return Ok(());
         }
-        Err(format!(
+        Err(PipeError::config(format!(
             "{} is outside the directories that pipes on this node may use: add its directory to \
              keld.pipes.folders, or run the pipe with `keld pipe run`",
             path.display()
-        ))
+        )))
     }
 }
 
@@ -97,7 +100,7 @@ mod tests {
         assert_eq!(folders.check(&logs.join("a")), Ok(()));
         assert_eq!(folders.check(&logs), Ok(()));
         for outside in [logs.join("b"), logs.join("../keys/a"), root.path().to_owned()] {
-            let refused = folders.check(&outside).expect_err("outside");
+            let refused = folders.check(&outside).expect_err("outside").to_string();
             assert!(refused.contains("keld.pipes.folders"), "{refused}");
         }
         assert!(folders.check(&logs.join("c")).is_err(), "not there");

@@ -6,6 +6,7 @@
 use keld_pipes::postgres::{identifier, literal};
 
 use super::suspects::{Key, RowVersion, Rows, insert_row};
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConnection, Row};
 
 /// The number of source rows in one key range.
@@ -30,7 +31,7 @@ pub(super) struct TableColumn {
 pub(super) async fn columns(
     connection: &mut PgConnection,
     table: &str,
-) -> Result<Vec<TableColumn>, String> {
+) -> Result<Vec<TableColumn>, PipeError> {
     let query = format!(
         "SELECT a.attname, a.attgenerated <> '', (\
              SELECT array_position((i.indkey::int2[])[0:i.indnkeyatts - 1], a.attnum) \
@@ -52,7 +53,7 @@ pub(super) async fn columns(
 pub(super) async fn source_item(
     connection: &mut PgConnection,
     name: &str,
-) -> Result<(String, u64), String> {
+) -> Result<(String, u64), PipeError> {
     // Inheritance children have their own topics, but a partitioned table has no rows itself.
     let query = format!(
         "SELECT CASE WHEN relkind <> 'p' THEN 'ONLY' END, reltuples::bigint FROM pg_class \
@@ -106,7 +107,10 @@ impl ChecksumTable {
     }
 
     /// The last key of the range that follows `after`, or `None` if that is the last range.
-    pub(super) async fn range_end(&mut self, after: Option<&Key>) -> Result<Option<Key>, String> {
+    pub(super) async fn range_end(
+        &mut self,
+        after: Option<&Key>,
+    ) -> Result<Option<Key>, PipeError> {
         let query = format!(
             "SELECT {key} FROM {} WHERE {} ORDER BY {key} OFFSET {} LIMIT 1",
             self.from,
@@ -119,7 +123,7 @@ impl ChecksumTable {
     }
 
     /// The number of rows that meet `condition`, and a checksum that ignores their order.
-    pub(super) async fn summary(&mut self, condition: &str) -> Result<(u64, String), String> {
+    pub(super) async fn summary(&mut self, condition: &str) -> Result<(u64, String), PipeError> {
         let query = format!(
             "SELECT count(*), sum(('x' || {})::bit(60)::bigint) FROM {} WHERE {condition}",
             self.checksum, self.from
@@ -129,7 +133,7 @@ impl ChecksumTable {
     }
 
     /// Up to [`ROWS_MAX`] rows that meet `condition`.
-    pub(super) async fn rows(&mut self, condition: &str) -> Result<Rows, String> {
+    pub(super) async fn rows(&mut self, condition: &str) -> Result<Rows, PipeError> {
         let query = format!(
             "SELECT {}, {}, t.xmin FROM {} WHERE {condition} LIMIT {ROWS_MAX}",
             self.key, self.checksum, self.from
@@ -149,7 +153,7 @@ impl ChecksumTable {
         &mut self,
         checksums: &mut Vec<u64>,
         report: &mut (dyn FnMut(usize) + Send),
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         self.connection.send_query(&format!("SELECT {} FROM {}", self.checksum, self.from)).await?;
         loop {
             match self.connection.next_row().await? {
@@ -167,7 +171,7 @@ impl ChecksumTable {
     }
 
     /// The rows that have one of `keys`.
-    pub(super) async fn look_up(&mut self, keys: &[Key]) -> Result<Rows, String> {
+    pub(super) async fn look_up(&mut self, keys: &[Key]) -> Result<Rows, PipeError> {
         let mut rows = Rows::new();
         for keys in keys.chunks(LOOKUP_KEYS) {
             let tuples: Vec<String> = keys.iter().map(tuple).collect();

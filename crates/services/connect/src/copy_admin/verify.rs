@@ -87,7 +87,27 @@ pub struct CopyPair {
     sink: Pipe,
     topic: String,
     /// The source table, or why the copy cannot be compared with one.
-    source: Result<SourceTable, String>,
+    source: Result<SourceTable, NoSingleSource>,
+}
+
+/// The reason why a topic's copy has no source table to be compared with.
+#[derive(Debug, thiserror::Error)]
+enum NoSingleSource {
+    #[error("no postgres or mysql source of this cluster has written the topic")]
+    NotCaptured,
+    #[error("the copy receives the rows of several tables")]
+    SharedCopy,
+    #[error("pipe {pipe} has transforms")]
+    Transformed { pipe: String },
+}
+
+/// The part of a source table that its copy lacks.
+#[derive(Debug, thiserror::Error)]
+enum MissingPart {
+    #[error("the copy has no table {0}")]
+    Table(String),
+    #[error("the copy has no column {0}")]
+    Column(String),
 }
 
 fn options(pipe: &Pipe) -> &Options {
@@ -201,15 +221,10 @@ impl CopyPair {
             let is_shared = !is_iceberg(&sink)
                 && from.iter().any(|it| it != topic && target(it) == target(topic));
             let source = match found.pop() {
-                None => {
-                    Err("no postgres or mysql source of this cluster has written the topic"
-                        .to_owned())
-                }
-                Some(_) if is_shared || !found.is_empty() => {
-                    Err("the copy receives the rows of several tables".to_owned())
-                }
+                None => Err(NoSingleSource::NotCaptured),
+                Some(_) if is_shared || !found.is_empty() => Err(NoSingleSource::SharedCopy),
                 Some(table) if !table.pipe.steps.is_empty() => {
-                    Err(format!("pipe {} has transforms", table.pipe.name))
+                    Err(NoSingleSource::Transformed { pipe: table.pipe.name })
                 }
                 Some(table) => Ok(table),
             };
@@ -238,7 +253,7 @@ impl CopyPair {
     ) -> TableReport {
         let table = match &self.source {
             Ok(table) => table,
-            Err(reason) => return self.report(Verdict::Unknown, reason.clone()),
+            Err(reason) => return self.report(Verdict::Unknown, reason.to_string()),
         };
         let compared = Box::pin(self.compare(client, table, timeout, progress)).await;
         compared.unwrap_or_else(|error| self.report(Verdict::Unknown, error.to_string()))
@@ -274,18 +289,18 @@ impl CopyPair {
         client: &Client,
         (source, mut columns): (SourceConnection, Vec<TableColumn>),
         estimate: u64,
-    ) -> Result<Result<TablePair, String>, VerifyError> {
+    ) -> Result<Result<TablePair, MissingPart>, VerifyError> {
         let mut copy = connect(client, &self.sink).await?;
         let setting = options(&self.sink).text("table");
         let (name, exists) = find_table(client, &mut copy, setting, &self.topic).await?;
         if !exists {
-            return Ok(Err(format!("table {name}")));
+            return Ok(Err(MissingPart::Table(name)));
         }
         let copied = checksums::columns(&mut copy, &quoted(&name)).await?;
         let is_copied = |name: &str| copied.iter().any(|it| it.name == name);
         columns.retain(|it| !it.is_generated || is_copied(&it.name));
         if let Some(column) = columns.iter().find(|it| !is_copied(&it.name)) {
-            return Ok(Err(format!("column {}", column.name)));
+            return Ok(Err(MissingPart::Column(column.name.clone())));
         }
 
         let source = match source {
@@ -320,7 +335,7 @@ impl CopyPair {
             match Box::pin(self.postgres_pair(client, source, estimate)).await? {
                 Ok(pair) => pair,
                 Err(lacked) => {
-                    return Ok(self.report(Verdict::Differs, format!("the copy has no {lacked}")));
+                    return Ok(self.report(Verdict::Differs, lacked.to_string()));
                 }
             }
         };

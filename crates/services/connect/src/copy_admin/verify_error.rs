@@ -2,7 +2,7 @@
 
 use keld_client::ClientError;
 
-use crate::postgres::{is_data_error, sqlstate};
+use crate::pipe_error::PipeError;
 use crate::sinks::iceberg::table_reader::IcebergReadError;
 use crate::sources::mysql::MySqlError;
 
@@ -14,13 +14,13 @@ pub(super) enum VerifyError {
     )]
     SourceGone,
     #[error("cannot reach the database of pipe {pipe} from this machine: {reason}")]
-    Unreachable { pipe: String, reason: String },
+    Unreachable { pipe: String, reason: PipeError },
     #[error("a key or a value does not fit the copy's types (SQLSTATE {0})")]
     Unfit(String),
     #[error("a row of the source is too large to read")]
     Oversized,
     #[error("{0}")]
-    Postgres(String),
+    Postgres(PipeError),
     #[error(transparent)]
     MySql(#[from] MySqlError),
     #[error(transparent)]
@@ -29,11 +29,11 @@ pub(super) enum VerifyError {
     Client(#[from] ClientError),
 }
 
-impl From<String> for VerifyError {
+impl From<PipeError> for VerifyError {
     /// Takes an error of a PostgreSQL connection. That of a data error would quote the value.
-    fn from(error: String) -> Self {
-        match is_data_error(&error) {
-            true => Self::Unfit(sqlstate(&error).to_owned()),
+    fn from(error: PipeError) -> Self {
+        match error.is_rejected_value() {
+            true => Self::Unfit(error.sqlstate().to_owned()),
             false => Self::Postgres(error),
         }
     }

@@ -8,6 +8,7 @@ use keld_client::{Client, ClientError};
 use keld_pipes::postgres::Column;
 use serde::{Deserialize, Serialize};
 
+use crate::pipe_error::PipeError;
 use crate::source_offsets;
 
 /// The key prefix under which the `postgres` source stores each captured table's columns among its
@@ -100,16 +101,19 @@ pub(crate) async fn of_pipe(
 }
 
 /// Returns the columns of the table whose changes go to `topic`, or none if no source has stored any.
-pub(crate) async fn columns(client: &Client, topic: &str) -> Result<Vec<Column>, String> {
+pub(crate) async fn columns(client: &Client, topic: &str) -> Result<Vec<Column>, PipeError> {
     Ok(table(client, topic).await?.map(|table| table.columns).unwrap_or_default())
 }
 
 /// Returns the table whose changes go to `topic`, if a source has stored it.
-pub(crate) async fn table(client: &Client, topic: &str) -> Result<Option<CapturedTable>, String> {
+pub(crate) async fn table(
+    client: &Client,
+    topic: &str,
+) -> Result<Option<CapturedTable>, PipeError> {
     let suffix = format!("/{KEY_PREFIX}{topic}");
     let positions = match source_offsets::read_ending_with(client, suffix).await {
         Err(ClientError::Topic { .. }) => return Ok(None),
-        positions => positions.map_err(|error| error.to_string())?,
+        positions => positions?,
     };
     let tables = positions.values().filter_map(|table| CapturedTable::deserialize(table).ok());
     // A deleted pipe may have written to the same topic.

@@ -8,6 +8,7 @@ use keld_env::{Address, Env};
 use keld_pipes::{Options, Setting, SettingType};
 use keld_transport::tls::TlsConnector;
 
+use crate::pipe_error::PipeError;
 use crate::worker_context::{AllowedDirectories, CA_CERTIFICATES};
 
 /// The maximum size of a client certificate or key file.
@@ -118,7 +119,10 @@ pub(crate) struct PgConfig {
 
 impl PgConfig {
     /// Reads the connection settings, and checks that the pipe may read the files that they name.
-    pub(crate) fn new(directories: &AllowedDirectories, options: &Options) -> Result<Self, String> {
+    pub(crate) fn new(
+        directories: &AllowedDirectories,
+        options: &Options,
+    ) -> Result<Self, PipeError> {
         let config = Self::parse(options)?;
         for file in [&config.ca_file, &config.certificate_file, &config.key_file] {
             file.as_deref().map(|file| directories.check(file)).transpose()?;
@@ -127,18 +131,21 @@ impl PgConfig {
     }
 
     /// Reads the connection settings, and rejects those that contradict each other. Does no I/O.
-    pub(crate) fn parse(options: &Options) -> Result<Self, String> {
+    pub(crate) fn parse(options: &Options) -> Result<Self, PipeError> {
         let given =
             |setting: &Setting| Some(options.text(setting.name)).filter(|it| !it.is_empty());
         let host = options.text(HOST.name);
         if host.contains("://") {
-            return Err("host is a URL: give its parts as the settings host, port, database, \
-                        user, password and sslmode"
-                .to_owned());
+            return Err(PipeError::config(
+                "host is a URL: give its parts as the settings host, port, database, \
+                        user, password and sslmode",
+            ));
         }
         let ca = match (given(&SSL_ROOT_CERT), given(&CA_CERTIFICATES)) {
             (Some(one), Some(other)) if one != other => {
-                return Err("sslrootcert and tls.authorities differ: remove one".to_owned());
+                return Err(PipeError::config(
+                    "sslrootcert and tls.authorities differ: remove one",
+                ));
             }
             (one, other) => one.or(other),
         };
@@ -149,14 +156,15 @@ impl PgConfig {
             None if needs_full => SslMode::VerifyFull,
             Some(mode) if needs_full => {
                 let cause = if has_system_cas { "sslrootcert=system" } else { "tls=true" };
-                return Err(format!(
+                return Err(PipeError::config(format!(
                     "{cause} means sslmode=verify-full, but sslmode is {mode}: remove one"
-                ));
+                )));
             }
             Some("verify-ca") if ca.is_none() => {
-                return Err("sslmode=verify-ca needs sslrootcert: set it to the file with the \
-                            certificate of the server's CA"
-                    .to_owned());
+                return Err(PipeError::config(
+                    "sslmode=verify-ca needs sslrootcert: set it to the file with the \
+                            certificate of the server's CA",
+                ));
             }
             Some("verify-ca") => SslMode::VerifyCa,
             Some("require") => SslMode::Require,
@@ -177,11 +185,15 @@ impl PgConfig {
             let binding =
                 (binding_mode == BindingMode::Require).then_some("channel_binding=require");
             if let Some(name) = first_given(&[&SSL_ROOT_CERT, &SSL_CERT]).or(binding) {
-                return Err(format!("{name} needs TLS: set sslmode=verify-full, or remove it"));
+                return Err(PipeError::config(format!(
+                    "{name} needs TLS: set sslmode=verify-full, or remove it"
+                )));
             }
         }
         if let (None, Some(name)) = (given(&SSL_CERT), first_given(&[&SSL_KEY, &SSL_PASSWORD])) {
-            return Err(format!("{name} needs sslcert: set it to the client's certificate file"));
+            return Err(PipeError::config(format!(
+                "{name} needs sslcert: set it to the client's certificate file"
+            )));
         }
         let port = u16::try_from(options.number(PORT.name)).unwrap_or_default();
         Ok(Self {
@@ -201,7 +213,7 @@ impl PgConfig {
     }
 
     /// Builds the TLS client. Blocks while reading certificates and keys.
-    pub(crate) fn tls_connector(&self, env: &Env) -> Result<TlsConnector, String> {
+    pub(crate) fn tls_connector(&self, env: &Env) -> Result<TlsConnector, PipeError> {
         let mut keystore =
             StoreOptions { key_password: self.key_password.clone(), ..StoreOptions::default() };
         match (&self.certificate_file, &self.key_file) {
@@ -226,12 +238,13 @@ impl PgConfig {
             true => TlsConnector::new(env, &options),
             false => TlsConnector::unverified(env, &options),
         };
-        connector.map_err(|error| with_libpq_names(&error.to_string()))
+        connector.map_err(|error| PipeError::config(error).map_text(with_libpq_names))
     }
 }
 
-fn read_pem(env: &Env, setting: &str, path: &Path) -> Result<Secret, String> {
-    let invalid = |reason: String| format!("{setting}={}: {reason}", path.display());
+fn read_pem(env: &Env, setting: &str, path: &Path) -> Result<Secret, PipeError> {
+    let invalid =
+        |reason: String| PipeError::config(format!("{setting}={}: {reason}", path.display()));
     let bytes = env.disk.read_file(path, FILE_BYTES_MAX).map_err(|it| invalid(it.to_string()))?;
     match Text::decode(bytes) {
         Ok(file) if file.text.contains("-----BEGIN") => Ok(Secret::from(&*file.text)),

@@ -18,6 +18,7 @@ use x509_cert::der::Decode as _;
 
 use super::config::{BindingMode, PgConfig, SslMode, with_libpq_names};
 use super::wire::{Incoming, MessageStream, malformed, socket_error};
+use crate::pipe_error::PipeError;
 
 /// Whether a connection is encrypted.
 enum Transport {
@@ -31,7 +32,7 @@ pub(super) async fn connect(
     env: &Env,
     config: &PgConfig,
     is_replication: bool,
-) -> Result<MessageStream, String> {
+) -> Result<MessageStream, PipeError> {
     let startup = Startup { env, config, is_replication };
     if config.ssl_mode == SslMode::Disable {
         return startup.authenticate(startup.socket().await?, &Transport::Plaintext).await;
@@ -53,9 +54,10 @@ pub(super) async fn connect(
             return startup.authenticate(socket, &Transport::Plaintext).await;
         }
         return Err(plaintext_error.unwrap_or_else(|| {
-            "the PostgreSQL server does not support TLS: enable ssl there, or connect with \
-             sslmode=disable"
-                .to_owned()
+            PipeError::config(
+                "the PostgreSQL server does not support TLS: enable ssl there, or connect with \
+             sslmode=disable",
+            )
         }));
     }
     let tls_error = match startup.with_tls(&connector, socket).await {
@@ -69,13 +71,15 @@ pub(super) async fn connect(
         }
     }
     Err(match plaintext_error {
-        Some(other) if other != tls_error => format!("without TLS: {other}; with TLS: {tls_error}"),
+        Some(other) if other != tls_error => {
+            tls_error.context(format!("without TLS: {other}; with TLS"))
+        }
         _ => tls_error,
     })
 }
 
 /// Sends `SSLRequest`, and returns whether the server accepts it.
-async fn request_tls(socket: &mut Box<dyn Stream>) -> Result<bool, String> {
+async fn request_tls(socket: &mut Box<dyn Stream>) -> Result<bool, PipeError> {
     let mut request = BytesMut::new();
     frontend::ssl_request(&mut request);
     socket.write_all(&request).await.map_err(socket_error)?;
@@ -85,9 +89,10 @@ async fn request_tls(socket: &mut Box<dyn Stream>) -> Result<bool, String> {
     match &response {
         b"S" => Ok(true),
         b"N" => Ok(false),
-        _ => Err("the server did not respond to the TLS request as PostgreSQL does: check host \
-                  and port"
-            .to_owned()),
+        _ => Err(PipeError::config(
+            "the server did not respond to the TLS request as PostgreSQL does: check host \
+                  and port",
+        )),
     }
 }
 
@@ -98,23 +103,26 @@ struct Startup<'a> {
 }
 
 impl Startup<'_> {
-    async fn socket(&self) -> Result<Box<dyn Stream>, String> {
+    async fn socket(&self) -> Result<Box<dyn Stream>, PipeError> {
         let socket = self.env.network.connect(self.config.address.clone()).await;
-        socket.map_err(|error| format!("cannot connect to PostgreSQL: {error}"))
+        socket.map_err(|error| {
+            PipeError::unavailable(format!("cannot connect to PostgreSQL: {error}"))
+        })
     }
 
     async fn with_tls(
         &self,
         connector: &TlsConnector,
         socket: Box<dyn Stream>,
-    ) -> Result<MessageStream, String> {
+    ) -> Result<MessageStream, PipeError> {
         let stream = connector.connect(socket, &self.config.address).await.map_err(|error| {
-            with_libpq_names(&format!("the TLS handshake with PostgreSQL failed: {error}"))
+            let text = format!("the TLS handshake with PostgreSQL failed: {error}");
+            PipeError::config(with_libpq_names(&text))
         })?;
         let transport = Transport::Tls(stream.peer_certificate().unwrap_or_default().to_vec());
         // In TLS 1.3, the server rejects a client certificate after the handshake.
         let stream = self.authenticate(Box::new(stream), &transport).await;
-        stream.map_err(|error| with_libpq_names(&error))
+        stream.map_err(|error| error.map_text(with_libpq_names))
     }
 
     /// Sends the startup message, and responds to the server until it sends `AuthenticationOk`.
@@ -122,7 +130,7 @@ impl Startup<'_> {
         &self,
         socket: Box<dyn Stream>,
         transport: &Transport,
-    ) -> Result<MessageStream, String> {
+    ) -> Result<MessageStream, PipeError> {
         let PgConfig { user, password, database, .. } = self.config;
         let mut stream = MessageStream::new(socket, &self.env.clock);
         let mut parameters = vec![
@@ -151,18 +159,18 @@ impl Startup<'_> {
             }
             Message::AuthenticationCleartextPassword => {
                 if matches!(transport, Transport::Plaintext) {
-                    return Err(
+                    return Err(PipeError::config(
                         "PostgreSQL asked for the password in clear text without TLS: set \
-                                sslmode=verify-full, or use scram-sha-256 in pg_hba.conf"
-                            .to_owned(),
-                    );
+                                sslmode=verify-full, or use scram-sha-256 in pg_hba.conf",
+                    ));
                 }
                 response = Some(password.clone());
             }
             _ => {
-                return Err("PostgreSQL requested an unsupported authentication method: use \
-                            scram-sha-256, md5 or cert in pg_hba.conf"
-                    .to_owned());
+                return Err(PipeError::config(
+                    "PostgreSQL requested an unsupported authentication method: use \
+                            scram-sha-256, md5 or cert in pg_hba.conf",
+                ));
             }
         }
         if let Some(response) = response {
@@ -180,7 +188,7 @@ impl Startup<'_> {
         stream: &mut MessageStream,
         transport: &Transport,
         offers_binding: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let mode = self.config.binding_mode;
         let hash = match transport {
             Transport::Tls(certificate) if mode != BindingMode::Disable => {
@@ -197,7 +205,9 @@ impl Startup<'_> {
             Some(_) => (SCRAM_SHA_256, ChannelBinding::unrequested()),
             None => (SCRAM_SHA_256, ChannelBinding::unsupported()),
         };
-        let failed = |error| format!("SCRAM authentication with PostgreSQL failed: {error}");
+        let failed = |error| {
+            PipeError::denied(format!("SCRAM authentication with PostgreSQL failed: {error}"))
+        };
         // The library applies SASLprep, and rejects more than 100,000 iterations.
         let mut scram = ScramSha256::new(self.config.password.as_bytes(), binding);
         stream
@@ -218,7 +228,7 @@ impl Startup<'_> {
 }
 
 /// Receives the next message that is not a notice.
-async fn next(stream: &mut MessageStream) -> Result<Message, String> {
+async fn next(stream: &mut MessageStream) -> Result<Message, PipeError> {
     loop {
         match stream.next(None).await? {
             Incoming::Message(Message::NoticeResponse(_)) => {}
@@ -246,12 +256,13 @@ fn end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
     Some(digest::digest(algorithm, certificate).as_ref().to_vec())
 }
 
-fn no_binding() -> String {
-    "channel_binding=require, but PostgreSQL offered no channel binding: use TLS with an RSA or \
-     ECDSA certificate, and scram-sha-256 in pg_hba.conf"
-        .to_owned()
+fn no_binding() -> PipeError {
+    PipeError::config(
+        "channel_binding=require, but PostgreSQL offered no channel binding: use TLS with an RSA or \
+     ECDSA certificate, and scram-sha-256 in pg_hba.conf",
+    )
 }
 
-fn interrupted() -> String {
-    "connecting to PostgreSQL was interrupted".to_owned()
+fn interrupted() -> PipeError {
+    PipeError::unavailable("connecting to PostgreSQL was interrupted")
 }

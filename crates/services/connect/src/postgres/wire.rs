@@ -11,6 +11,8 @@ use keld_env::{Clock, Stream};
 use keld_transport::timer;
 use postgres_protocol::message::backend::{ErrorResponseBody, Header, Message};
 
+use crate::pipe_error::PipeError;
+
 /// The timeout for connecting to PostgreSQL, and by default for each of its responses.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -61,10 +63,11 @@ impl MessageStream {
         &mut self,
         timeout: Option<Duration>,
         encode: impl FnOnce(&mut BytesMut) -> io::Result<()>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let mut bytes = BytesMut::new();
-        encode(&mut bytes)
-            .map_err(|error| format!("cannot encode a PostgreSQL request: {error}"))?;
+        encode(&mut bytes).map_err(|error| {
+            PipeError::data(format!("cannot encode a PostgreSQL request: {error}"))
+        })?;
         within(&*self.clock, timeout, self.stream.write_all(&bytes)).await?.map_err(socket_error)
     }
 
@@ -80,7 +83,10 @@ impl MessageStream {
     }
 
     /// Receives the next message. Cancel-safe.
-    pub(super) async fn receive(&mut self, timeout: Option<Duration>) -> Result<Incoming, String> {
+    pub(super) async fn receive(
+        &mut self,
+        timeout: Option<Duration>,
+    ) -> Result<Incoming, PipeError> {
         loop {
             let discarded = self.unread.min(self.received.len());
             self.received.advance(discarded);
@@ -113,7 +119,7 @@ impl MessageStream {
     }
 
     /// Receives the next message like [`Self::receive`], but an `ErrorResponse` becomes an error.
-    pub(super) async fn next(&mut self, timeout: Option<Duration>) -> Result<Incoming, String> {
+    pub(super) async fn next(&mut self, timeout: Option<Duration>) -> Result<Incoming, PipeError> {
         match self.receive(timeout).await? {
             Incoming::Message(Message::ErrorResponse(body)) => Err(server_error(&body)),
             incoming => Ok(incoming),
@@ -122,12 +128,12 @@ impl MessageStream {
 }
 
 /// Formats an `ErrorResponse` as its message and, last, its SQLSTATE.
-pub(super) fn server_error(body: &ErrorResponseBody) -> String {
+pub(super) fn server_error(body: &ErrorResponseBody) -> PipeError {
     let text = |wanted: u8| {
         let field = body.fields().find(|field| Ok(field.type_() == wanted)).ok().flatten();
         field.map(|it| String::from_utf8_lossy(it.value_bytes()).into_owned()).unwrap_or_default()
     };
-    format!("PostgreSQL error: {} ({})", text(b'M'), text(b'C'))
+    PipeError::of_postgres(&text(b'C'), &text(b'M'))
 }
 
 /// Runs an exchange with the server within `timeout`, if there is one.
@@ -135,25 +141,25 @@ pub(super) async fn within<T>(
     clock: &dyn Clock,
     timeout: Option<Duration>,
     exchange: impl Future<Output = T>,
-) -> Result<T, String> {
+) -> Result<T, PipeError> {
     let Some(timeout) = timeout else { return Ok(exchange.await) };
     let result = timer::until(clock, clock.monotonic() + timeout, exchange).await;
     result.map_err(|timer::Elapsed| {
-        format!("PostgreSQL did not respond within {} s", timeout.as_secs())
+        PipeError::unavailable(format!("PostgreSQL did not respond within {} s", timeout.as_secs()))
     })
 }
 
-pub(super) fn socket_error(error: io::Error) -> String {
+pub(super) fn socket_error(error: io::Error) -> PipeError {
     match error.kind() {
         ErrorKind::WriteZero => lost(),
-        _ => format!("{}: {error}", lost()),
+        _ => PipeError::unavailable(format!("{}: {error}", lost())),
     }
 }
 
-fn lost() -> String {
-    "the connection to PostgreSQL was lost".to_owned()
+fn lost() -> PipeError {
+    PipeError::unavailable("the connection to PostgreSQL was lost")
 }
 
-pub(super) fn malformed() -> String {
-    "received a malformed response from PostgreSQL".to_owned()
+pub(super) fn malformed() -> PipeError {
+    PipeError::unavailable("received a malformed response from PostgreSQL")
 }

@@ -1,6 +1,5 @@
 //! Describes pipes as Kafka Connect describes connectors: their configuration, status and tasks.
 
-use axum::http::StatusCode;
 use keld_http::pairs;
 use keld_pipes::{Pipe, PipeDirection, State, Status};
 use serde_json::{Map, Value, json};
@@ -9,11 +8,11 @@ use super::error::RestError;
 use super::plugins::{class_of, end_of, name_there};
 use super::secrets;
 use crate::connector_types::KINDS;
+use crate::status::PipeState;
 
 pub(super) fn pipe(state: &State, name: &str) -> Result<Pipe, RestError> {
     let declared = state.pipes.get(name).ok_or_else(|| RestError::missing(name))?;
-    Pipe::parse(name, &declared.settings, KINDS)
-        .map_err(|error| RestError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+    Pipe::parse(name, &declared.settings, KINDS).map_err(RestError::internal)
 }
 
 fn is_source(pipe: &Pipe) -> bool {
@@ -53,9 +52,9 @@ pub(super) fn status(state: &State, name: &str) -> Result<Value, RestError> {
     let pipe = pipe(state, name)?;
     let is_paused = state.pipes.get(name).is_some_and(|pipe| pipe.is_paused);
     let nodes = nodes(state, name);
-    let of = |status: &Status| match &*status.state {
+    let of = |status: &Status| match PipeState::of(status) {
         _ if is_paused => "PAUSED",
-        "failed" => "FAILED",
+        Some(PipeState::Failed) => "FAILED",
         // A node that is waiting on standby also counts as running.
         _ => "RUNNING",
     };

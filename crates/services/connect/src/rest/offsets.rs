@@ -71,13 +71,17 @@ struct SourcePartition {
 #[serde(try_from = "Value")]
 struct Integer(i64);
 
-impl TryFrom<Value> for Integer {
-    type Error = String;
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is not a non-negative integer")]
+struct InvalidInteger(Value);
 
-    fn try_from(value: Value) -> Result<Self, String> {
+impl TryFrom<Value> for Integer {
+    type Error = InvalidInteger;
+
+    fn try_from(value: Value) -> Result<Self, InvalidInteger> {
         let number = value.as_i64().or_else(|| value.as_str()?.parse().ok());
         let number = number.filter(|number| *number >= 0);
-        number.map(Self).ok_or_else(|| format!("{value} is not a non-negative integer"))
+        number.map(Self).ok_or(InvalidInteger(value))
     }
 }
 
@@ -162,7 +166,7 @@ async fn stopped_pipe(editor: &mut PipeEditor, name: &str) -> Result<Pipe, RestE
             "only the owner of connector {name}, or a user with ALTER on the cluster, may modify \
              its offsets"
         );
-        return Err(RestError(StatusCode::FORBIDDEN, message));
+        return Err(RestError::Forbidden(message));
     }
     let pipe = pipe(state, name)?;
     editor.wait_for_nodes(name).await?;
@@ -290,7 +294,7 @@ fn worker_of(name: &str) -> Option<&str> {
 async fn fence(client: &Client, pipe: &Pipe, worker: &str) -> Result<PipeTransactions, RestError> {
     let report = StatusReporter::new(&client.env().clock, &Arc::default(), None);
     let init = PipeTransactions::init(client, &report, (&pipe.name, worker), TRANSACTION_TIMEOUT);
-    init.await.map_err(RestError::internal)
+    Ok(init.await?)
 }
 
 /// Stores or deletes a source's read positions in one Kafka transaction.
@@ -299,7 +303,7 @@ async fn store(
     pipe: &Pipe,
     changes: Vec<(String, Option<Value>)>,
 ) -> Result<(), RestError> {
-    transactions.begin().map_err(RestError::internal)?;
+    transactions.begin()?;
     for (name, position) in changes {
         let record = ProducerRecord {
             topic: TopicName::new(source_offsets::TOPIC),
@@ -309,9 +313,9 @@ async fn store(
             value: position.map(|value| value.to_string().into()),
             headers: Vec::new(),
         };
-        transactions.send(record).await.map_err(RestError::internal)?;
+        transactions.send(record).await?;
     }
-    let Some(aborted) = transactions.commit(None).await.map_err(RestError::internal)? else {
+    let Some(aborted) = transactions.commit(None).await? else {
         return Ok(());
     };
     let reason = aborted.into_iter().find_map(|(_, reason)| reason).unwrap_or_default();

@@ -13,6 +13,7 @@ use super::connector_info::{nodes, status};
 use super::error::{RestError, RestResult};
 use crate::config_store::{PipeStore, StoreError};
 use crate::connector_types::KINDS;
+use crate::status::PipeState;
 
 /// How long to wait for nodes to stop a pipe. A node that is down never confirms.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,15 +34,12 @@ impl PipeEditor {
 
     pub(super) async fn change(&mut self, change: Change) -> Result<(), RestError> {
         let changed = self.store.change_as(&change, KINDS, self.requester.as_ref()).await;
-        changed.map(drop).map_err(|error| {
-            let status = match error {
-                StoreError::Rejected(ChangeError::NotOwner { .. } | ChangeError::OtherOwner(_)) => {
-                    StatusCode::FORBIDDEN
-                }
-                StoreError::Client(_) => StatusCode::INTERNAL_SERVER_ERROR,
-                _ => StatusCode::BAD_REQUEST,
-            };
-            RestError(status, error.to_string())
+        changed.map(drop).map_err(|error| match error {
+            StoreError::Rejected(ChangeError::NotOwner { .. } | ChangeError::OtherOwner(_)) => {
+                RestError::Forbidden(error.to_string())
+            }
+            StoreError::Client(_) => RestError::internal(error),
+            _ => RestError::invalid(error),
         })
     }
 
@@ -69,7 +67,9 @@ impl PipeEditor {
         let state = self.store.state();
         let mut states = status(state, name)?;
         let is_paused = state.pipes.get(name).is_some_and(|pipe| pipe.is_paused);
-        let has_failed = nodes(state, name).iter().any(|(_, status)| status.state == "failed");
+        let has_failed = nodes(state, name)
+            .iter()
+            .any(|(_, status)| PipeState::of(status) == Some(PipeState::Failed));
         if !is_paused && (has_failed || !is_only_failed) {
             self.pause_and_resume(name.to_owned()).await?;
             states["connector"]["state"] = "RESTARTING".into();
@@ -89,7 +89,7 @@ impl PipeEditor {
         // Task 0 exists even before a node has reported on it.
         let count = if state.stopped.contains(name) { 0 } else { nodes(state, name).len().max(1) };
         if !task.parse().is_ok_and(|task: usize| task < count) {
-            return Err(RestError(StatusCode::NOT_FOUND, format!("Unknown task: {name}-{task}")));
+            return Err(RestError::NotFound(format!("Unknown task: {name}-{task}")));
         }
         self.restart(name, "").await
     }

@@ -6,6 +6,7 @@ use keld_pipes::{Kind, Setting, SettingType};
 use serde_json::{Value, json};
 
 use crate::connector_types::KINDS;
+use crate::pipe_error::PipeError;
 
 /// Connector settings that have no counterpart in a pipe's settings.
 const IDLE: [&str; 3] = ["name", "connector.class", "tasks.max"];
@@ -42,16 +43,16 @@ fn all() -> impl Iterator<Item = (&'static Kind, bool)> {
     sources.chain(KINDS.sinks.iter().map(|kind| (*kind, false)))
 }
 
-fn find(class: &str) -> Result<(&'static Kind, bool), String> {
+fn find(class: &str) -> Result<(&'static Kind, bool), PipeError> {
     // The class name may have a Java package prefix.
     let short = class.rsplit('.').next().unwrap_or_default();
     all().find(|(kind, is_source)| class_of(kind, *is_source) == short).ok_or_else(|| {
         let known: Vec<String> = all().map(|(kind, is_source)| class_of(kind, is_source)).collect();
-        format!(
+        PipeError::config(format!(
             "Failed to find any class that implements Connector and which name matches {class}, available \
              connectors are: {}",
             known.join(", ")
-        )
+        ))
     })
 }
 
@@ -59,7 +60,7 @@ fn find(class: &str) -> Result<(&'static Kind, bool), String> {
 pub(super) fn settings_of(
     config: &BTreeMap<String, String>,
     class: &str,
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<BTreeMap<String, String>, PipeError> {
     let (kind, is_source) = find(class)?;
     let mut settings = BTreeMap::new();
     settings.insert(end_of(is_source).to_owned(), kind.name.to_owned());
@@ -109,7 +110,7 @@ fn definition(
 }
 
 /// The config definitions of a connector class.
-pub(super) fn described(class: &str) -> Result<Value, String> {
+pub(super) fn described(class: &str) -> Result<Value, PipeError> {
     let (kind, is_source) = find(class)?;
     let text = |name: &str, required: bool, about: &str| {
         definition(name, required, None, SettingType::Text, about)
@@ -132,11 +133,11 @@ pub(super) fn described(class: &str) -> Result<Value, String> {
 /// setting that caused it.
 pub(super) fn validated(
     class: &str,
-    parse: impl Fn(&str) -> Result<BTreeMap<String, String>, String>,
-) -> Result<Value, String> {
+    parse: impl Fn(&str) -> Result<BTreeMap<String, String>, PipeError>,
+) -> Result<Value, PipeError> {
     let definitions = described(class)?;
     let definitions = definitions.as_array().cloned().unwrap_or_default();
-    let reason = parse(class).err();
+    let reason = parse(class).err().map(|error| error.to_string());
     let names = || definitions.iter().filter_map(|definition| definition["name"].as_str());
     let about = reason.as_ref().map(|reason| {
         let mut named = names().filter(|name| reason.starts_with(name_here(name)));

@@ -14,9 +14,8 @@ use keld_env::{Disk, File, OpenMode};
 use keld_pipes::{Item, Kind, Payload, Setting, SettingType};
 use keld_types::TopicPartition;
 
-use crate::connector_traits::{
-    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
-};
+use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::pipe_error::PipeError;
 use crate::worker_context::WorkerContext;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -59,7 +58,7 @@ impl Sink for FileSink {
         &'a mut self,
         partition: &'a TopicPartition,
         note: &'a str,
-    ) -> BoxFuture<'a, Result<(), String>> {
+    ) -> BoxFuture<'a, Result<(), PipeError>> {
         Box::pin(async move {
             let name = format!("{}-{}.jsonl", partition.topic, partition.partition);
             let path = self.folder.join(name);
@@ -72,17 +71,20 @@ impl Sink for FileSink {
             let opened = opened
                 .await
                 .unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
-            let opened = opened.map_err(|error| error.to_string())?;
+            let opened = opened?;
             self.open.insert(partition.clone(), opened);
             Ok(())
         })
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(async move {
             let held = self.open.get(&batch.partition).cloned();
             let held = held.ok_or_else(|| {
-                format!("partition {} is not assigned to this sink", batch.partition)
+                PipeError::unavailable(format!(
+                    "partition {} is not assigned to this sink",
+                    batch.partition
+                ))
             })?;
             let mut text = Vec::new();
             for item in &batch.items {
@@ -94,7 +96,7 @@ impl Sink for FileSink {
             let written = self.place.env.block("write a sink's file", write).await;
             let written =
                 written.unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
-            let written = written.map_err(|error| error.to_string())?;
+            let written = written?;
             let note = format!("{} {}", self.place.name, written.length);
             self.open.insert(batch.partition.clone(), written);
             Ok(WriteOutcome { note, ..WriteOutcome::default() })

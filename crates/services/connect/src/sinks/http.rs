@@ -17,9 +17,8 @@ use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::connector_traits::{
-    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
-};
+use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::pipe_error::PipeError;
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -123,13 +122,15 @@ fn open(ctx: SinkContext) -> SinkFuture {
 
 /// Builds the HTTP headers that the sink sends with every request, including those that the user
 /// configured.
-pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
+pub(super) fn head(options: &Options, kind: &str) -> Result<String, PipeError> {
     let mut head = format!("Content-Type: {kind}\r\nUser-Agent: keld\r\n");
     for (name, value) in options.all("header.") {
         let is_name =
             name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         if !is_name || value.contains(|letter: char| letter.is_control()) {
-            return Err(format!("sink.header.{name} is not a valid HTTP header"));
+            return Err(PipeError::config(format!(
+                "sink.header.{name} is not a valid HTTP header"
+            )));
         }
         head.push_str(&format!("{name}: {value}\r\n"));
     }
@@ -143,13 +144,14 @@ pub(super) async fn endpoint(
     options: &Options,
     setting: &str,
     url: String,
-) -> Result<Endpoint, String> {
+) -> Result<Endpoint, PipeError> {
     let (env, tls) = (place.env.clone(), place.outbound_tls(options)?);
     // This blocks while it reads certificates.
     let open = move || Endpoint::new(&env, &url, &tls);
     let endpoint = place.env.block("open a URL", open).await;
-    let endpoint = endpoint.ok_or_else(|| format!("internal error while opening {setting}"))?;
-    endpoint.map_err(|error| format!("{setting}: {error}"))
+    let endpoint = endpoint
+        .ok_or_else(|| PipeError::unavailable(format!("internal error while opening {setting}")))?;
+    endpoint.map_err(|error| PipeError::config(format!("{setting}: {error}")))
 }
 
 /// The outcome of one request of the `http` sink.
@@ -157,7 +159,7 @@ pub(super) async fn endpoint(
 enum DeliveryOutcome {
     Delivered,
     Rejected(String),
-    Retry(SinkError),
+    Retry(PipeError),
 }
 
 /// Summarizes a response for an error message.
@@ -168,7 +170,7 @@ pub(super) fn summary(answer: &HttpResponse) -> String {
 }
 
 /// Builds the sink error for an HTTP response that calls for retrying the request.
-pub(super) fn retriable(answer: &HttpResponse, now_ms: i64) -> SinkError {
+pub(super) fn retriable(answer: &HttpResponse, now_ms: i64) -> PipeError {
     let of_date = |text: &str| {
         let at_ms = DateTimeParser::new().parse_timestamp(text).ok()?.as_millisecond();
         u64::try_from(at_ms - now_ms).ok().map(Duration::from_millis)
@@ -182,7 +184,7 @@ pub(super) fn retriable(answer: &HttpResponse, now_ms: i64) -> SinkError {
         }
         _ => summary(answer),
     };
-    SinkError { reason, retry_after: retry_after.unwrap_or_default().min(RETRY_AFTER_MAX) }
+    PipeError::of_http(answer.status, retry_after.unwrap_or_default().min(RETRY_AFTER_MAX), reason)
 }
 
 fn classify(answer: &HttpResponse, now_ms: i64) -> DeliveryOutcome {
@@ -216,7 +218,7 @@ impl HttpSink {
         };
         match self.endpoint.ask(request).await {
             Ok(answer) => classify(&answer, self.clock.wall_ms()),
-            Err(error) => DeliveryOutcome::Retry(error.to_string().into()),
+            Err(error) => DeliveryOutcome::Retry(PipeError::unavailable(error)),
         }
     }
 
@@ -259,7 +261,7 @@ impl Sink for HttpSink {
         true
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(async move {
             let first_offset = batch.items.first().map_or(0, |item| item.offset);
             let begun = self.begun.take().filter(|begun| {
@@ -284,10 +286,7 @@ impl Sink for HttpSink {
                             settled: place,
                             refused,
                         });
-                        return Err(SinkError {
-                            reason: format!("{}: {}", self.shown, error.reason),
-                            ..error
-                        });
+                        return Err(error.context(&self.shown));
                     }
                     (DeliveryOutcome::Rejected(reason), [_] | []) => refused.push((place, reason)),
                     (DeliveryOutcome::Rejected(_), items) => {
@@ -328,7 +327,7 @@ mod tests {
         {
             let mut answer = HttpResponse { status: 429, ..HttpResponse::default() };
             answer.headers.insert("retry-after", header.parse().expect("a header"));
-            assert_eq!(retriable(&answer, 1000).retry_after.as_secs(), seconds, "{header}");
+            assert_eq!(retriable(&answer, 1000).retry_after().as_secs(), seconds, "{header}");
         }
     }
 

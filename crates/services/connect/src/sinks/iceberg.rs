@@ -37,8 +37,9 @@ use self::snapshot_gate::SnapshotGate;
 use self::writer::{PartitionBuffer, TableWriter};
 use super::schema_hints::SchemaHints;
 use crate::connector_traits::{
-    Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+    Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
 };
+use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, TopicOrigins, position_note};
 
@@ -141,7 +142,7 @@ fn open(ctx: SinkContext) -> SinkFuture {
 }
 
 impl TableSink {
-    async fn open(ctx: &SinkContext) -> Result<Self, String> {
+    async fn open(ctx: &SinkContext) -> Result<Self, PipeError> {
         let tls = ctx.place.outbound_tls(&ctx.options)?;
         let settings = Settings::new(&ctx.place.env, &ctx.place.folders, tls, &ctx.pipe).await?;
         let origins = Arc::clone(&ctx.origins);
@@ -163,8 +164,8 @@ impl TableSink {
     }
 
     /// Returns the ID and the partition count of a topic.
-    async fn describe(&mut self, topic: &TopicName) -> Result<(String, usize), String> {
-        let topic = self.client.topic(topic, false).await.map_err(|error| error.to_string())?;
+    async fn describe(&mut self, topic: &TopicName) -> Result<(String, usize), PipeError> {
+        let topic = self.client.topic(topic, false).await?;
         Ok((topic.id.to_string(), topic.partitions.len()))
     }
 
@@ -175,7 +176,7 @@ impl TableSink {
         topic_id: String,
         partition_count: usize,
         note: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let table = match self.tables.entry(partition.topic.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(BufferedTable {
@@ -198,7 +199,7 @@ impl TableSink {
 
     /// Starts a new buffer if the batch is from a topic that was recreated without a rebalance. The
     /// batch's offsets would otherwise look already written, and its records would be skipped.
-    async fn detect_recreated_topic(&mut self, batch: &Batch) -> Result<(), String> {
+    async fn detect_recreated_topic(&mut self, batch: &Batch) -> Result<(), PipeError> {
         let partition = &batch.partition;
         let first = batch.items.first().map_or(batch.next.get(), |item| item.offset);
         let buffer = self.tables.get(&partition.topic).and_then(|it| it.partitions.get(partition));
@@ -228,11 +229,16 @@ impl TableSink {
         self.buffered_bytes() >= BUFFER_BYTES_MAX
     }
 
-    async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, String> {
+    async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, PipeError> {
         self.detect_recreated_topic(batch).await?;
         let hints = self.hints.of(batch);
         let is_full = self.is_full();
-        let unassigned = || format!("partition {} is not assigned to this sink", batch.partition);
+        let unassigned = || {
+            PipeError::unavailable(format!(
+                "partition {} is not assigned to this sink",
+                batch.partition
+            ))
+        };
         let table = self.tables.get_mut(&batch.partition.topic).ok_or_else(unassigned)?;
         let source_hint = match self.settings.rules.mode {
             Mode::Upsert => {
@@ -248,7 +254,7 @@ impl TableSink {
             let gate = &mut table.snapshot_gate;
             let found =
                 gate.first_waiting(&self.client, &self.settings.group, batch, buffered).await;
-            waiting = found.map_err(|error| error.to_string())?;
+            waiting = found?;
         }
         let layout = table.writer.layout().await?;
         let buffer = table.partitions.get_mut(&batch.partition).ok_or_else(unassigned)?;
@@ -311,7 +317,7 @@ impl TableSink {
     /// Commits the buffered rows of each Iceberg table whose commit interval has elapsed, or of all
     /// tables if `is_last` or the buffers are full. Returns the offsets that the consumer group may
     /// commit.
-    async fn flush(&mut self, is_last: bool) -> Result<Vec<(TopicPartition, Offset)>, String> {
+    async fn flush(&mut self, is_last: bool) -> Result<Vec<(TopicPartition, Offset)>, PipeError> {
         if std::mem::take(&mut self.has_open_batch) && is_last {
             // A commit would move the offsets past records that are in neither destination.
             return Ok(Vec::new());
@@ -350,6 +356,7 @@ impl TableSink {
                 && let Err(reason) = table.writer.compact(&flushed).await
             {
                 // Compaction is optional, and is retried after the next commit.
+                let reason = reason.to_string();
                 tracing::warn!(%topic, reason, "cannot compact the data files of a table");
             }
         }
@@ -362,7 +369,7 @@ impl Sink for TableSink {
         &'a mut self,
         partition: &'a TopicPartition,
         note: &'a str,
-    ) -> BoxFuture<'a, Result<(), String>> {
+    ) -> BoxFuture<'a, Result<(), PipeError>> {
         Box::pin(async move {
             let (topic_id, partition_count) = self.describe(&partition.topic).await?;
             self.assign(partition, topic_id, partition_count, note).await
@@ -377,7 +384,7 @@ impl Sink for TableSink {
         Decoding::WITH_DEFAULTS
     }
 
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
         Box::pin(async move {
             let mut warnings = Vec::new();
             for (topic, table) in &mut self.tables {
@@ -415,14 +422,14 @@ impl Sink for TableSink {
         }
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
-        Box::pin(async move { Ok(self.buffer(batch).await?) })
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
+        Box::pin(self.buffer(batch))
     }
 
     fn settle(
         &mut self,
         is_last: bool,
-    ) -> BoxFuture<'_, Result<Vec<(TopicPartition, Offset)>, String>> {
+    ) -> BoxFuture<'_, Result<Vec<(TopicPartition, Offset)>, PipeError>> {
         Box::pin(self.flush(is_last))
     }
 }

@@ -21,9 +21,8 @@ use self::commit_log::CommitLog;
 use self::file_format::FileLayout;
 use super::iceberg::storage::{self, Storage};
 use super::schema_hints::SchemaHints;
-use crate::connector_traits::{
-    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
-};
+use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, position_note};
 use crate::worker_context::CA_CERTIFICATES;
@@ -138,9 +137,9 @@ impl ObjectSink {
     }
 
     /// Starts an empty buffer, and publishes the files of an interrupted commit.
-    async fn assign(&mut self, partition: &TopicPartition) -> Result<(), String> {
+    async fn assign(&mut self, partition: &TopicPartition) -> Result<(), PipeError> {
         let topic = self.ctx.place.client.topic(&partition.topic, false).await;
-        let topic_id = topic.map_err(|error| error.to_string())?.id.to_string();
+        let topic_id = topic?.id.to_string();
         self.log(partition).recover().await?;
 
         self.durable.remove(partition);
@@ -149,7 +148,7 @@ impl ObjectSink {
         Ok(())
     }
 
-    async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, String> {
+    async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, PipeError> {
         let partition = &batch.partition;
         let first = batch.items.first().map_or(batch.next.get(), |item| item.offset);
         // Offsets go back if the topic was recreated without a rebalance.
@@ -186,14 +185,16 @@ impl ObjectSink {
 
     /// Commits the buffered records of a partition that the store does not have yet. After an
     /// error the buffer is unchanged, and the call can be repeated.
-    async fn commit(&mut self, partition: &TopicPartition) -> Result<(), String> {
+    async fn commit(&mut self, partition: &TopicPartition) -> Result<(), PipeError> {
         let log = self.log(partition);
         let env = &self.ctx.place.env;
         let Some(buffer) = self.buffers.get_mut(partition) else { return Ok(()) };
 
         for attempt in 0.. {
             if attempt == ATTEMPTS_MAX {
-                return Err(format!("commits of {partition} keep conflicting with other writers"));
+                return Err(PipeError::unavailable(format!(
+                    "commits of {partition} keep conflicting with other writers"
+                )));
             }
             let head = log.recover().await?;
             let stored = buffer.identity.position(&head.position);
@@ -207,7 +208,9 @@ impl ObjectSink {
             let topic = partition.topic.to_string();
             let token = env.random.next_u64();
             let files = env.block("encode files", move || layout.files(&topic, records, token));
-            let files = files.await.ok_or("internal error while encoding a file")??;
+            let files = files
+                .await
+                .ok_or_else(|| PipeError::unavailable("internal error while encoding a file"))??;
             if log
                 .append(&head, position_note(&buffer.identity.topic_id, buffer.next), files)
                 .await?
@@ -224,7 +227,7 @@ impl ObjectSink {
         Ok(())
     }
 
-    async fn flush(&mut self, is_last: bool) -> Result<Vec<(TopicPartition, Offset)>, String> {
+    async fn flush(&mut self, is_last: bool) -> Result<Vec<(TopicPartition, Offset)>, PipeError> {
         if std::mem::take(&mut self.has_open_batch) && is_last {
             // A commit would move the offsets past records that are in neither destination.
             return Ok(Vec::new());
@@ -248,7 +251,7 @@ impl Sink for ObjectSink {
         &'a mut self,
         partition: &'a TopicPartition,
         _note: &'a str,
-    ) -> BoxFuture<'a, Result<(), String>> {
+    ) -> BoxFuture<'a, Result<(), PipeError>> {
         Box::pin(self.assign(partition))
     }
 
@@ -261,14 +264,14 @@ impl Sink for ObjectSink {
         Decoding::WITH_DEFAULTS
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
-        Box::pin(async move { Ok(self.buffer(batch).await?) })
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
+        Box::pin(self.buffer(batch))
     }
 
     fn settle(
         &mut self,
         is_last: bool,
-    ) -> BoxFuture<'_, Result<Vec<(TopicPartition, Offset)>, String>> {
+    ) -> BoxFuture<'_, Result<Vec<(TopicPartition, Offset)>, PipeError>> {
         Box::pin(self.flush(is_last))
     }
 }

@@ -24,9 +24,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::http::{HEADER, endpoint, head, retriable, summary, value};
-use crate::connector_traits::{
-    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
-};
+use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::pipe_error::PipeError;
 use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -143,10 +142,12 @@ struct ActionResult {
 
 /// Parses an OpenSearch bulk response, and returns each rejected document's position in the request
 /// with the reason. An error means that the request must be retried.
-fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>, String> {
+fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>, PipeError> {
     let response = serde_json::from_str::<BulkResponse>(&String::from_utf8_lossy(body)).ok();
     let response = response.filter(|response| response.items.len() == count);
-    let response = response.ok_or("the response is not a bulk API response: check sink.url")?;
+    let response = response.ok_or_else(|| {
+        PipeError::config("the response is not a bulk API response: check sink.url")
+    })?;
     let mut rejected = Vec::new();
     for (index, item) in response.items.iter().enumerate() {
         let result = match item {
@@ -163,7 +164,7 @@ fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>,
         let is_index_error =
             !part("type").contains("pars") && INDEX_ERRORS.iter().any(|it| reason.contains(it));
         if result.status != 400 || is_index_error {
-            return Err(reason);
+            return Err(PipeError::of_http(result.status, Duration::ZERO, reason));
         }
         rejected.push((index, reason));
     }
@@ -189,20 +190,20 @@ impl OpenSearchSink {
     }
 
     /// Returns the newline-delimited JSON that represents `item` in an OpenSearch bulk request.
-    fn lines(&self, item: &Item) -> Result<String, String> {
+    fn lines(&self, item: &Item) -> Result<String, PipeError> {
         let index = self.index_of(&item.topic);
         let id = match (self.is_by_key, &item.key) {
             (false, _) => format!("{}-{}-{}", item.topic, item.partition, item.offset),
             (true, Some(key)) => lossless_text(key).into_owned(),
             (true, None) => {
-                return Err("the record has no key, which sink.id=key requires".to_owned());
+                return Err(PipeError::data("the record has no key, which sink.id=key requires"));
             }
         };
         if id.is_empty() || id.len() > ID_BYTES_MAX {
-            return Err(format!(
+            return Err(PipeError::data(format!(
                 "a document ID must have 1 to {ID_BYTES_MAX} bytes, not {}",
                 id.len()
-            ));
+            )));
         }
         let target = json!({ "_index": index, "_id": id });
         if self.is_by_key && item.value == Payload::Nothing {
@@ -222,7 +223,7 @@ impl OpenSearchSink {
         Ok(format!("{}\n{document}\n", json!({ "create": target })))
     }
 
-    async fn send(&self, body: &str) -> Result<HttpResponse, SinkError> {
+    async fn send(&self, body: &str) -> Result<HttpResponse, PipeError> {
         let request = Request {
             method: "POST",
             head: &self.head,
@@ -230,17 +231,17 @@ impl OpenSearchSink {
             answer_bytes_max: RESPONSE_BYTES_MAX,
             timeout: REQUEST_TIMEOUT,
         };
-        Ok(self.endpoint.ask(request).await.map_err(|error| error.to_string())?)
+        self.endpoint.ask(request).await.map_err(PipeError::unavailable)
     }
 
     /// Indexes records as OpenSearch documents. Returns the position of each rejected record in
     /// `items`, with the reason.
-    async fn index(&mut self, items: &[Item]) -> Result<Vec<(usize, String)>, SinkError> {
+    async fn index(&mut self, items: &[Item]) -> Result<Vec<(usize, String)>, PipeError> {
         let (mut refused, mut documents) = (Vec::new(), Vec::new());
         for (index, item) in items.iter().enumerate() {
             match self.lines(item) {
                 Ok(lines) => documents.push((index, lines)),
-                Err(reason) => refused.push((index, reason)),
+                Err(error) => refused.push((index, error.to_string())),
             }
         }
         let mut rest = &documents[..];
@@ -282,7 +283,7 @@ impl OpenSearchSink {
 }
 
 impl Sink for OpenSearchSink {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(async move {
             let indexed = loop {
                 let known = self.data_streams.len();
@@ -293,9 +294,7 @@ impl Sink for OpenSearchSink {
             };
             match indexed {
                 Ok(refused) => Ok(WriteOutcome { refused, ..WriteOutcome::default() }),
-                Err(error) => {
-                    Err(SinkError { reason: format!("{}: {}", self.url, error.reason), ..error })
-                }
+                Err(error) => Err(error.context(&self.url)),
             }
         })
     }

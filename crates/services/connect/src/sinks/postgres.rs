@@ -32,16 +32,17 @@ use keld_pipes::{Item, Kind, PipeDirection, Setting, SettingType};
 use keld_types::{GroupId, Offset, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use self::bisection::{Deferral, FOREIGN_KEY_VIOLATION, UNIQUE_VIOLATION, insert};
+use self::bisection::{Deferral, Insertion, UNIQUE_VIOLATION, insert};
 use self::copy_state::LockedCopy;
 pub(crate) use self::ordered::open_ordered;
 pub(crate) use self::tables::{check, find_table, table_name};
 use self::target::CachedTarget;
 use crate::connector_traits::{
-    Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+    Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
 };
 use crate::pipe_context::group_id;
-use crate::postgres::{PgConfig, PgConnection, config, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::{PgConfig, PgConnection, config};
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, TopicOrigins, position_note};
 use crate::sink_progress::TopicEnds;
@@ -81,7 +82,7 @@ const KIND: Kind = Kind {
             name: "auto.create",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether to create a missing table from the first records, and to add and widen columns as in the table of a postgres source",
+            about: "whether to create a missing table from the first records, and to add and widen columns as in the table of a postgres or mysql source",
         },
         Setting {
             name: "auto.alter",
@@ -105,7 +106,7 @@ const KIND: Kind = Kind {
             name: "exact",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether the pipe stops at a value of a postgres source that its column would round, or only warns of the column",
+            about: "whether the pipe stops at a value of a postgres or mysql source that its column would round, or only warns of the column",
         },
         Setting {
             name: "transactions",
@@ -182,11 +183,11 @@ fn open(ctx: SinkContext) -> SinkFuture {
 }
 
 impl PostgresSink {
-    fn new(ctx: &SinkContext) -> Result<Self, String> {
+    fn new(ctx: &SinkContext) -> Result<Self, PipeError> {
         let owns_tables = ctx.options.is("auto.create") && ctx.options.is("snapshot.delete");
         if ctx.options.is("auto.alter") && !owns_tables {
             let needed = "sink.auto.create=true and sink.snapshot.delete=true";
-            return Err(format!("sink.auto.alter=true needs {needed}"));
+            return Err(PipeError::config(format!("sink.auto.alter=true needs {needed}")));
         }
         Ok(Self {
             env: ctx.place.env.clone(),
@@ -223,7 +224,7 @@ impl PostgresSink {
         })
     }
 
-    async fn connected(&mut self) -> Result<PgConnection, String> {
+    async fn connected(&mut self) -> Result<PgConnection, PipeError> {
         if let Some(connection) = self.connection.take() {
             return Ok(connection);
         }
@@ -241,7 +242,7 @@ impl PostgresSink {
     }
 
     /// Converts the offsets that the pipe stored in another cluster to those of the former mirrors.
-    async fn inherit_offsets(&mut self, connection: &mut PgConnection) -> Result<(), String> {
+    async fn inherit_offsets(&mut self, connection: &mut PgConnection) -> Result<(), PipeError> {
         for topic in &self.from {
             let Some(origin) = self.origins.get(topic) else { continue };
             for (source_id, ends) in &origin.shared {
@@ -296,7 +297,7 @@ impl PostgresSink {
         connection: &mut PgConnection,
         target: &TargetTable,
         items: &[Item],
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         if !self.has_moved_rows && target.needs_moved_rows(items) {
             tables::create(connection, &self.config, "keld_moved_rows", CREATE_MOVED_ROWS).await?;
             self.has_moved_rows = true;
@@ -304,7 +305,7 @@ impl PostgresSink {
         Ok(())
     }
 
-    async fn create_stale_rows(&mut self, connection: &mut PgConnection) -> Result<(), String> {
+    async fn create_stale_rows(&mut self, connection: &mut PgConnection) -> Result<(), PipeError> {
         if !self.has_stale_rows {
             tables::create(connection, &self.config, "keld_stale_rows", CREATE_STALE_ROWS).await?;
             self.has_stale_rows = true;
@@ -314,20 +315,24 @@ impl PostgresSink {
 
     /// If `error` is a PostgreSQL permission error from writing the records of `topic`, adds the
     /// missing `GRANT` statement to its text.
-    fn explain(&self, topic: &TopicName, error: String) -> String {
+    fn explain(&self, topic: &TopicName, error: PipeError) -> PipeError {
+        // PostgreSQL names the object of a permission error only in its message.
+        let message = error.to_string();
         let table = self.table_of(topic);
         let privilege = match table.split_once('.') {
-            Some((schema, _)) if error.contains("for schema") => {
+            Some((schema, _)) if message.contains("for schema") => {
                 format!("USAGE ON SCHEMA {}", quoted(schema))
             }
-            _ if error.contains("for sequence") => {
+            _ if message.contains("for sequence") => {
                 let schema = table.split_once('.').map_or("public", |(schema, _)| schema);
                 format!("USAGE ON ALL SEQUENCES IN SCHEMA {}", quoted(schema))
             }
-            _ if error.contains("row-level security") => return error,
-            _ if error.contains("keld_moved_rows") => "ALL ON keld_moved_rows".into(),
-            _ if error.contains("keld_stale_rows") => "ALL ON keld_stale_rows".into(),
-            _ if error.contains("keld_offsets") => "SELECT, INSERT, UPDATE ON keld_offsets".into(),
+            _ if message.contains("row-level security") => return error,
+            _ if message.contains("keld_moved_rows") => "ALL ON keld_moved_rows".into(),
+            _ if message.contains("keld_stale_rows") => "ALL ON keld_stale_rows".into(),
+            _ if message.contains("keld_offsets") => {
+                "SELECT, INSERT, UPDATE ON keld_offsets".into()
+            }
             _ => format!("SELECT, INSERT, UPDATE, DELETE ON {}", quoted(&table)),
         };
         self.config.suggest_grant(error, &privilege)
@@ -347,16 +352,12 @@ impl PostgresSink {
         &mut self,
         partition: &TopicPartition,
         offset: Option<i64>,
-        refused: &[(usize, String)],
+        has_key_violation: bool,
     ) {
         let known = self.waiting.get(partition).map(|(offset, _)| *offset);
         if let Some(offset) = offset.filter(|offset| known != Some(*offset)) {
             self.waiting.insert(partition.clone(), (offset, self.env.clock.monotonic()));
-        } else if offset.is_none()
-            && refused
-                .iter()
-                .all(|(_, it)| ![FOREIGN_KEY_VIOLATION, UNIQUE_VIOLATION].contains(&sqlstate(it)))
-        {
+        } else if offset.is_none() && !has_key_violation {
             self.waiting.remove(partition);
         }
     }
@@ -368,7 +369,7 @@ impl PostgresSink {
         (copy, target): (&mut LockedCopy, &mut TargetTable),
         topic: &TopicName,
         items: &[Item],
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         if !target.keys.is_empty() {
             target.referrers = std::mem::take(&mut copy.referrers);
         }
@@ -404,7 +405,7 @@ impl PostgresSink {
         &mut self,
         connection: &mut PgConnection,
         batch: &Batch,
-    ) -> Result<Option<WriteOutcome>, String> {
+    ) -> Result<Option<WriteOutcome>, PipeError> {
         let TopicPartition { topic, partition } = &batch.partition;
         let is_cached = self.targets.contains_key(topic);
         let Some((oid, mut target)) = self.target(connection, topic, &batch.items).await? else {
@@ -480,11 +481,11 @@ impl PostgresSink {
             {
                 return connection.rows("ROLLBACK").await.map(|_| None);
             }
-            let WriteOutcome { refused: found, deferred: blocked, .. } = outcome?;
+            let Insertion { refused: found, deferred: blocked, has_key_violation } = outcome?;
             if let Some(copy) = &mut copy {
                 // The snapshot cannot continue until the rows that it replaces are gone.
                 let collides =
-                    blocked.as_ref().is_some_and(|(_, it)| sqlstate(it) == UNIQUE_VIOLATION);
+                    blocked.as_ref().is_some_and(|(_, it)| it.sqlstate() == UNIQUE_VIOLATION);
                 copy.state.has_rejected |= !found.is_empty();
                 copy.state.is_blocked |= collides && deferral.deletes_stale_rows;
                 copy.state.is_complete |= copy.state.is_blocked;
@@ -493,8 +494,8 @@ impl PostgresSink {
 
             let blocked_at =
                 blocked.as_ref().and_then(|(index, _)| Some(items.get(*index)?.offset));
-            self.track_wait(&batch.partition, blocked_at, &found);
-            deferred = blocked.map(|(index, reason)| (new + index, reason));
+            self.track_wait(&batch.partition, blocked_at, has_key_violation);
+            deferred = blocked.map(|(index, reason)| (new + index, reason.to_string()));
             let offsets = found.iter().filter_map(|(place, reason)| {
                 items.get(*place).map(|item| json!([item.offset, reason]))
             });
@@ -520,10 +521,10 @@ impl Sink for PostgresSink {
         &'a mut self,
         partition: &'a TopicPartition,
         note: &'a str,
-    ) -> BoxFuture<'a, Result<(), String>> {
+    ) -> BoxFuture<'a, Result<(), PipeError>> {
         Box::pin(async move {
             let topic = self.client.topic(&partition.topic, false).await;
-            let topic = topic.map_err(|error| error.to_string())?;
+            let topic = topic?;
             let id = topic.id.to_string();
             let identity = PartitionIdentity::new(partition, id.clone(), &self.origins);
             self.written.insert(partition.clone(), identity.position(note));
@@ -546,7 +547,7 @@ impl Sink for PostgresSink {
         Decoding { absent: AbsentFields::DefaultsAndNulls, has_logical_fields: true }
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(async move {
             let mut connection = self.connected().await?;
             // Without a cached description, `carry` has a result.
@@ -558,11 +559,11 @@ impl Sink for PostgresSink {
                 self.has_stale_rows = false;
             };
             self.release(connection, written.is_ok());
-            written.map_err(|error| self.explain(&batch.partition.topic, error).into())
+            written.map_err(|error| self.explain(&batch.partition.topic, error))
         })
     }
 
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
         Box::pin(async move {
             if self.written.is_empty() {
                 return Ok(Review::default());

@@ -29,7 +29,9 @@ pub(crate) use self::row_format::with_topic_schema;
 use self::row_format::{format_hint, row_item, row_options};
 use self::tailed_file::{FilePosition, TailedFile};
 use crate::connector_traits::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
+use crate::pipe_error::PipeError;
 use crate::source_offsets::{Position, PositionScope, Positions};
+use crate::status::PipeState;
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
@@ -107,7 +109,7 @@ const BEGUN: &str = "begun";
 /// The maximum number of events that the `file` source writes in one Kafka transaction.
 const EVENTS_MAX: usize = 5000;
 
-fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, PipeError> {
     if let Some(rows) = row_options(options, bytes_max(options))? {
         return sample_rows(rows, body, now_ns);
     }
@@ -122,13 +124,15 @@ fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, Stri
     Ok(pieces.into_iter().map(|piece| item(scale, piece, "sample", now_ns)).collect())
 }
 
-fn sample_rows(options: RowOptions, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+fn sample_rows(options: RowOptions, body: &[u8], now_ns: i64) -> Result<Vec<Item>, PipeError> {
     let (encoding, mark) = Encoding::of_head(body);
     let mut reader = RowReader::new(options, encoding, RowCheckpoint::start(mark as u64));
     reader.push(body.get(mark..).unwrap_or_default());
     let rows = std::iter::from_fn(|| reader.next_row(InputState::Closed));
     let items = rows.map(|row| row_item(row, "sample", now_ns));
-    items.map(|mut item| item.parse_error.take().map_or(Ok(item), Err)).collect()
+    items
+        .map(|mut item| item.parse_error.take().map_or(Ok(item), |it| Err(PipeError::data(it))))
+        .collect()
 }
 
 fn bytes_max(options: &Options) -> usize {
@@ -139,15 +143,15 @@ fn level_scale(options: &Options) -> LevelScale {
     LevelScale::of_name(options.text(LEVEL_SCALE.name))
 }
 
-fn begins(options: &Options) -> Result<MultilineStart, String> {
+fn begins(options: &Options) -> Result<MultilineStart, PipeError> {
     match options.text("events") {
         "lines" => Ok(MultilineStart::Each),
         "traces" => Ok(MultilineStart::Unindented),
         pattern => match regex::Regex::new(pattern) {
             Ok(pattern) => Ok(MultilineStart::Matching(pattern)),
-            Err(_) => Err(format!(
+            Err(_) => Err(PipeError::config(format!(
                 "source.events={pattern} must be lines, traces or a valid regular expression"
-            )),
+            ))),
         },
     }
 }
@@ -198,8 +202,11 @@ fn run(ctx: SourceContext) -> SourceFuture {
                 let wait = ctx.report.wait_for("the file system");
                 let found = env.block("look for files", work).await;
                 drop(wait);
-                let found = found.ok_or("internal error while scanning for files")?;
-                ctx.report.is("running", found.problems.first().map_or("", |problem| problem));
+                let found = found.ok_or_else(|| {
+                    PipeError::unavailable("internal error while scanning for files")
+                })?;
+                ctx.report
+                    .is(PipeState::Running, found.problems.first().map_or("", |problem| problem));
                 for (id, file) in &mut files {
                     let path = found.paths.get(id);
                     file.is_named = path.is_some();
@@ -239,7 +246,9 @@ fn run(ctx: SourceContext) -> SourceFuture {
             let wait = ctx.report.wait_for("the file system");
             let reads = env.block("read files", move || read(wanted)).await;
             drop(wait);
-            for (id, bytes) in reads.ok_or("internal error while reading files")? {
+            for (id, bytes) in
+                reads.ok_or_else(|| PipeError::unavailable("internal error while reading files"))?
+            {
                 if let Some(file) = files.get_mut(&id) {
                     file.take(bytes, now);
                 }

@@ -7,6 +7,7 @@ use keld_transport::timer;
 use serde_json::{Value, json};
 
 use crate::connector_traits::{Source, SourceContext, SourceFuture};
+use crate::pipe_error::PipeError;
 use crate::source_offsets::{PositionScope, Positions};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sample, run };
@@ -46,7 +47,7 @@ fn item(number: u64, now_ns: i64) -> Item {
     event.into_item(now_ns.div_euclid(1_000_000))
 }
 
-fn sample(_options: &Options, _body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+fn sample(_options: &Options, _body: &[u8], now_ns: i64) -> Result<Vec<Item>, PipeError> {
     Ok((0..LEVELS.len() as u64).map(|number| item(number, now_ns)).collect())
 }
 

@@ -16,12 +16,13 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use keld_http::unescaped;
 use keld_pipes::{
-    Event, Item, Kind, LevelScale, Options, Setting, SettingType, json_request_bodies,
+    Event, InputError, Item, Kind, LevelScale, Options, Setting, SettingType, json_request_bodies,
 };
 use serde_json::{Map, Value, json};
 
 use crate::connector_traits::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
 use crate::http_server::{self, RequestGuard, answer, field, refusal};
+use crate::pipe_error::PipeError;
 use crate::source_writer::{EventCounts, IncomingEvent};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
@@ -53,7 +54,7 @@ fn run(ctx: SourceContext) -> SourceFuture {
     http_server::serve(ctx, take)
 }
 
-fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, PipeError> {
     Ok(posted(options, json_request_bodies::values(body)?, now_ns)
         .into_iter()
         .map(Posted::into_item)
@@ -67,7 +68,7 @@ async fn take(guard: Arc<RequestGuard>, request: Request) -> Response {
     };
     let values = match values(&head.headers, &body) {
         Ok(values) => values,
-        Err(reason) => return refusal(StatusCode::BAD_REQUEST, &reason),
+        Err(error) => return refusal(StatusCode::BAD_REQUEST, &error.to_string()),
     };
     let ctx = guard.ctx();
     match ctx.writer.write(posted(&ctx.options, values, ctx.now_ns())).await {
@@ -113,7 +114,7 @@ fn posted(options: &Options, values: Vec<Value>, now_ns: i64) -> Vec<Posted> {
     values.into_iter().map(|value| Posted { value, is_event, scale, now_ns }).collect()
 }
 
-fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
+fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, InputError> {
     let kind = field(headers, header::CONTENT_TYPE).to_ascii_lowercase();
     let kind = kind.split(';').next().unwrap_or_default().trim();
     // Clients such as curl label JSON as a form unless they are given a content type.
@@ -131,7 +132,7 @@ fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
             let text = keld_config::Text::of_bytes(body.to_vec()).text;
             Ok(text.lines().filter(|line| !line.is_empty()).map(Value::from).collect())
         }
-        _ => Ok(json_request_bodies::values(body)?),
+        _ => json_request_bodies::values(body),
     }
 }
 

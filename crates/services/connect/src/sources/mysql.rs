@@ -37,6 +37,7 @@ pub(crate) use self::packets::MySqlError;
 use self::snapshot::SNAPSHOT_BACKOFF;
 use crate::config_store::PipeStore;
 use crate::connector_traits::{Source, SourceContext, SourceFuture};
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConfig, config};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sample, run };
@@ -108,14 +109,16 @@ const WARNINGS_MAX: usize = 20;
 /// The server's error for a binlog that it cannot send.
 const BINLOG_UNREADABLE: u64 = 1236;
 
-fn sample(_options: &Options, _body: &[u8], _now_ns: i64) -> Result<Vec<Item>, String> {
-    Err("the mysql source takes no sample input: test the transforms with a sink pipe on a record of its topic".to_owned())
+fn sample(_options: &Options, _body: &[u8], _now_ns: i64) -> Result<Vec<Item>, PipeError> {
+    Err(PipeError::config(
+        "the mysql source takes no sample input: test the transforms with a sink pipe on a record of its topic",
+    ))
 }
 
 fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
-        let mut session = Box::pin(Session::open(&ctx)).await.map_err(|error| error.to_string())?;
-        Box::pin(session.run()).await.map_err(|error| error.to_string())
+        let mut session = Box::pin(Session::open(&ctx)).await?;
+        Box::pin(session.run()).await.map_err(PipeError::from)
     })
 }
 
@@ -144,8 +147,7 @@ struct Session<'a> {
 impl<'a> Session<'a> {
     async fn open(ctx: &'a SourceContext) -> Result<Self, MySqlError> {
         let env = &ctx.place.env;
-        let config =
-            PgConfig::new(&ctx.place.folders, &ctx.options).map_err(MySqlError::Settings)?;
+        let config = PgConfig::new(&ctx.place.folders, &ctx.options)?;
         let scope = TableScope::new(&ctx.options);
         let mut control = MySqlConnection::open(env, &config).await?;
         let server_id = control.server_id().await?;

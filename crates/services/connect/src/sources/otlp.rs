@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::connector_traits::{Source, SourceContext, SourceFuture};
 use crate::grpc;
 use crate::http_server::{self, Reason, RequestGuard, field, refusal};
+use crate::pipe_error::PipeError;
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
@@ -47,7 +48,7 @@ fn items(events: Vec<Event>, now_ns: i64) -> Vec<Item> {
     events.into_iter().map(|event| event.into_item(now_ms)).collect()
 }
 
-fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, PipeError> {
     Ok(items(otlp::of_json(body, now_ns)?, now_ns))
 }
 

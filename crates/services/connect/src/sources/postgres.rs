@@ -41,7 +41,8 @@ use self::snapshot::SnapshotReader;
 use self::stream::StreamEnd;
 use crate::config_store::PipeStore;
 use crate::connector_traits::{Source, SourceContext, SourceFuture};
-use crate::postgres::{PgConfig, PgConnection, config, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::{PgConfig, PgConnection, config};
 use crate::source_offsets;
 use crate::worker_context::CA_CERTIFICATES;
 
@@ -139,8 +140,10 @@ const CONTROL_SETTINGS: &str =
 
 const WAL_LEVEL_ADVICE: &str = "run ALTER SYSTEM SET wal_level = logical; and restart PostgreSQL";
 
-fn sample(_options: &Options, _body: &[u8], _now_ns: i64) -> Result<Vec<Item>, String> {
-    Err("the postgres source takes no sample input: test the transforms with a sink pipe on a record of its topic".to_owned())
+fn sample(_options: &Options, _body: &[u8], _now_ns: i64) -> Result<Vec<Item>, PipeError> {
+    Err(PipeError::config(
+        "the postgres source takes no sample input: test the transforms with a sink pipe on a record of its topic",
+    ))
 }
 
 fn run(ctx: SourceContext) -> SourceFuture {
@@ -151,10 +154,12 @@ fn run(ctx: SourceContext) -> SourceFuture {
 }
 
 /// The replication slot of the source `pipe`, unless the pipe has yet to read a table's rows.
-pub(crate) async fn streaming_slot(client: &Client, pipe: &str) -> Result<Option<String>, String> {
+pub(crate) async fn streaming_slot(
+    client: &Client,
+    pipe: &str,
+) -> Result<Option<String>, PipeError> {
     let stored = source_offsets::read(client, &format!("{pipe}/*/")).await;
-    let StoredState { position, source } =
-        StoredState::parse(&stored.map_err(|error| error.to_string())?)?;
+    let StoredState { position, source } = StoredState::parse(&stored?)?;
     let is_streaming = position.is_some() && source.pending.is_empty();
     Ok(is_streaming.then(|| source.slot.unwrap_or_else(|| slot::default_name(pipe))))
 }
@@ -175,14 +180,15 @@ struct Session<'a> {
 
 impl<'a> Session<'a> {
     /// Finds the pipe's replication slot, and creates or repairs its PostgreSQL publications.
-    async fn open(ctx: &'a SourceContext) -> Result<Self, String> {
+    async fn open(ctx: &'a SourceContext) -> Result<Self, PipeError> {
         let (env, options) = (&ctx.place.env, &ctx.options);
         let config = PgConfig::new(&ctx.place.folders, options)?;
         let mut checkpoint = Checkpoint::load(ctx).await?;
         let cluster = ctx.place.client.metadata().cluster_id.clone();
         let owner = OwnerLabel {
             pipe: ctx.pipe.name.clone(),
-            cluster: cluster.ok_or("the cluster has not reported its id")?,
+            cluster: cluster
+                .ok_or_else(|| PipeError::unavailable("the cluster has not reported its id"))?,
             tables: options.list("tables").map(str::to_owned).collect(),
             is_adopted: false,
             is_by_root: options.text("partitions") == "root",
@@ -191,7 +197,9 @@ impl<'a> Session<'a> {
         control.rows(CONTROL_SETTINGS).await?;
         // Nothing is created in a database that cannot be followed.
         if control.value("SHOW wal_level").await? != "logical" {
-            return Err(format!("change data capture needs wal_level=logical: {WAL_LEVEL_ADVICE}"));
+            return Err(PipeError::config(format!(
+                "change data capture needs wal_level=logical: {WAL_LEVEL_ADVICE}"
+            )));
         }
         let mut replication = PgConnection::open(env, &config, true).await?;
         let (slot, claim) =
@@ -228,7 +236,7 @@ impl<'a> Session<'a> {
         Ok(session)
     }
 
-    async fn run(mut self) -> Result<Infallible, String> {
+    async fn run(mut self) -> Result<Infallible, PipeError> {
         if self.checkpoint.position.is_none() {
             self.initial_snapshot().await?;
         }
@@ -249,11 +257,11 @@ impl<'a> Session<'a> {
     }
 
     /// Creates the replication slot and writes the existing rows of all published tables to topics.
-    async fn initial_snapshot(&mut self) -> Result<(), String> {
+    async fn initial_snapshot(&mut self) -> Result<(), PipeError> {
         let env = &self.checkpoint.ctx.place.env;
         self.slot.remove(env, &mut self.control).await?;
         let snapshot = match self.slot.create(self.checkpoint.ctx, &self.config).await {
-            Err(error) if sqlstate(&error) == "42710" => {
+            Err(error) if error.sqlstate() == "42710" => {
                 // Another client has just created a slot of this name.
                 self.checkpoint.claim = None;
                 self.checkpoint.save().await?;
@@ -286,7 +294,7 @@ impl<'a> Session<'a> {
 
     /// Writes the existing rows of the PostgreSQL tables that still need a snapshot to topics.
     /// Returns false if the caller should back off before it tries again.
-    async fn pending_snapshot(&mut self) -> Result<bool, String> {
+    async fn pending_snapshot(&mut self) -> Result<bool, PipeError> {
         let exported = SlotSnapshot::temporary(self.checkpoint.ctx, &self.config).await;
         let error = exported.as_ref().err().map(|error| format!(": {error}"));
         self.checkpoint.snapshot_error = error.unwrap_or_default();

@@ -25,6 +25,8 @@ use keld_transport::tls::TlsAcceptor;
 
 use crate::connector_traits::{Source, SourceContext, SourceFuture};
 use crate::http_server::listener;
+use crate::pipe_error::PipeError;
+use crate::status::PipeState;
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
@@ -63,11 +65,11 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The TLS handshake timeout.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
-fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, PipeError> {
     let mut frames = SyslogFramer::default();
     frames.push(body);
     let mut items = Vec::new();
-    while let Some(message) = frames.next_message().map_err(|error| error.to_string())? {
+    while let Some(message) = frames.next_message().map_err(PipeError::data)? {
         items.push(item(&message, now_ns));
     }
     items.extend(frames.rest().map(|message| item(&message, now_ns)));
@@ -85,9 +87,9 @@ fn run(ctx: SourceContext) -> SourceFuture {
             let found = listener(text, "tls", ctx.place.https.as_ref())?;
             let address = Address { host: found.at.host, port: found.at.port };
             let network = &ctx.place.env.network;
-            let told = |error: std::io::Error| format!("source.listen: {error}");
+            let told = |error: std::io::Error| PipeError::from(error).context("source.listen");
             let scheme = text.split_once("://").map_or("", |(scheme, _)| scheme);
-            let task: BoxFuture<'_, Result<Infallible, String>> = match scheme {
+            let task: BoxFuture<'_, Result<Infallible, PipeError>> = match scheme {
                 "udp" => {
                     let socket = network.datagrams(address).await.map_err(told)?;
                     at.push(format!("udp://{}", socket.local_address()));
@@ -95,26 +97,28 @@ fn run(ctx: SourceContext) -> SourceFuture {
                 }
                 "tcp" | "tls" => {
                     let tls = found.ssl.map(|ssl| TlsAcceptor::new(&ctx.place.env, &ssl));
-                    let tls = tls.transpose().map_err(|error| format!("source.listen: {error}"))?;
+                    let tls = tls
+                        .transpose()
+                        .map_err(|error| PipeError::config(format!("source.listen: {error}")))?;
                     let listener = network.listen(address, BACKLOG).await.map_err(told)?;
                     at.push(format!("{scheme}://{}", listener.local_address()));
                     Box::pin(accept(&ctx, listener, tls.map(Arc::new)))
                 }
                 _ => {
-                    return Err(format!(
+                    return Err(PipeError::config(format!(
                         "source.listen: write udp://, tcp:// or tls:// before {text}"
-                    ));
+                    )));
                 }
             };
             tasks.push(task);
         }
         if tasks.is_empty() {
-            return Err("source.listen names no address".to_owned());
+            return Err(PipeError::config("source.listen names no address"));
         }
         ctx.report.listens(at);
         match try_join_all(tasks).await {
             Err(reason) => Err(reason),
-            Ok(_) => Err("all listeners have stopped".to_owned()),
+            Ok(_) => Err(PipeError::unavailable("all listeners have stopped")),
         }
     })
 }
@@ -127,13 +131,13 @@ async fn write(ctx: &SourceContext, items: Vec<Item>) {
     while ctx.writer.write(items.clone()).await.is_err() {
         timer::sleep(&*ctx.place.env.clock, RETRY_BACKOFF).await;
     }
-    ctx.report.is("running", "");
+    ctx.report.is(PipeState::Running, "");
 }
 
 async fn receive(
     ctx: &SourceContext,
     mut socket: Box<dyn Datagrams>,
-) -> Result<Infallible, String> {
+) -> Result<Infallible, PipeError> {
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     let mut writes = FuturesUnordered::new();
     loop {
@@ -158,7 +162,7 @@ async fn receive(
             biased;
             Some(()) = writes.next(), if !writes.is_empty() => continue,
             came = came, if writes.len() < WRITES_MAX => {
-                came.map_err(|error| format!("cannot receive datagrams: {error}"))?;
+                came.map_err(|error| PipeError::from(error).context("cannot receive datagrams"))?;
             }
         }
         writes.push(write(ctx, items));
@@ -169,7 +173,7 @@ async fn accept(
     ctx: &SourceContext,
     mut listener: Box<dyn keld_env::Listener>,
     tls: Option<Arc<TlsAcceptor>>,
-) -> Result<Infallible, String> {
+) -> Result<Infallible, PipeError> {
     let env = &ctx.place.env;
     let admission = match &ctx.place.http_security {
         Some(security) => ConnectionAdmission::new(env, security.clone(), CONNECTION_BYTES),
@@ -202,6 +206,7 @@ async fn accept(
                 }
                 served = serve(&ctx, stream, tls, &admitted) => {
                     if let Err(reason) = served {
+                        let reason = reason.to_string();
                         tracing::warn!(pipe = ctx.pipe.name, %peer, reason, "closed a syslog connection");
                     }
                 }
@@ -216,7 +221,7 @@ async fn serve(
     stream: Box<dyn Stream>,
     tls: Option<Arc<TlsAcceptor>>,
     admitted: &AdmittedConnection,
-) -> Result<(), String> {
+) -> Result<(), PipeError> {
     let clock = &*ctx.place.env.clock;
     let mut stream: Box<dyn Stream> = match tls {
         None => stream,
@@ -233,7 +238,7 @@ async fn serve(
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let length = poll_fn(|context| stream.poll_read(context, &mut buffer)).await;
-        let length = length.map_err(|error| error.to_string())?;
+        let length = length?;
         frames.push(buffer.get(..length).unwrap_or_default());
         let now_ns = ctx.now_ns();
         let mut items = Vec::new();
@@ -241,7 +246,7 @@ async fn serve(
             match frames.next_message() {
                 Ok(Some(message)) => items.push(item(&message, now_ns)),
                 Ok(None) => break None,
-                Err(error) => break Some(error.to_string()),
+                Err(error) => break Some(PipeError::data(error)),
             }
         };
         if length == 0 {
@@ -256,7 +261,9 @@ async fn serve(
             None => {}
         }
         if !admitted.try_hold(frames.pending_bytes().saturating_sub(READ_BYTES)) {
-            return Err("no memory for a large message: raise queued.max.request.bytes".to_owned());
+            return Err(PipeError::config(
+                "no memory for a large message: raise queued.max.request.bytes",
+            ));
         }
     }
 }

@@ -8,6 +8,7 @@ use super::directory_commit;
 use super::rest_catalog::RestTable;
 use super::settings::Settings;
 use super::storage::{CommitOutcome, TableStore};
+use crate::pipe_error::PipeError;
 
 /// The maximum number of attempts for a commit that conflicts with other writers.
 pub(super) const ATTEMPTS_MAX: u32 = 100;
@@ -37,7 +38,7 @@ impl Catalog {
         settings: &Arc<Settings>,
         topic: &str,
         creates: bool,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PipeError> {
         let mut rest = settings.catalog.as_ref().map(|catalog| RestTable::new(catalog, topic));
         let store = match &mut rest {
             Some(rest) => {
@@ -64,7 +65,7 @@ impl Catalog {
     pub(super) async fn open_to_read(
         settings: &Arc<Settings>,
         topic: &str,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PipeError> {
         let Some(catalog) = &settings.catalog else {
             return Self::open(settings, topic, false).await;
         };
@@ -81,7 +82,7 @@ impl Catalog {
 
     /// Returns the cached version of the Iceberg table, which may be stale. If none is cached,
     /// loads the current version.
-    pub(super) async fn recent(&mut self) -> Result<Arc<Table>, String> {
+    pub(super) async fn recent(&mut self) -> Result<Arc<Table>, PipeError> {
         if let Some(table) = self.staged.as_ref().map(|it| &it.table).or(self.cached.as_ref()) {
             return Ok(Arc::clone(table));
         }
@@ -90,7 +91,7 @@ impl Catalog {
     }
 
     /// The current metadata, without manifests.
-    pub(super) async fn metadata(&mut self) -> Result<Table, String> {
+    pub(super) async fn metadata(&mut self) -> Result<Table, PipeError> {
         let Some(rest) = &mut self.rest else {
             return directory_commit::current(&self.store).await;
         };
@@ -105,7 +106,7 @@ impl Catalog {
 
     /// Loads the current version of the Iceberg table, with all manifests in upsert mode and only
     /// the newest ones in append mode.
-    pub(super) async fn current(&mut self) -> Result<Arc<Table>, String> {
+    pub(super) async fn current(&mut self) -> Result<Arc<Table>, PipeError> {
         self.current_with(self.scope()).await
     }
 
@@ -119,7 +120,7 @@ impl Catalog {
     pub(super) async fn current_with(
         &mut self,
         scope: ManifestScope,
-    ) -> Result<Arc<Table>, String> {
+    ) -> Result<Arc<Table>, PipeError> {
         let mut table = self.metadata().await?;
         if let Some(staged) = &self.staged {
             return Ok(Arc::clone(&staged.table));
@@ -138,7 +139,11 @@ impl Catalog {
         }
     }
 
-    async fn load(&mut self, mut table: Table, scope: ManifestScope) -> Result<Arc<Table>, String> {
+    async fn load(
+        &mut self,
+        mut table: Table,
+        scope: ManifestScope,
+    ) -> Result<Arc<Table>, PipeError> {
         let earlier = self.cached.as_deref();
         if !earlier.is_some_and(|earlier| table.reuse_manifest_list(earlier))
             && let Some(path) = table.list_path()
@@ -156,7 +161,7 @@ impl Catalog {
 
     /// Updates the version hint files, by which query engines find the current version of a table
     /// without a catalog.
-    pub(super) async fn update_hint(&self) -> Result<(), String> {
+    pub(super) async fn update_hint(&self) -> Result<(), PipeError> {
         match self.rest {
             Some(_) => Ok(()),
             None => directory_commit::update_hint(&self.store).await,
@@ -170,7 +175,7 @@ impl Catalog {
     }
 
     /// Makes [`Self::commit`] only stage changes, until [`Self::commit_staged`].
-    pub(super) async fn begin_staging(&mut self) -> Result<(), String> {
+    pub(super) async fn begin_staging(&mut self) -> Result<(), PipeError> {
         if self.staged.is_none() {
             let table = self.current_with(ManifestScope::All).await?;
             self.staged = Some(StagedChanges { change: TableChange::new(&table)?, table });
@@ -179,23 +184,27 @@ impl Catalog {
     }
 
     /// Commits the staged changes as one snapshot.
-    pub(super) async fn commit_staged(&mut self) -> Result<(), String> {
+    pub(super) async fn commit_staged(&mut self) -> Result<(), PipeError> {
         let Some(StagedChanges { change, .. }) = self.staged.take() else { return Ok(()) };
         let is_empty = change.properties.is_empty() && change.added.is_empty();
         if is_empty || self.commit(change).await? {
             return Ok(());
         }
-        Err(format!(
+        Err(PipeError::unavailable(format!(
             "another writer changed {} during a large transaction: writing that transaction again",
             self.store.location
-        ))
+        )))
     }
 
-    async fn stage(&mut self, change: TableChange) -> Result<(), String> {
+    async fn stage(&mut self, change: TableChange) -> Result<(), PipeError> {
         let context = self.context();
         let apply = move || (change.base.next(&change, context), change);
         let (commit, change) = self.settings.compute(apply).await?;
-        let table = commit.map_err(|error| error.to_string())?.table;
+        let table = match commit {
+            Ok(commit) => commit.table,
+            Err(error @ CommitError::Conflict) => return Err(PipeError::unavailable(error)),
+            Err(error @ CommitError::Failed(_)) => return Err(PipeError::data(error)),
+        };
 
         if let Some(staged) = &mut self.staged {
             staged.table = Arc::new(table);
@@ -207,7 +216,7 @@ impl Catalog {
 
     /// Commits a change, and retries on conflicts. Returns false if a concurrent commit made the
     /// change outdated. Its files are then deleted, unless a version may refer to them.
-    pub(super) async fn commit(&mut self, change: TableChange) -> Result<bool, String> {
+    pub(super) async fn commit(&mut self, change: TableChange) -> Result<bool, PipeError> {
         if self.staged.is_some() {
             return self.stage(change).await.map(|()| true);
         }
@@ -246,7 +255,7 @@ impl Catalog {
         &mut self,
         base: &Table,
         commit: Commit,
-    ) -> Result<CommitOutcome, String> {
+    ) -> Result<CommitOutcome, PipeError> {
         let Commit { files, expired, table } = commit;
         let mut manifests = Vec::new();
         for (path, bytes) in files {
@@ -270,7 +279,7 @@ impl Catalog {
         Ok(outcome)
     }
 
-    async fn delete_expired(&self, expired: Vec<String>) -> Result<(), String> {
+    async fn delete_expired(&self, expired: Vec<String>) -> Result<(), PipeError> {
         if !expired.is_empty()
             && self.rest.is_none()
             && directory_commit::has_catalog_commits(&self.store).await?

@@ -9,6 +9,7 @@ use keld_tables::{
 };
 
 use super::catalog::Catalog;
+use crate::pipe_error::PipeError;
 
 /// Rewrites the files of one table.
 pub(super) struct Compactor<'a> {
@@ -19,7 +20,7 @@ pub(super) struct Compactor<'a> {
 impl Compactor<'_> {
     /// Reads those position delete files of the Iceberg `table` that are not cached yet, and caches
     /// them.
-    pub(super) async fn load_deletes(&mut self, table: &Table) -> Result<(), String> {
+    pub(super) async fn load_deletes(&mut self, table: &Table) -> Result<(), PipeError> {
         for file in self.index.update(table)? {
             let projection = PositionDeletes::projection();
             let parts = self.catalog.store.fetch(&file, &projection).await?;
@@ -34,7 +35,7 @@ impl Compactor<'_> {
         &mut self,
         file: &DataFile,
         schema: &Schema,
-    ) -> Result<Arc<FileKeys>, String> {
+    ) -> Result<Arc<FileKeys>, PipeError> {
         if let Some(keys) = self.index.keys(file) {
             return Ok(keys);
         }
@@ -47,7 +48,7 @@ impl Compactor<'_> {
     }
 
     /// Compacts one group of data files of each topic partition, and one group of delete files.
-    pub(super) async fn compact(&mut self, partitions: &[i32]) -> Result<(), String> {
+    pub(super) async fn compact(&mut self, partitions: &[i32]) -> Result<(), PipeError> {
         let settings = Arc::clone(&self.catalog.settings);
         for partition in partitions {
             let table = self.catalog.recent().await?;
@@ -84,7 +85,10 @@ impl Compactor<'_> {
 
     /// Rewrites all data files of the Iceberg table with the new schema in `change`, to widen a
     /// column. Gives up without an error if another writer has changed the table meanwhile.
-    pub(super) async fn replace_columns(&mut self, mut change: TableChange) -> Result<(), String> {
+    pub(super) async fn replace_columns(
+        &mut self,
+        mut change: TableChange,
+    ) -> Result<(), PipeError> {
         let table = self.catalog.current_with(ManifestScope::All).await?;
         if table.schema() != change.base.schema() || table.list_path() != change.base.list_path() {
             return Ok(());
@@ -110,7 +114,7 @@ impl Compactor<'_> {
         &self,
         files: &[DataFile],
         change: &mut TableChange,
-    ) -> Result<Result<(), TableError>, String> {
+    ) -> Result<Result<(), TableError>, PipeError> {
         for file in files {
             let result = self.rewrite(std::slice::from_ref(file), change).await;
             if !matches!(result, Ok(Ok(()))) {
@@ -128,7 +132,7 @@ impl Compactor<'_> {
         &self,
         files: &[DataFile],
         change: &mut TableChange,
-    ) -> Result<Result<(), TableError>, String> {
+    ) -> Result<Result<(), TableError>, PipeError> {
         let Catalog { settings, store, .. } = &*self.catalog;
         let projection = Projection::all(change.base.schema());
         let mut rewriter = FileRewriter::new(change.base.schema(), &change.schema)?;
@@ -150,7 +154,7 @@ impl Compactor<'_> {
 
     /// Commits a compaction, and removes the delete files that it leaves unused. A conflict with
     /// another writer is not an error: a later flush compacts again.
-    async fn commit(&mut self, mut change: TableChange) -> Result<(), String> {
+    async fn commit(&mut self, mut change: TableChange) -> Result<(), PipeError> {
         let unused = self.index.unused_deletes(&change.base, &change.removed);
         change.removed.extend(unused);
         change.is_rewrite = true;

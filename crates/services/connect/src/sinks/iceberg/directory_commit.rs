@@ -9,6 +9,7 @@
 use keld_tables::Table;
 
 use super::storage::{CommitOutcome, TableStore};
+use crate::pipe_error::PipeError;
 
 /// The file that holds the number of the current version, for readers.
 pub(super) const HINT: &str = "metadata/version-hint.text";
@@ -17,7 +18,7 @@ pub(super) const HINT: &str = "metadata/version-hint.text";
 const LATEST: &str = "metadata/latest.metadata.json";
 
 /// The highest metadata version in storage, or 0 if the table has no commits.
-async fn latest_version(store: &TableStore) -> Result<u64, String> {
+async fn latest_version(store: &TableStore) -> Result<u64, PipeError> {
     let files = store.objects.list("metadata", "v").await?;
     let versions = files.iter().map(|file| &file.name).filter_map(|name| {
         let stem = name.strip_prefix('v')?;
@@ -28,21 +29,21 @@ async fn latest_version(store: &TableStore) -> Result<u64, String> {
     match versions.max() {
         None => Ok(0),
         Some((version, "metadata.json", _)) => Ok(version),
-        Some((.., name)) => Err(format!(
+        Some((.., name)) => Err(PipeError::config(format!(
             "{}/metadata/{name} is compressed, which is not supported: commit to the table with \
              write.metadata.compression-codec=none",
             store.location
-        )),
+        ))),
     }
 }
 
-pub(super) async fn hint(store: &TableStore) -> Result<Option<u64>, String> {
+pub(super) async fn hint(store: &TableStore) -> Result<Option<u64>, PipeError> {
     let hint = store.objects.get(HINT, None).await?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&hint).trim().parse().ok())
 }
 
 /// Reads the current metadata, unless the table has no commits.
-pub(super) async fn latest(store: &TableStore) -> Result<Option<Table>, String> {
+pub(super) async fn latest(store: &TableStore) -> Result<Option<Table>, PipeError> {
     let mut version = latest_version(store).await?;
     while version > 0 {
         if let Some(bytes) = store.objects.get(&Table::path_of(version), None).await? {
@@ -51,7 +52,11 @@ pub(super) async fn latest(store: &TableStore) -> Result<Option<Table>, String> 
         // A version may expire while it is read, but only after a later commit.
         let latest = latest_version(store).await?;
         if latest <= version {
-            return Err(format!("{}/{} is missing", store.location, Table::path_of(version)));
+            return Err(PipeError::data(format!(
+                "{}/{} is missing",
+                store.location,
+                Table::path_of(version)
+            )));
         }
         version = latest;
     }
@@ -59,29 +64,34 @@ pub(super) async fn latest(store: &TableStore) -> Result<Option<Table>, String> 
 }
 
 /// Reads the current metadata, which is empty for a new table.
-pub(super) async fn current(store: &TableStore) -> Result<Table, String> {
+pub(super) async fn current(store: &TableStore) -> Result<Table, PipeError> {
     if let Some(table) = latest(store).await? {
         return Ok(table);
     }
     if has_catalog_commits(store).await? {
-        return Err(format!("{} belongs to a catalog: set sink.catalog.uri", store.location));
+        return Err(PipeError::config(format!(
+            "{} belongs to a catalog: set sink.catalog.uri",
+            store.location
+        )));
     }
     let Some(hint @ 1..) = hint(store).await? else { return Ok(Table::new(&store.location)) };
     // Another writer may have made the first commit since the listing.
     latest(store).await?.ok_or_else(|| {
         let (location, path) = (&store.location, Table::path_of(hint));
-        format!("{location}/{path} is missing: restore it, or delete the table to start a new one")
+        PipeError::data(format!(
+            "{location}/{path} is missing: restore it, or delete the table to start a new one"
+        ))
     })
 }
 
 /// Whether a catalog has written a metadata file. Catalogs name them `NNNNN-UUID.metadata.json`.
-pub(super) async fn has_catalog_commits(store: &TableStore) -> Result<bool, String> {
+pub(super) async fn has_catalog_commits(store: &TableStore) -> Result<bool, PipeError> {
     let files = store.objects.list("metadata", "0").await?;
     Ok(files.iter().any(|file| file.name.contains(".metadata.json")))
 }
 
 /// Deletes a `latest.metadata.json` from before `sink.latest.file=false`, which would go stale.
-pub(super) async fn remove_unwanted_latest_file(store: &TableStore) -> Result<(), String> {
+pub(super) async fn remove_unwanted_latest_file(store: &TableStore) -> Result<(), PipeError> {
     if !store.has_latest_file && store.objects.get(LATEST, None).await?.is_some() {
         store.objects.delete(LATEST).await?;
     }
@@ -91,7 +101,7 @@ pub(super) async fn remove_unwanted_latest_file(store: &TableStore) -> Result<()
 /// Updates `version-hint.text` and `latest.metadata.json` to the table's current version, because
 /// some query engines rely on the hint alone. The hint can be stale if a writer was killed before
 /// updating it, or overwrote a newer one.
-pub(super) async fn update_hint(store: &TableStore) -> Result<(), String> {
+pub(super) async fn update_hint(store: &TableStore) -> Result<(), PipeError> {
     let mut hint = hint(store).await?;
     loop {
         let latest = latest_version(store).await?;
@@ -110,7 +120,7 @@ pub(super) async fn update_hint(store: &TableStore) -> Result<(), String> {
 
 /// Commits `table` by writing the Iceberg table's next metadata file. Reports a conflict if another
 /// writer has already used that version number.
-pub(super) async fn commit(store: &TableStore, table: &Table) -> Result<CommitOutcome, String> {
+pub(super) async fn commit(store: &TableStore, table: &Table) -> Result<CommitOutcome, PipeError> {
     if latest_version(store).await? + 1 != table.version() {
         return Ok(CommitOutcome::Conflict);
     }
@@ -119,7 +129,7 @@ pub(super) async fn commit(store: &TableStore, table: &Table) -> Result<CommitOu
 
 /// Creates the metadata file of `table`, and checks whether the commit took effect. The check is
 /// correct even if the process pauses for any time between two storage operations.
-pub(super) async fn publish(store: &TableStore, table: &Table) -> Result<CommitOutcome, String> {
+pub(super) async fn publish(store: &TableStore, table: &Table) -> Result<CommitOutcome, PipeError> {
     let (path, bytes) = (Table::path_of(table.version()), table.metadata());
     if !store.objects.put_if_absent(&path, bytes.clone().into()).await? {
         // The HTTP client, a proxy or NFS may repeat the request, which then conflicts with its own first attempt.

@@ -12,6 +12,7 @@ use keld_types::{Offset, TopicName, TopicPartition};
 use super::TableSink;
 use crate::connector_traits::{Batch, Review, Sink as _, SinkContext};
 use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError, rejection};
+use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
 
 const RESTORED: &str = "a table has lost records that it had: writing them again";
@@ -28,7 +29,7 @@ pub(super) struct OrderedTables {
     newest_partitions: BTreeMap<TopicName, i32>,
 }
 
-pub(crate) async fn open_ordered(ctx: &SinkContext) -> Result<Box<dyn OrderedSink>, String> {
+pub(crate) async fn open_ordered(ctx: &SinkContext) -> Result<Box<dyn OrderedSink>, PipeError> {
     let bytes_max = ctx.options.number("transaction.bytes");
     let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
     Ok(Box::new(OrderedTables::new(TableSink::open(ctx).await?, bytes_max)))
@@ -45,7 +46,7 @@ impl OrderedTables {
         }
     }
 
-    async fn apply(&mut self, batch: OrderedBatch) -> Result<(), String> {
+    async fn apply(&mut self, batch: OrderedBatch) -> Result<(), PipeError> {
         let ends_unit = batch.ends_unit;
         for (topic, records) in &batch.records {
             if let Some((item, _)) = records.last() {
@@ -76,7 +77,7 @@ impl OrderedTables {
     }
 
     /// Writes the buffered rows of every table, and commits them if they end a unit.
-    async fn commit(&mut self, ends_unit: bool) -> Result<(), String> {
+    async fn commit(&mut self, ends_unit: bool) -> Result<(), PipeError> {
         let mut committed = Vec::new();
         for (topic, table) in self.sink.tables.iter_mut().filter(|(_, it)| it.since.is_some()) {
             if !ends_unit {
@@ -91,7 +92,7 @@ impl OrderedTables {
             }
             table.writer.flush(&mut table.partitions).await?;
             if table.partitions.values().any(|buffer| buffer.must_rewind) {
-                return Err(RESTORED.to_owned());
+                return Err(PipeError::unavailable(RESTORED));
             }
 
             let mut flushed = Vec::new();
@@ -114,6 +115,7 @@ impl OrderedTables {
         // Compaction comes last, so that the tables differ for as short a time as possible.
         for (topic, table, flushed) in committed {
             if let Err(reason) = table.writer.compact(&flushed).await {
+                let reason = reason.to_string();
                 tracing::warn!(%topic, reason, "cannot compact the data files of a table");
             }
         }
@@ -142,7 +144,7 @@ impl OrderedSink for OrderedTables {
         &mut self,
         topics: InputTopics,
         partitions: Vec<TopicPartition>,
-    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, String>> {
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, PipeError>> {
         Box::pin(async move {
             let mut offsets = BTreeMap::new();
             for partition in partitions {
@@ -156,7 +158,7 @@ impl OrderedSink for OrderedTables {
     }
 
     fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>> {
-        Box::pin(async move { self.apply(batch).await.map_err(WriteError::Other) })
+        Box::pin(async move { self.apply(batch).await.map_err(WriteError::Failed) })
     }
 
     fn has_uncommitted(&self) -> bool {
@@ -168,7 +170,7 @@ impl OrderedSink for OrderedTables {
         table.and_then(|table| table.partitions.get(partition)).map_or(0, |buffer| buffer.stored)
     }
 
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
         self.sink.review()
     }
 }

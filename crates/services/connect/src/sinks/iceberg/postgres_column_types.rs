@@ -12,6 +12,7 @@ use keld_tables::{Layout, TypeHint};
 use serde_json::Value;
 
 use crate::connector_traits::Batch;
+use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables;
 
 /// The cached column types of one topic.
@@ -36,7 +37,7 @@ impl SourceTypes {
         client: &Client,
         batch: &Batch,
         has_times: bool,
-    ) -> Result<Option<Arc<TypeHint>>, String> {
+    ) -> Result<Option<Arc<TypeHint>>, PipeError> {
         let fields = newest_fields(&batch.items);
         let snapshot = batch.items.last().map_or(0, |item| SnapshotMark::of(&item.headers).id);
         if snapshot > self.snapshot || fields.iter().any(|name| !self.fields.contains(name)) {

@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::catalog::{ATTEMPTS_MAX, Catalog};
 use super::settings::{KIND, Settings};
 use super::storage::CommitOutcome;
+use crate::pipe_error::PipeError;
 
 /// The column to rename.
 #[derive(Clone, Debug)]
@@ -45,7 +46,7 @@ pub enum RenameError {
     },
     /// The table cannot be read or changed, or the column name is not accepted. Holds the reason.
     #[error("{0}")]
-    Failed(String),
+    Failed(PipeError),
 }
 
 /// Renames a top-level column of a table that `pipe` writes, with this process's access to files.
@@ -65,7 +66,7 @@ pub async fn rename_table_column(
     run.await.map_err(RenameError::Failed)
 }
 
-async fn commit(mut catalog: Catalog, rename: &ColumnRename) -> Result<RenamedColumn, String> {
+async fn commit(mut catalog: Catalog, rename: &ColumnRename) -> Result<RenamedColumn, PipeError> {
     let (ColumnRename { from, to, .. }, location) = (rename, catalog.store.location.clone());
     // Only a later version proves the commit, so each attempt starts by looking at the table.
     for attempt in 0..ATTEMPTS_MAX {
@@ -74,17 +75,20 @@ async fn commit(mut catalog: Catalog, rename: &ColumnRename) -> Result<RenamedCo
             return Ok(RenamedColumn { table: location, column: to.clone(), changed: attempt > 0 });
         }
         if *table.schema() == keld_tables::Schema::default() {
-            return Err(format!(
+            return Err(PipeError::config(format!(
                 "{location} has no table: run the command where the pipe's files are"
-            ));
+            )));
         }
         let schema = table.schema().with_renamed(from, to);
-        let schema =
-            schema.map_err(|error| format!("cannot rename a column of {location}: {error}"))?;
+        let schema = schema.map_err(|error| {
+            PipeError::config(format!("cannot rename a column of {location}: {error}"))
+        })?;
         let commit = table.with_schema(&schema, catalog.context());
         if let CommitOutcome::Rejected(reason) = catalog.publish(&table, commit).await? {
             return Err(reason);
         }
     }
-    Err(format!("commits to {location} keep conflicting with other writers"))
+    Err(PipeError::unavailable(format!(
+        "commits to {location} keep conflicting with other writers"
+    )))
 }

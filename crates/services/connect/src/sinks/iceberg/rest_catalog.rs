@@ -6,10 +6,11 @@ use keld_tables::Table;
 use serde::Serialize;
 
 use super::directory_commit;
-use super::rest_client::{RestClient, describe, encode};
+use super::rest_client::{RestClient, describe, encode, response_error};
 use super::settings::{CatalogSettings, Settings};
 use super::storage::{CommitOutcome, TableStore};
 use super::vended_credentials::VendedCredentials;
+use crate::pipe_error::PipeError;
 
 /// One table of a REST catalog.
 pub(super) struct RestTable {
@@ -41,15 +42,15 @@ impl RestTable {
         format!("table {}.{} in catalog {}", self.namespace.join("."), self.name, self.client.uri())
     }
 
-    fn failed(&self, action: &str, response: &Response<Bytes>) -> String {
-        format!("cannot {action} {}: {}", self.full_name(), describe(response))
+    fn failed(&self, action: &str, response: &Response<Bytes>) -> PipeError {
+        response_error(response).context(format!("cannot {action} {}", self.full_name()))
     }
 
-    async fn call(&mut self, body: Option<Vec<u8>>) -> Result<Response<Bytes>, String> {
+    async fn call(&mut self, body: Option<Vec<u8>>) -> Result<Response<Bytes>, PipeError> {
         self.client.call(&self.namespace, &format!("tables/{}", encode(&self.name)), body).await
     }
 
-    async fn load(&mut self) -> Result<Option<Table>, String> {
+    async fn load(&mut self) -> Result<Option<Table>, PipeError> {
         let response = self.call(None).await?;
         match response.status().as_u16() {
             200 => {
@@ -62,7 +63,7 @@ impl RestTable {
         }
     }
 
-    fn take_credentials(&mut self, response: &[u8], location: &str) -> Result<(), String> {
+    fn take_credentials(&mut self, response: &[u8], location: &str) -> Result<(), PipeError> {
         if !self.client.vends_credentials {
             return Ok(());
         }
@@ -70,22 +71,22 @@ impl RestTable {
         if self.credentials.is_some() {
             return Ok(());
         }
-        Err(format!(
+        Err(PipeError::config(format!(
             "the catalog sent no S3 credentials for {}: enable credential vending there, or use \
              sink.s3.key instead of sink.catalog.vended.credentials",
             self.full_name()
-        ))
+        )))
     }
 
     /// Loads the table's metadata.
-    pub(super) async fn current(&mut self) -> Result<Table, String> {
+    pub(super) async fn current(&mut self) -> Result<Table, PipeError> {
         let table = self.load().await?;
         table.ok_or_else(|| {
-            format!(
+            PipeError::data(format!(
                 "{} does not exist, or its metadata file has expired: drop it from the catalog \
                  without purging its files, and restart the pipe",
                 self.full_name()
-            )
+            ))
         })
     }
 
@@ -95,7 +96,7 @@ impl RestTable {
         &mut self,
         settings: &Settings,
         topic: &str,
-    ) -> Result<Table, String> {
+    ) -> Result<Table, PipeError> {
         if let Some(table) = self.load().await? {
             return Ok(table);
         }
@@ -108,11 +109,11 @@ impl RestTable {
             if existing.is_some() && directory_commit::has_catalog_commits(&store).await? {
                 // Another node may just have registered it.
                 return self.load().await?.ok_or_else(|| {
-                    format!(
+                    PipeError::config(format!(
                         "{location} has a table to which a catalog has committed: register its \
                          newest metadata file as {}, or use another sink.location",
                         self.full_name()
-                    )
+                    ))
                 });
             }
             if let Some(existing) = existing {
@@ -135,7 +136,9 @@ impl RestTable {
         }
         // Some catalogs report a race between two creations as an internal error.
         let table = self.load().await?;
-        table.ok_or_else(|| self.failed("create", &response) + &namespace_error)
+        table.ok_or_else(|| {
+            self.failed("create", &response).map_text(|text| format!("{text}{namespace_error}"))
+        })
     }
 
     /// Updates the REST catalog if the table's directory has newer metadata versions than the
@@ -147,7 +150,7 @@ impl RestTable {
         table: &Table,
         store: &TableStore,
         prefix: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let latest = directory_commit::latest(store).await?;
         let Some(latest) = latest.filter(|latest| latest.is_same_table(table)) else {
             return Ok(());
@@ -169,13 +172,13 @@ impl RestTable {
             })
         };
         if latest.properties(prefix).any(is_missing) {
-            return Err(format!(
+            return Err(PipeError::data(format!(
                 "{} and {1}/{2} have diverged, and the catalog lacks records: drop the table from \
                  the catalog without purging its files, and register that file",
                 self.full_name(),
                 store.location,
                 Table::path_of(latest.version())
-            ));
+            )));
         }
         Ok(())
     }
@@ -185,7 +188,7 @@ impl RestTable {
         &mut self,
         base: &Table,
         next: &Table,
-    ) -> Result<CommitOutcome, String> {
+    ) -> Result<CommitOutcome, PipeError> {
         let response = self.call(Some(next.update_request(base))).await;
         if let Ok(response) = &response
             && response.status() == 200

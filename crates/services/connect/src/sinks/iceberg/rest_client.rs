@@ -16,6 +16,8 @@ use keld_transport::timer;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
+use crate::pipe_error::PipeError;
+
 /// The timeout and the maximum response size of a catalog request. The size allows for the metadata
 /// of a table with many snapshots.
 const LIMITS: RequestLimits =
@@ -103,16 +105,21 @@ pub(super) fn describe(response: &Response<Bytes>) -> String {
     format!("HTTP {} ({message}){advice}", response.status().as_u16())
 }
 
-fn checked_url(setting: &str, url: &str) -> Result<String, String> {
-    parse_url(url).map_err(|error| format!("{setting} is an {error}"))?;
+/// The error for an unsuccessful response. The client itself waits for `Retry-After`.
+pub(super) fn response_error(response: &Response<Bytes>) -> PipeError {
+    PipeError::of_http(response.status().as_u16(), Duration::ZERO, describe(response))
+}
+
+fn checked_url(setting: &str, url: &str) -> Result<String, PipeError> {
+    parse_url(url).map_err(|error| PipeError::config(format!("{setting} is an {error}")))?;
     if url.contains(['?', '#']) {
-        return Err(format!("{setting} has a query: remove it"));
+        return Err(PipeError::config(format!("{setting} has a query: remove it")));
     }
     Ok(url.trim_end_matches('/').to_owned())
 }
 
 impl Authentication {
-    fn new(options: &Options, catalog_uri: &str) -> Result<Self, String> {
+    fn new(options: &Options, catalog_uri: &str) -> Result<Self, PipeError> {
         let optional = |name: &str| Some(options.text(name)).filter(|text| !text.is_empty());
         let names = ["token", "client.id", "client.secret", "sigv4.service"];
         match names.map(|name| optional(&format!("catalog.{name}"))) {
@@ -141,26 +148,35 @@ impl Authentication {
                 AwsSigner::new(service, region, key_id, &secret, token.map(Into::into).as_ref())
                     .map(Self::SigV4)
                     .map_err(|error| {
-                        format!("sink.catalog.sigv4.service needs sink.s3.key: {error}")
+                        PipeError::config(format!(
+                            "sink.catalog.sigv4.service needs sink.s3.key: {error}"
+                        ))
                     })
             }
-            _ => Err("choose one way to authenticate: sink.catalog.token, sink.catalog.client.id \
-                      with sink.catalog.client.secret, or sink.catalog.sigv4.service"
-                .to_owned()),
+            _ => Err(PipeError::config(
+                "choose one way to authenticate: sink.catalog.token, sink.catalog.client.id \
+                      with sink.catalog.client.secret, or sink.catalog.sigv4.service",
+            )),
         }
     }
 }
 
 impl RestClient {
-    pub(super) async fn new(env: &Env, options: &Options, tls: SslOptions) -> Result<Self, String> {
+    pub(super) async fn new(
+        env: &Env,
+        options: &Options,
+        tls: SslOptions,
+    ) -> Result<Self, PipeError> {
         let uri = checked_url("sink.catalog.uri", options.text("catalog.uri"))?;
         let is_https = |name: &str| options.text(name).to_ascii_lowercase().starts_with("https:");
         let tls = (is_https("catalog.uri") || is_https("catalog.oauth.uri")).then_some(tls);
         let own_env = env.clone();
         let http = env.block("read certificates", move || HttpClient::new(&own_env, tls.as_ref()));
-        let http = http.await.ok_or("internal error while reading certificates")?;
+        let http = http
+            .await
+            .ok_or_else(|| PipeError::unavailable("internal error while reading certificates"))?;
         Ok(Self {
-            http: http.map_err(|error| error.to_string())?,
+            http: http.map_err(PipeError::config)?,
             clock: Arc::clone(&env.clock),
             warehouse: options.text("catalog.warehouse").to_owned(),
             authentication: Authentication::new(options, &uri)?,
@@ -185,7 +201,7 @@ impl RestClient {
         levels: &[String],
         rest: &str,
         body: Option<Vec<u8>>,
-    ) -> Result<Response<Bytes>, String> {
+    ) -> Result<Response<Bytes>, PipeError> {
         let Routes { base, separator } = self.routes().await?;
         let levels: Vec<String> = levels.iter().map(|level| encode(level)).collect();
         let url = match levels.is_empty() {
@@ -195,7 +211,7 @@ impl RestClient {
         self.send(&url, body.map(Bytes::from)).await
     }
 
-    async fn routes(&mut self) -> Result<Routes, String> {
+    async fn routes(&mut self) -> Result<Routes, PipeError> {
         if let Some(routes) = &self.routes {
             return Ok(routes.clone());
         }
@@ -204,20 +220,22 @@ impl RestClient {
             url += &format!("?warehouse={}", encode(&self.warehouse));
         }
         let response = self.send(&url, None).await?;
-        let failed = |reason: &str| {
-            format!("cannot get the configuration of catalog {}: {reason}", self.uri)
+        let failed = |error: PipeError| {
+            error.context(format!("cannot get the configuration of catalog {}", self.uri))
         };
         if !response.status().is_success() {
-            return Err(failed(&describe(&response)));
+            return Err(failed(response_error(&response)));
         }
         let ConfigResponse { defaults, overrides } = serde_json::from_slice(response.body())
             .map_err(|_| {
-                failed("the server is not an Iceberg REST catalog: check sink.catalog.uri")
+                failed(PipeError::config(
+                    "the server is not an Iceberg REST catalog: check sink.catalog.uri",
+                ))
             })?;
         let setting = |name: &str| overrides.get(name).or(defaults.get(name))?.as_str();
         let uri = match overrides.get("uri").and_then(|uri| uri.as_str()) {
             Some(uri) if self.uri.starts_with("https:") && !uri.starts_with("https:") => {
-                return Err(failed("it overrides its URL with one without TLS"));
+                return Err(failed(PipeError::config("it overrides its URL with one without TLS")));
             }
             Some(uri) => checked_url("the catalog's override of its URL", uri)?,
             None => self.uri.clone(),
@@ -230,7 +248,7 @@ impl RestClient {
         Ok(self.routes.insert(routes).clone())
     }
 
-    async fn send(&mut self, url: &str, body: Option<Bytes>) -> Result<Response<Bytes>, String> {
+    async fn send(&mut self, url: &str, body: Option<Bytes>) -> Result<Response<Bytes>, PipeError> {
         let had_token = self.access_token.is_some();
         let request = self.authenticated(url, body.clone()).await?;
         let response = self.exchange(request).await?;
@@ -247,7 +265,7 @@ impl RestClient {
         &mut self,
         url: &str,
         body: Option<Bytes>,
-    ) -> Result<Request<Bytes>, String> {
+    ) -> Result<Request<Bytes>, PipeError> {
         let mut request = request(url, "application/json", body)?;
         if self.vends_credentials {
             let value = HeaderValue::from_static("vended-credentials");
@@ -264,12 +282,13 @@ impl RestClient {
             }
         };
         let value = HeaderValue::from_str(&format!("Bearer {}", token.reveal()));
-        let value = value.map_err(|_| "the catalog's token has an invalid character")?;
+        let value =
+            value.map_err(|_| PipeError::config("the catalog's token has an invalid character"))?;
         request.headers_mut().insert(header::AUTHORIZATION, value);
         Ok(request)
     }
 
-    async fn access_token(&mut self, uri: &str, form: &Secret) -> Result<Secret, String> {
+    async fn access_token(&mut self, uri: &str, form: &Secret) -> Result<Secret, PipeError> {
         let now = self.clock.monotonic();
         if let Some((token, _)) = self.access_token.as_ref().filter(|(_, renewal)| now < *renewal) {
             return Ok(token.clone());
@@ -277,13 +296,16 @@ impl RestClient {
         let body = Some(form.reveal().to_owned().into());
         let response =
             self.exchange(request(uri, "application/x-www-form-urlencoded", body)?).await?;
-        let failed = |reason: &str| format!("cannot get an access token from {uri}: {reason}");
+        let failed =
+            |error: PipeError| error.context(format!("cannot get an access token from {uri}"));
         if !response.status().is_success() {
-            return Err(failed(&describe(&response)));
+            return Err(failed(response_error(&response)));
         }
         let TokenResponse { access_token, expires_in } = serde_json::from_slice(response.body())
             .map_err(|_| {
-                failed("the response has no access_token: check sink.catalog.oauth.uri")
+                failed(PipeError::config(
+                    "the response has no access_token: check sink.catalog.oauth.uri",
+                ))
             })?;
         let lifetime = Duration::from_secs(expires_in.unwrap_or(3600).into());
         let token: Secret = access_token.as_str().into();
@@ -291,15 +313,16 @@ impl RestClient {
         Ok(token)
     }
 
-    async fn exchange(&mut self, request: Request<Bytes>) -> Result<Response<Bytes>, String> {
+    async fn exchange(&mut self, request: Request<Bytes>) -> Result<Response<Bytes>, PipeError> {
         if let Some((until, reason)) = &self.pause
             && self.clock.monotonic() < *until
         {
-            return Err(reason.clone());
+            return Err(PipeError::unavailable(reason));
         }
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let response = self.http.send(request, LIMITS).await;
-        let response = response.map_err(|error| format!("catalog at {server}: {error}"))?;
+        let response = response
+            .map_err(|error| PipeError::unavailable(format!("catalog at {server}: {error}")))?;
         let of_date = |text: &str| {
             let at_ms = DateTimeParser::new().parse_timestamp(text).ok()?.as_millisecond();
             u64::try_from(at_ms - self.clock.wall_ms()).ok().map(Duration::from_millis)
@@ -320,12 +343,18 @@ impl RestClient {
     }
 }
 
-fn request(url: &str, content_type: &str, body: Option<Bytes>) -> Result<Request<Bytes>, String> {
+fn request(
+    url: &str,
+    content_type: &str,
+    body: Option<Bytes>,
+) -> Result<Request<Bytes>, PipeError> {
     let mut builder = Request::builder().uri(url).header(header::ACCEPT, "application/json");
     if body.is_some() {
         builder = builder.method(Method::POST).header(header::CONTENT_TYPE, content_type);
     }
-    builder.body(body.unwrap_or_default()).map_err(|error| format!("invalid catalog URL: {error}"))
+    builder
+        .body(body.unwrap_or_default())
+        .map_err(|error| PipeError::config(format!("invalid catalog URL: {error}")))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use keld_types::GroupId;
 use super::rest_client::RestClient;
 use super::storage::{self, Storage};
 use crate::pipe_context::group_id;
+use crate::pipe_error::PipeError;
 use crate::worker_context::{AllowedDirectories, CA_CERTIFICATES};
 
 pub(super) const KIND: Kind = Kind {
@@ -65,7 +66,7 @@ pub(super) const KIND: Kind = Kind {
             name: "source.times",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether new columns for the dates and timestamps of a postgres source get those types, instead of numbers and text; for upsert mode",
+            about: "whether new columns for the dates and timestamps of a postgres or mysql source get those types, instead of numbers and text; for upsert mode",
         },
         Setting {
             name: "latest.file",
@@ -226,22 +227,24 @@ impl CatalogSettings {
         options: &Options,
         tls: SslOptions,
         topics: &[String],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PipeError> {
         let namespace: Vec<String> =
             options.text("catalog.namespace").split('.').map(Into::into).collect();
         let table = options.text("catalog.table").to_owned();
         if namespace.iter().chain([&table]).any(|name| name.trim_matches('.').is_empty()) {
-            return Err("sink.catalog.namespace or sink.catalog.table has an empty name".to_owned());
+            return Err(PipeError::config(
+                "sink.catalog.namespace or sink.catalog.table has an empty name",
+            ));
         }
         let catalog = Self { client: RestClient::new(env, options, tls).await?, namespace, table };
         let mut names = BTreeMap::new();
         for topic in topics {
             let name = catalog.table_name(topic);
             if let Some(other) = names.insert(name.clone(), topic).filter(|other| *other != topic) {
-                return Err(format!(
+                return Err(PipeError::config(format!(
                     "topics {other} and {topic} would share the table {name}: use one pipe for \
                      each, with its own sink.catalog.table"
-                ));
+                )));
             }
         }
         Ok(catalog)
@@ -255,9 +258,9 @@ impl Settings {
         folders: &AllowedDirectories,
         tls: SslOptions,
         pipe: &Pipe,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PipeError> {
         let PipeDirection::Out { from, options, .. } = &pipe.way else {
-            return Err(format!("pipe {} has no sink", pipe.name));
+            return Err(PipeError::config(format!("pipe {} has no sink", pipe.name)));
         };
         let rules = Arc::new(column_rules(options)?);
         let has_catalog = !options.text("catalog.uri").is_empty();
@@ -275,15 +278,15 @@ impl Settings {
         ] {
             let mut set = pipe.settings.iter().filter(|(_, value)| !value.is_empty());
             if let Some((name, _)) = set.find(|(name, _)| !is_used && name.starts_with(prefix)) {
-                return Err(format!("{name} has no effect without {needed}"));
+                return Err(PipeError::config(format!("{name} has no effect without {needed}")));
             }
         }
         if !has_catalog && options.text("location").is_empty() {
-            return Err("sink=table needs sink.location or sink.catalog.uri".to_owned());
+            return Err(PipeError::config("sink=table needs sink.location or sink.catalog.uri"));
         }
         if options.is("catalog.vended.credentials") && !options.text("location").is_empty() {
             let reason = "with sink.catalog.vended.credentials, the catalog chooses each location";
-            return Err(format!("{reason}: remove sink.location"));
+            return Err(PipeError::config(format!("{reason}: remove sink.location")));
         }
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
         Ok(Self {
@@ -305,7 +308,7 @@ impl Settings {
     }
 
     /// Like [`Self::new`], for a command that has the user's own access to files.
-    pub(super) async fn for_command(env: &Env, pipe: &Pipe) -> Result<Self, String> {
+    pub(super) async fn for_command(env: &Env, pipe: &Pipe) -> Result<Self, PipeError> {
         let (PipeDirection::In { options, .. } | PipeDirection::Out { options, .. }) = &pipe.way;
         let authorities = Some(options.text(CA_CERTIFICATES.name)).filter(|file| !file.is_empty());
         let tls = SslOptions {
@@ -329,22 +332,27 @@ impl Settings {
     pub(super) async fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<T, PipeError> {
         let result = self.env.block("encode a table's files", work).await;
-        result.ok_or_else(|| "internal error while reading or encoding a table's files".to_owned())
+        result.ok_or_else(|| {
+            PipeError::unavailable("internal error while reading or encoding a table's files")
+        })
     }
 }
 
 /// The types in the settings `sink.column.NAME`.
-pub(crate) fn declared_columns(options: &Options) -> Result<BTreeMap<String, TypeHint>, String> {
+pub(crate) fn declared_columns(options: &Options) -> Result<BTreeMap<String, TypeHint>, PipeError> {
     let declared = options.all("column.").map(|(name, kind)| match TypeHint::parse(kind) {
         Some(hint) => Ok((name.to_owned(), hint)),
-        None => Err(format!("sink.column.{name}={kind} must be one of {}", TypeHint::SYNTAX)),
+        None => Err(PipeError::config(format!(
+            "sink.column.{name}={kind} must be one of {}",
+            TypeHint::SYNTAX
+        ))),
     });
     declared.collect()
 }
 
-fn column_rules(options: &Options) -> Result<ColumnRules, String> {
+fn column_rules(options: &Options) -> Result<ColumnRules, PipeError> {
     let transform = TimeTransform::parse(options.text("partition"));
     Ok(ColumnRules {
         mode: if options.text("mode") == "upsert" { Mode::Upsert } else { Mode::Append },

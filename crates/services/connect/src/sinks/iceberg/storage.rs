@@ -11,6 +11,7 @@ use keld_pipes::{Options, Setting, SettingType};
 use keld_tables::{DataFile, EncodedFile, FileParts, Projection, relative_path};
 
 use super::vended_credentials::VendedCredentials;
+use crate::pipe_error::PipeError;
 use crate::worker_context::AllowedDirectories;
 
 pub(crate) const S3_ENDPOINT: Setting = Setting {
@@ -79,7 +80,7 @@ impl Storage {
         folders: &AllowedDirectories,
         tls: SslOptions,
         options: &Options,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PipeError> {
         let storage =
             Self { env: env.clone(), folders: folders.clone(), tls, options: options.clone() };
         let root = options.text("location");
@@ -87,7 +88,7 @@ impl Storage {
             folders.check(Path::new(root))?;
         }
         if !root.is_empty() {
-            storage.open(root).await.map_err(|reason| format!("sink.location: {reason}"))?;
+            storage.open(root).await.map_err(|error| error.context("sink.location"))?;
         }
         Ok(storage)
     }
@@ -99,7 +100,7 @@ impl Storage {
     }
 
     /// Opens the store at a location, which a catalog may have chosen.
-    pub(crate) async fn open(&self, location: &str) -> Result<TableStore, String> {
+    pub(crate) async fn open(&self, location: &str) -> Result<TableStore, PipeError> {
         self.open_with(location, None).await
     }
 
@@ -108,7 +109,7 @@ impl Storage {
         &self,
         location: &str,
         credentials: Option<VendedCredentials>,
-    ) -> Result<TableStore, String> {
+    ) -> Result<TableStore, PipeError> {
         let (options, location) = (&self.options, location.trim_end_matches('/'));
         let optional = |name: &str| Some(options.text(name)).filter(|text| !text.is_empty());
         let without = |schemes: &[&str]| schemes.iter().find_map(|it| location.strip_prefix(it));
@@ -137,8 +138,11 @@ impl Storage {
                 let mut missing = root.components().skip(existing.components().count());
                 root.is_absolute() && missing.all(|part| part != Component::ParentDir)
             });
-            let invalid =
-                || format!("{location} must be an absolute directory or s3://BUCKET/PREFIX");
+            let invalid = || {
+                PipeError::config(format!(
+                    "{location} must be an absolute directory or s3://BUCKET/PREFIX"
+                ))
+            };
             self.folders.check(existing.ok_or_else(invalid)?)?;
             (Backend::Directory(root.into()), "")
         };
@@ -146,26 +150,28 @@ impl Storage {
         let (config, env) =
             (StoreConfig { backend, prefix, tls, timeout: TIMEOUT }, self.env.clone());
         let store = self.env.block("open a store", move || keld_object_store::open(&env, &config));
-        let objects = store.await.ok_or("internal error while opening a table's storage")??;
+        let objects = store.await.ok_or_else(|| {
+            PipeError::unavailable("internal error while opening a table's storage")
+        })??;
         let has_latest_file = options.is("latest.file");
         Ok(TableStore { objects, location: location.to_owned(), has_latest_file, credentials })
     }
 }
 
 impl TableStore {
-    fn key<'a>(&self, path: &'a str) -> Result<&'a str, String> {
+    fn key<'a>(&self, path: &'a str) -> Result<&'a str, PipeError> {
         relative_path(&self.location, path).ok_or_else(|| {
-            format!(
+            PipeError::config(format!(
                 "{path} is outside the table's location {}, which is not supported",
                 self.location
-            )
+            ))
         })
     }
 
     /// Reads a file that must exist.
-    pub(super) async fn get(&self, path: &str) -> Result<Vec<u8>, String> {
+    pub(super) async fn get(&self, path: &str) -> Result<Vec<u8>, PipeError> {
         let bytes = self.objects.get(self.key(path)?, None).await?;
-        bytes.map(Into::into).ok_or_else(|| format!("{path} is missing"))
+        bytes.map(Into::into).ok_or_else(|| PipeError::data(format!("{path} is missing")))
     }
 
     /// Fetches the parts of a Parquet file that `projection` needs.
@@ -173,7 +179,7 @@ impl TableStore {
         &self,
         file: &DataFile,
         projection: &Projection,
-    ) -> Result<FileParts, String> {
+    ) -> Result<FileParts, PipeError> {
         let mut parts = FileParts::new(file);
         loop {
             let ranges = parts.missing(projection)?;
@@ -182,12 +188,15 @@ impl TableStore {
             }
             for range in ranges {
                 let bytes = self.objects.get(self.key(&file.path)?, Some(range.clone())).await?;
-                parts.insert(range, bytes.ok_or_else(|| format!("{} is missing", file.path))?)?;
+                parts.insert(
+                    range,
+                    bytes.ok_or_else(|| PipeError::data(format!("{} is missing", file.path)))?,
+                )?;
             }
         }
     }
 
-    pub(super) async fn put(&self, path: &str, bytes: Vec<u8>) -> Result<(), String> {
+    pub(super) async fn put(&self, path: &str, bytes: Vec<u8>) -> Result<(), PipeError> {
         Ok(self.objects.put(self.key(path)?, bytes.into()).await?)
     }
 
@@ -196,7 +205,7 @@ impl TableStore {
         &self,
         files: impl IntoIterator<Item = EncodedFile>,
         added: &mut Vec<DataFile>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         for EncodedFile { file, bytes } in files {
             self.put(&file.path, bytes).await?;
             added.push(file);
@@ -229,7 +238,7 @@ pub(super) enum CommitOutcome {
     /// Another writer committed first. No version refers to the new files.
     Conflict,
     /// The catalog refused the commit for this reason. No version refers to the new files.
-    Rejected(String),
+    Rejected(PipeError),
     /// It is unknown whether the commit succeeded. Its snapshot is not in the table's current
     /// version, but may have been committed and expired since. Its files must therefore not be
     /// deleted.

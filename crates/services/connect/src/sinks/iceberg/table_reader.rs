@@ -11,6 +11,7 @@ use keld_tables::{DataFile, KeySelection, RowChecksums, RowIndex, Table, TableEr
 use super::catalog::Catalog;
 use super::compaction::Compactor;
 use super::settings::Settings;
+use crate::pipe_error::PipeError;
 
 /// The reason why a table cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -22,14 +23,8 @@ pub(crate) enum IcebergReadError {
     #[error(transparent)]
     Table(#[from] TableError),
     /// The settings are invalid, or the store or the catalog has failed.
-    #[error("{0}")]
-    Storage(String),
-}
-
-impl From<String> for IcebergReadError {
-    fn from(reason: String) -> Self {
-        Self::Storage(reason)
-    }
+    #[error(transparent)]
+    Storage(#[from] PipeError),
 }
 
 /// The table of one topic.

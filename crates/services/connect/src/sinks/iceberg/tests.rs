@@ -22,9 +22,10 @@ use super::settings::Settings;
 use super::storage::CommitOutcome;
 use crate::connector_traits::{Batch, Sink as _};
 use crate::ordered_sink::{OrderedBatch, OrderedSink as _};
+use crate::pipe_error::PipeError;
 use crate::worker_context::AllowedDirectories;
 
-async fn settings(env: &Env, root: &Path, lines: &str) -> Result<Settings, String> {
+async fn settings(env: &Env, root: &Path, lines: &str) -> Result<Settings, PipeError> {
     let lines =
         format!("from=t,a.b,a-b sink=table {lines}").replace("ROOT", &root.display().to_string());
     let pairs = lines.split_whitespace().filter_map(|line| line.split_once('='));
@@ -288,7 +289,7 @@ fn wrong_settings_and_locations_outside_the_allowed_directories_are_refused() {
             (&format!("{catalog} sink.catalog.sigv4.service=glue"), "needs sink.s3.key"),
             (catalog, "would share the table a_b"),
         ] {
-            let error = settings(env, &directory, lines).await.err().unwrap_or_default();
+            let error = settings(env, &directory, lines).await.err().expect(lines).to_string();
             assert!(error.contains(expected), "{lines}: {error}");
         }
         let outside = tempfile::tempdir().expect("a directory");

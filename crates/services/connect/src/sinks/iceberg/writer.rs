@@ -16,6 +16,7 @@ use super::compaction::Compactor;
 use super::defects::DefectLog;
 use super::directory_commit;
 use super::settings::Settings;
+use crate::pipe_error::PipeError;
 use crate::sink_positions::{PartitionIdentity, position_note};
 
 /// The least time after which an idle upsert table is loaded again, to notice a restore.
@@ -100,7 +101,7 @@ enum PendingRows {
 }
 
 impl TableWriter {
-    pub(super) async fn open(settings: &Arc<Settings>, topic: &str) -> Result<Self, String> {
+    pub(super) async fn open(settings: &Arc<Settings>, topic: &str) -> Result<Self, PipeError> {
         let catalog = Catalog::open(settings, topic, true).await?;
         directory_commit::remove_unwanted_latest_file(&catalog.store).await?;
         let mut writer = Self {
@@ -127,7 +128,7 @@ impl TableWriter {
         &mut self,
         topic: &str,
         buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, PipeError> {
         if self.settings.rules.mode == Mode::Append || buffers.is_empty() {
             return Ok(None);
         }
@@ -157,7 +158,7 @@ impl TableWriter {
 
     /// Returns the mapping of record fields to the Iceberg table's columns, which is used to check
     /// whether the table can store a record. It may be based on a stale version of the table.
-    pub(super) async fn layout(&mut self) -> Result<Layout, String> {
+    pub(super) async fn layout(&mut self) -> Result<Layout, PipeError> {
         Ok(Layout::new(&self.settings.rules, &self.catalog.recent().await?)?)
     }
 
@@ -166,7 +167,7 @@ impl TableWriter {
         partition: i32,
         identity: PartitionIdentity,
         note: &str,
-    ) -> Result<PartitionBuffer, String> {
+    ) -> Result<PartitionBuffer, PipeError> {
         let property = format!("{}{partition}", self.settings.offset_prefix);
         let mut buffer = PartitionBuffer {
             stored: identity.position(note),
@@ -194,7 +195,7 @@ impl TableWriter {
     }
 
     /// Merges the small Iceberg data files that hold the records of these Kafka partitions.
-    pub(super) async fn compact(&mut self, partitions: &[i32]) -> Result<(), String> {
+    pub(super) async fn compact(&mut self, partitions: &[i32]) -> Result<(), PipeError> {
         self.compactor().compact(partitions).await
     }
 
@@ -202,16 +203,16 @@ impl TableWriter {
     pub(super) async fn flush(
         &mut self,
         buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         for _ in 0..ATTEMPTS_MAX {
             if self.try_flush(buffers).await? {
                 return Ok(());
             }
         }
-        Err(format!(
+        Err(PipeError::unavailable(format!(
             "commits to {} keep conflicting with other writers",
             self.catalog.store.location
-        ))
+        )))
     }
 
     /// Makes one attempt to commit the buffered rows to the table. Returns false if a concurrent
@@ -219,7 +220,7 @@ impl TableWriter {
     async fn try_flush(
         &mut self,
         buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, PipeError> {
         let table = self.catalog.current().await?;
         self.checked_at = self.settings.env.clock.monotonic();
         let mut defects = match self.settings.rules.mode {
@@ -287,7 +288,7 @@ impl TableWriter {
                     files
                 }
             };
-            Ok::<_, String>((change, files))
+            Ok::<_, PipeError>((change, files))
         };
         let (mut change, files) = self.settings.compute(encode).await??;
         self.catalog.store.put_all(files, &mut change.added).await?;
@@ -308,7 +309,7 @@ impl TableWriter {
         &mut self,
         mut set: Box<ChangeSet>,
         change: &TableChange,
-    ) -> Result<Box<ChangeSet>, String> {
+    ) -> Result<Box<ChangeSet>, PipeError> {
         self.compactor().load_deletes(&change.base).await?;
         let files: Vec<_> = change.base.data_files().cloned().collect();
         for file in files {

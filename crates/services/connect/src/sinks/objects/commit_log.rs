@@ -21,6 +21,7 @@ use keld_types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
 use super::ATTEMPTS_MAX;
+use crate::pipe_error::PipeError;
 use crate::source_offsets::to_value;
 
 /// The directory of all commits. Query engines skip names that start with an underscore.
@@ -82,13 +83,13 @@ impl CommitLog {
     }
 
     /// The numbers of the stored commits, in ascending order.
-    async fn numbers(&self) -> Result<Vec<u64>, String> {
+    async fn numbers(&self) -> Result<Vec<u64>, PipeError> {
         let objects = self.store.list(&self.directory, "").await?;
         Ok(objects.iter().filter_map(|object| object.name.parse().ok()).collect())
     }
 
     /// Publishes the newest commit unless that is done, and returns it.
-    pub(super) async fn recover(&self) -> Result<Head, String> {
+    pub(super) async fn recover(&self) -> Result<Head, PipeError> {
         for _ in 0..ATTEMPTS_MAX {
             let mut numbers = self.numbers().await?;
             let Some(number) = numbers.pop() else { return Ok(Head::default()) };
@@ -99,9 +100,9 @@ impl CommitLog {
                 continue;
             }
 
-            let (header, mut contents) = bytes
-                .and_then(decode)
-                .ok_or_else(|| format!("{} is damaged: restore it", self.store.location(&key)))?;
+            let (header, mut contents) = bytes.and_then(decode).ok_or_else(|| {
+                PipeError::data(format!("{} is damaged: restore it", self.store.location(&key)))
+            })?;
             for (path, size) in &header.files {
                 self.store.put(path, contents.split_to(*size)).await?;
             }
@@ -113,7 +114,10 @@ impl CommitLog {
             }
             return Ok(Head { number, position: header.position });
         }
-        Err(format!("{} keeps changing", self.store.location(&self.directory)))
+        Err(PipeError::unavailable(format!(
+            "{} keeps changing",
+            self.store.location(&self.directory)
+        )))
     }
 
     /// Tries to commit `files` after `head`, and publishes the newest commit. Returns false if that
@@ -123,7 +127,7 @@ impl CommitLog {
         head: &Head,
         position: String,
         files: Vec<OutputFile>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, PipeError> {
         let key = self.key(head.number.saturating_add(1));
         self.store.put_if_absent(&key, encode(position.clone(), files)).await?;
         Ok(self.recover().await?.position == position)

@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use super::commit_log::OutputFile;
+use crate::pipe_error::PipeError;
 use crate::sinks::iceberg::declared_columns;
 
 /// The format and the directories of a sink's files.
@@ -70,17 +71,17 @@ fn json_line(item: &Item) -> String {
 }
 
 impl FileLayout {
-    pub(super) fn new(options: &Options) -> Result<Self, String> {
+    pub(super) fn new(options: &Options) -> Result<Self, PipeError> {
         let fields: Vec<String> = options.list("fields").map(str::to_owned).collect();
         let declared = declared_columns(options)?;
         let name = options.text("format");
         if fields.is_empty() == (name == "csv") {
-            return Err(
-                "sink.format=csv and sink.fields need each other: set both or neither".to_owned()
-            );
+            return Err(PipeError::config(
+                "sink.format=csv and sink.fields need each other: set both or neither",
+            ));
         }
         if !declared.is_empty() && name != "parquet" {
-            return Err("sink.column has no effect without sink.format=parquet".to_owned());
+            return Err(PipeError::config("sink.column has no effect without sink.format=parquet"));
         }
 
         let format = match name {
@@ -127,7 +128,7 @@ impl FileLayout {
         topic: &str,
         records: Vec<Record>,
         token: u64,
-    ) -> Result<Vec<OutputFile>, String> {
+    ) -> Result<Vec<OutputFile>, PipeError> {
         let mut directories: BTreeMap<String, Vec<Record>> = BTreeMap::new();
         for record in records {
             let time = Timestamp::from_millisecond(record.time_ms).unwrap_or_default();

@@ -30,7 +30,8 @@ fn only_document_errors_reject_a_document_and_others_fail_the_request() {
         (429, "rejected_execution_exception"),
         (503, "unavailable_shards_exception"),
     ] {
-        assert_eq!(rejected(result("index", status, kind, "r")), Err(format!("{kind}: r")));
+        let error = rejected(result("index", status, kind, "r")).expect_err(kind);
+        assert_eq!(error.to_string(), format!("{kind}: r"));
     }
     assert!(
         rejected_documents(br#"{"items":[]}"#, 1).is_err() && rejected_documents(b"", 0).is_err()

@@ -4,10 +4,10 @@ use keld_pipes::Item;
 use keld_pipes::postgres::literal;
 use keld_pipes::postgres_upsert::{TargetTable, UpsertError};
 
-use crate::connector_traits::WriteOutcome;
-use crate::postgres::{PgConnection, is_data_error, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::PgConnection;
 
-pub(super) const FOREIGN_KEY_VIOLATION: &str = "23503";
+const FOREIGN_KEY_VIOLATION: &str = "23503";
 pub(super) const UNIQUE_VIOLATION: &str = "23505";
 
 /// Which records may wait for other records instead of being rejected.
@@ -19,6 +19,15 @@ pub(super) struct Deferral {
     pub(super) deletes_stale_rows: bool,
 }
 
+/// The records that [`insert`] has not written, each with its index.
+pub(super) struct Insertion {
+    pub(super) refused: Vec<(usize, String)>,
+    /// The first record that must wait. No later record was written.
+    pub(super) deferred: Option<(usize, PipeError)>,
+    /// Whether a record was refused because of a foreign key or a unique constraint.
+    pub(super) has_key_violation: bool,
+}
+
 impl Deferral {
     /// Whether a record that PostgreSQL rejects for `reason` may succeed later: it lacks a parent
     /// row, or it may collide with a row that is about to be deleted.
@@ -26,9 +35,9 @@ impl Deferral {
         self,
         connection: &mut PgConnection,
         target: &TargetTable,
-        reason: &str,
-    ) -> Result<bool, String> {
-        match sqlstate(reason) {
+        reason: &PipeError,
+    ) -> Result<bool, PipeError> {
+        match reason.sqlstate() {
             FOREIGN_KEY_VIOLATION => Ok(self.is_allowed),
             UNIQUE_VIOLATION if self.is_allowed && target.has_marks => {
                 let query = format!(
@@ -51,8 +60,9 @@ pub(super) async fn insert(
     target: &TargetTable,
     items: &[Item],
     deferral: Deferral,
-) -> Result<Result<WriteOutcome, String>, String> {
+) -> Result<Result<Insertion, PipeError>, PipeError> {
     let mut refused: Vec<(usize, String)> = Vec::new();
+    let mut has_key_violation = false;
     // A stack of the ranges that remain to be written.
     let mut left = vec![(0, items)];
     while let Some((place, items)) = left.pop() {
@@ -73,14 +83,14 @@ pub(super) async fn insert(
                         connection.rows("RELEASE batch").await?;
                         continue;
                     }
-                    Err(reason) if !is_data_error(&reason) => return Err(reason),
+                    Err(reason) if !reason.is_rejected_value() => return Err(reason),
                     Err(reason) => {
                         connection.rows("ROLLBACK TO batch").await?;
                         reason
                     }
                 }
             }
-            Err(UpsertError::Table(reason)) => return Ok(Err(reason)),
+            Err(UpsertError::Table(reason)) => return Ok(Err(PipeError::config(reason))),
             Err(UpsertError::Item(wrong, reason)) => {
                 refused.push((place + wrong, reason));
                 let (before, rest) = items.split_at(wrong);
@@ -93,14 +103,16 @@ pub(super) async fn insert(
             if deferral.applies(connection, target, &reason).await? {
                 refused.retain(|(index, _)| *index < place);
                 let deferred = Some((place, reason));
-                return Ok(Ok(WriteOutcome { refused, deferred, ..WriteOutcome::default() }));
+                return Ok(Ok(Insertion { refused, deferred, has_key_violation }));
             }
-            refused.push((place, reason));
+            has_key_violation |=
+                matches!(reason.sqlstate(), FOREIGN_KEY_VIOLATION | UNIQUE_VIOLATION);
+            refused.push((place, reason.to_string()));
             continue;
         }
         let (first, second) = items.split_at(items.len() / 2);
         left.push((place + first.len(), second));
         left.push((place, first));
     }
-    Ok(Ok(WriteOutcome { refused, ..WriteOutcome::default() }))
+    Ok(Ok(Insertion { refused, deferred: None, has_key_violation }))
 }

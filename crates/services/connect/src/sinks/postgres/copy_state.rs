@@ -13,6 +13,7 @@ use keld_pipes::postgres_upsert::{Referrer, TargetTable, source_key};
 use serde::{Deserialize, Serialize};
 
 use super::defects::Defect;
+use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 use crate::source_offsets::to_value;
 
@@ -59,7 +60,7 @@ impl CopyState {
     }
 
     /// Notes whether the source of `items` has a key. Fails if it has gained one that `target` lacks.
-    fn follow_key(&mut self, target: &TargetTable, items: &[Item]) -> Result<(), String> {
+    fn follow_key(&mut self, target: &TargetTable, items: &[Item]) -> Result<(), PipeError> {
         let Some(key) = first_key(self.current(items)) else { return Ok(()) };
         match (key.is_empty(), target.keys.is_empty()) {
             (true, true) => self.was_keyless = true,
@@ -74,12 +75,12 @@ impl CopyState {
     }
 }
 
-fn new_key(table: &str, key: &[String]) -> String {
-    format!(
+fn new_key(table: &str, key: &[String]) -> PipeError {
+    PipeError::config(format!(
         "the source of table {table} has the new key ({}): make that its primary key, or set \
          sink.auto.alter=true",
         key.join(", ")
-    )
+    ))
 }
 
 /// A [`CopyState`] that the open transaction has locked.
@@ -109,7 +110,7 @@ impl LockedCopy {
         (pipe, topic): (&str, &str),
         oid: u32,
         items: &[Item],
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, PipeError> {
         let (pipe, topic) = (literal(pipe), literal(topic));
         let row = format!("pipe = {pipe} AND topic = {topic} AND part = -1");
         if connection.rows(&format!("SELECT 1 FROM keld_offsets WHERE {row}")).await?.is_empty() {
@@ -158,7 +159,7 @@ impl LockedCopy {
         target: &TargetTable,
         items: &[Item],
         deletes_stale_rows: bool,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, PipeError> {
         let marks: Vec<_> = items.iter().map(|item| SnapshotMark::of(&item.headers)).collect();
         let newest = marks.iter().map(|mark| mark.id).max().unwrap_or(0);
         let is_new = newest > self.state.snapshot;
@@ -202,14 +203,14 @@ impl LockedCopy {
         if connection.rows(&format!("SELECT 1 FROM {} LIMIT 1", quoted(name))).await?.is_empty() {
             return Ok(None);
         }
-        Err(format!(
+        Err(PipeError::config(format!(
             "the source of table {name} was read again, and without a primary key its rows would \
              be doubled: empty the table, or set sink.snapshot.delete=true"
-        ))
+        )))
     }
 
     /// Stores the state if it has changed.
-    pub(super) async fn save(&self, connection: &mut PgConnection) -> Result<(), String> {
+    pub(super) async fn save(&self, connection: &mut PgConnection) -> Result<(), PipeError> {
         if self.state == self.stored {
             return Ok(());
         }
@@ -225,7 +226,7 @@ async fn referrers(
     connection: &mut PgConnection,
     oid: u32,
     copies: &[u32],
-) -> Result<Vec<Referrer>, String> {
+) -> Result<Vec<Referrer>, PipeError> {
     let copies: Vec<String> = copies.iter().map(u32::to_string).collect();
     let is_copy = format!("k.conrelid = ANY ('{{{}}}'::oid[])", copies.join(","));
     let condition = format!(
@@ -241,7 +242,7 @@ pub(super) async fn foreign_keys(
     connection: &mut PgConnection,
     oid: u32,
     condition: &str,
-) -> Result<Vec<Referrer>, String> {
+) -> Result<Vec<Referrer>, PipeError> {
     let query = format!(
         "SELECT k.conrelid::regclass, (\
              SELECT string_agg(format('c.%I = t.%I', c.attname, t.attname), ' AND ') \

@@ -10,6 +10,7 @@ use super::PostgresSink;
 use super::transactions::TransactionError;
 use crate::connector_traits::{Review, Sink as _, SinkContext};
 use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError};
+use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 use crate::schema_decoding::Decoding;
 
@@ -19,7 +20,7 @@ struct OrderedPostgres {
     transaction: Option<PgConnection>,
 }
 
-pub(crate) fn open_ordered(ctx: &SinkContext) -> Result<Box<dyn OrderedSink>, String> {
+pub(crate) fn open_ordered(ctx: &SinkContext) -> Result<Box<dyn OrderedSink>, PipeError> {
     Ok(Box::new(OrderedPostgres { sink: PostgresSink::new(ctx)?, transaction: None }))
 }
 
@@ -56,7 +57,7 @@ impl OrderedSink for OrderedPostgres {
         &mut self,
         topics: InputTopics,
         partitions: Vec<TopicPartition>,
-    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, String>> {
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, PipeError>> {
         Box::pin(async move {
             let sink = &mut self.sink;
             sink.topics = topics;
@@ -77,7 +78,10 @@ impl OrderedSink for OrderedPostgres {
                 {
                     WriteError::Rejected { topic, reason }
                 }
-                other => WriteError::Other(other.to_string()),
+                TransactionError::Rejected { reason, .. }
+                | TransactionError::UnfitTable(reason)
+                | TransactionError::Database(reason) => WriteError::Failed(reason),
+                TransactionError::OffsetsMoved => WriteError::Failed(PipeError::unavailable(error)),
             })
         })
     }
@@ -90,7 +94,7 @@ impl OrderedSink for OrderedPostgres {
         self.sink.written.get(partition).copied().unwrap_or(0)
     }
 
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
         self.sink.review()
     }
 }

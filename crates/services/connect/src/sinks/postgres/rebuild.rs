@@ -10,6 +10,7 @@ use keld_types::TopicName;
 
 use super::copy_state::CopyState;
 use super::{PostgresSink, tables};
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConnection, captured_tables};
 use crate::source_offsets::to_value;
 
@@ -29,7 +30,7 @@ async fn actions(
     (name, oid): (&str, u32),
     source: &[Column],
     key: &[String],
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, PipeError> {
     let columns = tables::columns(connection, name).await?;
     let mut old_key = connection.primary_key(name).await?;
     old_key.sort_unstable();
@@ -69,7 +70,7 @@ impl PostgresSink {
         connection: &mut PgConnection,
         topic: &TopicName,
         name: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let source = captured_tables::table(&self.client, topic.as_str()).await?;
         let Some(source) = source.filter(|it| it.fits_snapshot()) else { return Ok(()) };
         let (oid, _) = tables::version(connection, name).await?.unwrap_or_default();
@@ -100,7 +101,7 @@ impl PostgresSink {
         let actions = actions.join(", ");
         tracing::info!(pipe = self.pipe, actions, "table {name} must follow its source");
         connection.attempt(&format!("DO {}", literal(&block))).await?.map_err(|error| {
-            format!("cannot empty and alter table {name}, which needs {actions}: {error}")
+            error.context(format!("cannot empty and alter table {name}, which needs {actions}"))
         })
     }
 }

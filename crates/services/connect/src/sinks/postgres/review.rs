@@ -11,6 +11,7 @@ use super::PostgresSink;
 use super::copy_state::{CopyState, LockedCopy, foreign_keys};
 use crate::connector_traits::Review;
 use crate::dead_letters::rejected_changes;
+use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 use crate::sink_progress::TopicEnds;
 
@@ -25,7 +26,7 @@ impl PostgresSink {
     pub(super) async fn review_database(
         &mut self,
         connection: &mut PgConnection,
-    ) -> Result<Review, String> {
+    ) -> Result<Review, PipeError> {
         let query = format!(
             "SELECT topic, part, topic_id, next, CASE part WHEN -1 THEN refused END \
              FROM keld_offsets WHERE pipe = {}",
@@ -51,7 +52,7 @@ impl PostgresSink {
             }
             if state.has_marks && is_assigned {
                 let ended = self.ended_snapshot(&topic, &state, &rows).await;
-                let ended = ended.map_err(|error| error.to_string())?;
+                let ended = ended?;
                 let difference = self.sweep(connection, &topic, ended).await;
                 differences.extend(difference.map_err(|error| self.explain(&topic, error))?);
             }
@@ -118,7 +119,7 @@ impl PostgresSink {
         connection: &mut PgConnection,
         topic: &TopicName,
         ended: Option<i64>,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, PipeError> {
         self.create_stale_rows(connection).await?;
         let marks = format!("keld_stale_rows WHERE owner = {}", literal(&self.owner_of(topic)));
         if connection.rows(&format!("SELECT 1 FROM {marks} LIMIT 1")).await?.is_empty() {

@@ -8,6 +8,7 @@ use keld_pipes::postgres::{Column, Type, identifier, literal, quoted};
 use keld_pipes::postgres_upsert::{TargetColumn, Writable, new_table};
 use keld_pipes::{Item, Options};
 
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConfig, PgConnection, captured_tables};
 
 /// Returns the table for the records of `topic`, given the setting `sink.table`.
@@ -20,7 +21,7 @@ pub(crate) fn table_name(setting: &str, topic: &str) -> String {
 
 /// Returns the name of the source table whose changes go to `topic`, if that name has characters
 /// that were replaced in the topic's name, as in `Order Lines`.
-async fn source_name(client: &Client, topic: &str) -> Result<Option<String>, String> {
+async fn source_name(client: &Client, topic: &str) -> Result<Option<String>, PipeError> {
     let name = captured_tables::table(client, topic).await?.and_then(|table| table.name);
     let is_replaced = |letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter);
     let name = name.map(|(_, name)| name);
@@ -33,7 +34,7 @@ pub(crate) async fn find_table(
     connection: &mut PgConnection,
     setting: &str,
     topic: &str,
-) -> Result<(String, bool), String> {
+) -> Result<(String, bool), PipeError> {
     let mut name = table_name(setting, topic);
     let mut exists = version(connection, &name).await?.is_some();
     if !exists
@@ -50,7 +51,7 @@ pub(crate) async fn find_table(
 pub(super) async fn columns(
     connection: &mut PgConnection,
     table: &str,
-) -> Result<Vec<TargetColumn>, String> {
+) -> Result<Vec<TargetColumn>, PipeError> {
     let query = format!(
         "SELECT attname, atttypid, atttypmod, attidentity, attgenerated FROM pg_attribute \
          WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped",
@@ -86,7 +87,7 @@ pub(super) async fn columns(
 pub(super) async fn version(
     connection: &mut PgConnection,
     table: &str,
-) -> Result<Option<(u32, String)>, String> {
+) -> Result<Option<(u32, String)>, PipeError> {
     let query = format!(
         "SELECT attrelid, concat(string_agg(concat_ws(' ', attname, atttypid, atttypmod, \
              attidentity, attgenerated), ',' ORDER BY attnum), \
@@ -119,7 +120,7 @@ pub(super) async fn alter_statement(
     columns: &[TargetColumn],
     source: &[Column],
     items: &[Item],
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, PipeError> {
     let mut actions = Vec::new();
     let mut types = Vec::new();
     for wanted in new_table::columns_for(items, source) {
@@ -153,7 +154,7 @@ pub(super) async fn create_statement(
     table: &str,
     topic: &str,
     items: &[Item],
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, PipeError> {
     let columns = new_table::columns_for(items, &captured_tables::columns(client, topic).await?);
     let types: Vec<Type> = columns.iter().map(|column| column.of).collect();
     let type_names = connection.type_names(&types).await?;
@@ -166,7 +167,7 @@ pub(super) async fn create(
     config: &PgConfig,
     table: &str,
     statement: &str,
-) -> Result<(), String> {
+) -> Result<(), PipeError> {
     // This comes first, because an error ends an open transaction.
     let schema = match table.split_once('.') {
         Some((schema, _)) => identifier(schema),
@@ -185,7 +186,7 @@ pub(crate) async fn check(
     config: &PgConfig,
     options: &Options,
     topics: &[String],
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, PipeError> {
     let mut connection = PgConnection::open(env, config, false).await?;
     let schema = "SELECT format('GRANT USAGE, CREATE ON SCHEMA %I TO %I', \
                   coalesce(current_schema(), 'public'), current_user) \

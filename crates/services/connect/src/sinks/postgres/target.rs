@@ -7,6 +7,7 @@ use keld_types::TopicName;
 
 use super::defects::UnfitColumns;
 use super::{PostgresSink, copy_state, tables};
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConnection, captured_tables};
 
 /// The description of a target table, with what shows that it is outdated.
@@ -42,7 +43,7 @@ impl PostgresSink {
         connection: &mut PgConnection,
         topic: &TopicName,
         items: &[Item],
-    ) -> Result<Option<(u32, TargetTable)>, String> {
+    ) -> Result<Option<(u32, TargetTable)>, PipeError> {
         let snapshot = items.last().map_or(0, |item| SnapshotMark::of(&item.headers).id);
         if let Some(cached) = self.targets.get(topic).filter(|it| snapshot <= it.snapshot)
             && tables::version(connection, &cached.target.name).await?.as_ref()
@@ -73,9 +74,13 @@ impl PostgresSink {
                     tracing::info!(pipe = self.pipe, statement = alter, "altered table {name}")
                 }
                 Err(error) if self.is_transactional => {
-                    return Err(format!("cannot alter table {name}: {error}"));
+                    return Err(error.context(format!("cannot alter table {name}")));
                 }
-                Err(error) => tracing::warn!(pipe = self.pipe, error, "cannot alter table {name}"),
+                Err(error) => tracing::warn!(
+                    pipe = self.pipe,
+                    error = error.to_string(),
+                    "cannot alter table {name}"
+                ),
             }
         }
 
@@ -117,7 +122,7 @@ impl PostgresSink {
         connection: &mut PgConnection,
         topic: &TopicName,
         items: &[Item],
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, PipeError> {
         let (name, exists) =
             tables::find_table(&self.client, connection, &self.table, topic.as_str()).await?;
         if exists {
@@ -135,10 +140,10 @@ impl PostgresSink {
             }
             (false, create) => {
                 let with = create.map(|create| format!(" with {create};")).unwrap_or_default();
-                Err(format!(
+                Err(PipeError::config(format!(
                     "table {name} does not exist: set sink.auto.create=true, choose another \
                      with sink.table, or create it{with}"
-                ))
+                )))
             }
         }
     }

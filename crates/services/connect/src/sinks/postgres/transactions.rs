@@ -15,7 +15,8 @@ use super::PostgresSink;
 use super::bisection::{Deferral, UNIQUE_VIOLATION, insert};
 use super::copy_state::LockedCopy;
 use crate::ordered_sink::rejection;
-use crate::postgres::{PgConnection, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::PgConnection;
 
 /// The role may have this setting already, without the privilege to change it.
 pub(super) const REPLICA_ROLE: &str = "SELECT set_config('session_replication_role', 'replica', false) \
@@ -25,19 +26,13 @@ pub(super) const REPLICA_ROLE: &str = "SELECT set_config('session_replication_ro
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TransactionError {
     #[error("{reason}")]
-    Rejected { topic: TopicName, reason: String },
+    Rejected { topic: TopicName, reason: PipeError },
     #[error("{0}")]
-    UnfitTable(String),
+    UnfitTable(PipeError),
     #[error("keld_offsets has changed: the database was restored, or another pipe has this name")]
     OffsetsMoved,
-    #[error("{0}")]
-    Database(String),
-}
-
-impl From<String> for TransactionError {
-    fn from(error: String) -> Self {
-        Self::Database(error)
-    }
+    #[error(transparent)]
+    Database(#[from] PipeError),
 }
 
 impl TransactionError {
@@ -67,7 +62,7 @@ impl PostgresSink {
     pub(super) async fn stored_offsets(
         &mut self,
         connection: &mut PgConnection,
-    ) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    ) -> Result<BTreeMap<TopicPartition, i64>, PipeError> {
         let query = format!(
             "SELECT concat_ws(' ', topic, part, topic_id), next FROM keld_offsets \
              WHERE pipe = {} AND part >= 0 FOR UPDATE",
@@ -200,8 +195,8 @@ async fn write_all(
         check_refused(topic, items, outcome.refused)?;
 
         let Some((index, reason)) = outcome.deferred else { return Ok(has_swept) };
-        if sqlstate(&reason) != UNIQUE_VIOLATION {
-            return Err(TransactionError::rejected(topic, &items[index], reason));
+        if reason.sqlstate() != UNIQUE_VIOLATION {
+            return Err(TransactionError::rejected(topic, &items[index], reason.to_string()));
         }
         connection.rows(&target.end_snapshot(&[])).await?;
         has_swept = true;

@@ -10,6 +10,7 @@ use keld_config::{InvalidText, Text};
 use keld_env::{Disk, File, FileKind, OpenMode};
 use regex::Regex;
 
+use crate::pipe_error::PipeError;
 use crate::worker_context::AllowedDirectories;
 
 /// The maximum number of bytes read from one tailed file in one pass over all files.
@@ -63,16 +64,18 @@ struct Component {
 }
 
 impl Glob {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, PipeError> {
         let parts = text.strip_prefix('/');
-        let parts = parts.ok_or_else(|| format!("source.paths: {text} is not an absolute path"))?;
+        let parts = parts.ok_or_else(|| {
+            PipeError::config(format!("source.paths: {text} is not an absolute path"))
+        })?;
         if parts.split('/').any(|part| matches!(part, "" | "." | "..")) {
-            return Err(format!(
+            return Err(PipeError::config(format!(
                 "source.paths: {text} must not have empty, `.` or `..` components"
-            ));
+            )));
         }
         let parts = parts.split('/').map(Component::parse).collect::<Result<_, _>>();
-        parts.map(Self).map_err(|error| format!("source.paths: {error}"))
+        parts.map(Self).map_err(|error| PipeError::config(format!("source.paths: {error}")))
     }
 
     fn find(&self, disk: &dyn Disk) -> Vec<PathBuf> {
@@ -172,7 +175,7 @@ pub(super) fn scan(
                 found.new.push(NewFile { id, path: shown, file, length, head, is_named });
             }
             Ok(None) => {}
-            Err(problem) => found.problems.push(problem),
+            Err(problem) => found.problems.push(problem.to_string()),
         }
     }
     found
@@ -190,20 +193,19 @@ fn open(
     disk: &dyn Disk,
     path: &Path,
     folders: &AllowedDirectories,
-) -> Result<Option<Opened>, String> {
+) -> Result<Option<Opened>, PipeError> {
     if !matches!(disk.stat(path), Ok(Some((FileKind::File, _)))) {
         return Ok(None);
     }
     folders.check(path)?;
-    let told = |error: io::Error| error.to_string();
-    let file = disk.open(path, OpenMode::Read).map_err(told)?;
-    let head = head(&*file).map_err(told)?;
+    let file = disk.open(path, OpenMode::Read)?;
+    let head = head(&*file)?;
     if let Err(InvalidText::Other(what)) = Text::decode(head.clone()) {
         // Typically a compressed rotated log, whose lines were read before it was compressed.
         tracing::debug!(path = %path.display(), "skipped a file that is {what}");
         return Ok(None);
     }
-    let length = file.len().map_err(told)?;
+    let length = file.len()?;
     Ok(Some((file, length, head)))
 }
 

@@ -5,6 +5,7 @@ use keld_pipes::rows::{Row, RowFormat, RowOptions};
 use keld_pipes::{CLASS, DecimalMark, Item, Options, Pipe, PipeDirection, Transform};
 
 use crate::pipe_context::PipeContext;
+use crate::pipe_error::PipeError;
 
 /// The `file` source's settings that apply to only some values of `source.format`, each with those
 /// values.
@@ -23,18 +24,22 @@ const FORMATS_BY_SETTING: [(&str, &[&str]); 8] = [
 pub(super) fn row_options(
     options: &Options,
     bytes_max: usize,
-) -> Result<Option<RowOptions>, String> {
+) -> Result<Option<RowOptions>, PipeError> {
     let format = options.text("format");
     for (name, formats) in FORMATS_BY_SETTING {
         let default =
             super::KIND.settings.iter().find(|it| it.name == name).and_then(|it| it.default);
         if Some(options.text(name)) != default && !formats.contains(&format) {
-            return Err(format!("source.{name} requires source.format={}", formats.join(" or ")));
+            return Err(PipeError::config(format!(
+                "source.{name} requires source.format={}",
+                formats.join(" or ")
+            )));
         }
     }
     let given = |name: &str| Some(options.text(name)).filter(|text| !text.is_empty());
     let separator = given("separator").map(RowOptions::parse_separator).transpose();
-    let separator = separator.map_err(|error| format!("source.separator {error}"))?;
+    let separator =
+        separator.map_err(|error| PipeError::config(format!("source.separator {error}")))?;
     let fallback = given("encoding").map(RowOptions::parse_encoding).transpose();
     let format = match format {
         "csv" => RowFormat::Csv { separator },
@@ -48,7 +53,8 @@ pub(super) fn row_options(
         key: given("key").map(str::to_owned),
         columns: options.list("columns").map(str::to_owned).collect(),
         skip_lines: options.number("skip.lines"),
-        fallback: fallback.map_err(|error| format!("source.encoding {error}"))?,
+        fallback: fallback
+            .map_err(|error| PipeError::config(format!("source.encoding {error}")))?,
         decimal_mark: if has_comma { DecimalMark::Comma } else { DecimalMark::Point },
         bytes_max,
     }))
@@ -78,7 +84,7 @@ pub(super) fn format_hint(path: &str, head: &[u8]) -> Option<String> {
 /// Returns a copy of the pipe with an added `convert` transform, if its `file` source reads CSV or
 /// JSON into a single topic that has a registered value schema. Returns `None` otherwise, and if
 /// the pipe already has such a transform.
-pub(crate) async fn with_topic_schema(job: &PipeContext) -> Result<Option<Pipe>, String> {
+pub(crate) async fn with_topic_schema(job: &PipeContext) -> Result<Option<Pipe>, PipeError> {
     let PipeDirection::In { kind, options, to, .. } = &job.pipe.way else { return Ok(None) };
     let has_one_topic = !to.contains(CLASS) && job.pipe.steps.iter().all(|it| it.topic().is_none());
     let reads_rows = kind.name == super::KIND.name && options.text("format") != "lines";
@@ -87,10 +93,11 @@ pub(crate) async fn with_topic_schema(job: &PipeContext) -> Result<Option<Pipe>,
     }
     let subject = format!("{to}-value");
     let id = Schemas::new(&job.place.client).latest(&subject).await;
-    if id.map_err(|error| format!("cannot look up schema {subject}: {error}"))?.is_none() {
+    let context = format!("cannot look up schema {subject}");
+    if id.map_err(|error| PipeError::from(error).context(context))?.is_none() {
         return Ok(None);
     }
     let mut pipe = Pipe::clone(&job.pipe);
-    pipe.steps.push(Transform::parse(&format!("convert {subject}")).map_err(|it| it.to_string())?);
+    pipe.steps.push(Transform::parse(&format!("convert {subject}")).map_err(PipeError::config)?);
     Ok(Some(pipe))
 }

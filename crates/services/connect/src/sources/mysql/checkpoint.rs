@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::packets::MySqlError;
 use crate::connector_traits::SourceContext;
+use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{CapturedTable, KEY_PREFIX, ResyncResponse};
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
 
@@ -52,12 +53,11 @@ impl<'a> Checkpoint<'a> {
         mut capture: BinlogCapture,
         executed: GtidSet,
     ) -> Result<Self, MySqlError> {
-        let begun = Positions::begin(ctx, PositionScope::Cluster).await;
-        let (positions, stored) = begun.map_err(MySqlError::Cluster)?;
+        let (positions, stored) = Positions::begin(ctx, PositionScope::Cluster).await?;
         if stored.get(SCOPE_KEY) == Some(&scope(&capture)) {
             let value = |key: &str| stored.get(key).cloned().unwrap_or_default();
             let invalid = |error: serde_json::Error| {
-                MySqlError::Cluster(format!("the pipe's stored position is invalid: {error}"))
+                PipeError::data(format!("the pipe's stored position is invalid: {error}"))
             };
             capture.position = serde_json::from_value(value(POSITION_KEY)).map_err(invalid)?;
             capture.tables = serde_json::from_value(value(TABLES_KEY)).map_err(invalid)?;
@@ -133,7 +133,7 @@ impl<'a> Checkpoint<'a> {
         if items.is_empty() && entries.is_empty() {
             return Ok(());
         }
-        self.positions.write(self.ctx, items, entries).await.map_err(MySqlError::Cluster)
+        Ok(self.positions.write(self.ctx, items, entries).await?)
     }
 
     /// The topic of `table`. If another table has its usual topic, it ends with a hash of the name.

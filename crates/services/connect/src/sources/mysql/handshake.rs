@@ -94,8 +94,7 @@ async fn with_tls(
     let own_env = env.clone();
     let own_config = config.clone();
     let connector = env.block("TLS", move || own_config.tls_connector(&own_env)).await;
-    let connector = connector.ok_or_else(|| MySqlError::Connection("interrupted".to_owned()))?;
-    let connector = connector.map_err(MySqlError::Settings)?;
+    let connector = connector.ok_or_else(|| MySqlError::Connection("interrupted".to_owned()))??;
 
     let sequence = packets.sequence;
     let stream = connector.connect(packets.socket, &config.address).await.map_err(|error| {

@@ -10,6 +10,8 @@ use keld_env::{Clock, Stream};
 use keld_pipes::mysql::{BinlogError, PacketCursor};
 use keld_transport::timer;
 
+use crate::pipe_error::PipeError;
+
 /// The timeout for connecting, and for each response. The binlog's heartbeats are more frequent.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -19,6 +21,12 @@ const READ_BYTES: usize = 256 * 1024;
 
 /// The servers' own limit for a row or an event.
 pub(super) const PAYLOAD_BYTES_MAX: u32 = 1 << 30;
+
+/// The error numbers for wrong credentials and missing privileges.
+pub(super) const DENIED: [u64; 5] = [1044, 1045, 1142, 1143, 1227];
+
+/// The error numbers for an unknown database, an unknown table and a server that requires TLS.
+const MISCONFIGURED: [u64; 3] = [1049, 1146, 3159];
 
 /// The reason why a `mysql` source cannot continue.
 #[derive(Debug, thiserror::Error)]
@@ -37,14 +45,29 @@ pub(crate) enum MySqlError {
     /// The settings of the server or the pipe must be changed. The text says how.
     #[error("{0}")]
     Settings(String),
-    #[error("{0}")]
-    Cluster(String),
+    #[error(transparent)]
+    Pipe(#[from] PipeError),
 }
 
 impl MySqlError {
     /// The server's error number, or 0.
     pub(super) fn code(&self) -> u64 {
         if let Self::Server { code, .. } = self { *code } else { 0 }
+    }
+}
+
+impl From<MySqlError> for PipeError {
+    fn from(error: MySqlError) -> Self {
+        match error {
+            MySqlError::Server { code, .. } if DENIED.contains(&code) => Self::denied(error),
+            MySqlError::Server { code, .. } if MISCONFIGURED.contains(&code) => Self::config(error),
+            MySqlError::Server { .. } | MySqlError::Connection(_) => Self::unavailable(error),
+            MySqlError::Malformed | MySqlError::TableGone | MySqlError::Settings(_) => {
+                Self::config(error)
+            }
+            MySqlError::Binlog(_) => Self::data(error),
+            MySqlError::Pipe(error) => error,
+        }
     }
 }
 
@@ -137,4 +160,17 @@ fn checked(payload: Bytes) -> Result<Bytes, MySqlError> {
         code: u16::from_le_bytes([*low, *high]).into(),
         message: String::from_utf8_lossy(message).into_owned(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn server_errors_are_classified_by_number() {
+        let cause = |code| {
+            PipeError::from(MySqlError::Server { code, message: String::new() }).cause_name()
+        };
+        assert_eq!([1045, 1049, 1205].map(cause), ["denied", "config", "unavailable"]);
+    }
 }

@@ -9,12 +9,9 @@ use keld_pipes::mysql::{MySqlFlavor, quoted_name};
 
 use super::catalog::{Catalog, TableScope};
 use super::connection::MySqlConnection;
-use super::packets::MySqlError;
+use super::packets::{DENIED, MySqlError};
 use crate::postgres::PgConfig;
 use crate::sources::postgres::preflight::DatabaseProblems;
-
-/// The error numbers of a missing privilege.
-const DENIED: [u64; 5] = [1044, 1045, 1142, 1143, 1227];
 
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', \
     'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', \

@@ -47,8 +47,7 @@ impl TableReader {
         options: &Options,
         table: &str,
     ) -> Result<Self, MySqlError> {
-        let config =
-            PgConfig::new(&AllowedDirectories::Any, options).map_err(MySqlError::Settings)?;
+        let config = PgConfig::new(&AllowedDirectories::Any, options)?;
         let mut connection = MySqlConnection::open(client.env(), &config).await?;
         let scope = TableScope::new(options);
         let found = scope.catalog(&mut connection, Some(table)).await?.remove(table);

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::connector_traits::SourceContext;
+use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{CapturedTable, KEY_PREFIX, ResyncResponse};
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
 
@@ -53,8 +54,9 @@ pub(super) struct StoredState {
 }
 
 impl StoredState {
-    pub(super) fn parse(stored: &BTreeMap<String, Value>) -> Result<Self, String> {
-        let corrupt = |error| format!("the pipe's stored position is invalid: {error}");
+    pub(super) fn parse(stored: &BTreeMap<String, Value>) -> Result<Self, PipeError> {
+        let corrupt =
+            |error| PipeError::data(format!("the pipe's stored position is invalid: {error}"));
         let position = stored.get(POSITION_KEY).map(WalPosition::deserialize);
         let source = stored.get(SOURCE_KEY).map(SourceRecord::deserialize);
         Ok(Self {
@@ -125,7 +127,7 @@ pub(super) struct Checkpoint<'a> {
 impl<'a> Checkpoint<'a> {
     /// Fences the transactional producer of the pipe's previous instance, and reads the stored
     /// state of the `postgres` source.
-    pub(super) async fn load(ctx: &'a SourceContext) -> Result<Self, String> {
+    pub(super) async fn load(ctx: &'a SourceContext) -> Result<Self, PipeError> {
         let (positions, stored) = Positions::begin(ctx, PositionScope::Cluster).await?;
         let StoredState { position, source } = StoredState::parse(&stored)?;
         let (timeline, publications) = (source.timeline, source.publications);
@@ -235,7 +237,7 @@ impl<'a> Checkpoint<'a> {
     }
 
     /// Writes the last record of a repeated snapshot, which tells sinks that it is complete.
-    pub(super) async fn end_repeated_snapshot(&mut self, last: Item) -> Result<(), String> {
+    pub(super) async fn end_repeated_snapshot(&mut self, last: Item) -> Result<(), PipeError> {
         if let Some(table) = self.tables.remove(&last.topic) {
             self.store_table(&last.topic, CapturedTable { is_snapshot_open: false, ..table });
         }
@@ -254,7 +256,7 @@ impl<'a> Checkpoint<'a> {
         topic: &str,
         id: i64,
         oid: Option<u32>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         if let Some(table) = self.tables.remove(topic) {
             let resync =
                 Some(ResyncResponse { id, is_accepted: oid.is_some(), after: table.snapshot });
@@ -291,7 +293,7 @@ impl<'a> Checkpoint<'a> {
 
     /// Writes `items` and the unsaved entries in one Kafka transaction. `boundary` is that of a
     /// [`WalBatch`].
-    async fn commit(&mut self, items: Vec<Item>, boundary: Option<usize>) -> Result<(), String> {
+    async fn commit(&mut self, items: Vec<Item>, boundary: Option<usize>) -> Result<(), PipeError> {
         let mut items = self.with_snapshot_ids(items);
         if let Some(counter) = &mut self.order {
             counter.number(&mut items, boundary);
@@ -301,14 +303,14 @@ impl<'a> Checkpoint<'a> {
     }
 
     /// Writes snapshot rows to topics without changing the stored WAL position or other source state.
-    pub(super) async fn write(&mut self, items: Vec<Item>) -> Result<(), String> {
+    pub(super) async fn write(&mut self, items: Vec<Item>) -> Result<(), PipeError> {
         self.snapshot_rows += items.len() as u64;
         let boundary = Some(items.len());
         self.commit(items, boundary).await
     }
 
     /// Writes change records and the WAL position that follows them in one Kafka transaction.
-    pub(super) async fn advance(&mut self, batch: WalBatch) -> Result<(), String> {
+    pub(super) async fn advance(&mut self, batch: WalBatch) -> Result<(), PipeError> {
         self.position = Some(batch.position);
         self.unsaved.push(self.position_entry());
         self.commit(batch.items, batch.boundary).await
@@ -320,7 +322,7 @@ impl<'a> Checkpoint<'a> {
 
     /// Stores the source's WAL position, replication slot and pending table snapshots in one Kafka
     /// transaction.
-    pub(super) async fn save(&mut self) -> Result<(), String> {
+    pub(super) async fn save(&mut self) -> Result<(), PipeError> {
         let source = to_value(&SourceRecord {
             slot: self.claim.as_ref().map(|claim| claim.name.clone()),
             server: self.claim.as_ref().map(|claim| claim.server.clone()),
@@ -339,7 +341,7 @@ impl<'a> Checkpoint<'a> {
     }
 
     /// Discards the stored WAL position, so that the source takes a new snapshot of all tables.
-    pub(super) async fn reset(&mut self, reason: &str) -> Result<(), String> {
+    pub(super) async fn reset(&mut self, reason: &str) -> Result<(), PipeError> {
         (self.split_lsn, self.pending) = (0, BTreeSet::new());
         self.migrated.clear();
         self.cursors.clear();
@@ -358,7 +360,7 @@ impl<'a> Checkpoint<'a> {
 
     /// Marks the tables `oids` as needing a snapshot. Does nothing before the initial snapshot,
     /// which reads all tables anyway.
-    pub(super) async fn request_snapshot(&mut self, oids: Vec<u32>) -> Result<(), String> {
+    pub(super) async fn request_snapshot(&mut self, oids: Vec<u32>) -> Result<(), PipeError> {
         if self.position.is_none() || oids.is_empty() {
             return Ok(());
         }

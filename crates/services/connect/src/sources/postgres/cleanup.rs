@@ -10,7 +10,8 @@ use keld_transport::timer;
 use super::checkpoint::StoredState;
 use super::slot::{OwnerLabel, ServerIdentity, Slot, companion_name, default_name};
 use super::system_catalogs;
-use crate::postgres::{PgConfig, PgConnection, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::{PgConfig, PgConnection};
 use crate::source_offsets;
 
 /// How long to wait for a node to stop the deleted pipe and release its slot.
@@ -33,10 +34,10 @@ pub(crate) struct OwnedObjects {
 
 impl OwnedObjects {
     /// Reads the stored state of the source `pipe`. Returns `None` if it never chose a slot.
-    pub(crate) async fn load(client: &Client, pipe: &str) -> Result<Option<Self>, String> {
+    pub(crate) async fn load(client: &Client, pipe: &str) -> Result<Option<Self>, PipeError> {
         let stored = match source_offsets::read(client, &format!("{pipe}/*/")).await {
             Err(ClientError::Topic { .. }) => return Ok(None),
-            stored => stored.map_err(|error| error.to_string())?,
+            stored => stored?,
         };
         let StoredState { position, source } = StoredState::parse(&stored)?;
         let slot = source.slot.or_else(|| position.map(|_| default_name(pipe)));
@@ -69,18 +70,19 @@ impl OwnedObjects {
         &self,
         env: &Env,
         config: &PgConfig,
-    ) -> Result<PgConnection, String> {
+    ) -> Result<PgConnection, PipeError> {
         let mut connection = PgConnection::open(env, config, false).await?;
         if let Some(server) = &self.server {
             let mut replication = PgConnection::open(env, config, true).await?;
             if ServerIdentity::of(&mut replication).await?.name() != *server {
-                return Err("the pipe created its slot in another database".to_owned());
+                return Err(PipeError::config("the pipe created its slot in another database"));
             }
         }
         match Slot::label(&mut connection, &self.slot).await? {
-            Some(label) if label.pipe != self.pipe => {
-                Err(format!("slot {} now belongs to pipe {}", self.slot, label.pipe))
-            }
+            Some(label) if label.pipe != self.pipe => Err(PipeError::config(format!(
+                "slot {} now belongs to pipe {}",
+                self.slot, label.pipe
+            ))),
             _ => Ok(connection),
         }
     }
@@ -92,7 +94,7 @@ impl OwnedObjects {
         &self,
         env: &Env,
         connection: &mut PgConnection,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, PipeError> {
         let drop_slot = format!(
             "{} FROM pg_replication_slots WHERE slot_name = {} AND database = current_database()",
             self.drop_slot(),
@@ -100,7 +102,7 @@ impl OwnedObjects {
         );
         let deadline = env.clock.monotonic() + STOP_TIMEOUT;
         while let Err(error) = connection.attempt(&drop_slot).await? {
-            if sqlstate(&error) != OBJECT_IN_USE || env.clock.monotonic() >= deadline {
+            if error.sqlstate() != OBJECT_IN_USE || env.clock.monotonic() >= deadline {
                 return Err(error);
             }
             timer::sleep(&*env.clock, STOP_POLL).await;

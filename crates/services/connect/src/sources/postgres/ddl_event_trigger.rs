@@ -14,6 +14,7 @@ use keld_pipes::postgres::{literal, quoted};
 
 use super::slot::companion_name;
 use super::system_catalogs::has_identity;
+use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
 /// The DDL command tags on which the pipe's event trigger fires: commands that can create a table,
@@ -29,7 +30,7 @@ pub(super) async fn install(
     control: &mut PgConnection,
     full: &str,
     inserts: &str,
-) -> Result<Result<(), String>, String> {
+) -> Result<Result<(), PipeError>, PipeError> {
     let name = companion_name(full, "guard");
     let state = format!(
         "SELECT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = {}), \
@@ -39,7 +40,7 @@ pub(super) async fn install(
     match control.texts(&state).await?.pop() {
         Some([exists, _]) if exists == "t" => return Ok(Ok(())),
         Some([_, is_superuser]) if is_superuser == "on" => {}
-        _ => return Ok(Err("the pipe's user is not a superuser".to_owned())),
+        _ => return Ok(Err(PipeError::denied("the pipe's user is not a superuser"))),
     }
     let has_identity = has_identity(full);
     let (name, publication) = (quoted(&name), quoted(full));

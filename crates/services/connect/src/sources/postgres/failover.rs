@@ -3,10 +3,11 @@
 use keld_pipes::postgres::{literal, quoted};
 
 use super::Session;
+use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
 /// The reason why the server cannot have failover slots, if it cannot.
-pub(super) async fn obstacle(connection: &mut PgConnection) -> Result<Option<String>, String> {
+pub(super) async fn obstacle(connection: &mut PgConnection) -> Result<Option<String>, PipeError> {
     let query = "SELECT current_setting('server_version_num')::int < 170000 OR pg_is_in_recovery()";
     let reason = "source.slot.failover=true needs a primary server of PostgreSQL 17 or later";
     Ok((connection.value(query).await? == "t").then(|| reason.to_owned()))
@@ -14,13 +15,13 @@ pub(super) async fn obstacle(connection: &mut PgConnection) -> Result<Option<Str
 
 impl Session<'_> {
     /// Applies `source.slot.failover=true` to the slot, if it exists.
-    pub(super) async fn enable_failover(&mut self) -> Result<(), String> {
+    pub(super) async fn enable_failover(&mut self) -> Result<(), PipeError> {
         let ctx = self.checkpoint.ctx;
         if !ctx.options.is("slot.failover") {
             return Ok(());
         }
         if let Some(reason) = obstacle(&mut self.control).await? {
-            return Err(reason);
+            return Err(PipeError::config(reason));
         }
         let standbys = "SELECT current_setting('synchronized_standby_slots')";
         if self.control.value(standbys).await?.is_empty() {

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::Session;
 use super::system_catalogs::IS_COMPUTABLE;
-use crate::postgres::{PgConnection, is_data_error, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::PgConnection;
 
 /// Keeps other users' functions and operators out of an expression's names.
 const SEARCH_PATH: &str = "SET LOCAL search_path = pg_catalog, pg_temp";
@@ -20,7 +21,7 @@ pub(super) type GeneratedColumns = BTreeMap<String, Vec<GeneratedColumn>>;
 pub(super) async fn of_table(
     control: &mut PgConnection,
     oid: u32,
-) -> Result<Vec<GeneratedColumn>, String> {
+) -> Result<Vec<GeneratedColumn>, PipeError> {
     // Each generated column has a row for itself, and then one for each input.
     let query = format!(
         "{SEARCH_PATH}; SELECT i.attnum = a.attnum, pg_get_expr(d.adbin, d.adrelid), i.attname, \
@@ -50,7 +51,10 @@ pub(super) async fn of_table(
 
 impl Session<'_> {
     /// Adds the generated columns that the change events `items` lack.
-    pub(super) async fn add_generated_columns(&mut self, items: &mut [Item]) -> Result<(), String> {
+    pub(super) async fn add_generated_columns(
+        &mut self,
+        items: &mut [Item],
+    ) -> Result<(), PipeError> {
         for (topic, columns) in &self.generated {
             let mut own = Vec::new();
             let mut events: Vec<Value> = Vec::new();
@@ -78,12 +82,12 @@ impl Session<'_> {
                 let Some(sql) = query.sql else { continue };
                 match self.control.rows(&format!("{SEARCH_PATH}; {sql}")).await {
                     Ok(rows) => generated.fill(&mut events, rows),
-                    Err(error) if !is_data_error(&error) => return Err(error),
+                    Err(error) if !error.is_rejected_value() => return Err(error),
                     // The server's message could quote a value.
                     Err(error) => self.checkpoint.add_defect(topic, format!(
                         "{problem}, because its expression failed with SQLSTATE {}: run keld pipe \
                          resync",
-                        sqlstate(&error)
+                        error.sqlstate()
                     )),
                 }
             }

@@ -10,7 +10,8 @@ use keld_pipes::postgres::{
 use serde_json::Value;
 
 use super::Session;
-use crate::postgres::{PgConnection, is_data_error, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::PgConnection;
 
 /// A part of a table's snapshot.
 pub(super) struct KeyRange {
@@ -31,7 +32,7 @@ struct SortableKey {
     expressions: Vec<String>,
 }
 
-async fn sortable_key(connection: &mut PgConnection, oid: u32) -> Result<SortableKey, String> {
+async fn sortable_key(connection: &mut PgConnection, oid: u32) -> Result<SortableKey, PipeError> {
     let query = format!(
         "SELECT a.attname, a.atttypid, a.atttypmod, (\
              SELECT format(' COLLATE %s.%I', collnamespace::regnamespace, collname) \
@@ -78,7 +79,7 @@ pub(super) async fn next_range(
     (oid, from): (u32, &str),
     cursor: Option<SnapshotCursor>,
     rows_max: u64,
-) -> Result<KeyRange, String> {
+) -> Result<KeyRange, PipeError> {
     let mut range = KeyRange { clause: String::new(), is_continued: false, next: None };
     if cursor.is_none() && rows_max == 0 {
         return Ok(range);
@@ -122,7 +123,7 @@ async fn locate(
     oid: u32,
     cursor: &SnapshotCursor,
     keys: BTreeSet<Bytes>,
-) -> Result<Option<BTreeMap<Bytes, KeyPosition>>, String> {
+) -> Result<Option<BTreeMap<Bytes, KeyPosition>>, PipeError> {
     let SortableKey { columns, expressions } = sortable_key(control, oid).await?;
     if columns.iter().map(|column| &column.name).ne(&cursor.columns) {
         return Ok(None);
@@ -138,7 +139,7 @@ async fn locate(
     );
     let rows = match control.rows(&query).await {
         // Class 42 has undefined operators and missing privileges.
-        Err(error) if is_data_error(&error) || sqlstate(&error).starts_with("42") => {
+        Err(error) if error.is_rejected_value() || error.sqlstate().starts_with("42") => {
             return Ok(None);
         }
         rows => rows?,
@@ -155,7 +156,7 @@ async fn locate(
 
 impl Session<'_> {
     /// Removes the inserts and updates from `batch` whose rows a later part of a snapshot reads.
-    pub(super) async fn omit_unread_rows(&mut self, batch: &mut WalBatch) -> Result<(), String> {
+    pub(super) async fn omit_unread_rows(&mut self, batch: &mut WalBatch) -> Result<(), PipeError> {
         let checkpoint = &mut self.checkpoint;
         let requests = checkpoint.snapshot_requests;
         let mut positions = KeyPositions::new();

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use keld_pipes::postgres::{ColumnShape, Migration, TableShape, Type, literal};
 
 use super::{Session, system_catalogs};
+use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
 impl Session<'_> {
     /// Stores the current shapes of the pipe's tables, together with the requests for snapshots.
-    pub(super) async fn detect_migrations(&mut self) -> Result<(), String> {
+    pub(super) async fn detect_migrations(&mut self) -> Result<(), PipeError> {
         let mut current = shapes(&mut self.control, self.publications.scope()).await?;
         let checkpoint = &mut self.checkpoint;
         current.retain(|name, shape| checkpoint.shapes.get(name) != Some(shape));
@@ -96,7 +97,7 @@ fn was_partition(shapes: &BTreeMap<String, TableShape>, oid: u32) -> bool {
 }
 
 /// Whether any of the tables `oids` has storage for rows.
-async fn has_rows(control: &mut PgConnection, oids: Vec<u32>) -> Result<bool, String> {
+async fn has_rows(control: &mut PgConnection, oids: Vec<u32>) -> Result<bool, PipeError> {
     for oid in oids {
         if control.value(&format!("SELECT pg_relation_size({oid}::oid) > 0")).await? == "t" {
             return Ok(true);
@@ -109,7 +110,7 @@ async fn has_rows(control: &mut PgConnection, oids: Vec<u32>) -> Result<bool, St
 async fn shapes(
     control: &mut PgConnection,
     publication: &str,
-) -> Result<BTreeMap<String, TableShape>, String> {
+) -> Result<BTreeMap<String, TableShape>, PipeError> {
     let query = format!(
         "SELECT format('%I.%I', n.nspname, c.relname), c.oid, c.relfilenode, a.attnum, a.attname, \
          a.atttypid, a.atttypmod, a.xmin, a.atthasmissing, EXISTS (\

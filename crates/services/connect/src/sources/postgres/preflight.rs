@@ -7,6 +7,7 @@ use keld_pipes::postgres::literal;
 use super::privileges::{self, NEEDS_SUPERUSER};
 use super::slot::default_name;
 use super::{WAL_LEVEL_ADVICE, failover};
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConfig, PgConnection};
 
 /// The problems that a pipe would have with its database. Each says how to fix it.
@@ -24,7 +25,7 @@ pub(crate) async fn check(
     config: &PgConfig,
     pipe: &str,
     options: &Options,
-) -> Result<DatabaseProblems, String> {
+) -> Result<DatabaseProblems, PipeError> {
     let mut problems = DatabaseProblems::default();
     let mut connection = PgConnection::open(env, config, false).await?;
     let wal_level = connection.value("SHOW wal_level").await?;

@@ -6,7 +6,8 @@ use keld_pipes::postgres::{identifier, literal, quoted};
 
 use super::slot::default_name;
 use crate::connector_traits::SourceContext;
-use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConfig, PgConnection, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConfig, PgConnection};
 
 pub(crate) const NEEDS_SUPERUSER: &str =
     "capturing all tables needs a superuser, so list them in source.tables";
@@ -26,8 +27,8 @@ pub(crate) struct MissingPrivileges {
 
 /// If `error` is a PostgreSQL permission error, adds the grants that the source's user lacks to its
 /// text. Returns other errors unchanged.
-pub(super) async fn explain(ctx: &SourceContext, error: String) -> String {
-    if sqlstate(&error) != INSUFFICIENT_PRIVILEGE {
+pub(super) async fn explain(ctx: &SourceContext, error: PipeError) -> PipeError {
+    if error.sqlstate() != INSUFFICIENT_PRIVILEGE {
         return error;
     }
     let missing = async {
@@ -39,8 +40,10 @@ pub(super) async fn explain(ctx: &SourceContext, error: String) -> String {
         missing.await.unwrap_or_default();
     grants.extend(row_security);
     match (needs_superuser, grants.is_empty()) {
-        (true, _) => format!("{error}: {NEEDS_SUPERUSER}"),
-        (false, false) => format!("{error}: as an administrator, run {};", grants.join("; ")),
+        (true, _) => error.with_advice(NEEDS_SUPERUSER),
+        (false, false) => {
+            error.with_advice(format!("as an administrator, run {};", grants.join("; ")))
+        }
         (false, true) => error,
     }
 }
@@ -52,13 +55,13 @@ pub(crate) async fn missing(
     connection: &mut PgConnection,
     pipe: &str,
     options: &Options,
-) -> Result<MissingPrivileges, String> {
+) -> Result<MissingPrivileges, PipeError> {
     let mut missing = MissingPrivileges::default();
     let user = connection.value("SELECT quote_ident(current_user)").await?;
     // Hosted databases grant replication and publishing through roles of their own, so both are
     // tried instead of looked up.
     if let Err(error) = PgConnection::open(env, config, true).await {
-        if sqlstate(&error) != INSUFFICIENT_PRIVILEGE {
+        if error.sqlstate() != INSUFFICIENT_PRIVILEGE {
             return Err(error);
         }
         missing.grants.push(format!("ALTER ROLE {user} REPLICATION"));
@@ -76,7 +79,7 @@ pub(crate) async fn missing(
         let tried =
             connection.attempt(&format!("BEGIN; CREATE PUBLICATION {name} FOR ALL TABLES")).await?;
         missing.needs_superuser =
-            tried.is_err_and(|error| sqlstate(&error) == INSUFFICIENT_PRIVILEGE);
+            tried.is_err_and(|error| error.sqlstate() == INSUFFICIENT_PRIVILEGE);
         connection.rows("ROLLBACK").await?;
     } else if is_managed && connection.value(may_create).await? != "t" {
         let database = connection.value("SELECT quote_ident(current_database())").await?;

@@ -21,7 +21,8 @@ use super::ddl_event_trigger;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
 use super::stale_topics;
 use super::system_catalogs::{self, Publication, PublishedTable};
-use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection, sqlstate};
+use crate::pipe_error::PipeError;
+use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection};
 
 /// The polling interval while waiting for older PostgreSQL transactions to end. The source waits
 /// for them when it splits the single publication that an earlier Keld release created into two.
@@ -61,8 +62,8 @@ fn warn_of<T: AsRef<str>>(warnings: &mut Vec<String>, before: &str, names: &[T],
 }
 
 /// Whether a statement failed only because concurrent DDL has added or dropped the table.
-fn is_race(error: &str) -> bool {
-    matches!(sqlstate(error), "42710" | "42704" | "42P01")
+fn is_race(error: &PipeError) -> bool {
+    matches!(error.sqlstate(), "42710" | "42704" | "42P01")
 }
 
 impl Publications {
@@ -73,7 +74,7 @@ impl Publications {
         checkpoint: &mut Checkpoint<'_>,
         slot: &str,
         owner: OwnerLabel,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PipeError> {
         let inserts = companion_name(slot, "inserts");
         let mut this = Self { full: slot.to_owned(), inserts: None, owner, notes: Vec::new() };
         let full = system_catalogs::publication(control, slot).await?;
@@ -94,7 +95,7 @@ impl Publications {
                 }
                 match this.split(control, checkpoint, &inserts, &full).await {
                     Ok(()) => {}
-                    Err(error) if sqlstate(&error) == INSUFFICIENT_PRIVILEGE => {
+                    Err(error) if error.sqlstate() == INSUFFICIENT_PRIVILEGE => {
                         this.notes.push(format!("cannot manage publication {slot}: {error}"));
                         return Ok(this);
                     }
@@ -119,7 +120,7 @@ impl Publications {
         if let Err(reason) = ddl_event_trigger::install(control, slot, &inserts).await? {
             tracing::info!(
                 pipe = this.owner.pipe,
-                reason,
+                reason = reason.to_string(),
                 "no event trigger is installed: a table that loses its replica identity rejects \
                  UPDATE and DELETE until the running pipe notices"
             );
@@ -155,7 +156,7 @@ impl Publications {
         checkpoint: &mut Checkpoint<'_>,
         inserts: &str,
         old: &Publication,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let mut label = OwnerLabel { is_by_root: false, ..self.owner.clone() };
         let scope = if old.is_for_all_tables {
             label.tables.clear();
@@ -194,7 +195,10 @@ impl Publications {
     }
 
     /// Returns the names of the publications that the pipe itself created.
-    pub(super) async fn created(&self, control: &mut PgConnection) -> Result<Vec<String>, String> {
+    pub(super) async fn created(
+        &self,
+        control: &mut PgConnection,
+    ) -> Result<Vec<String>, PipeError> {
         let Some(inserts) = self.inserts.clone() else { return Ok(Vec::new()) };
         let full = system_catalogs::publication(control, &self.full).await?;
         let label = full.and_then(|it| OwnerLabel::parse(&it.comment)).filter(|it| !it.is_adopted);
@@ -238,7 +242,7 @@ impl Publications {
         &self,
         control: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let mut warnings = Vec::new();
         let tables = match &self.inserts {
             Some(inserts) => self.update(control, checkpoint, inserts, &mut warnings).await?,
@@ -285,7 +289,7 @@ impl Publications {
         &self,
         control: &mut PgConnection,
         warnings: &mut Vec<String>,
-    ) -> Result<Vec<PublishedTable>, String> {
+    ) -> Result<Vec<PublishedTable>, PipeError> {
         let name = &self.full;
         let tables = system_catalogs::tables(control, name).await?;
         let omitted = system_catalogs::publication(control, name).await?.map(|it| it.omitted);
@@ -316,7 +320,7 @@ impl Publications {
         checkpoint: &mut Checkpoint<'_>,
         inserts: &str,
         warnings: &mut Vec<String>,
-    ) -> Result<Vec<PublishedTable>, String> {
+    ) -> Result<Vec<PublishedTable>, PipeError> {
         // A named table may have been dropped and created again.
         for name in system_catalogs::unpublished(control, inserts, &self.configured_names()).await?
         {
@@ -324,7 +328,7 @@ impl Publications {
             let add = format!("ALTER PUBLICATION {} ADD TABLE {name}", quoted(inserts));
             let added = match control.value(&exists).await? == "t" {
                 true => change_scope(control, checkpoint, inserts, &add).await?,
-                false => Err("the table does not exist".to_owned()),
+                false => Err(PipeError::config("the table does not exist")),
             };
             if let Err(error) = added {
                 warnings.push(format!("no changes are captured for {name}: {error}"));
@@ -384,7 +388,7 @@ impl Publications {
         control: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
         table: &PublishedTable,
-    ) -> Result<Result<(), String>, String> {
+    ) -> Result<Result<(), PipeError>, PipeError> {
         let PublishedTable { oid, root, name, .. } = table;
         let add = format!("BEGIN; ALTER PUBLICATION {} ADD TABLE ONLY {name}", quoted(&self.full));
         let added = control.attempt(&add).await?;
@@ -431,7 +435,7 @@ async fn publish_generated_columns(
     control: &mut PgConnection,
     names: [&str; 2],
     is_wanted: bool,
-) -> Result<String, String> {
+) -> Result<String, PipeError> {
     let query = format!(
         "SELECT string_agg(to_jsonb(p) ->> 'pubgencols', '') FROM pg_publication p \
          WHERE pubname IN ({})",
@@ -462,7 +466,7 @@ async fn change_scope(
     checkpoint: &mut Checkpoint<'_>,
     inserts: &str,
     statements: &str,
-) -> Result<Result<(), String>, String> {
+) -> Result<Result<(), PipeError>, PipeError> {
     let before: BTreeSet<u32> =
         system_catalogs::tables(control, inserts).await?.iter().map(|table| table.oid).collect();
     if let Err(error) = control.attempt(&format!("BEGIN; {statements}")).await? {

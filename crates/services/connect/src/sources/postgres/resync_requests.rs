@@ -6,12 +6,13 @@ use keld_pipes::postgres::{identifier, literal};
 use keld_transport::timer;
 
 use super::Session;
+use crate::pipe_error::PipeError;
 
 /// How long the stream waits for `__keld_pipes`. Changes must flow while that topic is offline.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Session<'_> {
-    pub(super) async fn accept_resyncs(&mut self) -> Result<(), String> {
+    pub(super) async fn accept_resyncs(&mut self) -> Result<(), PipeError> {
         let ctx = self.checkpoint.ctx;
         let clock = &*ctx.place.env.clock;
         let read = Box::pin(self.requests.catch_up(Duration::ZERO));

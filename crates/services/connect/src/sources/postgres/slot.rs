@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{Checkpoint, SlotClaim};
 use crate::connector_traits::SourceContext;
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConfig, PgConnection};
 use crate::source_offsets::to_value;
 
@@ -33,10 +34,10 @@ pub(super) const RESTORED: &str = "the database was restored to an earlier state
 const CREATION_POLL: Duration = Duration::from_secs(5);
 
 /// Parses an LSN such as `16/B374D848`.
-pub(super) fn parse_lsn(text: &str) -> Result<u64, String> {
+pub(super) fn parse_lsn(text: &str) -> Result<u64, PipeError> {
     let hex = |part| u64::from_str_radix(part, 16).ok();
     let lsn = text.split_once('/').and_then(|(high, low)| Some(hex(high)? << 32 | hex(low)?));
-    lsn.ok_or_else(|| format!("PostgreSQL returned an invalid LSN: {text}"))
+    lsn.ok_or_else(|| PipeError::unavailable(format!("PostgreSQL returned an invalid LSN: {text}")))
 }
 
 /// Returns the preferred name for a pipe's replication slot and publication, which is used unless
@@ -104,8 +105,8 @@ pub(super) struct ServerIdentity {
 }
 
 impl ServerIdentity {
-    pub(super) async fn of(replication: &mut PgConnection) -> Result<Self, String> {
-        let invalid = || "PostgreSQL did not answer IDENTIFY_SYSTEM".to_owned();
+    pub(super) async fn of(replication: &mut PgConnection) -> Result<Self, PipeError> {
+        let invalid = || PipeError::unavailable("PostgreSQL did not answer IDENTIFY_SYSTEM");
         let row = replication.texts("IDENTIFY_SYSTEM").await?.pop();
         let [system, timeline, wal_end, database] = row.ok_or_else(invalid)?;
         let timeline = timeline.parse().map_err(|_error| invalid())?;
@@ -125,7 +126,7 @@ impl ServerIdentity {
         replication: &mut PgConnection,
         timeline: u32,
         lsn: u64,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, PipeError> {
         if timeline >= self.timeline {
             return Ok(timeline == self.timeline && lsn <= self.wal_end);
         }
@@ -156,7 +157,7 @@ impl Slot {
         replication: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
         owner: &OwnerLabel,
-    ) -> Result<(Self, SlotClaim), String> {
+    ) -> Result<(Self, SlotClaim), PipeError> {
         let identity = ServerIdentity::of(replication).await?;
         let (server, database) = (identity.name(), &identity.database);
         if let Some(old) = checkpoint.claim.take_if(|claim| claim.server != server) {
@@ -191,11 +192,11 @@ impl Slot {
                 continue;
             }
             if slot.is_some() && is_own.is_none() && !is_claimed && name != unique {
-                return Err(format!(
+                return Err(PipeError::config(format!(
                     "replication slot {name} exists, and this pipe has no record of creating it: \
                      give the pipe another name, or, if the slot is unused, run \
                      SELECT pg_drop_replication_slot('{name}')"
-                ));
+                )));
             }
             let timeline = checkpoint.claim.as_ref().and_then(|claim| claim.timeline);
             let timeline = timeline.unwrap_or(identity.timeline);
@@ -218,7 +219,9 @@ impl Slot {
             let claim = SlotClaim { name: name.clone(), server, timeline, publications };
             return Ok((Self { name, exists: slot.is_some() }, claim));
         }
-        Err(format!("slot name {unique} belongs to another pipe: give this pipe another name"))
+        Err(PipeError::config(format!(
+            "slot name {unique} belongs to another pipe: give this pipe another name"
+        )))
     }
 
     /// Reads which pipe owns the replication slot `name`. The owner is stored in the SQL comment of
@@ -226,7 +229,7 @@ impl Slot {
     pub(super) async fn label(
         control: &mut PgConnection,
         name: &str,
-    ) -> Result<Option<OwnerLabel>, String> {
+    ) -> Result<Option<OwnerLabel>, PipeError> {
         let comments = format!(
             "SELECT obj_description(oid, 'pg_publication') FROM pg_publication \
              WHERE pubname IN ({}, {})",
@@ -242,7 +245,7 @@ impl Slot {
         &self,
         env: &Env,
         control: &mut PgConnection,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let active = format!(
             "SELECT 1 FROM pg_replication_slots WHERE active AND slot_name = {}",
             literal(&self.name)
@@ -255,13 +258,13 @@ impl Slot {
     }
 
     /// The LSN up to which the server has recorded the pipe's confirmations.
-    pub(super) async fn confirmed_lsn(&self, control: &mut PgConnection) -> Result<u64, String> {
+    pub(super) async fn confirmed_lsn(&self, control: &mut PgConnection) -> Result<u64, PipeError> {
         let query = format!(
             "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = {}",
             literal(&self.name)
         );
         match &*control.value(&query).await? {
-            "" => Err(format!("replication slot {} is gone", self.name)),
+            "" => Err(PipeError::unavailable(format!("replication slot {} is gone", self.name))),
             lsn => parse_lsn(lsn),
         }
     }
@@ -271,7 +274,7 @@ impl Slot {
         &mut self,
         env: &Env,
         control: &mut PgConnection,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         if std::mem::take(&mut self.exists) {
             self.await_release(env, control).await?;
             control
@@ -286,7 +289,7 @@ impl Slot {
         &mut self,
         ctx: &SourceContext,
         config: &PgConfig,
-    ) -> Result<SlotSnapshot, String> {
+    ) -> Result<SlotSnapshot, PipeError> {
         let snapshot = SlotSnapshot::export(ctx, config, &quoted(&self.name)).await?;
         self.exists = true;
         Ok(snapshot)
@@ -305,14 +308,17 @@ pub(super) struct SlotSnapshot {
 
 impl SlotSnapshot {
     /// Exports a snapshot from a temporary slot, which the server drops when the connection closes.
-    pub(super) async fn temporary(ctx: &SourceContext, config: &PgConfig) -> Result<Self, String> {
+    pub(super) async fn temporary(
+        ctx: &SourceContext,
+        config: &PgConfig,
+    ) -> Result<Self, PipeError> {
         let slot = format!("keld_snapshot_{:016x} TEMPORARY", ctx.place.env.random.next_u64());
         Self::export(ctx, config, &slot).await
     }
 
     /// Creates the replication slot `slot` and exports its snapshot. This waits for the
     /// transactions that are open, but blocks none.
-    async fn export(ctx: &SourceContext, config: &PgConfig, slot: &str) -> Result<Self, String> {
+    async fn export(ctx: &SourceContext, config: &PgConfig, slot: &str) -> Result<Self, PipeError> {
         let mut exporter = PgConnection::open(&ctx.place.env, config, true).await?;
         exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;
         exporter.timeout = None;
@@ -323,14 +329,15 @@ impl SlotSnapshot {
             Err(error) = watch_creation(ctx, config) => return Err(error),
         };
         ctx.report.warn(&warning);
-        let [_, lsn, name, _] = created.ok_or("PostgreSQL exported no snapshot")?;
+        let [_, lsn, name, _] =
+            created.ok_or_else(|| PipeError::unavailable("PostgreSQL exported no snapshot"))?;
         Ok(Self { name, lsn: parse_lsn(&lsn)?, _exporter: exporter })
     }
 }
 
 /// Runs while PostgreSQL creates a replication slot. It periodically reports in the pipe's status
 /// that the slot is waiting for open transactions to end. Fails if the server stops responding.
-async fn watch_creation(ctx: &SourceContext, config: &PgConfig) -> Result<Infallible, String> {
+async fn watch_creation(ctx: &SourceContext, config: &PgConfig) -> Result<Infallible, PipeError> {
     let env = &ctx.place.env;
     timer::sleep(&*env.clock, CREATION_POLL).await;
     let mut connection = PgConnection::open(env, config, false).await?;

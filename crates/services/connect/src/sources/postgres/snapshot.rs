@@ -19,6 +19,7 @@ use super::checkpoint::Checkpoint;
 use super::key_ranges::{self, KeyRange};
 use super::publications::Publications;
 use super::{BYTES_MAX, ITEMS_MAX, system_catalogs};
+use crate::pipe_error::PipeError;
 use crate::postgres::{PgConfig, PgConnection, Row};
 
 /// How often to check whether the connection that reads a table snapshot holds a lock that another
@@ -40,7 +41,7 @@ pub(super) struct SnapshotReader<'a> {
 impl SnapshotReader<'_> {
     /// Writes the existing rows of the pending tables to topics. Those that need a later snapshot
     /// stay pending. Returns true if it stopped at `source.snapshot.rows`.
-    pub(super) async fn read(&self, checkpoint: &mut Checkpoint<'_>) -> Result<bool, String> {
+    pub(super) async fn read(&self, checkpoint: &mut Checkpoint<'_>) -> Result<bool, PipeError> {
         let env = &checkpoint.ctx.place.env;
         let mut reader = PgConnection::open(env, self.config, false).await?;
         let mut tables = system_catalogs::tables(&mut reader, self.publications.scope()).await?;
@@ -84,7 +85,7 @@ impl SnapshotReader<'_> {
                 }
                 Ok(true) => {}
                 Err(reason) if !has_yielded => {
-                    return Err(format!("snapshot of {} failed: {reason}", table.name));
+                    return Err(reason.context(format!("snapshot of {} failed", table.name)));
                 }
                 _ => tracing::warn!(
                     pipe = checkpoint.ctx.pipe.name,
@@ -107,7 +108,7 @@ impl SnapshotReader<'_> {
         oid: u32,
         name: &str,
         has_yielded: &AtomicBool,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, PipeError> {
         // Without `row_security = off`, a policy would hide rows instead of causing an error.
         // The database's timeouts are meant for short transactions, and would fail every attempt.
         let begin = format!(
@@ -170,7 +171,7 @@ impl SnapshotReader<'_> {
         mut table: Table,
         (keys, range): (&[String], &KeyRange),
         has_yielded: &AtomicBool,
-    ) -> Result<(), String> {
+    ) -> Result<(), PipeError> {
         let (mut items, mut bytes) = (Vec::new(), 0);
         let mut ends_repeated = false;
         // The newest row is held back until it is known whether it is the last.
@@ -207,7 +208,7 @@ impl SnapshotReader<'_> {
 
                 // The socket can hold many more rows, which the next attempt reads again anyway.
                 if has_yielded.load(Ordering::Relaxed) {
-                    return Err("another session needs the table's lock".to_owned());
+                    return Err(PipeError::unavailable("another session needs the table's lock"));
                 }
             }
         }
@@ -232,7 +233,7 @@ async fn watchdog(
     config: &PgConfig,
     pid: &str,
     has_yielded: &AtomicBool,
-) -> Result<Infallible, String> {
+) -> Result<Infallible, PipeError> {
     // Most tables are read before a connection is needed.
     timer::sleep(&*env.clock, LOCK_POLL).await;
     let mut connection = PgConnection::open(env, config, false).await?;

@@ -8,6 +8,7 @@ use keld_transport::timer;
 use keld_types::TopicName;
 
 use super::checkpoint::Checkpoint;
+use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
 /// How long the source waits to learn whether topics were deleted.
@@ -19,7 +20,7 @@ pub(super) async fn find(
     control: &mut PgConnection,
     checkpoint: &mut Checkpoint<'_>,
     publication: &str,
-) -> Result<(Vec<String>, Vec<String>), String> {
+) -> Result<(Vec<String>, Vec<String>), PipeError> {
     let query = format!(
         "SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.oid IN (SELECT relid FROM pg_get_publication_tables({}))",

@@ -10,6 +10,7 @@ use keld_transport::timer;
 
 use super::slot::RESTORED;
 use super::{BYTES_MAX, ITEMS_MAX, Session, generated_columns, system_catalogs};
+use crate::pipe_error::PipeError;
 use crate::postgres::{CopyData, PgConnection};
 
 /// The shortest interval at which the source updates its publications and confirms its LSN to
@@ -40,7 +41,7 @@ pub(super) enum StreamEnd {
 }
 
 impl Session<'_> {
-    async fn start_replication(&mut self, lsn: u64) -> Result<PgConnection, String> {
+    async fn start_replication(&mut self, lsn: u64) -> Result<PgConnection, PipeError> {
         let env = &self.checkpoint.ctx.place.env;
         let mut connection = PgConnection::open(env, &self.config, true).await?;
         let start = format!(
@@ -56,7 +57,7 @@ impl Session<'_> {
 
     /// Looks up a table's key columns and the base types of its domain columns in the PostgreSQL
     /// catalog, so that streamed changes are encoded like snapshot rows.
-    async fn describe(&mut self, oid: u32, has_key: bool) -> Result<(), String> {
+    async fn describe(&mut self, oid: u32, has_key: bool) -> Result<(), PipeError> {
         if !has_key {
             self.changes.set_keys(oid, &self.control.record_key(oid).await?);
         }
@@ -89,7 +90,7 @@ impl Session<'_> {
     }
 
     /// Writes the changes that `reader` has collected, with its position.
-    async fn write_batch(&mut self, reader: &mut WalReader) -> Result<(), String> {
+    async fn write_batch(&mut self, reader: &mut WalReader) -> Result<(), PipeError> {
         let mut batch = reader.take_batch();
         self.omit_unread_rows(&mut batch).await?;
         self.add_generated_columns(&mut batch.items).await?;
@@ -105,20 +106,20 @@ impl Session<'_> {
     async fn unconfirmed_commit(
         &mut self,
         position: WalPosition,
-    ) -> Result<Option<Commit>, String> {
+    ) -> Result<Option<Commit>, PipeError> {
         let confirmed = self.slot.confirmed_lsn(&mut self.control).await?;
         Ok(position.last.filter(|last| last.lsn >= confirmed.max(self.checkpoint.split_lsn)))
     }
 
     /// Handles a database that was restored to an earlier state: discards the stored WAL position
     /// and returns an error, so that the pipe restarts with a new snapshot.
-    async fn restart_after_restore(&mut self) -> Result<bool, String> {
+    async fn restart_after_restore(&mut self) -> Result<bool, PipeError> {
         self.checkpoint.reset(RESTORED).await?;
-        Err(format!("{RESTORED}: restarting with a new snapshot"))
+        Err(PipeError::unavailable(format!("{RESTORED}: restarting with a new snapshot")))
     }
 
     /// Reads the table `oid` again if two of its rows may have shared a deferrable key.
-    async fn repair_shared_key(&mut self, oid: u32) -> Result<(), String> {
+    async fn repair_shared_key(&mut self, oid: u32) -> Result<(), PipeError> {
         // A pending snapshot is taken after this transaction.
         if self.checkpoint.rereads() && !self.checkpoint.pending.contains(&oid) {
             let name = self.changes.table(oid).map(|it| it.name.clone()).unwrap_or_default();
@@ -132,7 +133,7 @@ impl Session<'_> {
 
     /// Passes a message to `reader`, and does the work that results. Returns whether the stream has
     /// reached its end LSN.
-    async fn receive(&mut self, reader: &mut WalReader, data: CopyData) -> Result<bool, String> {
+    async fn receive(&mut self, reader: &mut WalReader, data: CopyData) -> Result<bool, PipeError> {
         let checkpoint = &self.checkpoint;
         let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
         let message =
@@ -150,13 +151,13 @@ impl Session<'_> {
             }
             Ok(Some(WalEffect::ReadTable(oid))) => self.repair_shared_key(oid).await?,
             Err(WalError::Restored) => return self.restart_after_restore().await,
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(PipeError::data(error)),
         }
         Ok(false)
     }
 
     /// Updates the publications and the status, and requests the snapshots that are needed.
-    pub(super) async fn maintain(&mut self) -> Result<(), String> {
+    pub(super) async fn maintain(&mut self) -> Result<(), PipeError> {
         let _wait = self.checkpoint.ctx.report.wait_for("PostgreSQL to respond");
         self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
         self.detect_migrations().await?;
@@ -165,7 +166,7 @@ impl Session<'_> {
 
     /// Streams PostgreSQL changes to topics, starting at the stored WAL position. Returns false if
     /// it stopped before `end` because a table snapshot was requested.
-    pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, String> {
+    pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, PipeError> {
         let clock = &*self.checkpoint.ctx.place.env.clock;
         let position = self.checkpoint.position.unwrap_or_default();
         let end_lsn = if let StreamEnd::Lsn(lsn) = end { lsn } else { u64::MAX };

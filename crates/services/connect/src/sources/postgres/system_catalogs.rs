@@ -2,6 +2,7 @@
 
 use keld_pipes::postgres::literal;
 
+use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
 /// An SQL condition that is true if the table in the `pg_class` row `c` has a usable replica
@@ -64,7 +65,7 @@ pub(super) struct PublishedTable {
 pub(super) async fn tables(
     control: &mut PgConnection,
     publication: &str,
-) -> Result<Vec<PublishedTable>, String> {
+) -> Result<Vec<PublishedTable>, PipeError> {
     let tree = format!(
         "WITH tree (root, member) AS (SELECT DISTINCT relid, relid FROM pg_get_publication_tables({}))",
         literal(publication)
@@ -76,7 +77,7 @@ pub(super) async fn tables(
 pub(super) async fn leaves(
     control: &mut PgConnection,
     publication: &str,
-) -> Result<Vec<PublishedTable>, String> {
+) -> Result<Vec<PublishedTable>, PipeError> {
     tree_members(control, publication, &partition_tree(publication), "c.relkind <> 'p'").await
 }
 
@@ -98,7 +99,7 @@ async fn tree_members(
     publication: &str,
     tree: &str,
     condition: &str,
-) -> Result<Vec<PublishedTable>, String> {
+) -> Result<Vec<PublishedTable>, PipeError> {
     let has_identity = has_identity(publication);
     // A partition logs its own identity columns, but they are read as those of its root.
     let query = format!(
@@ -127,7 +128,7 @@ pub(super) async fn is_published_by_root(
     control: &mut PgConnection,
     publication: &str,
     oid: u32,
-) -> Result<bool, String> {
+) -> Result<bool, PipeError> {
     let query = format!(
         "SELECT c.relispartition AND to_jsonb(p) ->> 'pubviaroot' = 'true' \
          AND c.oid NOT IN (SELECT relid FROM pg_get_publication_tables({publication})) \
@@ -140,7 +141,7 @@ pub(super) async fn is_published_by_root(
 pub(super) async fn has_deferrable_key(
     control: &mut PgConnection,
     oid: u32,
-) -> Result<bool, String> {
+) -> Result<bool, PipeError> {
     let query =
         format!("SELECT NOT indimmediate FROM pg_index WHERE indrelid = {oid} AND indisprimary");
     Ok(control.value(&query).await? == "t")
@@ -163,7 +164,7 @@ pub(super) struct Publication {
 pub(super) async fn publication(
     control: &mut PgConnection,
     name: &str,
-) -> Result<Option<Publication>, String> {
+) -> Result<Option<Publication>, PipeError> {
     // `to_jsonb` reads columns that older servers do not have.
     let query = format!(
         "SELECT obj_description(p.oid, 'pg_publication'), p.puballtables, \
@@ -192,7 +193,7 @@ pub(super) async fn publication(
 pub(super) async fn members(
     control: &mut PgConnection,
     publication: &str,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, PipeError> {
     let query = format!(
         "SELECT r.prrelid::regclass FROM pg_publication_rel r \
          JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = {}",
@@ -207,7 +208,7 @@ pub(super) async fn unpublished(
     control: &mut PgConnection,
     publication: &str,
     names: &[String],
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, PipeError> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
@@ -231,7 +232,7 @@ pub(super) async fn generated_columns(
     control: &mut PgConnection,
     publication: &str,
     computes: bool,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, PipeError> {
     let query = format!(
         "SELECT format('%I.%I.%I', n.nspname, c.relname, a.attname) FROM pg_class c \
          JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid \
@@ -249,7 +250,7 @@ pub(super) async fn generated_columns(
 pub(super) async fn deferrable_keys(
     control: &mut PgConnection,
     publication: &str,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, PipeError> {
     let query = format!(
         "SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c \
          JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_index i ON i.indrelid = c.oid \
@@ -261,7 +262,7 @@ pub(super) async fn deferrable_keys(
 }
 
 /// All unlogged tables of the database.
-pub(super) async fn unlogged(control: &mut PgConnection) -> Result<Vec<String>, String> {
+pub(super) async fn unlogged(control: &mut PgConnection) -> Result<Vec<String>, PipeError> {
     let query = "SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c \
                  JOIN pg_namespace n ON n.oid = c.relnamespace \
                  WHERE c.relkind = 'r' AND c.relpersistence = 'u' ORDER BY 1";
