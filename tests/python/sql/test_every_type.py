@@ -46,7 +46,8 @@ WRITERS = [(1, "prefix"), (1, "java"), (1, "header"), (2, "header"), (2, "java")
 
 FORMS = (Avro, Protobuf, JsonSchema)
 
-# All transforms but `convert` and `typed`. The others may change only `spare`, `copy` and the key.
+# All transforms but `convert`, `project`, `typed` and `class`, which needs a source.
+# They may change only `spare`, `copy` and the key.
 STEPS = [
     "filter .ok == true",
     "compute .spare = 'secret'",
@@ -186,7 +187,7 @@ class EveryType(unittest.TestCase):
         for form in FORMS:
             topic = f"every_{form.kind}"
             stock, resolved = self.write(form, topic, random)
-            self.start_pipes(topic)
+            self.start_pipes(topic, stock[0] | stock[-1])
             to_bytes = latin_1 if form is Avro else base64.b64decode
             for reader, read in self.readers(form, topic).items():
                 with self.subTest(format=form.kind, reader=reader):
@@ -236,7 +237,7 @@ class EveryType(unittest.TestCase):
         command = {"topic": context.topic, "format": kind, "schema": schema.schema, "value": value}
         return bytes.fromhex(self.call_java(kind, op="write", **command))
 
-    def start_pipes(self, topic):
+    def start_pipes(self, topic, fields):
         url = f"http://127.0.0.1:{self.receiver.server_port}"
         folder = self.directory / topic
         for name in ("file", "jsonl", "parquet", "table"):
@@ -246,6 +247,7 @@ class EveryType(unittest.TestCase):
         steps = [f"step.{number}={step.format(topic=topic)}" for number, step in enumerate(STEPS, 1)]
         pipes = {
             "steps": [f"to={topic}_unrouted", *steps],
+            "project": [f"to={topic}_projected", "step.1=project " + " ".join(f".{name}" for name in fields)],
             "convert": [f"to={topic}_converted", f"step.1=convert {topic}-value"],
             "file": ["sink=file", f"sink.folder={folder}/file"],
             "http": ["sink=http", f"sink.url={url}/{topic}_http", "sink.format=ndjson"],
@@ -304,6 +306,7 @@ class EveryType(unittest.TestCase):
             "view": lambda: query(f"wait for {topic}_view; select * from {topic}_view"),
             "transforms": lambda: [parse(data) for data in written_to(f"{topic}_routed")],
             "enrich": lambda: [parse(data)["copy"] for data in written_to(f"{topic}_routed")],
+            "project": lambda: [parse(data) for data in written_to(f"{topic}_projected")],
             "convert": converted_by_pipe,
             "file sink": lambda: json_lines(folder / "file"),
             "http sink": lambda: list(self.receiver.received.get(f"{topic}_http", [])),

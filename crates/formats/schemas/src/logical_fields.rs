@@ -4,8 +4,10 @@
 //! a decimal is its bytes. Transforms move and change fields, so a type is found by a field's name
 //! and value instead of its path.
 
+mod durations;
+
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use keld_types::base64;
 use prost_reflect::prost_types::Timestamp;
@@ -17,7 +19,6 @@ use crate::typed_value::TIMESTAMP_SECONDS;
 use crate::{Framed, LogicalType, TimeUnit, TypedValue, decimal};
 
 const SECOND_NS: i128 = 1_000_000_000;
-const DAY_NS: i128 = 86_400 * SECOND_NS;
 
 /// The type of each field by its name. `None` stands for an ordinary field.
 type TypesByName = BTreeMap<String, Option<LogicalType>>;
@@ -31,6 +32,8 @@ pub struct LogicalFields {
     by_value: BTreeMap<String, TypesByName>,
     /// Whether bytes are in Base64, as Kafka Connect writes them, instead of a character each.
     is_base64: bool,
+    /// The field name, seconds and nanoseconds of each Protobuf `Duration`.
+    durations: BTreeSet<(String, i64, i64)>,
 }
 
 impl LogicalFields {
@@ -63,6 +66,7 @@ impl LogicalFields {
     /// Adds the types of a record's value to those of its key. Those of the value win.
     pub fn merge(&mut self, other: Self) {
         self.row.extend(other.row);
+        self.durations.extend(other.durations);
         for (value, types) in other.by_value {
             self.by_value.entry(value).or_default().extend(types);
         }
@@ -86,12 +90,26 @@ impl LogicalFields {
         }
     }
 
+    /// Like [`Self::type_of`], but only for a value as it was decoded. A computed number may have
+    /// another unit.
+    pub fn decoded_type(&self, name: &str, value: &Value) -> Option<LogicalType> {
+        let is_listed = !self.by_value.is_empty() && is_leaf(value);
+        *is_listed.then(|| self.by_value.get(&value.to_string()))??.get(name)?
+    }
+
     /// Notes that a transform has moved or copied `value` from the field `from` to the field `to`.
     pub fn copy(&mut self, from: &str, to: &str, value: &Value) {
         if let Value::Array(items) = value {
             items.iter().for_each(|item| self.copy(from, to, item));
+        } else if let Some((seconds, nanos)) = self.duration(from, value) {
+            self.durations.insert((to.to_owned(), seconds, nanos));
         } else if !self.by_value.is_empty() && is_leaf(value) {
             let of = self.type_of(from, value);
+            if of.is_some() && value.is_number() && self.decoded_type(from, value).is_none() {
+                // A computed number keeps the type of its field, but does not count as decoded.
+                self.row.insert(to.to_owned(), of);
+                return;
+            }
             self.by_value.entry(value.to_string()).or_default().insert(to.to_owned(), of);
         }
     }
@@ -180,6 +198,9 @@ impl LogicalFields {
         if let Some(digits) = self.decimal(name, value) {
             return digits.parse().ok();
         }
+        if let Some(text) = self.duration_text(name, value) {
+            return Some(text.into());
+        }
         if let Some((of, nanos)) = self.time(name, value) {
             return time_text(of, nanos).map(Value::from);
         }
@@ -197,25 +218,16 @@ impl LogicalFields {
     /// The type of a date or a time, and its nanoseconds since the epoch or midnight.
     fn time(&self, name: &str, value: &Value) -> Option<(LogicalType, i128)> {
         // The plain form of Protobuf's `Timestamp`.
-        if value.as_object().is_some_and(|fields| fields.len() == 2) {
+        if value.as_object().is_some_and(|fields| fields.len() == 2)
+            && self.duration(name, value).is_none()
+        {
             let seconds = i128::from(value["seconds"].as_i64()?);
             let nanos = seconds * SECOND_NS + i128::from(value["nanos"].as_i64()?);
             return Some((LogicalType::Timestamp(TimeUnit::Nanos), nanos));
         }
 
         let of = self.type_of(name, value)?;
-        let unit_ns = match of {
-            LogicalType::Date => DAY_NS,
-            LogicalType::Time(unit)
-            | LogicalType::Timestamp(unit)
-            | LogicalType::LocalTimestamp(unit) => match unit {
-                TimeUnit::Millis => 1_000_000,
-                TimeUnit::Micros => 1000,
-                TimeUnit::Nanos => 1,
-            },
-            _ => return None,
-        };
-        Some((of, i128::from(value.as_i64()?) * unit_ns))
+        Some((of, i128::from(value.as_i64()?) * of.unit_ns()?))
     }
 
     /// The recursion follows `value`, whose depth the decoder has bounded.

@@ -45,6 +45,19 @@ impl TimeUnit {
 }
 
 impl LogicalType {
+    /// The nanoseconds in one unit of a date, a time or a timestamp.
+    pub fn unit_ns(self) -> Option<i128> {
+        match self {
+            Self::Date => Some(86_400_000_000_000),
+            Self::Time(unit) | Self::Timestamp(unit) | Self::LocalTimestamp(unit) => match unit {
+                TimeUnit::Millis => Some(1_000_000),
+                TimeUnit::Micros => Some(1000),
+                TimeUnit::Nanos => Some(1),
+            },
+            _ => None,
+        }
+    }
+
     /// The type that a schema of Kafka Connect's `JsonConverter` names.
     pub fn of_connect(schema: &Value) -> Option<Self> {
         match schema["name"].as_str()? {

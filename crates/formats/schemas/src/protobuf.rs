@@ -4,6 +4,7 @@ mod compatibility;
 mod compile;
 mod decode;
 mod descriptor;
+mod durations;
 mod encode;
 mod json_mapping;
 mod name_resolution;

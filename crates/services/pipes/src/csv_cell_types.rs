@@ -177,7 +177,7 @@ impl CellType {
 }
 
 /// Encodes an Avro decimal as a string with one character per byte. `None` if digits would be lost.
-fn avro_decimal(number: &BigDecimal, scale: i64, size: Option<usize>) -> Option<Value> {
+pub(crate) fn avro_decimal(number: &BigDecimal, scale: i64, size: Option<usize>) -> Option<Value> {
     let scaled = (0..=1000).contains(&scale).then(|| number.with_scale(scale))?;
     let (unscaled, _) = (scaled == *number).then(|| scaled.into_bigint_and_exponent())?;
     let bytes = unscaled.to_signed_bytes_be();

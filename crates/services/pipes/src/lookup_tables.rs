@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::change_event::{ChangeEvent, ChangeKind, is_unchanged, unwrap_payload};
 use crate::error::LookupTablesFull;
-use crate::logical_types::{connect_decimal, decode_connect};
+use crate::logical_types::{LogicalFields, connect_decimal, decode_connect};
 use crate::pipe_record::lossless_text;
 use crate::schema_serializer::RegisteredSchema;
 
@@ -20,6 +20,8 @@ pub struct LookupTables {
     /// The schema with which the pipe's `convert` transform serializes record values.
     pub schema: Option<RegisteredSchema>,
     topics: BTreeMap<String, BTreeMap<Box<str>, Box<str>>>,
+    /// For each topic whose keys have logical types: the stored key by its form after `typed`.
+    typed_keys: BTreeMap<String, BTreeMap<Box<str>, Box<str>>>,
     bytes: u64,
     bytes_max: u64,
 }
@@ -28,7 +30,7 @@ impl LookupTables {
     /// Empty lookup tables for `topics`, limited to `bytes_max` in total.
     pub(crate) fn new<'a>(topics: impl Iterator<Item = &'a str>, bytes_max: u64) -> Self {
         let topics = topics.map(|topic| (topic.to_owned(), BTreeMap::new())).collect();
-        Self { schema: None, topics, bytes: 0, bytes_max }
+        Self { schema: None, topics, typed_keys: BTreeMap::new(), bytes: 0, bytes_max }
     }
 
     /// Inserts, replaces or deletes a key's value in the lookup table of a topic. Fails if the
@@ -57,14 +59,47 @@ impl LookupTables {
         Ok(())
     }
 
-    /// Whether the pipe has an `enrich` transform.
-    pub(crate) fn has_topics(&self) -> bool {
-        !self.topics.is_empty()
+    /// Like [`Self::put`], for a decoded record. Its key is also found in the form that the `typed`
+    /// transform gives its `types`.
+    pub fn put_decoded(
+        &mut self,
+        topic: &str,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        types: &LogicalFields,
+    ) -> Result<(), LookupTablesFull> {
+        if let Some(key) = key.filter(|_| *types != LogicalFields::default())
+            && let Ok(mut typed) = serde_json::from_slice::<Value>(key)
+        {
+            types.make_readable(&mut typed);
+            let (typed, stored) = (name(&typed), name_of(key));
+            if typed != stored {
+                let keys = self.typed_keys.entry(topic.to_owned()).or_default();
+                if let Some(old) = keys.remove(&*typed) {
+                    self.bytes -= (typed.len() + old.len()) as u64 + RECORD_BYTES;
+                }
+                if value.is_some() {
+                    self.bytes += (typed.len() + stored.len()) as u64 + RECORD_BYTES;
+                    keys.insert(typed.into(), stored.into());
+                }
+            }
+        }
+        self.put(topic, key, value)
     }
 
     /// The latest value of `key` in `topic`.
     pub(crate) fn get(&self, topic: &str, key: &Value) -> Option<Value> {
-        let text = self.topics.get(topic)?.get(&*name(key))?;
+        let (records, name) = (self.topics.get(topic)?, name(key));
+        let typed_keys = self.typed_keys.get(topic);
+        let by_typed = || records.get(typed_keys?.get(&*name)?);
+
+        // The bytes of a decimal can look like another number.
+        let first = typed_keys.and_then(|keys| keys.keys().next());
+        let has_decimals = first.is_some_and(|it| it.parse::<f64>().is_ok());
+        let text = match key.is_number() && has_decimals {
+            true => by_typed()?,
+            false => records.get(&*name).or_else(by_typed)?,
+        };
         serde_json::from_str(text).ok()
     }
 }
@@ -152,6 +187,26 @@ mod tests {
         let value =
             json!({ "schema": { "type": "map", "values": price }, "payload": { "eu": "B88=" } });
         assert_eq!(content(value.to_string().as_bytes(), None), Some(json!({ "eu": 19.99 })));
+    }
+
+    #[test]
+    fn an_avro_key_is_found_before_and_after_typed() {
+        let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}"#;
+        let date = r#"{"type":"int","logicalType":"date"}"#;
+        for (schema, plain, typed) in
+            [(decimal, json!("5"), json!(0.53)), (date, json!(1), json!("1970-01-02"))]
+        {
+            let schema =
+                keld_schemas::avro::AvroSchema::parse(schema, &[], true).expect("a schema");
+            let (types, key) = (LogicalFields::of_avro(&schema, &plain), plain.to_string());
+            let mut latest = LookupTables::new(["a"].into_iter(), 1000);
+            latest.put_decoded("a", Some(key.as_bytes()), Some(b"7"), &types).expect("room");
+            let found = [plain, typed, json!(5)].map(|key| latest.get("a", &key));
+            assert_eq!(found, [Some(json!(7)), Some(json!(7)), None]);
+
+            latest.put_decoded("a", Some(key.as_bytes()), None, &types).expect("room");
+            assert_eq!(latest.bytes, 0);
+        }
     }
 
     #[test]

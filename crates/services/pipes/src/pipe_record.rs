@@ -42,8 +42,9 @@ pub struct Item {
     pub logical_fields: LogicalFields,
     /// The top-level fields of a Protobuf value that were not on the wire, if the sink needs them.
     pub absent_fields: Vec<String>,
-    /// Whether the value was a change event of Keld's sources, whose decimals are strings of digits.
-    /// [`Item::json`] sets it, because a transform may then remove the envelope.
+    /// Whether a string without a logical type is text, and never the bytes of a decimal. That holds
+    /// for Avro, Protobuf and the change events of Keld's sources. [`Item::json`] sets it for those
+    /// events, because a transform may then remove the envelope.
     pub has_text_decimals: bool,
 }
 

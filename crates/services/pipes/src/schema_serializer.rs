@@ -1,13 +1,16 @@
 //! Serializes values in the Schema Registry wire format: a zero byte, a four-byte schema id, then
 //! the data.
 
+mod avro_units;
+
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use keld_schemas::Schema;
 use keld_schemas::json::Json;
+use keld_schemas::{LogicalFields, Schema};
 use serde_json::{Map, Value};
 
+use self::avro_units::UnitConverter;
 use crate::change_event::is_keld_source;
 use crate::csv_cell_types::{self, CellType};
 use crate::error::RecordError;
@@ -38,32 +41,11 @@ impl RegisteredSchema {
     /// Serializes the JSON value of `item`. The cells of a CSV row first get the types of their
     /// fields. Fails if the value does not match the schema.
     pub fn serialize(&self, item: &Item) -> Result<Bytes, RecordError> {
-        self.serialize_enriched(item, false)
-    }
-
-    /// Like [`Self::serialize`]. If the item `is_enriched`, it may also have the bytes of Avro
-    /// decimals, and a short one can look like an integer.
-    pub(crate) fn serialize_enriched(
-        &self,
-        item: &Item,
-        is_enriched: bool,
-    ) -> Result<Bytes, RecordError> {
-        let text = match (item.untyped, &item.value) {
-            (Some(mark), Payload::Json(Value::Object(cells))) => {
-                self.typed(cells, mark)?.to_string().into()
-            }
-            _ => item.text(),
+        let text = match self.prepared(item)? {
+            Some(value) => value.to_string().into(),
+            None => item.text(),
         };
-        let mut value =
-            Json::parse(&text).map_err(|error| RecordError::NotJson(error.to_string()))?;
-        if let Schema::Avro(schema) = &*self.schema
-            && (item.has_text_decimals || value.get("source").is_some_and(is_keld_source))
-        {
-            let is_numeral = |text: &str| {
-                text.parse::<f64>().is_ok() && !(is_enriched && text.parse::<i64>().is_ok())
-            };
-            schema.unquote_decimals(&mut value, &is_numeral);
-        }
+        let value = Json::parse(&text).map_err(|error| RecordError::NotJson(error.to_string()))?;
 
         let data = self.schema.write_data(&value);
         let data =
@@ -71,6 +53,37 @@ impl RegisteredSchema {
         // `write_data` would round long decimals to doubles.
         let data = if matches!(*self.schema, Schema::Json(_)) { text.as_bytes() } else { &data };
         Ok([&[0], &self.id.to_be_bytes()[..], data].concat().into())
+    }
+
+    /// The value of `item` with the types, scales and units of the schema, or `None` if it needs no
+    /// conversion.
+    fn prepared(&self, item: &Item) -> Result<Option<Value>, RecordError> {
+        let types = &item.logical_fields;
+        let converts = match &*self.schema {
+            Schema::Avro(schema) if schema.has_logical_types() => true,
+            Schema::Json(_) => false,
+            _ => *types != LogicalFields::default(),
+        };
+        let value = match (item.untyped, &item.value) {
+            (Some(mark), Payload::Json(Value::Object(cells))) => Some(self.typed(cells, mark)?),
+            (_, Payload::Json(value)) if converts => Some(value.clone()),
+            (_, Payload::Bytes(bytes)) if converts => serde_json::from_slice(bytes).ok(),
+            _ => None,
+        };
+        let Some(mut value) = value else { return Ok(None) };
+
+        match &*self.schema {
+            Schema::Avro(schema) if converts => {
+                let has_text_decimals =
+                    item.has_text_decimals || value.get("source").is_some_and(is_keld_source);
+                let converter = UnitConverter { schema, types, has_text_decimals };
+                let converted = converter.convert(schema.root(), "", &mut value);
+                converted.map_err(|reason| RecordError::Schema { id: self.id, reason })?;
+            }
+            Schema::Protobuf(_) if converts => types.decode_decimals("", &mut value),
+            _ => {}
+        }
+        Ok(Some(value))
     }
 
     fn typed(&self, cells: &Map<String, Value>, mark: DecimalMark) -> Result<Value, RecordError> {

@@ -188,7 +188,10 @@ impl Transform {
     pub fn reads_types(&self) -> bool {
         match &self.action {
             Action::Route { when, .. } | Action::Class { when, .. } => when.is_some(),
-            action => matches!(action, Action::Typed | Action::Filter(_) | Action::Compute(_)),
+            action => matches!(
+                action,
+                Action::Typed | Action::Filter(_) | Action::Compute(_) | Action::Convert { .. }
+            ),
         }
     }
 
@@ -335,8 +338,7 @@ impl Transform {
             Action::Convert { subject } => {
                 let unknown = || RecordError::NoSchema(subject.clone());
                 let registered = latest.schema.as_ref().ok_or_else(unknown)?;
-                item.value =
-                    Payload::Bytes(registered.serialize_enriched(item, latest.has_topics())?);
+                item.value = Payload::Bytes(registered.serialize(item)?);
             }
         }
         Ok(true)

@@ -14,8 +14,8 @@ use keld_schemas::unchanged_toast::is_unchanged_typed;
 use keld_schemas::{Schema, TypedValue};
 
 use crate::Result;
-use crate::table::{Metadata, RowSource, TableSpec};
-use crate::types::{Column, PATH_SEPARATOR, UTC};
+use crate::table::{FieldEncoding, Metadata, RowSource, TableSpec};
+use crate::types::{Column, ColumnType, PATH_SEPARATOR, UTC};
 
 pub(crate) mod envelope;
 mod json_columns;
@@ -82,13 +82,26 @@ impl RecordDecoder {
             })
         };
         let (reports, has_all) = (!table.is_declared, selected.len() == table.columns.len());
-        let fields = JsonColumns::reporting(&selected, reports && has_all, reports);
+        let mut fields = JsonColumns::reporting(&selected, reports && has_all, reports);
 
         let newer = schemas.newer_table(table);
         let newer_paths = newer.iter().flat_map(|(_, it)| it.encodings.keys());
+        // A column reads microseconds itself, which saves a copy of each row, if their unit is fixed.
+        let is_micros = |name: &str| {
+            let in_table =
+                |it: &TableSpec| matches!(it.encodings.get(name), Some(FieldEncoding::Micros));
+            !table.has_connect_envelope
+                && in_table(table)
+                && newer.as_ref().is_none_or(|(_, it)| in_table(it))
+                && selected
+                    .iter()
+                    .any(|it| it.name == name && it.column_type == ColumnType::Timestamp)
+        };
+        fields.read_micros(is_micros);
         let converts = table.encodings.keys().chain(newer_paths).any(|path| {
             let name = path.split(PATH_SEPARATOR).next().unwrap_or_default();
-            selected.iter().any(|column| column.name == name || column.name == *path)
+            !is_micros(path)
+                && selected.iter().any(|column| column.name == name || column.name == *path)
         });
 
         Ok(Self {

@@ -155,6 +155,9 @@ impl Schemas {
                 let value: Value = serde_json::from_str(&text).unwrap_or_default();
                 LogicalFields::of_avro(schema, &value)
             }
+            Schema::Protobuf(schema) if is_tested => {
+                LogicalFields::of_protobuf_data(schema, value, header)
+            }
             _ => LogicalFields::default(),
         };
         Ok(Decoded { id, schema: Some(schema), text, types })

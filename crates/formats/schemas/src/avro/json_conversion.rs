@@ -31,47 +31,6 @@ impl AvroSchema {
         }
         Ok(bytes)
     }
-
-    /// Turns the strings that `value` has for decimals into numbers, if they are `is_numeral`.
-    /// [`Self::write`] would take a string such as `9.50` for the decimal's four bytes.
-    pub fn unquote_decimals(&self, value: &mut Json, is_numeral: &dyn Fn(&str) -> bool) {
-        unquote_decimals(self, self.root(), value, is_numeral);
-    }
-}
-
-/// The JSON parser's depth limit bounds the recursion, which enters one branch of a union.
-fn unquote_decimals(
-    schema: &AvroSchema,
-    of: TypeId,
-    value: &mut Json,
-    is_numeral: &dyn Fn(&str) -> bool,
-) {
-    for branch in schema.branches(&of).iter().map(|branch| schema.get(*branch)) {
-        match (&branch.kind, &mut *value) {
-            (Kind::String | Kind::Bytes | Kind::Fixed(..), Json::String(text)) => {
-                let is_decimal = matches!(branch.logical_type(), Some(LogicalType::Decimal(_)));
-                if is_decimal && is_numeral(text) {
-                    // This variant keeps every digit.
-                    *value = Json::Integer(std::mem::take(text));
-                }
-            }
-            (Kind::Array(item), Json::Array(items)) => {
-                items.iter_mut().for_each(|it| unquote_decimals(schema, *item, it, is_numeral));
-            }
-            (Kind::Map(item), Json::Object(entries)) => {
-                entries.values_mut().for_each(|it| unquote_decimals(schema, *item, it, is_numeral));
-            }
-            (Kind::Record(_, record), Json::Object(fields)) => {
-                for field in &record.fields {
-                    if let Some(value) = fields.get_mut(&field.name) {
-                        unquote_decimals(schema, field.of, value, is_numeral);
-                    }
-                }
-            }
-            _ => continue,
-        }
-        return;
-    }
 }
 
 /// Wraps the value of a union in an object with the name of its branch.

@@ -46,6 +46,8 @@ pub struct JsonColumns {
 struct ColumnBuilder {
     name: String,
     column_type: ColumnType,
+    /// Whether a number for a timestamp counts microseconds instead of milliseconds.
+    is_micros: bool,
     is_valid: Vec<bool>,
     values: Values,
 }
@@ -88,6 +90,13 @@ impl JsonColumns {
             rows: 0,
             shape: ObjectShape::default(),
             unknown: top_level.then(BTreeSet::new),
+        }
+    }
+
+    /// Reads numbers as microseconds in the timestamp columns whose name is `wanted`.
+    pub(super) fn read_micros(&mut self, wanted: impl Fn(&str) -> bool) {
+        for column in &mut self.columns {
+            column.is_micros = column.column_type == ColumnType::Timestamp && wanted(&column.name);
         }
     }
 
@@ -252,6 +261,7 @@ impl ColumnBuilder {
         Self {
             name: name.to_owned(),
             column_type: column_type.clone(),
+            is_micros: false,
             is_valid: Vec::new(),
             values,
         }
@@ -293,6 +303,10 @@ impl ColumnBuilder {
         peek: Peek,
     ) -> Result<Option<()>, DecodeError> {
         Ok(match (&mut self.values, &self.column_type) {
+            (Values::Integers(values), _) if self.is_micros && peek.is_num() => {
+                let micros = integer(parser, peek, &ColumnType::BigInt)?;
+                micros.filter(|it| MILLIS.contains(&it.div_euclid(1000))).map(|it| values.push(it))
+            }
             (Values::Integers(values), column_type) => {
                 integer(parser, peek, column_type)?.map(|value| values.push(value))
             }
@@ -479,6 +493,17 @@ mod tests {
                 [&mut fresh, &mut trained].map(|it| (it.push(&damaged), it.finish().unwrap()));
             assert_eq!(results[0], results[1], "{}", damaged.escape_ascii());
         }
+    }
+
+    #[test]
+    fn microseconds_are_read_in_place() {
+        let mut columns =
+            JsonColumns::new(&["us", "ms"].map(|it| Column::new(it, ColumnType::Timestamp)));
+        columns.read_micros(|name| name == "us");
+        columns.push(br#"{"us":7000,"ms":7}"#).unwrap();
+        columns.push(br#"{"us":9223372036825200000}"#).unwrap_err();
+        let arrays = columns.finish().unwrap();
+        assert_eq!(arrays[0].to_data(), arrays[1].to_data());
     }
 
     #[test]
