@@ -298,14 +298,19 @@ async fn plain(
     if is_typed {
         // A value that is not JSON is looked up as text.
         item.make_readable().ok();
-    } else if pipe.subject().is_none() && item.logical_fields != LogicalFields::default() {
-        // Decimals become numbers, as those of Connect's wrapper do. `convert` takes their bytes.
-        let types = std::mem::take(&mut item.logical_fields);
+    } else if item.logical_fields != LogicalFields::default() {
+        // Decimals become numbers, as those of Connect's wrapper do.
+        let types = item.logical_fields.clone();
         item.json().into_iter().for_each(|value| types.decode_decimals("", value));
     }
     Ok(Some(item))
 }
 
 fn put(latest: &mut LookupTables, item: &Item) -> Result<(), LookupTablesFull> {
-    latest.put(&item.topic, item.key.as_deref(), item.bytes().as_deref())
+    latest.put_decoded(
+        &item.topic,
+        item.key.as_deref(),
+        item.bytes().as_deref(),
+        &item.logical_fields,
+    )
 }

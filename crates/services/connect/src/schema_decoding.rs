@@ -67,7 +67,9 @@ pub(crate) async fn decode(
         && let Ok(Some(decoded)) =
             decode_part(schemas, key, item.header(Schemas::KEY_HEADER.as_bytes()), decoding).await?
     {
-        add_logical_fields(item, &decoded, decoding);
+        let header = item.header(Schemas::KEY_HEADER.as_bytes());
+        let types = logical_fields(&decoded.1, key, header, decoding);
+        item.logical_fields.merge(types);
         item.key = Some(decoded.0.into());
         item.headers.retain(|(name, _)| name != Schemas::KEY_HEADER);
     }
@@ -88,9 +90,14 @@ pub(crate) async fn decode(
         item.absent_fields = names.filter(|name| !sent.contains_key(name)).collect();
     }
 
+    if let Ok(Some((_, schema))) = &decoded {
+        let types = logical_fields(schema, value, header, decoding);
+        item.logical_fields.merge(types);
+    }
+
     Ok(decoded.map(|decoded| {
         let decoded = decoded?;
-        add_logical_fields(item, &decoded, decoding);
+        item.has_text_decimals = !matches!(*decoded.1, Schema::Json(_));
         item.value = Payload::Bytes(decoded.0.into());
         item.headers.retain(|(name, _)| name != Schemas::VALUE_HEADER);
         Some(decoded.1)
@@ -145,13 +152,23 @@ pub(crate) fn after_steps(
     Ok(schema)
 }
 
-fn add_logical_fields(item: &mut Item, (text, schema): &Decoded, decoding: Decoding) {
+fn logical_fields(
+    schema: &Schema,
+    data: &[u8],
+    header: Option<&[u8]>,
+    decoding: Decoding,
+) -> LogicalFields {
     if decoding.has_logical_fields
-        && let Schema::Avro(schema) = &**schema
+        && let Schema::Avro(schema) = schema
         && (decoding.replaces_rows() || schema.has_logical_types())
-        && let Ok(value) = serde_json::from_str::<Value>(text)
     {
-        item.logical_fields.merge(LogicalFields::of_avro(schema, &value));
+        return LogicalFields::of_avro_data(schema, data, header);
+    }
+    match schema {
+        Schema::Protobuf(schema) if decoding.has_logical_fields => {
+            LogicalFields::of_protobuf_data(schema, data, header)
+        }
+        _ => LogicalFields::default(),
     }
 }
 

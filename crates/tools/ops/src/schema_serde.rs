@@ -152,8 +152,7 @@ impl Schemas {
 
         let types = match &*schema {
             Schema::Avro(schema) if is_tested && schema.has_logical_types() => {
-                let value: Value = serde_json::from_str(&text).unwrap_or_default();
-                LogicalFields::of_avro(schema, &value)
+                LogicalFields::of_avro_data(schema, value, header)
             }
             Schema::Protobuf(schema) if is_tested => {
                 LogicalFields::of_protobuf_data(schema, value, header)

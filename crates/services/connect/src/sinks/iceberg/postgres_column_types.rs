@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use keld_client::Client;
 use keld_pipes::Item;
-use keld_pipes::change_event::SnapshotMark;
+use keld_pipes::change_event::{SnapshotMark, is_keld_source};
 use keld_tables::{Layout, TypeHint};
 use serde_json::Value;
 
@@ -24,7 +24,7 @@ pub(super) struct SourceTypes {
     /// The ID of the newest repeated snapshot, which follows each change of a type.
     snapshot: i64,
     hint: Option<Arc<TypeHint>>,
-    /// The names of the date and timestamp columns.
+    /// The names of the `date` and `timestamp` columns. A `timestamptz` is never a number.
     times: Vec<String>,
 }
 
@@ -43,7 +43,9 @@ impl SourceTypes {
         if snapshot > self.snapshot || fields.iter().any(|name| !self.fields.contains(name)) {
             let columns = captured_tables::columns(client, batch.partition.topic.as_str()).await?;
             self.hint = Some(Arc::new(TypeHint::of_change_events(&columns, has_times)));
-            let times = columns.iter().filter(|column| column.of.debezium_time_name().is_some());
+            let times = columns.iter().filter(|column| {
+                column.of.is_temporal() && column.of.debezium_time_name().is_some()
+            });
             self.times = times.map(|column| column.name.clone()).collect();
             self.fields = fields.into_iter().collect();
             self.snapshot = self.snapshot.max(snapshot);
@@ -67,7 +69,7 @@ impl SourceTypes {
 fn newest_fields(items: &[Item]) -> Vec<String> {
     for bytes in items.iter().rev().filter_map(Item::bytes) {
         let event: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-        if !event["source"]["version"].as_str().is_some_and(|it| it.starts_with("keld-")) {
+        if !is_keld_source(&event["source"]) {
             break;
         }
         if let Some(row) = event["after"].as_object() {
