@@ -1,12 +1,13 @@
 """librdkafka clients, for records whose timestamps, transactions or arrival times matter."""
 
+import operator
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any, NamedTuple
 
 from confluent_kafka import Consumer, Producer, TopicPartition  # type: ignore[import-not-found]
-from processes import TIMEOUT_S
+from processes import TIMEOUT_S, wait_until
 from testbed import PARTITIONS, Testbed
 
 
@@ -38,7 +39,10 @@ def end_offsets(client: Any, topic: str) -> list[int]:
 
 
 def produce_atomically(testbed: Testbed, records_by_topic: dict[str, list[Record]]) -> float:
-    """Writes the records in one transaction, round-robin. Returns the Unix time at which the commit began."""
+    """Writes the records in one transaction, round-robin, and waits until `read_committed` consumers see them.
+
+    Returns the Unix time at which the commit began.
+    """
     settings: dict[str, str | int] = {"transactional.id": "bench", "transaction.timeout.ms": TIMEOUT_S * 1000}
     # The queue has no limit on the number of records, so `produce` never fails for lack of space.
     client = producer(testbed, {**settings, "queue.buffering.max.messages": 0, "linger.ms": 20})
@@ -49,6 +53,16 @@ def produce_atomically(testbed: Testbed, records_by_topic: dict[str, list[Record
         for index, (key, value, timestamp_ms) in enumerate(records):
             client.produce(topic, value, key, index % PARTITIONS, timestamp=timestamp_ms)
     client.flush(TIMEOUT_S)
-    committed_at = time.time()
-    client.commit_transaction(TIMEOUT_S)
+
+    with consumer(testbed) as reader:
+
+        def stable_offsets() -> list[int]:
+            """The last stable offsets of the partitions that have received a record."""
+            return [end for topic, sent in records_by_topic.items() for end in end_offsets(reader, topic)[: len(sent)]]
+
+        before = stable_offsets()
+        committed_at = time.time()
+        client.commit_transaction(TIMEOUT_S)
+        # The broker may acknowledge a commit before it has written the markers.
+        wait_until("the commit markers", lambda: all(map(operator.gt, stable_offsets(), before)))
     return committed_at

@@ -5,8 +5,10 @@ the results of all input so far.
 """
 
 import glob
+import re
+import struct
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -25,8 +27,9 @@ PARALLELISM = 2
 WATERMARK_DELAY_S = 4
 IDLE_CHECKPOINTS = 3
 
-# The heap grows on demand. Its default limit, a quarter of the machine's memory, would inflate the RSS.
-JVM_OPTIONS = ["-Xmx1g", "-XX:+UseParallelGC", "-Duser.timezone=UTC"]
+# Flink's regular joins keep every bid, which nearly fills a heap of 1 GiB. The old generation grows with
+# the state. The young one would grow to its limit and inflate the RSS, so it has its size in that heap.
+JVM_OPTIONS = ["-Xmx4g", "-XX:MaxNewSize=341m", "-XX:+UseParallelGC", "-Duser.timezone=UTC"]
 FLINK_OPTIONS = {
     "parallelism.default": PARALLELISM,
     "execution.checkpointing.interval": "1 s",
@@ -49,6 +52,7 @@ def keld_job(testbed: Testbed, query: Query) -> Iterator[Job]:
         # The input pauses before the measured part, which must not close its windows.
         options += f", grace = '{WATERMARK_DELAY_S} seconds', idle_timeout = '1 hour'"
     with testbed.sql_server(threads=PARALLELISM) as server:
+        server.query(f"SET statement_timeout = '{TIMEOUT_S}s'")
         for table, columns in TABLES.items():
             server.query(f"CREATE TABLE {table} ({columns})")
         kind = "MATERIALIZED VIEW" if query.is_materialized else "STREAM"
@@ -68,28 +72,54 @@ def flink_job(testbed: Testbed, query: Query) -> Iterator[Job]:
     command += [f"-Dflink.{name}={value}" for name, value in options.items()]
     command += ["-cp", testbed.options.flink_class_path, "FlinkJob", *_flink_statements(testbed, query)]
     with start(command, testbed.directory / "flink.log") as process, consumer(testbed) as client:
-        yield process, lambda: _wait_until_idle(process, client, checkpoints)
+        yield process, lambda: _wait_until_idle(process, client, checkpoints, query)
 
 
-def _wait_until_idle(process: Process, client: Any, checkpoints: Path) -> None:
-    """Waits until `IDLE_CHECKPOINTS` checkpoints in a row commit no result.
+def _wait_until_idle(process: Process, client: Any, checkpoints: Path, query: Query) -> None:
+    """Waits for a checkpoint that covers all input, and then for `IDLE_CHECKPOINTS` that commit no result.
 
-    Flink's committed input offsets would be exact, but an idle source sends them up to 10 s late.
-    If this returns too early, the comparison of the results fails.
+    Neither condition is enough: a window can take longer than those checkpoints to fill, and the
+    watermark that closes it can follow the checkpoint with its last record.
     """
+    # The last offset of each partition is a commit marker.
+    markers = {
+        (topic, partition): end - 1
+        for topic in query.lookups + query.streams
+        for partition, end in enumerate(end_offsets(client, topic))
+    }
     first_checkpoint_by_offsets: dict[tuple[int, ...], int] = {}
 
     def is_idle() -> bool:
         process.check_running()
-        # `glob.glob` tolerates directories that Flink deletes during the listing.
-        completed = [Path(file).parent.name for file in glob.glob("*/chk-*/_metadata", root_dir=checkpoints)]
-        newest = max((int(name.removeprefix("chk-")) for name in completed), default=None)
-        if newest is None:
+        newest, metadata = _newest_checkpoint(checkpoints)
+        if any(_position(metadata, *partition) < marker for partition, marker in markers.items()):
             return False
         first = first_checkpoint_by_offsets.setdefault(tuple(end_offsets(client, OUTPUT)), newest)
         return newest >= first + IDLE_CHECKPOINTS
 
     wait_until("Flink's last result", is_idle)
+
+
+def _newest_checkpoint(checkpoints: Path) -> tuple[int, bytes]:
+    """The number and the metadata of the newest completed checkpoint, or no metadata if there is none."""
+    # Flink deletes a checkpoint when the next one completes. `glob.glob` tolerates that during the listing.
+    files = glob.glob("*/chk-*/_metadata", root_dir=checkpoints)
+    by_number = {int(Path(file).parent.name.removeprefix("chk-")): checkpoints / file for file in files}
+    if by_number:
+        with suppress(FileNotFoundError):
+            return max(by_number), by_number[max(by_number)].read_bytes()
+    return 0, b""
+
+
+def _position(metadata: bytes, topic: str, partition: int) -> int:
+    """The next offset that a checkpoint's Kafka source reads, or a negative number if it is unknown.
+
+    The source's state is small enough to be stored in the metadata, in the format of Flink's
+    `KafkaPartitionSplitSerializer`. Its committed offsets would arrive up to 10 s later.
+    """
+    split = struct.pack(">H", len(topic)) + topic.encode() + struct.pack(">i", partition)
+    offsets = re.findall(re.escape(split) + b"(.{8})", metadata, re.DOTALL)
+    return max((int.from_bytes(offset, signed=True) for offset in offsets), default=-1)
 
 
 def _flink_statements(testbed: Testbed, query: Query) -> list[str]:

@@ -11,8 +11,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-# The longest wait for any single step. The slowest one takes under a minute in a release build.
-TIMEOUT_S = 240
+# The longest wait for any single step. It is also a transaction timeout, which the broker limits to 900 s.
+TIMEOUT_S = 600
 
 
 class BenchmarkError(Exception):

@@ -40,6 +40,8 @@ def parse_arguments() -> tuple[list[str], Options]:
     parser.add_argument("measures", nargs="*")
     parser.add_argument("--scale", type=float, default=1)
     parser.add_argument("--query", action="append", default=[])
+    parser.add_argument("--keld-only", action="store_true")
+    parser.add_argument("--resume", action="store_true")
     parser.add_argument("--binaries", type=Path, default=RELEASE)
     parser.add_argument("--work-directory", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--flink-class-path", default="", help=argparse.SUPPRESS)
@@ -48,7 +50,19 @@ def parse_arguments() -> tuple[list[str], Options]:
         parser.error(f"unknown measure `{unknown[0]}`: choose from {', '.join(MEASURES)}")
     if not given.scale > 0:
         parser.error("--scale must be positive")
-    options = Options(given.binaries, given.work_directory, given.flink_class_path, given.scale, given.query)
+    if (given.keld_only or given.resume) and given.measures != ["nexmark"]:
+        parser.error("--keld-only and --resume apply only to the measure `nexmark`")
+    if given.keld_only and given.resume:
+        parser.error("--resume cannot be combined with --keld-only")
+    options = Options(
+        binaries=given.binaries,
+        work_directory=given.work_directory,
+        flink_class_path=given.flink_class_path,
+        scale=given.scale,
+        queries=given.query,
+        is_keld_only=given.keld_only,
+        resumes=given.resume,
+    )
     return given.measures or list(MEASURES), options
 
 
@@ -60,7 +74,8 @@ def main() -> int:
     for name in [name for name in os.environ if name.startswith(("KELD_", "PG"))]:
         del os.environ[name]
     os.environ["XDG_CONFIG_HOME"] = str(options.work_directory.resolve())
-    is_published = options.scale == 1 and not options.queries and options.binaries.resolve() == RELEASE.resolve()
+    is_complete = options.scale == 1 and not options.queries and not options.is_keld_only
+    is_published = is_complete and options.binaries.resolve() == RELEASE.resolve()
 
     tables, lines, verdicts, failed = [], [], [], []
     for name in measures:
@@ -82,7 +97,7 @@ def main() -> int:
 
     print(*tables, *lines, "", *verdicts, *(f"{name:8}FAILED" for name in failed), sep="\n")
     if not is_published:
-        progress("the documentation is unchanged, because this was not a full-size run of the release build")
+        progress("the documentation is unchanged, because this was not a complete run of the release build")
     return 1 if failed else 0
 
 

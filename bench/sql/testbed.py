@@ -25,6 +25,10 @@ class Options:
     scale: float
     # The names of the TPC-H or Nexmark queries to run. Empty means all.
     queries: list[str]
+    # Whether Nexmark skips Flink, and so the comparison of the results.
+    is_keld_only: bool
+    # Whether Nexmark skips the queries that an earlier run with the same binaries has finished.
+    resumes: bool
 
     def scaled(self, count: int) -> int:
         return max(1, round(count * self.scale))
