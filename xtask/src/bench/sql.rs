@@ -38,6 +38,8 @@ Measures:
 Options:
   --scale FACTOR  multiply all data sizes, such as 0.1 for a smoke test [default: 1]
   --query NAME    run only this TPC-H or Nexmark query, such as q17 (repeatable)
+  --keld-only     run only Keld's side of nexmark, and print its rate and CPU time
+  --resume        continue an interrupted run of nexmark with the same binaries
   --binaries DIR  use keld and keld-sql from DIR instead of building them in target/release
 
 Requires Python 3.11 and 12 GB of disk space, and for nexmark JDK 17 or later and Maven.
