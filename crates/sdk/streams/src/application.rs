@@ -15,6 +15,7 @@ mod idleness;
 mod input_ids;
 mod instance_state;
 mod manifest;
+mod offset_metadata;
 pub(crate) mod partition_counts;
 mod pattern_inputs;
 mod queries;

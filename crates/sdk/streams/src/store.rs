@@ -398,13 +398,18 @@ impl Store {
         (before, before.max(watermark))
     }
 
-    /// The watermark at which the next open window of this store closes. It is too low if that
-    /// window has been rolled back.
-    pub(crate) fn next_window_close(&self) -> Option<i64> {
+    /// The watermark at which the next `count` open windows of this store have closed. It is too low
+    /// if some of them have been rolled back.
+    pub(crate) fn watermark_to_close(&self, count: usize) -> Option<i64> {
         // The retention of fixed windows is their size plus the grace period.
         let Kind::Windows { retention } = self.shape.kind else { return None };
         let closed_start = self.counters.watermark?.saturating_sub(retention);
-        let (start, _) = self.by_time.range(closed_start.saturating_add(1)..).next()?;
+        let mut closed = 0;
+        let (start, _) =
+            self.by_time.range(closed_start.saturating_add(1)..).find(|(_, keys)| {
+                closed += keys.len();
+                closed >= count
+            })?;
         Some(start.saturating_add(retention))
     }
 

@@ -159,10 +159,10 @@ impl Task {
         by_clock.filter_map(|(_, due)| *due).min()
     }
 
-    /// The lowest watermark that closes one of the task's windows.
-    pub(crate) fn next_window_close(&self) -> Option<i64> {
+    /// The lowest watermark that closes `count` windows in one of the task's stores.
+    pub(crate) fn watermark_to_close(&self, count: usize) -> Option<i64> {
         let stores = self.plan.fixed_windows.iter().map(|it| &self.state.stores[it.store.0]);
-        stores.filter_map(Store::next_window_close).min()
+        stores.filter_map(|store| store.watermark_to_close(count)).min()
     }
 
     /// Passes the buffered records of all batch operators to their functions. Call before every

@@ -131,14 +131,14 @@ impl TestDriver {
     }
 
     /// Replaces all tasks with new ones that restore their stores from the changelogs, as after a
-    /// crash. Stream time and timers start anew.
+    /// crash. Stream time, timers and idle timeouts start anew.
     pub fn restart(&mut self) {
         self.deliver();
         for task in &mut self.tasks {
             task.restart(&self.plan, &self.globals);
         }
         for watermark in &mut self.watermarks {
-            watermark.tracker.reset(self.wall_ms);
+            watermark.tracker.note_activity(self.wall_ms);
         }
         self.punctuate();
     }

@@ -1,8 +1,8 @@
 //! A task's watermark: the event time up to which all of its inputs have been read.
 //!
 //! The watermark is the minimum over the task's input partitions and over the upstream tasks that
-//! write its repartition topics. It is not persisted: after a restart or a rollback it is unknown
-//! until every input has reported again, and an unknown watermark closes no window.
+//! write its repartition topics. It is unknown until each of them has reported, and an unknown
+//! watermark closes no window. Their values are committed with the task's offsets.
 
 use bytes::Bytes;
 use keld_record::Header;
@@ -63,7 +63,7 @@ impl WatermarkRecord {
 }
 
 /// The task's partition of an input topic that is not a repartition topic.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct InputPartition {
     watermark: i64,
     /// The wall-clock time of the last record, or of the task's start, in Unix milliseconds.
@@ -71,7 +71,7 @@ struct InputPartition {
 }
 
 /// Computes one task's watermark from its inputs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct WatermarkTracker {
     idle_timeout_ms: i64,
     partitions: BTreeMap<TopicName, InputPartition>,
@@ -149,12 +149,28 @@ impl WatermarkTracker {
         behind.map(|partition| partition.active_ms).min()
     }
 
-    /// Forgets all observations, because the task will read its uncommitted records again.
-    pub(crate) fn reset(&mut self, wall_ms: i64) {
-        for partition in self.partitions.values_mut() {
-            *partition = InputPartition { watermark: UNKNOWN, active_ms: wall_ms };
+    /// The watermark of the input `topic`, or those of the tasks that write it.
+    pub(crate) fn values(&self, topic: &TopicName) -> Vec<i64> {
+        let upstream = self.upstream.get(topic).into_iter().flat_map(BTreeMap::values).copied();
+        self.partitions.get(topic).map(|it| it.watermark).into_iter().chain(upstream).collect()
+    }
+
+    /// Continues from earlier [`values`](Self::values) of `topic`, unless it has other writers now.
+    pub(crate) fn load(&mut self, topic: &TopicName, values: &[i64]) {
+        if values.len() != self.values(topic).len() {
+            return;
         }
-        self.upstream.values_mut().flat_map(BTreeMap::values_mut).for_each(|it| *it = UNKNOWN);
+
+        let partition = self.partitions.get_mut(topic).map(|it| &mut it.watermark);
+        let upstream = self.upstream.get_mut(topic).into_iter().flat_map(BTreeMap::values_mut);
+        for (watermark, value) in partition.into_iter().chain(upstream).zip(values) {
+            *watermark = *value;
+        }
+    }
+
+    /// Restarts the idle timeouts, because the task will read its uncommitted records again.
+    pub(crate) fn note_activity(&mut self, wall_ms: i64) {
+        self.partitions.values_mut().for_each(|partition| partition.active_ms = wall_ms);
     }
 }
 
@@ -177,9 +193,14 @@ mod tests {
         tracker.observe_upstream(&topic, from(1, 40));
         tracker.observe_upstream(&topic, from(1, 7));
         assert_eq!(tracker.watermark(), 40);
-        tracker.reset(0);
-        tracker.observe_upstream(&topic, from(1, 50));
+        assert_eq!(tracker.values(&topic), [900, 40]);
+
+        tracker.load(&topic, &[60]);
+        assert_eq!(tracker.watermark(), 40, "the number of writers has changed");
+        tracker.load(&topic, &[60, UNKNOWN]);
         assert_eq!(tracker.watermark(), UNKNOWN);
+        tracker.observe_upstream(&topic, from(1, 70));
+        assert_eq!(tracker.watermark(), 60);
     }
 
     #[test]
@@ -192,9 +213,9 @@ mod tests {
         tracker.observe_end(&topic, 1015);
         assert_eq!(tracker.watermark(), 1005);
         // An end offset from before a rollback does not show that the partition is idle now.
-        tracker.reset(1030);
+        tracker.note_activity(1030);
         tracker.observe_end(&topic, 1029);
-        assert_eq!(tracker.watermark(), UNKNOWN);
+        assert_eq!(tracker.watermark(), 1005);
     }
 
     #[test]

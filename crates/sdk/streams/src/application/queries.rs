@@ -200,8 +200,8 @@ impl QueryRouter {
         let admin = Admin::new(self.client.clone());
         let committed = admin.list_group_offsets(&group, Some(&partitions)).await?;
         let owners = committed.into_iter().filter_map(|(partition, offset)| {
-            let owner = offset.ok()?.metadata;
-            Some((*inputs.get(&partition)?, Some(owner).filter(|owner| !owner.is_empty())?))
+            let owner = super::offset_metadata::endpoint(&offset.ok()?.metadata)?.to_owned();
+            Some((*inputs.get(&partition)?, owner))
         });
         Ok(owners.collect())
     }

@@ -35,7 +35,7 @@ use keld_client::{
 };
 use keld_env::Monotonic;
 use keld_transport::timer;
-use keld_types::{ErrorCode, Offset, TopicName, TopicPartition, TransactionalId};
+use keld_types::{ErrorCode, GroupId, Offset, TopicName, TopicPartition, TransactionalId};
 use membership::Membership;
 use partitioner_check::PartitionerCheck;
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,6 +187,9 @@ pub(super) struct Worker {
     commit_at: Monotonic,
     /// The latest time to which a backlog postpones the next commit.
     backlog_commit_at: Monotonic,
+    /// The time at which the closing of many windows pauses for a commit, so that the transaction
+    /// does not time out.
+    commit_deadline: Monotonic,
     purge_at: Monotonic,
     trim_at: Monotonic,
     save_at: Monotonic,
@@ -305,6 +308,7 @@ impl Worker {
             membership,
             commit_at: now,
             backlog_commit_at: now,
+            commit_deadline: now,
             purge_at: now + PURGE_INTERVAL,
             trim_at: now,
             save_at: now + SAVE_INTERVAL,
@@ -377,10 +381,14 @@ impl Worker {
             .all(|work| matches!(work.phase, Phase::Running(..)) && work.inputs.is_empty());
         let timeout = if is_idle { IDLE_POLL_TIMEOUT } else { BUSY_POLL_TIMEOUT };
         let timeout = timeout.min(self.commit_at.saturating_sub(now).max(BUSY_POLL_TIMEOUT));
-        let records = tokio::select! {
+        let polled = tokio::select! {
             biased;
-            records = self.consumer.poll(timeout) => records?,
-            () = self.process.call(self.thread) => Vec::new(),
+            records = self.consumer.poll(timeout) => records,
+            () = self.process.call(self.thread) => Ok(Vec::new()),
+        };
+        let records = match polled {
+            Ok(records) => records,
+            Err(error) => return Err(self.poll_failure(error).await),
         };
         let has_records = !records.is_empty();
         self.apply_rewinds()?;
@@ -511,6 +519,12 @@ impl Worker {
         }
         let partitions: Vec<TopicPartition> = inputs.partitions().cloned().collect();
         self.consumer.pause(&partitions)?;
+        let mut watermark = TaskWatermark::new(&self.process, at);
+        if let Some(watermark) = &mut watermark {
+            let group = GroupId::new(&*self.process.settings.application);
+            watermark.load(&self.client, &group, &partitions).await?;
+        }
+
         let (mut done, restored) = oneshot::channel();
         let (client, process) = (self.client.clone(), Arc::clone(&self.process));
         let copying = self.standbys.remove(&at);
@@ -540,7 +554,6 @@ impl Worker {
         };
         self.process.env.spawn.spawn("streams restore", Box::pin(task));
         let phase = Phase::Restoring(restored);
-        let watermark = TaskWatermark::new(&self.process, at);
         self.tasks.insert(at, ActiveTask { inputs, phase, logs: BTreeMap::new(), watermark });
         Ok(())
     }
@@ -596,10 +609,28 @@ impl Worker {
         let clock = Arc::clone(&self.process.env.clock);
         let (mut left, mut until) = (TURN_RECORDS, clock.monotonic() + TURN_MAX);
         let mut has_processed = false;
-        for work in self.tasks.values_mut() {
+        // With `Updates::Last`, windows can close only at a commit.
+        let closes_slices = !self.process.config().emits_on_commit;
+        for (id, work) in &mut self.tasks {
+            let stores = &self.process.layout.subtopologies[id.place].part.stores;
             let Phase::Running(task, _) = &mut work.phase else { continue };
             work.inputs.see(|partition| positions.get(partition).map(|it| it.offset));
             loop {
+                if let Some(state) = work.watermark.as_mut().filter(|_| closes_slices)
+                    && let Some(record) = work.inputs.next_watermark()
+                    && state.close_slice(task, stores, record)?
+                {
+                    has_processed = true;
+                    self.transaction.send(&self.process.layout, task.written()).await?;
+                    tokio::task::yield_now().await;
+                    let now = clock.monotonic();
+                    if now < self.commit_deadline {
+                        continue;
+                    }
+                    (self.commit_at, self.backlog_commit_at) = (now, now);
+                    break;
+                }
+
                 let next = work.inputs.next();
                 let is_last = next.is_none();
                 if let Some((readers, source)) = next

@@ -3,6 +3,7 @@
 mod added_partitions;
 mod batches;
 mod bounded_suppression;
+mod busy_threads;
 mod changelog_retention;
 mod client_settings;
 mod crash_recovery;

@@ -231,6 +231,44 @@ fn windows_close_without_input_but_wait_for_an_open_transaction() {
 }
 
 #[test]
+fn a_partition_without_new_input_keeps_its_watermark_across_a_restart() {
+    let (fixture, start) = (Fixture::start(&[("kept", 2)]), start_ms());
+    let application = || {
+        let topology = Topology::new();
+        let minutes = Windows::Tumbling { size: MINUTE, grace: Duration::ZERO };
+        count_visits(&topology, "kept", minutes, &Arc::default());
+        topology.use_watermarks(NEVER_IDLE);
+        fixture.application("kept", topology, Updates::Each)
+    };
+    fixture.produce("kept", vec![(0, start, "a".into()), (0, start + MINUTE_MS, "a".into())]);
+    let first = application();
+    await_read(&first, 4);
+    first.stop().expect("it stops");
+
+    let second = application();
+    fixture.produce("kept", vec![(1, start + MINUTE_MS, "a".into())]);
+    assert_eq!(fixture.read("kept-counts", 1), [format!("a {start} Some(1)")]);
+    second.stop().expect("it stops");
+}
+
+#[test]
+fn many_windows_that_one_watermark_closes_are_each_emitted_once() {
+    const COUNT: i64 = 10_000;
+    let (fixture, start) = (Fixture::start(&[("many", 1)]), start_ms());
+    let topology = Topology::new();
+    let instants = Windows::Tumbling { size: Duration::from_millis(1), grace: MINUTE };
+    count_visits(&topology, "many", instants, &Arc::default());
+    topology.use_watermarks(NEVER_IDLE);
+    let times = (start..start + COUNT).chain([start + 2 * MINUTE_MS]);
+    fixture.produce("many", times.map(|time| (0, time, "a".into())).collect());
+
+    let application = fixture.application("many", topology, Updates::Each);
+    let expected: Vec<_> = (start..start + COUNT).map(|time| format!("a {time} Some(1)")).collect();
+    assert_eq!(fixture.read("many-counts", expected.len()), expected);
+    application.stop().expect("it stops");
+}
+
+#[test]
 fn a_record_from_the_future_makes_no_other_record_late() {
     let fixture = Fixture::start(&[("ahead", 1)]);
     let start = start_ms();

@@ -1,10 +1,10 @@
 //! A worker's commit path: transactions, changelog writes, rollback and disk snapshots.
 
 use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError, upstream_wait};
-use crate::application::ApplicationError;
 use crate::application::instance_state::ThreadMetrics;
 use crate::application::partition_counts::partitions;
 use crate::application::topic_layout::{Layout, TaskId};
+use crate::application::{ApplicationError, offset_metadata};
 use crate::serdes::FieldBuffer;
 use crate::store::AfterSave;
 use crate::task_state::{Destination, OutputRecord, Partitioning};
@@ -144,9 +144,10 @@ impl Worker {
 
     /// Call after a commit, so that a slow one does not shorten the time for processing.
     pub(super) fn schedule_backlog_commit(&mut self) {
-        let settings = &self.process.settings;
-        let interval = settings.backlog_commit_interval.min(settings.transaction_timeout / 4);
-        self.backlog_commit_at = self.process.env.clock.monotonic() + interval;
+        let (settings, now) = (&self.process.settings, self.process.env.clock.monotonic());
+        let interval_max = settings.transaction_timeout / 4;
+        self.commit_deadline = now + interval_max;
+        self.backlog_commit_at = now + settings.backlog_commit_interval.min(interval_max);
     }
 
     /// Commits the output records, changelog records and input offsets in one transaction.
@@ -196,11 +197,16 @@ impl Worker {
             delivery.await?;
         }
         let endpoint = endpoint.unwrap_or_default();
-        let committed = offsets.iter().map(|(partition, offset)| {
-            let offset = OffsetAndMetadata { offset: *offset, metadata: endpoint.clone() };
-            (partition.clone(), offset)
-        });
-        let committed: BTreeMap<TopicPartition, OffsetAndMetadata> = committed.collect();
+        let mut committed = BTreeMap::new();
+        for work in self.tasks.values() {
+            for partition in work.inputs.partitions() {
+                let Some(&offset) = offsets.get(partition) else { continue };
+                let values =
+                    work.watermark.as_ref().map(|it| it.tracker().values(&partition.topic));
+                let metadata = offset_metadata::encode(&endpoint, &values.unwrap_or_default());
+                committed.insert(partition.clone(), OffsetAndMetadata { offset, metadata });
+            }
+        }
         let place = self.place()?;
         let (checked, sent) = tokio::join!(
             check_partition_counts(&self.client, &self.process.layout),
@@ -223,6 +229,9 @@ impl Worker {
         }
         for work in self.tasks.values_mut() {
             work.inputs.commit(&offsets);
+            if let Some(watermark) = &mut work.watermark {
+                watermark.commit();
+            }
             if let Phase::Running(task, counted) = &mut work.phase {
                 task.commit();
                 self.process.count(std::mem::replace(counted, task.counts()), task.counts());

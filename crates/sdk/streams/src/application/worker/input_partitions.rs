@@ -3,6 +3,7 @@
 use super::partitioner_check::PartitionerCheck;
 use crate::task_state::Source;
 use crate::topology_graph::Topic;
+use crate::watermark::WatermarkRecord;
 use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicName, TopicPartition};
 use std::collections::{BTreeMap, VecDeque};
@@ -210,13 +211,25 @@ impl Inputs {
         }
     }
 
+    #[inline]
+    fn next_index(&self) -> Option<usize> {
+        let choice = if self.all.len() == 1 { Choice::Input(0) } else { self.choose() };
+        if let Choice::Input(index) = choice { Some(index) } else { None }
+    }
+
+    /// The record that [`next`](Self::next) would return, with its topic, if it is a watermark.
+    pub(super) fn next_watermark(&self) -> Option<(&TopicName, WatermarkRecord)> {
+        let record = self.all[self.next_index()?].queue.front()?;
+        let fields = (record.key.as_ref(), record.value.as_ref());
+        Some((&record.partition.topic, WatermarkRecord::parse(fields, &record.headers)?))
+    }
+
     /// Returns the task's queued input record with the earliest timestamp, with the indexes of the
     /// source nodes that read it. Returns `None` while another partition could still deliver an
     /// earlier record that was committed before this one was written.
     #[inline]
     pub(super) fn next(&mut self) -> Option<(&[usize], Source)> {
-        let choice = if self.all.len() == 1 { Choice::Input(0) } else { self.choose() };
-        let Choice::Input(index) = choice else { return None };
+        let index = self.next_index()?;
         let input = &mut self.all[index];
         let record = input.queue.pop_front()?;
         input.next = record.offset + 1;

@@ -7,11 +7,11 @@ use crate::application::settings::GroupProtocol;
 use crate::application::topic_layout::TaskId;
 use keld_client::{
     Admin, Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata,
-    OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig, StreamsTasks, TaskIds,
-    parse_addresses,
+    OffsetAndMetadata, OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig,
+    StreamsTasks, TaskIds, parse_addresses,
 };
 use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicPartition};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -147,6 +147,34 @@ fn refused(error: ClientError, reset_advice: &str) -> WorkerError {
     }
 }
 
+/// Whether `group` has committed an offset beyond one of a member's `positions`.
+async fn is_overtaken(
+    client: &Client,
+    group: GroupId,
+    positions: &BTreeMap<TopicPartition, OffsetAndMetadata>,
+) -> Result<bool, ClientError> {
+    let config = ConsumerConfig {
+        group: Some(group.clone()),
+        auto_commit: false,
+        create_topics: false,
+        ..ConsumerConfig::default()
+    };
+    let partitions: Vec<TopicPartition> = positions.keys().cloned().collect();
+    let Some(first) = partitions.first() else { return Ok(false) };
+
+    // A purge can be faster than the transaction's marker. A consumer's lookup waits for that, for
+    // all of its partitions.
+    let mut consumer = Consumer::new(client, config)?;
+    consumer.assign(partitions.iter().cloned())?;
+    consumer.position(first).await?;
+
+    let admin = Admin::new(client.clone());
+    let committed = admin.list_group_offsets(&group, Some(&partitions[..])).await?;
+    Ok(positions.iter().any(|(partition, position)| {
+        matches!(committed.get(partition), Some(Ok(it)) if it.offset > position.offset)
+    }))
+}
+
 impl Worker {
     /// The group metadata for transactional offset commits.
     pub(super) fn place(&self) -> Result<GroupMetadata, WorkerError> {
@@ -155,6 +183,22 @@ impl Worker {
             Membership::Streams(member) => member.metadata(),
         };
         place.map_err(|error| WorkerError::Retry(error.to_string()))
+    }
+
+    /// Decides how to recover from a failed poll. A member that has not noticed its eviction can
+    /// fetch records that the next owner has processed and purged, which is no loss.
+    pub(super) async fn poll_failure(&mut self, error: ClientError) -> WorkerError {
+        if error.code() != Some(ErrorCode::OFFSET_OUT_OF_RANGE) {
+            return error.into();
+        }
+
+        let group = GroupId::new(&*self.process.settings.application);
+        let positions = self.consumer.next_offsets();
+        match is_overtaken(&self.client, group, &positions).await {
+            Ok(true) => WorkerError::Restart(format!("another member has taken over ({error})")),
+            Err(lookup) if lookup.is_retriable() => lookup.into(),
+            Ok(false) | Err(_) => error.into(),
+        }
     }
 
     /// Applies the worker's new assignment of stream tasks, if its group has made one.

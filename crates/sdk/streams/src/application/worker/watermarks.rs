@@ -3,14 +3,15 @@
 
 use super::{Phase, Worker, WorkerError};
 use crate::application::instance_state::Process;
+use crate::application::offset_metadata;
 use crate::application::topic_layout::{Layout, TaskId};
 use crate::task::Task;
-use crate::task_state::Source;
+use crate::task_state::{Source, StateError, StoreId};
 use crate::topology_graph::Topic;
 use crate::watermark::{UNKNOWN, UpstreamTask, WatermarkRecord, WatermarkTracker};
-use keld_client::{Admin, OffsetSpec, ProducerRecord};
+use keld_client::{Admin, Client, ClientError, OffsetSpec, ProducerRecord};
 use keld_env::Monotonic;
-use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -25,10 +26,15 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// the clock would make the rest of a backfill late.
 const CLOCK_SKEW_MAX_MS: i64 = 60_000;
 
+/// The number of windows of one store that a task closes before its worker can yield or commit.
+/// Windows with the same end always close together.
+const SLICE_WINDOWS: usize = 4096;
+
 /// The watermark state of an active task.
 #[derive(Debug)]
 pub(super) struct TaskWatermark {
     tracker: WatermarkTracker,
+    committed: WatermarkTracker,
     /// The watermark at the previous commit.
     previous: i64,
     repeat_at: Monotonic,
@@ -65,7 +71,50 @@ impl TaskWatermark {
                 }
             }
         }
-        Some(Self { tracker, previous: UNKNOWN, repeat_at: clock.monotonic() })
+        let committed = tracker.clone();
+        Some(Self { tracker, committed, previous: UNKNOWN, repeat_at: clock.monotonic() })
+    }
+
+    /// Continues from the watermarks that the task's last owner committed. Call once the positions
+    /// in `partitions` are known, so that no open transaction can change them.
+    pub(super) async fn load(
+        &mut self,
+        client: &Client,
+        group: &GroupId,
+        partitions: &[TopicPartition],
+    ) -> Result<(), ClientError> {
+        let admin = Admin::new(client.clone());
+        for (partition, offset) in admin.list_group_offsets(group, Some(partitions)).await? {
+            let what = format!("looking up the committed offset of {partition}");
+            let offset = offset.map_err(|error| ClientError::Api { what, error })?;
+            if let Some(values) = offset_metadata::watermarks(&offset.metadata) {
+                self.tracker.load(&partition.topic, &values);
+            }
+        }
+        self.commit();
+        Ok(())
+    }
+
+    /// If the watermark `record` of `topic` would close many windows, closes the first of them and
+    /// returns `true`. The record must then stay queued: once its offset is committed, all the
+    /// results that it causes are.
+    pub(super) fn close_slice(
+        &mut self,
+        task: &mut Task,
+        stores: &[StoreId],
+        (topic, record): (&TopicName, WatermarkRecord),
+    ) -> Result<bool, StateError> {
+        let Some(watermark) = task.watermark_to_close(SLICE_WINDOWS) else { return Ok(false) };
+        let mut afterwards = self.tracker.clone();
+        afterwards.observe_upstream(topic, record);
+        if afterwards.watermark() <= watermark {
+            return Ok(false);
+        }
+
+        self.tracker.observe_upstream(topic, WatermarkRecord { watermark, ..record });
+        task.flush_batches()?;
+        task.close_windows(stores, watermark)?;
+        Ok(true)
     }
 
     /// Observes an input record. Returns `false` for a watermark record, which the task must not
@@ -90,8 +139,13 @@ impl TaskWatermark {
         &self.tracker
     }
 
+    pub(super) fn commit(&mut self) {
+        self.committed.clone_from(&self.tracker);
+    }
+
     pub(super) fn roll_back(&mut self, wall_ms: i64) {
-        self.tracker.reset(wall_ms);
+        self.tracker.clone_from(&self.committed);
+        self.tracker.note_activity(wall_ms);
         self.previous = UNKNOWN;
     }
 }
@@ -133,7 +187,9 @@ impl Worker {
         let is_resting = self.watermark_rest().is_some();
         let (layout, clock) = (&self.process.layout, &self.process.env.clock);
         for (id, work) in &mut self.tasks {
-            let Some(state) = &mut work.watermark else { continue };
+            let (Phase::Running(..), Some(state)) = (&work.phase, &mut work.watermark) else {
+                continue;
+            };
             let (watermark, now) = (state.tracker.watermark(), clock.monotonic());
             let previous = std::mem::replace(&mut state.previous, watermark);
             if watermark == UNKNOWN
