@@ -77,6 +77,10 @@ pub(crate) async fn decode(
     let Payload::Bytes(value) = &item.value else { return Ok(Ok(None)) };
     let header = item.header(Schemas::VALUE_HEADER.as_bytes());
     let decoded = decode_part(schemas, value, header, decoding).await?;
+    let types = match &decoded {
+        Ok(Some((_, schema))) => logical_fields(schema, value, header, decoding),
+        _ => LogicalFields::default(),
+    };
     if decoding.replaces_rows()
         && let Ok(Some((complete, schema))) = &decoded
         && matches!(**schema, Schema::Protobuf(_))
@@ -90,11 +94,7 @@ pub(crate) async fn decode(
         item.absent_fields = names.filter(|name| !sent.contains_key(name)).collect();
     }
 
-    if let Ok(Some((_, schema))) = &decoded {
-        let types = logical_fields(schema, value, header, decoding);
-        item.logical_fields.merge(types);
-    }
-
+    item.logical_fields.merge(types);
     Ok(decoded.map(|decoded| {
         let decoded = decoded?;
         item.has_text_decimals = !matches!(*decoded.1, Schema::Json(_));
