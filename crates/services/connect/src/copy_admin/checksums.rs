@@ -3,7 +3,7 @@
 //! Each query is its own transaction and, in a table with a key, reads one range. So none holds a
 //! lock or a snapshot for long.
 
-use keld_pipes::postgres::{identifier, literal};
+use keld_pipes::postgres::{Type, identifier, literal};
 
 use super::suspects::{Key, RowVersion, Rows, insert_row};
 use crate::pipe_error::PipeError;
@@ -18,12 +18,26 @@ pub(super) const ROWS_MAX: usize = 100_000;
 /// The number of keys that one query looks up.
 pub(super) const LOOKUP_KEYS: usize = 500;
 
+/// The OID of the type `numeric`.
+const NUMERIC: u32 = 1700;
+
 /// A column as `pg_attribute` describes it.
 pub(super) struct TableColumn {
     pub(super) name: String,
     pub(super) is_generated: bool,
     /// Whether the column is in the replica identity index, or else in the primary key.
     pub(super) is_key: bool,
+    pub(super) of: Type,
+    /// Whether the column's numbers are compared without trailing zeros.
+    pub(super) ignores_scale: bool,
+}
+
+impl TableColumn {
+    /// Whether `other` is the same `numeric` column, but may print equal numbers differently.
+    pub(super) fn has_other_scale_than(&self, other: &Self) -> bool {
+        let are_numeric = self.of.id == NUMERIC && other.of.id == NUMERIC;
+        self.name == other.name && are_numeric && self.of.modifier != other.of.modifier
+    }
 }
 
 /// The columns of `table`, which is quoted for SQL, starting with the key in index order. Returns
@@ -36,15 +50,18 @@ pub(super) async fn columns(
         "SELECT a.attname, a.attgenerated <> '', (\
              SELECT array_position((i.indkey::int2[])[0:i.indnkeyatts - 1], a.attnum) \
              FROM pg_index i WHERE i.indrelid = c.oid \
-             AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END) \
+             AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END), \
+         a.atttypid, a.atttypmod \
          FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid \
          WHERE c.oid = to_regclass({}) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY 3, a.attnum",
         literal(table)
     );
-    let column = |[name, is_generated, position]: [String; 3]| TableColumn {
+    let column = |[name, is_generated, position, id, modifier]: [String; 5]| TableColumn {
         name,
         is_generated: is_generated == "t",
         is_key: !position.is_empty(),
+        of: Type { id: id.parse().unwrap_or_default(), modifier: modifier.parse().unwrap_or(-1) },
+        ignores_scale: false,
     };
     Ok(connection.texts(&query).await?.into_iter().map(column).collect())
 }
@@ -71,6 +88,8 @@ pub(super) struct ChecksumTable {
     from: String,
     /// The key columns, separated by commas. Empty without a key.
     key: String,
+    /// The SQL expressions for the key of a row, which both tables print in the same way.
+    key_values: String,
     /// The SQL expression for the checksum of a row.
     checksum: String,
 }
@@ -84,12 +103,23 @@ impl ChecksumTable {
     pub(super) fn new(connection: PgConnection, table: &str, columns: &[TableColumn]) -> Self {
         let name = |column: &TableColumn| format!("t.{}", identifier(&column.name));
         let key: Vec<String> = columns.iter().filter(|it| it.is_key).map(name).collect();
-        let texts: Vec<String> = columns.iter().map(|it| name(it) + "::text").collect();
+        let value = |column: &TableColumn| match column.ignores_scale {
+            true => format!("trim_scale({})", name(column)),
+            false => name(column),
+        };
+        let key_values: Vec<String> = columns.iter().filter(|it| it.is_key).map(value).collect();
+        let texts: Vec<String> = columns.iter().map(|it| value(it) + "::text").collect();
         let checksum = format!(
             "left(encode(sha256(convert_to(ROW({})::text, 'UTF8')), 'hex'), 15)",
             texts.join(", ")
         );
-        Self { connection, from: format!("{table} AS t"), key: key.join(", "), checksum }
+        Self {
+            connection,
+            from: format!("{table} AS t"),
+            key: key.join(", "),
+            key_values: key_values.join(", "),
+            checksum,
+        }
     }
 
     /// Continues with another `FROM` item that has the same columns.
@@ -136,7 +166,7 @@ impl ChecksumTable {
     pub(super) async fn rows(&mut self, condition: &str) -> Result<Rows, PipeError> {
         let query = format!(
             "SELECT {}, {}, t.xmin FROM {} WHERE {condition} LIMIT {ROWS_MAX}",
-            self.key, self.checksum, self.from
+            self.key_values, self.checksum, self.from
         );
         let mut rows = Rows::new();
         for row in self.connection.rows(&query).await? {

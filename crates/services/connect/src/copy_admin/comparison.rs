@@ -84,7 +84,8 @@ impl Comparison<'_> {
     ) -> Result<Option<String>, VerifyError> {
         while self.suspects.undecided() > 0 {
             let keys = self.suspects.keys();
-            if !self.pause(deadline).await {
+            (self.progress)(VerifyProgress::Rechecking(keys.len()));
+            if !pause(self.client, deadline).await {
                 return Ok(Some(format!(
                     "{} rows were still changing or unconfirmed: repeat with a longer --wait",
                     keys.len()
@@ -92,11 +93,12 @@ impl Comparison<'_> {
             }
 
             let before = Box::pin(self.look_up(Side::Source, &keys)).await?;
-            if let Some(pipe) = self.lagging_pipe(deadline).await? {
-                return Ok(Some(format!(
-                    "pipe {pipe} did not catch up in time: repeat with a longer --wait, or see \
-                     `keld pipe explain {pipe}`"
-                )));
+            let mut on_wait = || (self.progress)(VerifyProgress::Rechecking(keys.len()));
+            let pipes = (self.table, self.sink);
+            if let Some(lag) =
+                catch_up(self.client, pipes, &mut self.log, deadline, &mut on_wait).await?
+            {
+                return Ok(Some(lag));
             }
             let copy = Box::pin(self.look_up(Side::Copy, &keys)).await?;
             let after = Box::pin(self.look_up(Side::Source, &keys)).await?;
@@ -104,34 +106,46 @@ impl Comparison<'_> {
         }
         Ok(None)
     }
+}
 
-    /// Waits until the copy has every change that the source database has committed by now. Returns
-    /// the name of the pipe that is still behind at `deadline`.
-    async fn lagging_pipe(&mut self, deadline: Monotonic) -> Result<Option<String>, VerifyError> {
-        let client = self.client;
-        self.log.mark_end().await?;
-        while !self.log.is_captured(client, self.table).await? {
-            if !self.pause(deadline).await {
-                return Ok(Some(self.table.pipe.name.clone()));
-            }
+/// Waits until the copy has every change that the source database has committed by now. Returns a
+/// reason that names the pipe that is still behind at `deadline`.
+pub(super) async fn catch_up(
+    client: &Client,
+    (table, sink): (&SourceTable, &Pipe),
+    log: &mut SourceLog,
+    deadline: Monotonic,
+    on_wait: &mut (dyn FnMut() + Send),
+) -> Result<Option<String>, VerifyError> {
+    let lag = |pipe: &str| {
+        format!(
+            "pipe {pipe} did not catch up in time: repeat with a longer --wait, or see \
+             `keld pipe explain {pipe}`"
+        )
+    };
+    log.mark_end().await?;
+    while !log.is_captured(client, table).await? {
+        on_wait();
+        if !pause(client, deadline).await {
+            return Ok(Some(lag(&table.pipe.name)));
         }
-
-        let group = group_id(self.sink);
-        let topic = TopicName::new(self.table.topic.as_str());
-        let mut ends = TopicEnds::of(client, &topic).await?;
-        while !ends.are_reached(client, &group, BTreeMap::new()).await? {
-            if !self.pause(deadline).await {
-                return Ok(Some(self.sink.name.clone()));
-            }
-        }
-        Ok(None)
     }
 
-    /// Reports progress and waits briefly. Returns false if `deadline` has passed.
-    async fn pause(&mut self, deadline: Monotonic) -> bool {
-        (self.progress)(VerifyProgress::Rechecking(self.suspects.undecided()));
-        let clock = &*self.client.env().clock;
-        timer::sleep(clock, POLL).await;
-        clock.monotonic() < deadline
+    let group = group_id(sink);
+    let topic = TopicName::new(table.topic.as_str());
+    let mut ends = TopicEnds::of(client, &topic).await?;
+    while !ends.are_reached(client, &group, BTreeMap::new()).await? {
+        on_wait();
+        if !pause(client, deadline).await {
+            return Ok(Some(lag(&sink.name)));
+        }
     }
+    Ok(None)
+}
+
+/// Waits briefly. Returns false if `deadline` has passed.
+async fn pause(client: &Client, deadline: Monotonic) -> bool {
+    let clock = &*client.env().clock;
+    timer::sleep(clock, POLL).await;
+    clock.monotonic() < deadline
 }

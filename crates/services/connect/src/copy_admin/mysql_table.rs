@@ -23,22 +23,29 @@ pub(super) struct MySqlTable {
 pub(super) fn columns(reader: &TableReader) -> Vec<TableColumn> {
     let columns = reader.columns().into_iter();
     columns
-        .map(|it| TableColumn { name: it.name, is_generated: false, is_key: it.is_key })
+        .map(|it| TableColumn {
+            name: it.name,
+            is_generated: false,
+            is_key: it.is_key,
+            of: it.of,
+            ignores_scale: false,
+        })
         .collect()
 }
 
 impl MySqlTable {
-    /// `converter` is a connection to the copy's server.
+    /// `converter` is a connection to the copy's server, and `compared` are the columns of `reader`.
     pub(super) async fn new(
         reader: TableReader,
         mut converter: PgConnection,
+        compared: &[TableColumn],
     ) -> Result<Self, VerifyError> {
         let portable = reader.columns();
         let types: Vec<Type> = portable.iter().map(|column| column.of).collect();
         let typed = portable.into_iter().zip(converter.type_names(&types).await?);
         let typed = typed.map(|(it, sql_type)| TypedColumn { name: it.name, of: it.of, sql_type });
 
-        let checksums = ChecksumTable::new(converter, "", &columns(&reader));
+        let checksums = ChecksumTable::new(converter, "", compared);
         Ok(Self { reader, columns: typed.collect(), checksums })
     }
 

@@ -13,7 +13,7 @@ use keld_types::TopicName;
 use serde::Serialize;
 
 use super::checksums::{self, ChecksumTable, TableColumn};
-use super::comparison::{Comparison, TablePair};
+use super::comparison::{Comparison, TablePair, catch_up};
 use super::event_rows::{EventRows, PostgresRows};
 use super::iceberg_pair::IcebergPair;
 use super::mysql_table::{self, MySqlTable};
@@ -93,7 +93,7 @@ pub struct CopyPair {
 /// The reason why a topic's copy has no source table to be compared with.
 #[derive(Debug, thiserror::Error)]
 enum NoSingleSource {
-    #[error("no postgres or mysql source of this cluster has written the topic")]
+    #[error("no postgres or mysql source of this cluster has written the topic yet")]
     NotCaptured,
     #[error("the copy receives the rows of several tables")]
     SharedCopy,
@@ -209,7 +209,10 @@ impl CopyPair {
         let resolved = sink.with_topics(topics.iter().map(String::as_str));
         let from: Vec<String> = resolved.consumed_topics().map(str::to_owned).collect();
         if from.is_empty() {
-            return Err(refused("`from` matches no topic of a postgres or mysql source"));
+            return Err(refused(
+                "no postgres or mysql source has read a table that `from` matches yet: if the \
+                 source is new, repeat in a few seconds; otherwise check `from` and `keld pipe list`",
+            ));
         }
         let target = |topic: &str| table_name(options(&sink).text("table"), topic);
         let mut pairs = Vec::new();
@@ -303,17 +306,53 @@ impl CopyPair {
             return Ok(Err(MissingPart::Column(column.name.clone())));
         }
 
+        for column in &mut columns {
+            column.ignores_scale = copied.iter().any(|it| it.has_other_scale_than(column));
+        }
+
         let source = match source {
             SourceConnection::Postgres(connection, from) => {
                 Original::Postgres(Box::new(ChecksumTable::new(*connection, &from, &columns)))
             }
             SourceConnection::MySql(reader) => {
                 let converter = connect(client, &self.sink).await?;
-                Original::MySql(Box::new(MySqlTable::new(*reader, converter).await?))
+                Original::MySql(Box::new(MySqlTable::new(*reader, converter, &columns).await?))
             }
         };
         let copy = ChecksumTable::new(copy, &quoted(&name), &columns);
         Ok(Ok(TablePair::Postgres(Box::new(PostgresPair { source, copy, estimate }))))
+    }
+
+    /// Opens the PostgreSQL copy once the pipes have caught up, because the sink may be about to
+    /// create the table or column that it lacks. The inner error is the final report.
+    async fn await_postgres_pair(
+        &self,
+        client: &Client,
+        table: &SourceTable,
+        log: &mut SourceLog,
+        timeout: Duration,
+    ) -> Result<Result<TablePair, TableReport>, VerifyError> {
+        let deadline = client.env().clock.monotonic() + timeout;
+        let lag = match catch_up(client, (table, &self.sink), log, deadline, &mut || ()).await {
+            // A table that never had a row may have no topic.
+            Err(VerifyError::Client(error @ ClientError::Topic { .. }))
+                if !error.is_topic_denied() =>
+            {
+                None
+            }
+            lag => lag?,
+        };
+
+        let OpenSource { connection, columns, estimate, .. } =
+            Box::pin(OpenSource::new(client, table)).await?;
+        let pair = Box::pin(self.postgres_pair(client, (connection, columns), estimate)).await?;
+        Ok(pair.map_err(|lacked| match lag {
+            Some(lag) => self.report(Verdict::Unknown, format!("{lacked}, and {lag}")),
+            None => self.report(
+                Verdict::Differs,
+                format!("{lacked}: the sink creates it with the table's next row or resync"),
+            ),
+        }))
     }
 
     async fn compare(
@@ -323,7 +362,7 @@ impl CopyPair {
         mut timeout: Duration,
         progress: &mut (dyn FnMut(VerifyProgress) + Send),
     ) -> Result<TableReport, VerifyError> {
-        let OpenSource { connection, columns, estimate, log } =
+        let OpenSource { connection, columns, estimate, mut log } =
             Box::pin(OpenSource::new(client, table)).await?;
         let has_key = columns.iter().any(|column| column.is_key);
         let source = (connection, columns);
@@ -334,8 +373,16 @@ impl CopyPair {
         } else {
             match Box::pin(self.postgres_pair(client, source, estimate)).await? {
                 Ok(pair) => pair,
-                Err(lacked) => {
-                    return Ok(self.report(Verdict::Differs, lacked.to_string()));
+                Err(lacked) if !options(&self.sink).is("auto.create") => {
+                    let reason = format!("{lacked}: create it, or set sink.auto.create=true");
+                    return Ok(self.report(Verdict::Differs, reason));
+                }
+                Err(_) => {
+                    let retry = self.await_postgres_pair(client, table, &mut log, timeout);
+                    match Box::pin(retry).await? {
+                        Ok(pair) => pair,
+                        Err(report) => return Ok(report),
+                    }
                 }
             }
         };

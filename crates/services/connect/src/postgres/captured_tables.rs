@@ -2,7 +2,7 @@
 //!
 //! Change events carry no types. The `postgres` and `table` sinks read them from here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{Client, ClientError};
 use keld_pipes::postgres::Column;
@@ -22,6 +22,9 @@ pub(crate) struct CapturedTable {
     #[serde(default)]
     pub(crate) name: Option<(String, String)>,
     pub(crate) columns: Vec<Column>,
+    /// The names of the columns that the table has lost. A copy may still have their values.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) former_columns: BTreeSet<String>,
     /// When the `postgres` source recorded this list of columns, in milliseconds since the Unix
     /// epoch.
     pub(crate) since_ms: i64,
@@ -47,8 +50,12 @@ impl CapturedTable {
         now_ms: i64,
         known: Option<&Self>,
     ) -> Self {
+        let mut former_columns = known.map(|it| it.former_columns.clone()).unwrap_or_default();
+        former_columns.extend(known.iter().flat_map(|it| &it.columns).map(|it| it.name.clone()));
+        former_columns.retain(|former| columns.iter().all(|it| it.name != *former));
         Self {
             name: Some(name),
+            former_columns,
             extends_snapshot: known
                 .is_some_and(|it| it.fits_snapshot() && is_extension(&it.columns, &columns)),
             columns,
@@ -139,6 +146,16 @@ mod tests {
         };
         let now_ms = known.map_or(0, |it| it.since_ms) + 10;
         CapturedTable::new(Default::default(), columns.iter().map(column).collect(), now_ms, known)
+    }
+
+    #[test]
+    fn a_dropped_column_is_remembered_until_it_returns() {
+        let first = describe(None, &[("k", INT), ("a", INT)]);
+        let dropped = describe(Some(&first), &[("k", INT)]);
+        let later = describe(Some(&dropped), &[("k", INT), ("b", INT)]);
+        assert_eq!(later.former_columns, BTreeSet::from(["a".to_owned()]));
+        let returned = describe(Some(&later), &[("k", INT), ("b", INT), ("a", TEXT)]);
+        assert!(returned.former_columns.is_empty());
     }
 
     #[test]

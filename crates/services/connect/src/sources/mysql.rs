@@ -272,9 +272,10 @@ impl<'a> Session<'a> {
         for (table, error) in &self.snapshot_errors {
             warnings.push(format!("the snapshot of {} failed: {error}", name(table)));
         }
-        for (table, column) in &capture.tables.invalid_dates {
+        for (table, columns) in &capture.tables.invalid_dates {
+            let noun = if columns.contains(", ") { "columns" } else { "column" };
             warnings.push(format!(
-                "{} has zero or invalid dates in column {column}, which are null in events, or \
+                "{} has zero or invalid dates in {noun} {columns}, which are null in events, or \
                  1970-01-01 if the column is NOT NULL",
                 name(table)
             ));

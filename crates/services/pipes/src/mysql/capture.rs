@@ -314,14 +314,13 @@ impl BinlogCapture {
         };
 
         let builder = self.builder(table, &open.gtid_text, event, now_ms);
-        let mut decoder = RowDecoder { columns, cursor: PacketCursor(rows), invalid_date: None };
+        let mut decoder =
+            RowDecoder { columns, cursor: PacketCursor(rows), invalid_dates: BTreeSet::new() };
         let items = match decoder.records(operation, &builder) {
             Ok(items) => items,
             Err(reason) => return self.tables.request_snapshot(table, reason),
         };
-        if let Some(column) = decoder.invalid_date {
-            self.tables.invalid_dates.entry(table.clone()).or_insert(column);
-        }
+        self.tables.note_invalid_dates(table, decoder.invalid_dates);
         let visible = columns.iter().filter(|column| !column.is_internal);
         self.batch
             .columns

@@ -83,7 +83,8 @@ pub struct TableStates {
     pub topics: BTreeMap<String, String>,
     /// Why a table must be read again. A dropped table stays here, in case it comes back.
     pub pending: BTreeMap<String, String>,
-    /// A column in which an invalid date was replaced since the table's last snapshot.
+    /// The columns in which an invalid date was replaced since the table's last snapshot, separated
+    /// by `, `.
     pub invalid_dates: BTreeMap<String, String>,
     /// The first unread key of each pending table whose snapshot is read in parts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -103,6 +104,18 @@ impl TableStates {
     pub fn request_all(&mut self, reason: &str) {
         self.cursors.clear();
         self.pending = self.topics.keys().map(|table| (table.clone(), reason.to_owned())).collect();
+    }
+
+    /// Adds `columns` to those of `table` in which an invalid date was replaced.
+    pub fn note_invalid_dates(&mut self, table: &str, columns: BTreeSet<String>) {
+        for column in columns {
+            let known =
+                self.invalid_dates.entry(table.to_owned()).or_insert_with(|| column.clone());
+            if !format!(", {known}, ").contains(&format!(", {column}, ")) {
+                known.push_str(", ");
+                known.push_str(&column);
+            }
+        }
     }
 
     /// Whether `table` needs its first or another snapshot.

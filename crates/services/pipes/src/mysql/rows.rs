@@ -1,5 +1,7 @@
 //! Turns the rows of binlog events and of snapshots into records.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::column_types::ColumnDefinition;
@@ -15,8 +17,8 @@ use crate::pipe_record::Item;
 pub struct SnapshotRows<'a> {
     columns: &'a [ColumnDefinition],
     builder: RecordBuilder,
-    /// A column in which an invalid date was replaced.
-    pub invalid_date: Option<String>,
+    /// The columns in which an invalid date was replaced.
+    pub invalid_dates: BTreeSet<String>,
 }
 
 impl<'a> SnapshotRows<'a> {
@@ -27,7 +29,11 @@ impl<'a> SnapshotRows<'a> {
         columns: &'a [ColumnDefinition],
         now_ms: i64,
     ) -> Self {
-        Self { columns, builder: envelope.builder(names, None, now_ms), invalid_date: None }
+        Self {
+            columns,
+            builder: envelope.builder(names, None, now_ms),
+            invalid_dates: BTreeSet::new(),
+        }
     }
 
     /// The record (`"op":"r"`) for a row of the text protocol. Returns `None` if it is malformed.
@@ -39,7 +45,7 @@ impl<'a> SnapshotRows<'a> {
                 Some(bytes) => values::of_snapshot(column.of, bytes)?,
                 None => Cell::Value(Value::Null),
             };
-            cells.push((column, value_of(column, cell, &mut self.invalid_date)));
+            cells.push((column, value_of(column, cell, &mut self.invalid_dates)));
         }
         Some(self.builder.record("r", None, Some(&EncodedRow::new(&cells)), 0))
     }
@@ -51,11 +57,11 @@ impl<'a> SnapshotRows<'a> {
     }
 }
 
-fn value_of(column: &ColumnDefinition, cell: Cell, invalid_date: &mut Option<String>) -> Value {
+fn value_of(column: &ColumnDefinition, cell: Cell, invalid_dates: &mut BTreeSet<String>) -> Value {
     match cell {
         Cell::Value(value) => value,
         Cell::InvalidDate => {
-            invalid_date.get_or_insert_with(|| column.name.clone());
+            invalid_dates.insert(column.name.clone());
             column.date_substitute()
         }
     }
@@ -65,7 +71,7 @@ fn value_of(column: &ColumnDefinition, cell: Cell, invalid_date: &mut Option<Str
 pub(super) struct RowDecoder<'a> {
     pub(super) columns: &'a [LoggedColumn],
     pub(super) cursor: PacketCursor<'a>,
-    pub(super) invalid_date: Option<String>,
+    pub(super) invalid_dates: BTreeSet<String>,
 }
 
 impl RowDecoder<'_> {
@@ -114,7 +120,7 @@ impl RowDecoder<'_> {
             };
             if !column.is_internal {
                 let definition = &column.definition;
-                cells.push((definition, value_of(definition, cell, &mut self.invalid_date)));
+                cells.push((definition, value_of(definition, cell, &mut self.invalid_dates)));
             }
         }
         Some(EncodedRow::new(&cells))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{BinlogCapture, EventReader, MySqlEnvelope, MySqlFlavor};
+use super::{BinlogCapture, EventReader, MySqlEnvelope, MySqlFlavor, TableStates};
 
 /// The types and bodies of one transaction's GTID, `BEGIN`, table map, rows and commit.
 const EVENTS: [(u8, &str); 5] = [
@@ -89,4 +89,12 @@ fn damaged_events_do_not_panic_and_a_cut_row_requests_a_snapshot() {
         let (value, capture) = decode(cut);
         assert!(value.is_none() && capture.tables.needs_snapshot("t"), "{length}");
     }
+}
+
+#[test]
+fn each_column_with_an_invalid_date_is_named_once() {
+    let mut tables = TableStates::default();
+    tables.note_invalid_dates("t", ["born_at".to_owned(), "seen".to_owned()].into());
+    tables.note_invalid_dates("t", ["born".to_owned(), "seen".to_owned()].into());
+    assert_eq!(tables.invalid_dates["t"], "born_at, seen, born");
 }

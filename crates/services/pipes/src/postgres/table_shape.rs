@@ -1,11 +1,13 @@
 //! Detects the migrations that change a table's rows without a change event.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Type;
 
 /// What PostgreSQL's catalogs say about a table at one time.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TableShape {
     /// The table's OID.
     pub oid: u32,
@@ -16,6 +18,9 @@ pub struct TableShape {
     /// The OID and `relfilenode` of each partition, if the table is published as their root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<Vec<(u32, u32)>>,
+    /// The names of the columns that the table has lost. A copy may still have their values.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub former_columns: BTreeSet<String>,
 }
 
 /// A row of `pg_attribute`.
@@ -51,6 +56,9 @@ pub enum Migration {
     /// The column with this name is new, and existing rows have a value for it.
     #[error("column {0} was added with a default")]
     ColumnFilled(String),
+    /// The column with this name is new, and a dropped or renamed one had the same name.
+    #[error("column {0} was added again")]
+    ColumnReused(String),
     /// The values of the column with this name, or their encoding in records, may have changed.
     #[error("the type or the values of column {0} were changed")]
     ColumnConverted(String),
@@ -66,6 +74,13 @@ pub enum Migration {
 }
 
 impl TableShape {
+    /// Sets `former_columns` from the previous shape of the table with this name.
+    pub fn inherit_former_columns(&mut self, old: &Self) {
+        let names = old.columns.iter().map(|it| &it.name).chain(&old.former_columns);
+        let lost = names.filter(|name| self.columns.iter().all(|it| it.name != **name));
+        self.former_columns = lost.cloned().collect();
+    }
+
     /// The migration since `old` after which the table must be read again, if there was one.
     pub fn migration_since(&self, old: &Self) -> Option<Migration> {
         if self.oid != old.oid {
@@ -86,6 +101,9 @@ impl TableShape {
             let Some(before) = old.column(column) else {
                 if column.has_default || is_rewritten {
                     return Some(Migration::ColumnFilled(name()));
+                }
+                if old.former_columns.contains(&column.name) {
+                    return Some(Migration::ColumnReused(name()));
                 }
                 continue;
             };
@@ -123,5 +141,38 @@ impl TableShape {
 
     fn key(&self) -> impl Iterator<Item = i16> {
         self.columns.iter().filter(|column| column.is_key).map(|column| column.number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(old: &TableShape, columns: &[(i16, &str)]) -> TableShape {
+        let column = |&(number, name): &(i16, &str)| ColumnShape {
+            number,
+            name: name.to_owned(),
+            of: Type::TEXT,
+            version: 1,
+            has_default: false,
+            is_key: false,
+            labels: Vec::new(),
+        };
+        let columns = columns.iter().map(column).collect();
+        let mut shape = TableShape { columns, ..TableShape::default() };
+        shape.inherit_former_columns(old);
+        shape
+    }
+
+    #[test]
+    fn a_new_column_needs_a_snapshot_if_its_name_was_used_before() {
+        let first = after(&TableShape::default(), &[(1, "id"), (2, "name")]);
+        let dropped = after(&first, &[(1, "id")]);
+        let added = after(&dropped, &[(1, "id"), (3, "other")]);
+        assert_eq!(added.migration_since(&dropped), None);
+
+        let reused = after(&added, &[(1, "id"), (3, "other"), (4, "name")]);
+        assert_eq!(reused.migration_since(&added), Some(Migration::ColumnReused("name".into())));
+        assert!(reused.former_columns.is_empty());
     }
 }

@@ -6,6 +6,7 @@
 use serde_json::Value;
 
 use super::envelope::{self, Operation};
+use crate::change_event::SnapshotMark;
 use crate::pipe_record::Item;
 use crate::postgres::{Column, Type, identifier, quoted};
 
@@ -14,7 +15,7 @@ const RECORD_KEY: &str = "record_key";
 
 /// Chooses the columns of a new PostgreSQL table that is to store the records `items`. Returns no
 /// columns if no record contains a row. `source` has the columns of the table from which the
-/// records were captured, if those are known.
+/// records were captured, if those are known. An empty snapshot of that table gets all of them.
 pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
     let mut types: Vec<(String, Option<Type>)> = Vec::new();
     let mut keys: Option<Vec<String>> = None;
@@ -59,6 +60,9 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
                 Some(_) => {}
             }
         }
+    }
+    if types.is_empty() && items.iter().any(|item| SnapshotMark::of(&item.headers).is_empty) {
+        return source.iter().map(|it| Column { of: it.of.portable(), ..it.clone() }).collect();
     }
     let keys = keys.unwrap_or_default();
     types.retain(|(name, _)| name != RECORD_KEY || keys.iter().all(|key| key != "id"));

@@ -8,6 +8,7 @@ use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
+const UNTRANSLATABLE_CHARACTER: &str = "22P05";
 pub(super) const UNIQUE_VIOLATION: &str = "23505";
 
 /// Which records may wait for other records instead of being rejected.
@@ -50,6 +51,18 @@ impl Deferral {
             _ => Ok(false),
         }
     }
+}
+
+/// Says why PostgreSQL has rejected `item`. Its own message for a NUL names no table and no cause.
+fn explain_rejection(target: &TargetTable, item: &Item, reason: &PipeError) -> String {
+    if reason.sqlstate() != UNTRANSLATABLE_CHARACTER || !item.text().contains("\\u0000") {
+        return reason.to_string();
+    }
+    format!(
+        "a row for table {} has a NUL character, which PostgreSQL cannot store ({reason}): correct \
+         or delete the row in the source, then run `keld pipe resync`",
+        target.name
+    )
 }
 
 /// Writes records to PostgreSQL, and returns those that the database rejects, which it finds by
@@ -99,7 +112,7 @@ pub(super) async fn insert(
                 continue;
             }
         };
-        if let [_] = items {
+        if let [item] = items {
             if deferral.applies(connection, target, &reason).await? {
                 refused.retain(|(index, _)| *index < place);
                 let deferred = Some((place, reason));
@@ -107,7 +120,7 @@ pub(super) async fn insert(
             }
             has_key_violation |=
                 matches!(reason.sqlstate(), FOREIGN_KEY_VIOLATION | UNIQUE_VIOLATION);
-            refused.push((place, reason.to_string()));
+            refused.push((place, explain_rejection(target, item, &reason)));
             continue;
         }
         let (first, second) = items.split_at(items.len() / 2);

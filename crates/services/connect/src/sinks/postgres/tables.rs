@@ -147,7 +147,7 @@ pub(super) async fn alter_statement(
     Ok(Some(format!("ALTER TABLE {} {}", quoted(table), actions.join(", "))))
 }
 
-/// Returns the statement that creates `table` for `items` of `topic`, or `None` if no item has a row.
+/// Returns the statement that creates `table` for `items` of `topic`, or `None` if they give no columns.
 pub(super) async fn create_statement(
     client: &Client,
     connection: &mut PgConnection,

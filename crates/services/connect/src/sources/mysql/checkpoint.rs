@@ -82,6 +82,7 @@ impl<'a> Checkpoint<'a> {
     /// Writes the captured changes and the state, if there is anything new.
     pub(super) async fn save(&mut self) -> Result<(), MySqlError> {
         let CapturedBatch { items, boundary, columns, .. } = self.capture.take_batch();
+        self.detect_reused_columns(&columns);
         for (table, columns) in columns {
             if let Some(topic) = self.capture.tables.topics.get(&table).cloned() {
                 // Adding or dropping a unique index changes the key of a table without a primary key.
@@ -93,6 +94,24 @@ impl<'a> Checkpoint<'a> {
             }
         }
         self.commit(items, boundary).await
+    }
+
+    /// Requests a snapshot of each table that has a former column again, in the catalog or among the
+    /// `logged` columns of its newest rows. No event overwrites the old values in a copy.
+    fn detect_reused_columns(&mut self, logged: &BTreeMap<String, Vec<Column>>) {
+        for (topic, description) in &self.descriptions {
+            let former = &description.former_columns;
+            let Some((_, table)) = &description.name else { continue };
+            if former.is_empty() || self.capture.tables.topics.get(table) != Some(topic) {
+                continue;
+            }
+            let declared = self.capture.catalog.get(table).and_then(|it| it.as_ref().ok());
+            if declared.into_iter().flatten().any(|it| former.contains(&it.name))
+                || logged.get(table).into_iter().flatten().any(|it| former.contains(&it.name))
+            {
+                self.capture.tables.request_snapshot(table, "a former column was added again");
+            }
+        }
     }
 
     /// Writes rows of a snapshot and the state. The captured changes must have been saved.

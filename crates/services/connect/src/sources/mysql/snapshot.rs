@@ -178,11 +178,10 @@ impl Session<'_> {
             let last = items.pop().unwrap_or_else(|| rows.empty());
             checkpoint.write_rows(std::mem::replace(&mut items, vec![last])).await?;
         }
-        let invalid_dates = &mut checkpoint.capture.tables.invalid_dates;
         if !range.is_continued {
-            invalid_dates.remove(table);
+            checkpoint.capture.tables.invalid_dates.remove(table);
         }
-        invalid_dates.extend(rows.invalid_date.map(|column| (table.to_owned(), column)));
+        checkpoint.capture.tables.note_invalid_dates(table, rows.invalid_dates);
         if let Some(next) = range.next {
             checkpoint.capture.tables.cursors.insert(table.to_owned(), next);
         } else {

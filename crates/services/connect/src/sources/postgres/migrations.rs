@@ -16,6 +16,11 @@ impl Session<'_> {
     pub(super) async fn detect_migrations(&mut self) -> Result<(), PipeError> {
         let mut current = shapes(&mut self.control, self.publications.scope()).await?;
         let checkpoint = &mut self.checkpoint;
+        for (name, shape) in &mut current {
+            if let Some(old) = checkpoint.shapes.get(name) {
+                shape.inherit_former_columns(old);
+            }
+        }
         current.retain(|name, shape| checkpoint.shapes.get(name) != Some(shape));
         if current.is_empty() {
             return Ok(());
@@ -49,7 +54,10 @@ impl Session<'_> {
 
             // The old name's topic misses changes from now on, even if the table gets it back.
             if let Some(old_name) = old_name.filter(|old| !current.contains_key(*old)) {
-                let unused = TableShape { oid: 0, file: 0, columns: Vec::new(), partitions: None };
+                let mut unused = TableShape::default();
+                if let Some(old) = checkpoint.shapes.get(old_name) {
+                    unused.inherit_former_columns(old);
+                }
                 checkpoint.store_shape(old_name.clone(), unused);
             }
         }
@@ -135,8 +143,7 @@ async fn shapes(
         let shape = shapes.entry(table).or_insert_with(|| TableShape {
             oid: oid.parse().unwrap_or_default(),
             file: file.parse().unwrap_or_default(),
-            columns: Vec::new(),
-            partitions: None,
+            ..TableShape::default()
         });
         shape.columns.push(ColumnShape {
             number: number.parse().unwrap_or_default(),

@@ -375,4 +375,12 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
     // A table that exists is compared even without its topic.
     test.keld(&["topic", "delete", "db.public.shop_a"]);
     assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 1);
+
+    // A resync creates a table that has no rows.
+    test.database.sql("CREATE TABLE shop_c (id int PRIMARY KEY); INSERT INTO shop_c VALUES (3)");
+    test.await_copies(&["shop_c"]);
+    test.database.script("copy", "DROP TABLE shop_c");
+    test.database.sql("DELETE FROM shop_c");
+    test.keld(&["pipe", "resync", "shop_c"]);
+    eventually("the empty table exists", || test.database.ask_in("copy", "SELECT id FROM shop_c"));
 }
