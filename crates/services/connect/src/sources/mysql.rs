@@ -3,7 +3,7 @@
 //! | state | action |
 //! |---|---|
 //! | no position | start at the server's current GTIDs; every table needs a snapshot |
-//! | tables need a snapshot | begin a consistent read, stream up to its position, read the tables |
+//! | tables need a snapshot | for each: begin a consistent read, stream up to its position, read it |
 //! | the binlog does not continue the position | start at the current GTIDs, and read all tables again |
 //! | otherwise | stream from the position |
 //!

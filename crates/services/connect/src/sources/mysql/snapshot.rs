@@ -1,9 +1,12 @@
-//! Reads the existing rows of tables, as of one position in the binlog.
+//! Reads the existing rows of each table, as of one position in the binlog.
 //!
-//! The tables are locked only while a consistent read begins and the position is read. The source
+//! A table is locked only while a consistent read begins and the position is read. The source
 //! streams up to that position, and then reads the rows, so each change is either in the snapshot
 //! or after it. With `source.snapshot.rows`, each consistent read takes one range of a table's keys.
 //! Changes of unread rows are streamed too, which is harmless because they have whole rows.
+//!
+//! Only one table is locked at a time. Waiting for a second lock can deadlock with a transaction
+//! that writes both tables, and MySQL then aborts that transaction.
 
 use std::time::Duration;
 
@@ -19,9 +22,6 @@ use super::{BYTES_MAX, Session};
 /// `SNAPSHOT_BACKOFF_MAX`, because writers wait during each attempt to lock their table.
 pub(super) const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(5);
 const SNAPSHOT_BACKOFF_MAX: Duration = Duration::from_secs(160);
-
-/// The maximum number of tables that are locked together.
-const TABLES_MAX: usize = 1000;
 
 /// Bounds how long writers queue behind the lock request, and how long the lock is held if this
 /// node stalls. Without `autocommit`, InnoDB also waits for prepared XA transactions.
@@ -39,21 +39,15 @@ impl Session<'_> {
         unread.map(|(table, _)| table.clone()).collect()
     }
 
-    /// Takes a snapshot of the unread tables. After a failure it takes one table at a time, in
-    /// turn, so that a locked or forbidden table does not hold up the others.
+    /// Takes a snapshot of each unread table. A locked or forbidden one does not hold up the others.
     pub(super) async fn snapshot(&mut self) -> Result<(), MySqlError> {
-        let mut tables = self.unread_tables();
+        let tables = self.unread_tables();
         self.snapshot_errors.retain(|table, _| tables.contains(table));
         if tables.is_empty() {
             return Ok(());
         }
-        if self.snapshot_errors.is_empty() {
-            tables.truncate(TABLES_MAX);
-            self.snapshot_together(&tables).await?;
-        } else {
-            for table in tables {
-                self.snapshot_together(&[table]).await?;
-            }
+        for table in tables {
+            self.snapshot_table(table).await?;
         }
 
         if self.snapshot_errors.is_empty() {
@@ -67,49 +61,38 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn snapshot_together(&mut self, tables: &[String]) -> Result<(), MySqlError> {
+    async fn snapshot_table(&mut self, table: String) -> Result<(), MySqlError> {
         let mut reader = self.connect().await?;
-        let position = match self.begin_read(&mut reader, tables).await {
+        let position = match self.begin_read(&mut reader, &table).await {
             Err(error @ MySqlError::Server { .. }) => {
                 let reason = format!("it cannot be locked for a moment: {error}");
-                self.snapshot_errors.extend(tables.iter().map(|it| (it.clone(), reason.clone())));
+                self.snapshot_errors.insert(table, reason);
                 return Ok(());
             }
             position => position?,
         };
         self.stream(Some(&position)).await?;
 
-        reader.execute("SAVEPOINT unread").await?;
-        for table in tables {
-            self.snapshot_errors.remove(table);
-            self.report_warnings();
-            match self.read_table(&mut reader, table).await {
-                Err(error @ MySqlError::Server { .. }) => {
-                    // The transaction may have ended.
-                    self.snapshot_errors.insert(table.clone(), error.to_string());
-                    return Ok(());
-                }
-                read => read?,
+        self.snapshot_errors.remove(&table);
+        self.report_warnings();
+        match self.read_table(&mut reader, &table).await {
+            Err(error @ MySqlError::Server { .. }) => {
+                self.snapshot_errors.insert(table, error.to_string());
+                Ok(())
             }
-            // This releases the table's metadata lock, for which DDL would wait.
-            reader.execute("ROLLBACK TO SAVEPOINT unread").await?;
+            read => read,
         }
-        Ok(())
     }
 
-    /// Begins a consistent read on `reader`, and returns its position for `tables`.
+    /// Begins a consistent read on `reader`, and returns its position for `table`.
     async fn begin_read(
         &mut self,
         reader: &mut MySqlConnection,
-        tables: &[String],
+        table: &str,
     ) -> Result<GtidSet, MySqlError> {
-        let database = quoted_name(&self.scope.database);
-        let lock = |mode: &str| {
-            let locks: Vec<String> =
-                tables.iter().map(|it| format!("{database}.{} {mode}", quoted_name(it))).collect();
-            format!("LOCK TABLES {}", locks.join(", "))
-        };
-        let [read_lock, write_lock] = ["READ", "WRITE"].map(lock);
+        let name = format!("{}.{}", quoted_name(&self.scope.database), quoted_name(table));
+        let [read_lock, write_lock] =
+            ["READ", "WRITE"].map(|mode| format!("LOCK TABLES {name} {mode}"));
         reader.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
 
         let mut locker = self.connect().await?;

@@ -5,6 +5,7 @@ use super::mysql_fixture::{Fixture, Flavor, Server, eventually, finish};
 use serde_json::Value;
 
 /// `fill` commits small transactions until `done` has a row. Those of two callers overlap.
+/// `cross_locks` writes `small`, and then `ledger` while a snapshot waits for its lock of `small`.
 const SCHEMA: &str = "
     CREATE TABLE ledger (id int AUTO_INCREMENT PRIMARY KEY, n int, padding text);
     CREATE TABLE small (id int PRIMARY KEY, n int);
@@ -16,6 +17,13 @@ DELIMITER //
     CREATE PROCEDURE fill() WHILE NOT EXISTS (SELECT 1 FROM done) DO
         START TRANSACTION; INSERT INTO ledger (n) VALUES (1); DO SLEEP(0.02); COMMIT;
     END WHILE //
+    CREATE PROCEDURE cross_locks() BEGIN
+        START TRANSACTION; UPDATE small SET n = n;
+        WHILE NOT EXISTS (
+            SELECT 1 FROM information_schema.processlist WHERE info LIKE 'LOCK TABLES%small%'
+        ) DO DO SLEEP(0.02); END WHILE;
+        DELETE FROM ledger; COMMIT;
+    END //
 ";
 
 /// Each row has one record, although writers run during the snapshot and the node is killed in a
@@ -84,6 +92,7 @@ fn survives_failures(flavor: Flavor) {
     assert_eq!(while_paused(&mut test, fail_over), "uu");
 
     let mut backup = None;
+    let mut writer = None;
     let purged = while_paused(&mut test, |server| {
         server.sql("DELETE FROM small WHERE id = 3; FLUSH BINARY LOGS");
         eventually("the binlog is purged", || {
@@ -95,7 +104,15 @@ fn survives_failures(flavor: Flavor) {
         server.stop();
         backup = Some(server.backup());
         server.run();
+
+        writer = Some(server.begin("CALL cross_locks()"));
+        eventually("the writer's transaction is open", || {
+            let waiting =
+                "SELECT id FROM information_schema.processlist WHERE state = 'User sleep'";
+            Some(server.sql(waiting)).filter(|ids| !ids.is_empty()).ok_or("it is not waiting")
+        });
     });
+    finish(writer.expect("started")).expect("the snapshot causes no deadlock");
     assert_eq!(purged, "|rr");
     test.await_status("the server no longer has the binlog");
 
