@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use keld_filter::{Condition, Content, RecordView};
+use keld_schemas::change_event::is_keld_source;
 
-use crate::change_event::is_keld_source;
 use crate::error::RecordError;
 use crate::logical_types::LogicalFields;
 
