@@ -94,6 +94,46 @@ impl Session<'_> {
         }
         checkpoint.save().await
     }
+
+    /// Detects a column in the WAL of the table `oid` that was added, and then renamed or dropped,
+    /// between two checks. Copies have its values under a name that the catalog never showed.
+    pub(super) async fn detect_transient_columns(&mut self, oid: u32) -> Result<(), PipeError> {
+        if self.unseen_columns(oid).is_empty() {
+            return Ok(());
+        }
+        // Usually the column is only newer than the last check.
+        self.detect_migrations().await?;
+
+        let unseen = self.unseen_columns(oid);
+        let stored = self.checkpoint.shapes.values_mut().find(|shape| shape.oid == oid);
+        let Some(shape) = stored.filter(|_| !unseen.is_empty()) else { return Ok(()) };
+        // The check then finds these columns missing, as after any other removal.
+        shape.columns.extend(unseen);
+        self.detect_migrations().await
+    }
+
+    /// The columns that the WAL describes for the table `oid`, and that no check has seen.
+    fn unseen_columns(&mut self, oid: u32) -> Vec<ColumnShape> {
+        let stored = self.checkpoint.shapes.values().find(|shape| shape.oid == oid);
+        let (Some(shape), Some(table)) = (stored, self.changes.table(oid)) else {
+            return Vec::new();
+        };
+        let unseen = table.columns.iter().filter(|column| {
+            !shape.former_columns.contains(&column.name)
+                && shape.columns.iter().all(|it| it.name != column.name)
+        });
+        unseen
+            .map(|column| ColumnShape {
+                number: 0,
+                name: column.name.clone(),
+                of: column.of,
+                version: 0,
+                has_default: false,
+                is_key: false,
+                labels: Vec::new(),
+            })
+            .collect()
+    }
 }
 
 /// Whether the table `oid` was published as a part of one of `shapes`, and so has no snapshot.

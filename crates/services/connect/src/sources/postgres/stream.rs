@@ -86,7 +86,7 @@ impl Session<'_> {
                 self.generated.retain(|_, columns| !columns.is_empty());
             }
         }
-        Ok(())
+        Box::pin(self.detect_transient_columns(oid)).await
     }
 
     /// Writes the changes that `reader` has collected, with its position.

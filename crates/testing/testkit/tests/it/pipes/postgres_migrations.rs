@@ -383,4 +383,14 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
     test.database.sql("DELETE FROM shop_c");
     test.keld(&["pipe", "resync", "shop_c"]);
     eventually("the empty table exists", || test.database.ask_in("copy", "SELECT id FROM shop_c"));
+
+    // Only the WAL ever shows the column's first name.
+    test.database.sql(
+        "BEGIN; ALTER TABLE shop_c ADD first text; INSERT INTO shop_c VALUES (4, 'kept');
+         ALTER TABLE shop_c RENAME first TO last; COMMIT",
+    );
+    eventually("the renamed column has its value", || {
+        let values = test.database.ask_in("copy", "SELECT last FROM shop_c")?;
+        (values == "kept\n").then_some(()).ok_or(values)
+    });
 }
