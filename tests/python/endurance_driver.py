@@ -3,17 +3,27 @@
 A record is reported as [topic, partition, number, offset]. Numbers are unique and increase.
 """
 
+import base64
+import contextlib
+import http.client
+import io
 import itertools
 import json
 import threading
 import time
+import urllib.parse
 
+import fastavro
 from common import serve
 from confluent_kafka import (
     OFFSET_BEGINNING,
+    AcknowledgeType,
     Consumer,
     KafkaError,
+    KafkaException,
+    Message,
     Producer,
+    ShareConsumer,
     TopicPartition,
 )
 
@@ -22,6 +32,14 @@ FIRST_LOADED_NUMBER = 1 << 41
 TIMEOUT_S = 30
 WRITE_INTERVAL_S = 0.1
 RECONNECT = {"reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 1000}
+OUTCOMES = {
+    KafkaError._PARTITION_EOF: "allowed",
+    KafkaError.TOPIC_AUTHORIZATION_FAILED: "denied",
+    KafkaError._AUTHENTICATION: "unauthenticated",
+}
+
+# The fields of each value that was written with a schema.
+VALUES_WITH_SCHEMA = {}
 
 
 def encode(partition, number):
@@ -31,15 +49,82 @@ def encode(partition, number):
     return f"k{partition}-{number % KEYS}".encode(), value.encode()
 
 
+def encode_with_schema(encoding, schema_id, fields):
+    """A value in the wire format of Confluent's serializers. `fields` maps names to integers."""
+    output = io.BytesIO()
+    output.write(b"\0" + schema_id.to_bytes(4, "big"))
+    if encoding == "json":
+        output.write(json.dumps(fields).encode())
+    elif encoding == "avsc":
+        for value in fields.values():
+            fastavro.schemaless_writer(output, "long", value)
+    else:
+        output.write(b"\0")  # the first message of the schema
+        for index, value in enumerate(fields.values(), 1):
+            output.write(varint(index << 3) + varint(value))
+    return output.getvalue()
+
+
+def varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
 def decode(message):
     """Reports a record with the partition that it was first written to, which a pipe does not keep."""
-    value = json.loads(message.value())
-    if (message.key(), message.value()) != encode(value["p"], value["n"]):
+    with_schema = VALUES_WITH_SCHEMA.get(message.value())
+    value = with_schema or json.loads(message.value())
+    key, plain = encode(value["p"], value["n"])
+    if message.key() != key or not (with_schema or message.value() == plain):
         raise ValueError(f"{message.topic()} has a changed record: {message.key()} {message.value()}")
     return [message.topic(), value["p"], value["n"], message.offset()]
 
 
-def open_consumer(bootstrap):
+def open_producer(bootstrap, settings=None):
+    defaults = {"bootstrap.servers": bootstrap, "enable.idempotence": True, "message.timeout.ms": TIMEOUT_S * 1000}
+    # Without an open connection, librdkafka waits 500 ms before it asks for a producer ID.
+    defaults["enable.sparse.connections"] = False
+    return Producer({**RECONNECT, **defaults, **(settings or {})})
+
+
+def send(producer, record, value=None):
+    """Sends a record, and sets its offset when it is acknowledged."""
+    topic, partition, number, _ = record
+
+    def delivered(error, message):
+        # The ack of a retried batch may have no offset.
+        offset = message.offset()
+        if not error and offset is not None and offset >= 0:
+            record[3] = offset
+
+    key, plain = encode(partition, number)
+    producer.produce(topic, value or plain, key, partition=partition, on_delivery=delivered)
+    return record
+
+
+def poll_until(condition, goal):
+    """Yields until `condition` holds. The loop's body must block briefly."""
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"cannot {goal()}")
+        yield
+
+
+def read_to_end(consumer, partitions):
+    unfinished = set(partitions)
+    records = []
+    for _ in poll_until(lambda: not unfinished, lambda: f"read to the end of {sorted(unfinished)}"):
+        message = consumer.poll(0.1)
+        if message is None:
+            continue
+        if not message.error():
+            records.append(decode(message))
+        elif message.error().code() == KafkaError._PARTITION_EOF:
+            unfinished.discard((message.topic(), message.partition()))
+    return records
+
+
+def open_consumer(bootstrap, settings=None):
     return Consumer(
         {
             **RECONNECT,
@@ -50,13 +135,18 @@ def open_consumer(bootstrap):
             "auto.offset.reset": "earliest",
             "check.crcs": True,
             "fetch.wait.max.ms": 50,
+            **(settings or {}),
         }
     )
 
 
+def partitions_of(topics):
+    """Every partition of `topics`, which maps names to partition counts."""
+    return [(topic, partition) for topic, count in topics.items() for partition in range(count)]
+
+
 def assign(consumer, topics):
-    """Assigns every partition of `topics`, which maps names to partition counts."""
-    partitions = [(topic, partition) for topic, count in topics.items() for partition in range(count)]
+    partitions = partitions_of(topics)
     consumer.assign([TopicPartition(*partition, OFFSET_BEGINNING) for partition in partitions])
     return partitions
 
@@ -71,15 +161,14 @@ class Traffic(threading.Thread):
         self.received = []
         self.error = None
         self.stopping = threading.Event()
-        settings = {"bootstrap.servers": bootstrap, "enable.idempotence": True}
-        self.producer = Producer({**RECONNECT, **settings, "message.timeout.ms": TIMEOUT_S * 1000})
+        self.lock = threading.Lock()
+        self.producer = open_producer(bootstrap)
         self.consumer = open_consumer(bootstrap)
+        self.consumer.list_topics(timeout=TIMEOUT_S)
         self.partitions = assign(self.consumer, topics)
 
         # Even the shortest operation then meets a producer with state, an active consumer and keys that repeat.
-        for _ in range(KEYS + 1):
-            self.write()
-        self.producer.flush(TIMEOUT_S)
+        self.await_acks(KEYS + 1)
         if self.partitions:
             self.receive(1, TIMEOUT_S)
 
@@ -87,18 +176,20 @@ class Traffic(threading.Thread):
         self.received += [decode(one) for one in self.consumer.consume(count, timeout_s) if not one.error()]
 
     def write(self):
-        for topic, partition in self.partitions:
-            record = [topic, partition, next(self.numbers), None]
+        with self.lock:
+            records = [send(self.producer, [*partition, next(self.numbers), None]) for partition in self.partitions]
+            self.sent += records
+        return records
 
-            def delivered(error, message, record=record):
-                # The ack of a retried batch may have no offset.
-                offset = message.offset()
-                if not error and offset is not None and offset >= 0:
-                    record[3] = offset
+    def await_acks(self, rounds):
+        """Writes to every partition, each of which must acknowledge a record."""
+        records = [record for _ in range(rounds) for record in self.write()]
 
-            key, value = encode(partition, record[2])
-            self.producer.produce(topic, value, key, partition=partition, on_delivery=delivered)
-            self.sent.append(record)
+        def silent():
+            return set(self.partitions) - {(topic, index) for topic, index, _, offset in records if offset is not None}
+
+        for _ in poll_until(lambda: not silent(), lambda: f"write to {sorted(silent())}"):
+            self.producer.poll(0.01)
 
     def run(self):
         try:
@@ -139,22 +230,132 @@ class Driver:
         try:
             existing = consumer.list_topics(timeout=TIMEOUT_S).topics
             counts = {topic: len(existing[topic].partitions) for topic in topics if topic in existing}
-            unfinished = set(assign(consumer, counts))
-            records = []
-            deadline = time.monotonic() + TIMEOUT_S
-            while unfinished:
-                if time.monotonic() > deadline:
-                    raise TimeoutError(f"cannot read to the end of {sorted(unfinished)}")
-                message = consumer.poll(0.1)
-                if message is None:
-                    continue
-                if not message.error():
-                    records.append(decode(message))
-                elif message.error().code() == KafkaError._PARTITION_EOF:
-                    unfinished.discard((message.topic(), message.partition()))
-            return {"partitions": counts, "records": records}
+            return {"partitions": counts, "records": read_to_end(consumer, assign(consumer, counts))}
         finally:
             consumer.close()
+
+    def await_acks(self):
+        self.traffic.await_acks(1)
+
+    def write_with_schema(self, topic, encoding, schema_id, fields):
+        number = next(self.numbers)
+        values = {"n": number, "p": 0} | {f"f{index}": index for index in range(1, fields + 1)}
+        value = encode_with_schema(encoding, schema_id, values)
+        VALUES_WITH_SCHEMA[value] = values
+        with self.traffic.lock:
+            self.traffic.sent.append(send(self.traffic.producer, [topic, 0, number, None], value))
+
+    def transact(self, bootstrap, name, topics, ends):
+        """Writes a transaction for each of `ends`. Any end but commit, abort and fence leaves it open."""
+
+        def start_producer():
+            producer = open_producer(bootstrap, {"transactional.id": name})
+            producer.init_transactions(TIMEOUT_S)
+            return producer
+
+        producer = start_producer()
+        for end in ends:
+            producer.begin_transaction()
+            partitions = partitions_of(topics) * KEYS
+            records = [send(producer, [*partition, next(self.numbers), None]) for partition in partitions]
+            producer.flush(TIMEOUT_S)
+            if end == "commit":
+                producer.commit_transaction(TIMEOUT_S)
+                with self.traffic.lock:
+                    self.traffic.sent += records
+            elif end == "abort":
+                producer.abort_transaction(TIMEOUT_S)
+            elif end == "fence":
+                producer = start_producer()
+
+    def consume_in_group(self, bootstrap, group, protocol, topic, partitions):
+        """Joins a group, reads to the end of the topic, commits and leaves."""
+        consumer = open_consumer(bootstrap, {"group.id": group, "group.protocol": protocol})
+        try:
+            consumer.subscribe([topic])
+            records = read_to_end(consumer, partitions_of({topic: partitions}))
+            if records:
+                consumer.commit(asynchronous=False)
+            return records
+        finally:
+            consumer.close()
+
+    def consume_shared(self, bootstrap, group, topic, numbers):
+        """Accepts records until it has `numbers`, but releases the first of these once. Sorts them by offset."""
+        settings = {"bootstrap.servers": bootstrap, "group.id": group, "share.acknowledgement.mode": "explicit"}
+        missing = set(numbers)
+        to_release = set(numbers[:1])
+        accepted = []
+        with ShareConsumer({**RECONNECT, **settings, "fetch.wait.max.ms": 50}) as consumer:
+            consumer.subscribe([topic])
+            for _ in poll_until(lambda: not missing, lambda: f"receive the records {sorted(missing)}"):
+                for message in consumer.poll(0.1):
+                    if message.error():
+                        raise KafkaException(message.error())
+                    record = decode(message)
+                    if record[2] in to_release:
+                        to_release.clear()
+                        consumer.acknowledge(message, AcknowledgeType.RELEASE)
+                    else:
+                        missing.discard(record[2])
+                        accepted.append(record)
+                        consumer.acknowledge(message, AcknowledgeType.ACCEPT)
+        return sorted(accepted, key=lambda record: record[3])
+
+    def access(self, bootstrap, user, password, topic):
+        """The outcomes of a read and a write by `user`. The other clients cannot decode the written record."""
+        outcomes = []
+
+        def report(error, _message=None):
+            code = error.code() if error else KafkaError._PARTITION_EOF
+            if code in OUTCOMES:
+                outcomes.append(OUTCOMES[code])
+
+        def await_outcome(client):
+            for _ in poll_until(lambda: outcomes, lambda: f"find out whether {user} may use {topic}"):
+                # An assigned consumer does not report a topic whose metadata is denied.
+                with contextlib.suppress(KafkaException):
+                    if error := client.list_topics(topic, 0.5).topics[topic].error:
+                        report(error)
+                message = client.poll(0.05)
+                if isinstance(message, Message):
+                    report(message.error())
+            return outcomes[0]
+
+        settings = {
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "SCRAM-SHA-256",
+            "sasl.username": user,
+            "sasl.password": password,
+            "error_cb": report,
+        }
+        consumer = open_consumer(bootstrap, settings)
+        try:
+            assign(consumer, {topic: 1})
+            read = await_outcome(consumer)
+        finally:
+            consumer.close()
+
+        outcomes.clear()
+        producer = open_producer(bootstrap, {**settings, "enable.idempotence": False})
+        producer.produce(topic, b"forbidden", b"forbidden", partition=0, on_delivery=report)
+        write = await_outcome(producer)
+        producer.purge()
+        return [read, write]
+
+    def http(self, method, url, credentials, body):
+        """The status and the JSON of the response."""
+        parts = urllib.parse.urlsplit(url)
+        headers = {"content-type": "application/json"}
+        if credentials:
+            headers["authorization"] = "Basic " + base64.b64encode(credentials.encode()).decode()
+        connection = http.client.HTTPConnection(parts.netloc, timeout=2 * TIMEOUT_S)
+        try:
+            connection.request(method, parts.path, None if body is None else json.dumps(body), headers)
+            response = connection.getresponse()
+            return [response.status, json.loads(response.read() or "null")]
+        finally:
+            connection.close()
 
 
 if __name__ == "__main__":

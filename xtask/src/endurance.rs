@@ -1,5 +1,5 @@
-//! `cargo xtask endurance --seed N --minutes M` or `--replay FILE`: builds and runs the test of the
-//! whole product (`docs/design/endurance.md`).
+//! `cargo xtask endurance --seed N --minutes M`, `--report` or `--replay FILE`: builds and runs the
+//! test of the whole product (`docs/design/endurance.md`).
 
 use std::process::Command;
 

@@ -1,21 +1,25 @@
 //! Compares the cluster with the model. Each error starts with the rule that is broken.
 
+mod copies;
+
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
 
+use crate::advice;
 use crate::clients::Traffic;
-use crate::model::{Derived, Kind, Log, Model, Observed, TOPICS};
+use crate::model::{Kind, Log, Model, Observed, TOPICS};
 use crate::world::World;
 
-/// The time that the cluster gets to reach the model's state.
-const TIMEOUT: Duration = Duration::from_secs(90);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The seconds that the cluster gets to reach the model's state. `--timeout` changes them.
+pub(crate) static TIMEOUT_S: AtomicU32 = AtomicU32::new(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One slow attempt can use up [`TIMEOUT`], so a failure also takes this many attempts.
-const ATTEMPTS_MIN: u32 = 5;
+/// One slow attempt can use up [`TIMEOUT_S`], so a failure also takes this many attempts.
+const ATTEMPTS_MIN: u32 = 3;
 
 pub(crate) const RECORDS: &str = "rule 1 (nothing is lost)";
 pub(crate) const COMMANDS: &str = "rule 2 (a command does what it says, or nothing)";
@@ -25,21 +29,33 @@ pub(crate) const HEALTH: &str = "rule 4 (health is true)";
 /// Repeats `check` until it passes. Returns its last error after the timeout.
 pub(crate) fn eventually<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
     let start = Instant::now();
+    let timeout = Duration::from_secs(TIMEOUT_S.load(Ordering::Relaxed).into());
     let mut attempts = 0;
     loop {
         let result = check();
         attempts += 1;
-        if result.is_ok() || (attempts >= ATTEMPTS_MIN && start.elapsed() > TIMEOUT) {
+        if result.is_ok() || (attempts >= ATTEMPTS_MIN && start.elapsed() > timeout) {
             return result;
         }
         std::thread::sleep(POLL_INTERVAL);
     }
 }
 
+/// Like [`eventually`], for a check inside an action. The error breaks `rule`, and is never taken
+/// for a refusal, even if a command caused it.
+pub(crate) fn require<T>(rule: &'static str, check: impl FnMut() -> Result<T>) -> Result<T> {
+    eventually(check).map_err(|error| anyhow!("{error:#}").context(rule))
+}
+
 /// Checks all rules once. Returns the model with the offsets that the consumers have seen.
 pub(crate) fn state(world: &mut World, model: &Model) -> Result<Model> {
     let mut model = model.clone();
-    let snapshot = world.clients.read(&world.cluster.bootstrap(), TOPICS).context(RECORDS)?;
+    let outputs = model.topics.values().flat_map(|topic| &topic.copies);
+    let outputs =
+        outputs.chain(model.waiting.values().flatten()).filter(|it| it.kind == Kind::Pipe);
+    let names = TOPICS.iter().copied().chain(outputs.map(|copy| copy.name.as_str()));
+    let names: Vec<&str> = names.collect();
+    let snapshot = world.clients.read(&world.cluster.bootstrap(), &names).context(RECORDS)?;
 
     for name in TOPICS {
         let expected = model.topics.get(*name).map(|topic| topic.partitions.len());
@@ -51,13 +67,14 @@ pub(crate) fn state(world: &mut World, model: &Model) -> Result<Model> {
     }
     for (name, topic) in &mut model.topics {
         check_logs(name, &mut topic.partitions, &snapshot.records).context(RECORDS)?;
-        for copy in &mut topic.copies {
-            check_copy(world, name, copy).context(COPIES)?;
-        }
+    }
+    if model.is_upgraded {
+        check_released_topic(world).context(RECORDS)?;
     }
 
+    copies::check(world, &mut model, &snapshot.records).context(COPIES)?;
     check_metadata(world, &model).context(COMMANDS)?;
-    world.health().context(HEALTH)?;
+    check_health(world, &model).context(HEALTH)?;
     Ok(model)
 }
 
@@ -81,7 +98,7 @@ fn select(records: &[Observed], topic: &str, partition: usize) -> Vec<Observed> 
     records.iter().filter(matches).cloned().collect()
 }
 
-fn check_logs(topic: &str, logs: &mut [Log], records: &[Observed]) -> Result<()> {
+pub(crate) fn check_logs(topic: &str, logs: &mut [Log], records: &[Observed]) -> Result<()> {
     for (partition, log) in logs.iter_mut().enumerate() {
         log.check(&select(records, topic, partition))
             .with_context(|| format!("{topic}, records of partition {partition}"))?;
@@ -89,46 +106,49 @@ fn check_logs(topic: &str, logs: &mut [Log], records: &[Observed]) -> Result<()>
     Ok(())
 }
 
-fn check_copy(world: &mut World, source: &str, copy: &mut Derived) -> Result<()> {
-    let name = copy.name.as_str();
-    match copy.kind {
-        Kind::Pipe => {
-            let mut records = world.clients.read(&world.cluster.bootstrap(), &[name])?.records;
-            for record in &mut records {
-                record.offset = None;
-            }
-            check_logs(name, &mut copy.partitions, &records)
-        }
-        Kind::Mirror => {
-            let mirror = format!("{name}.{source}");
-            let bootstrap = world.second_cluster()?;
-            let snapshot = world.clients.read(&bootstrap, &[mirror.as_str()])?;
-            ensure!(snapshot.partitions.contains_key(&mirror), "{mirror} does not exist");
-            check_logs(&mirror, &mut copy.partitions, &snapshot.records)
-        }
-        Kind::View => {
-            let query = format!("select records from {name}");
-            let output = world.keld_at(&world.cluster.bootstrap(), &["sql", "--json", &query])?;
-            let row: Option<Value> = output.lines().next().map(serde_json::from_str).transpose()?;
-            let count = row.map_or(Some(0), |row| row["records"].as_u64());
-            let count = usize::try_from(count.with_context(|| format!("{name} has {output}"))?)?;
+/// Checks the topic of the last release's data that no operation changes.
+fn check_released_topic(world: &World) -> Result<()> {
+    let consume = ["consume", "one", "-o", "beginning", "-e", "-f", "%o "];
+    let offsets = world.keld_at(&world.cluster.bootstrap(), &consume)?;
+    ensure!(offsets == "0 1 2 3 4 5 6 7 8 9 10 11 ", "the topic `one` has the offsets {offsets}");
+    Ok(())
+}
 
-            let records = copy.partitions.iter().flat_map(|log| &log.0);
-            let expected =
-                records.clone().filter(|record| record.is_required).count()..=records.count();
-            ensure!(expected.contains(&count), "{name} counts {count} records, not {expected:?}");
-            Ok(())
-        }
-    }
+/// Health must be green, unless it is red only for pipes whose input topic is deleted.
+fn check_health(world: &World, model: &Model) -> Result<()> {
+    let report = advice::report(world, &world.cluster.bootstrap(), "0")?;
+    let is_of_waiting_pipe = |finding: &advice::Finding| {
+        let mut pipes = model.waiting.values().flatten();
+        pipes.any(|pipe| finding.what.starts_with(&format!("pipe {} is failing", pipe.name)))
+    };
+    let mut causes = report.findings.iter().filter(|finding| {
+        !finding.is_note && ["cluster", "disks", "pipes"].contains(&finding.area.as_str())
+    });
+    let is_explained = causes.clone().next().is_some() && causes.all(is_of_waiting_pipe);
+    ensure!(report.is_green || is_explained, "{report:?}");
+    Ok(())
+}
+
+/// Checks a group's committed offset on partition 0 of a topic.
+pub(crate) fn check_offset(
+    world: &World,
+    bootstrap: &str,
+    group: &str,
+    topic: &str,
+    offset: u64,
+) -> Result<()> {
+    let output = world.keld_at(bootstrap, &["group", "lag", group, "--json"])?;
+    let rows: Vec<Value> = serde_json::from_str(&output)?;
+    let row = rows.iter().find(|row| row["topic"] == topic && row["partition"] == 0);
+    let committed = row.and_then(|row| row["committed"].as_u64());
+    ensure!(committed == Some(offset), "{group} is at {committed:?}, not at {offset}");
+    Ok(())
 }
 
 fn check_metadata(world: &World, model: &Model) -> Result<()> {
     for (name, topic) in &model.topics {
         for (group, offset) in &topic.groups {
-            let rows = world.list(&["group", "lag", group])?;
-            let row = rows.iter().find(|row| row["topic"] == *name && row["partition"] == 0);
-            let committed = row.and_then(|row| row["committed"].as_u64());
-            ensure!(committed == Some(*offset), "{group} is at {committed:?}, not at {offset}");
+            check_offset(world, &world.cluster.bootstrap(), group, name, *offset)?;
         }
     }
 

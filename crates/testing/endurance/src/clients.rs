@@ -8,6 +8,7 @@ use keld_testkit::{Driver, setup};
 use serde_json::{Value, json};
 
 use crate::model::Observed;
+use crate::world::PASSWORD;
 
 #[derive(Debug)]
 pub(crate) struct Clients(Driver);
@@ -56,6 +57,43 @@ impl Clients {
         let mut response = self.0.try_call("read", request)?;
         let partitions = serde_json::from_value(response["partitions"].take())?;
         Ok(Snapshot { partitions, records: records(response["records"].take())? })
+    }
+
+    /// Calls a method of the driver that writes records. They count as sent in the current traffic.
+    pub(crate) fn write(&mut self, method: &str, arguments: Value) -> Result<()> {
+        self.0.try_call(method, arguments)?;
+        Ok(())
+    }
+
+    /// Calls a method of the driver that returns records.
+    pub(crate) fn consume(&mut self, method: &str, arguments: Value) -> Result<Vec<Observed>> {
+        records(self.0.try_call(method, arguments)?)
+    }
+
+    /// Returns the outcomes of a user's read and write: `allowed`, `denied` or `unauthenticated`.
+    pub(crate) fn access(
+        &mut self,
+        bootstrap: &str,
+        user: &str,
+        topic: &str,
+    ) -> Result<[String; 2]> {
+        let request =
+            json!({ "bootstrap": bootstrap, "user": user, "password": PASSWORD, "topic": topic });
+        Ok(serde_json::from_value(self.0.try_call("access", request)?)?)
+    }
+
+    /// Sends an HTTP request. Returns the status and the JSON of the response.
+    pub(crate) fn http(
+        &mut self,
+        method: &str,
+        url: &str,
+        user: Option<&str>,
+        body: Value,
+    ) -> Result<(u16, Value)> {
+        let credentials = user.map(|user| format!("{user}:{PASSWORD}"));
+        let request =
+            json!({ "method": method, "url": url, "credentials": credentials, "body": body });
+        Ok(serde_json::from_value(self.0.try_call("http", request)?)?)
     }
 }
 

@@ -6,8 +6,12 @@
     reason = "the test drives real processes, so it runs in real time"
 )]
 
+mod advice;
 mod checks;
 mod clients;
+mod commands;
+mod database;
+mod generator;
 mod model;
 mod operations;
 mod pairs;
@@ -16,25 +20,52 @@ mod search;
 mod world;
 
 use std::fs;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::pairs::Coverage;
 use crate::run::Run;
+use crate::search::Search;
 
-const USAGE: &str = "usage: cargo xtask endurance --seed N --minutes M, or --replay FILE";
+const USAGE: &str = "usage: cargo xtask endurance --seed N --minutes M [--no-shrink] [--pairs FILE]
+       cargo xtask endurance --report [--pairs FILE]
+       cargo xtask endurance --replay FILE
+--timeout SECONDS limits the wait for the expected state after an operation (default: 90)";
+
+/// The directory for failing sequences, node logs and the default file of pairs.
+const OUTPUT_DIRECTORY: &str = "target/endurance";
 
 fn main() -> Result<()> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let (mut seed, mut minutes, mut scenario) = (None, None, None);
+    let (mut shrinks, mut only_reports) = (true, false);
+    let mut pairs_file = PathBuf::from(OUTPUT_DIRECTORY).join("pairs.txt");
 
-    match arguments[..] {
-        ["--replay", file] => replay(file),
-        ["--seed", seed, "--minutes", minutes] | ["--minutes", minutes, "--seed", seed] => {
-            let seed: u64 = seed.parse().context("--seed takes a whole number")?;
-            let minutes: u32 = minutes.parse().context("--minutes takes a whole number")?;
+    let mut arguments = std::env::args().skip(1);
+    while let Some(option) = arguments.next() {
+        let mut value = || arguments.next().context(USAGE);
+        let number = |text: String| text.parse::<u32>().context("expected a whole number");
+        match option.as_str() {
+            "--seed" => seed = Some(number(value()?)?),
+            "--minutes" => minutes = Some(number(value()?)?),
+            "--replay" => scenario = Some(value()?),
+            "--pairs" => pairs_file = value()?.into(),
+            "--timeout" => checks::TIMEOUT_S.store(number(value()?)?, Ordering::Relaxed),
+            "--no-shrink" => shrinks = false,
+            "--report" => only_reports = true,
+            _ => bail!(USAGE),
+        }
+    }
+
+    match (seed, minutes, scenario, only_reports) {
+        (None, None, Some(file), false) => replay(&file),
+        (None, None, None, true) => Coverage::read(&pairs_file).map(|coverage| coverage.print()),
+        (Some(seed), Some(minutes), None, false) => {
             ensure!(minutes > 0, "--minutes must be at least 1");
-            search::search(seed, Duration::from_secs(u64::from(minutes) * 60))
+            let duration = Duration::from_secs(u64::from(minutes) * 60);
+            Search { seed, duration, shrinks, pairs_file }.run()
         }
         _ => bail!(USAGE),
     }
@@ -46,7 +77,7 @@ fn replay(file: &str) -> Result<()> {
 
     let mut run = Run::default();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        run.execute_line(line)?;
+        run.execute_line(line).inspect_err(|_| run.save_logs("replay"))?;
     }
     Ok(())
 }

@@ -24,6 +24,14 @@ pub(crate) struct Model {
     pub(crate) users: BTreeSet<String>,
     /// The principals and topics of the READ ACLs.
     pub(crate) acls: BTreeSet<(String, String)>,
+    /// The outputs of pipes whose input topic was deleted, by its name.
+    pub(crate) waiting: BTreeMap<String, Vec<Derived>>,
+    /// The columns that migrations have added to the table `items`. `None` until CDC copies it.
+    pub(crate) columns: Option<Vec<String>>,
+    /// Whether PostgreSQL runs.
+    pub(crate) has_database: bool,
+    /// Whether the node started from the data of the last release.
+    pub(crate) is_upgraded: bool,
 }
 
 #[derive(Clone, Default, Debug)]
@@ -36,7 +44,7 @@ pub(crate) struct Topic {
     pub(crate) copies: Vec<Derived>,
 }
 
-/// A pipe's output, a view or a mirror of a topic.
+/// A pipe's output topic or table, a view or a mirror of a topic.
 #[derive(Clone, Debug)]
 pub(crate) struct Derived {
     pub(crate) kind: Kind,
@@ -50,6 +58,8 @@ pub(crate) struct Derived {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Pipe,
+    /// A PostgreSQL table with the newest record of each key.
+    Table,
     View,
     Mirror,
 }
@@ -79,6 +89,25 @@ pub(crate) struct Observed {
 }
 
 impl Model {
+    pub(crate) fn new(nodes: u8, has_acls: bool) -> Self {
+        let users = BTreeSet::from(["admin".to_owned()]);
+        Self { nodes: nodes.into(), has_acls, users, ..Self::default() }
+    }
+
+    /// Makes each waiting pipe read a new topic with the name of its input, from the start.
+    pub(crate) fn resume_pipes(&mut self) {
+        for (name, topic) in &mut self.topics {
+            for mut copy in self.waiting.remove(name).unwrap_or_default() {
+                let count = copy.partitions.len().max(topic.partitions.len());
+                copy.partitions.resize_with(count, Log::default);
+                for (output, input) in copy.partitions.iter_mut().zip(&topic.partitions) {
+                    output.0.extend(&input.0);
+                }
+                topic.copies.push(copy);
+            }
+        }
+    }
+
     /// Adds the records that the producer sent while the model changed from `before` to `self`.
     pub(crate) fn append(&mut self, sent: &[Observed], before: &Self) {
         for (name, topic) in &mut self.topics {
@@ -116,6 +145,11 @@ impl Topic {
         self.copies.iter().find(|copy| copy.kind == kind && copy.is_following)
     }
 
+    /// Returns the copy of this kind that still follows the topic, for changing it.
+    pub(crate) fn follower_mut(&mut self, kind: Kind) -> Option<&mut Derived> {
+        self.copies.iter_mut().find(|copy| copy.kind == kind && copy.is_following)
+    }
+
     /// Adds a copy that starts at the topic's first record.
     pub(crate) fn add_copy(&mut self, kind: Kind, name: String) {
         let partitions = self.partitions.clone();
@@ -139,12 +173,30 @@ impl Log {
 
     /// Removes every record that a later stored record with the same key replaces.
     pub(crate) fn compact(&mut self) {
-        let stored = self.0.iter().filter(|record| record.offset.is_some());
-        let newest: BTreeMap<u64, u64> =
-            stored.map(|record| (record.number % KEYS, record.number)).collect();
+        let mut replaced_keys = BTreeSet::new();
+        self.0.reverse();
         self.0.retain(|record| {
-            newest.get(&(record.number % KEYS)).is_none_or(|number| record.number >= *number)
+            let key = record.number % KEYS;
+            if record.offset.is_some() {
+                replaced_keys.insert(key)
+            } else {
+                !replaced_keys.contains(&key)
+            }
         });
+        self.0.reverse();
+    }
+
+    /// Returns the numbers that the newest record of a key can have. `None` stands for no record.
+    pub(crate) fn newest(&self, key: u64) -> Vec<Option<u64>> {
+        let mut numbers = Vec::new();
+        for record in self.0.iter().rev().filter(|record| record.number % KEYS == key) {
+            numbers.push(Some(record.number));
+            if record.is_required {
+                return numbers;
+            }
+        }
+        numbers.push(None);
+        numbers
     }
 
     /// Checks that `read` has only records of this log, once and in order, and learns offsets.

@@ -1,28 +1,45 @@
 //! The operations of users and operators, one per file.
 
 mod acl_toggle;
+mod cdc_create;
+mod cdc_resync;
+mod client_access;
 mod cluster_rebalance;
+mod cluster_restore;
 mod conditional_append;
+mod database_migrate;
+mod database_restart;
+mod disk_fill;
+mod group_consume;
 mod group_reset;
 mod group_skip;
+mod health_fix;
 mod key_delete;
 mod link_create;
 mod link_failover;
+mod link_pause;
 mod node_add;
 mod node_drain;
 mod node_replace;
 mod node_restart;
+mod node_upgrade;
 mod pipe_create;
 mod pipe_mask;
+mod pipe_pause;
 mod record_load;
+mod replica_move;
 mod schema_evolve;
+mod share_consume;
+mod sink_create;
 mod topic_cleanup;
 mod topic_compact;
 mod topic_copy;
 mod topic_create;
 mod topic_delete;
 mod topic_erase;
+mod topic_expire;
 mod topic_grow;
+mod topic_purge;
 mod topic_redrive;
 mod topic_rename;
 mod topic_repartition;
@@ -30,6 +47,8 @@ mod topic_restore;
 mod topic_tier;
 mod topic_trim;
 mod topic_undelete;
+mod topic_untier;
+mod transaction_run;
 mod user_toggle;
 mod view_create;
 
@@ -40,33 +59,50 @@ use std::str::FromStr;
 use anyhow::{Context, Result, ensure};
 use keld_scenario::ParsedCommand;
 
-use crate::model::Model;
+use crate::model::{Model, Observed};
 use crate::world::World;
 
 pub(crate) static ALL: &[Operation] = &[
     acl_toggle::OPERATION,
+    cdc_create::OPERATION,
+    cdc_resync::OPERATION,
+    client_access::OPERATION,
     cluster_rebalance::OPERATION,
+    cluster_restore::OPERATION,
     conditional_append::OPERATION,
+    database_migrate::OPERATION,
+    database_restart::OPERATION,
+    disk_fill::OPERATION,
+    group_consume::OPERATION,
     group_reset::OPERATION,
     group_skip::OPERATION,
+    health_fix::OPERATION,
     key_delete::OPERATION,
     link_create::OPERATION,
     link_failover::OPERATION,
+    link_pause::OPERATION,
     node_add::OPERATION,
     node_drain::OPERATION,
     node_replace::OPERATION,
     node_restart::OPERATION,
+    node_upgrade::OPERATION,
     pipe_create::OPERATION,
     pipe_mask::OPERATION,
+    pipe_pause::OPERATION,
     record_load::OPERATION,
+    replica_move::OPERATION,
     schema_evolve::OPERATION,
+    share_consume::OPERATION,
+    sink_create::OPERATION,
     topic_cleanup::OPERATION,
     topic_compact::OPERATION,
     topic_copy::OPERATION,
     topic_create::OPERATION,
     topic_delete::OPERATION,
     topic_erase::OPERATION,
+    topic_expire::OPERATION,
     topic_grow::OPERATION,
+    topic_purge::OPERATION,
     topic_redrive::OPERATION,
     topic_rename::OPERATION,
     topic_repartition::OPERATION,
@@ -74,15 +110,26 @@ pub(crate) static ALL: &[Operation] = &[
     topic_tier::OPERATION,
     topic_trim::OPERATION,
     topic_undelete::OPERATION,
+    topic_untier::OPERATION,
+    transaction_run::OPERATION,
     user_toggle::OPERATION,
     view_create::OPERATION,
 ];
 
+/// An argument's name, and the values that the generator chooses from. A scenario file that omits
+/// the argument gets the first value.
+type Argument = (&'static str, &'static [&'static str]);
+
+/// The milliseconds after which [`World::keld_interruptible`] kills the command.
+const KILL: Argument = ("kill", &["never", "never", "20", "50", "150", "400"]);
+
+/// Whether the operation uses the `keld` command or an HTTP API.
+const VIA: Argument = ("via", &["cli", "http"]);
+
 pub(crate) struct Operation {
     /// The first word of the operation's line in a scenario file.
     pub(crate) name: &'static str,
-    /// Each argument's name, and the values that the generator chooses from.
-    pub(crate) arguments: &'static [(&'static str, &'static [&'static str])],
+    pub(crate) arguments: &'static [Argument],
     /// Whether the clients leave the topic in the argument `topic` alone during the action.
     pub(crate) stops_clients: bool,
     pub(crate) precondition: fn(&Model, &Step) -> bool,
@@ -90,6 +137,27 @@ pub(crate) struct Operation {
     pub(crate) action: fn(&mut World, &Model, &Step) -> Result<()>,
     /// Changes the model that the action saw. Records written during the action are added later.
     pub(crate) effect: fn(&mut Model, &Step),
+}
+
+impl Operation {
+    /// Returns the topics that the clients use during the action, with their partition counts.
+    pub(crate) fn topics_with_traffic<'a>(
+        &self,
+        model: &'a Model,
+        step: &Step,
+    ) -> BTreeMap<&'a str, usize> {
+        let topics = model.topics.iter().map(|(name, it)| (name.as_str(), it.partitions.len()));
+        topics.filter(|(name, _)| !self.stops_clients || *name != step.topic()).collect()
+    }
+
+    /// Returns the model after the action has succeeded, while the clients wrote `sent`.
+    pub(crate) fn apply(&self, before: &Model, step: &Step, sent: &[Observed]) -> Model {
+        let mut model = before.clone();
+        (self.effect)(&mut model, step);
+        model.resume_pipes();
+        model.append(sent, before);
+        model
+    }
 }
 
 /// The arguments of one occurrence of an operation.
@@ -118,7 +186,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// Finds the operation of a line, and checks that it has exactly the declared arguments.
+/// Finds the operation of a line, and checks that it has only the declared arguments.
 pub(crate) fn parse(command: &ParsedCommand<'_>) -> Result<(&'static Operation, Step)> {
     let verb = command.verb;
     let operation = ALL.iter().find(|operation| operation.name == verb);
@@ -126,12 +194,13 @@ pub(crate) fn parse(command: &ParsedCommand<'_>) -> Result<(&'static Operation, 
 
     let mut arguments = BTreeMap::new();
     for &(name, values) in operation.arguments {
-        let value = values.iter().copied().find(|&value| command.option(name) == Some(value));
+        let given = command.option(name);
+        let value = values.iter().copied().find(|&value| given.is_none_or(|given| given == value));
         let value = value.with_context(|| format!("`{verb}` needs `{name}`, one of {values:?}"))?;
         arguments.insert(name, value);
     }
 
-    let is_complete = command.words.is_empty() && command.options.len() == arguments.len();
-    ensure!(is_complete, "`{verb}` takes only {:?}", arguments.keys());
+    let is_known = command.options.keys().all(|name| arguments.contains_key(name));
+    ensure!(is_known && command.words.is_empty(), "`{verb}` takes only {:?}", arguments.keys());
     Ok((operation, Step(arguments)))
 }

@@ -1,16 +1,17 @@
 //! Executes a sequence: a `cluster` line, then one operation per line.
 
-use std::collections::BTreeMap;
 use std::panic::{self, AssertUnwindSafe};
-use std::time::Instant;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use keld_scenario::{ParsedCommand, Script};
 
-use crate::checks;
+use crate::commands::CommandFailed;
 use crate::model::Model;
 use crate::operations::{self, Operation, Step};
-use crate::world::{CommandFailed, World};
+use crate::world::World;
+use crate::{OUTPUT_DIRECTORY, checks};
 
 /// A command can fail on a broker's stale metadata, so only repeated failures are a refusal.
 const ATTEMPTS: u32 = 4;
@@ -48,12 +49,22 @@ impl Run {
         result
     }
 
+    /// Copies the output of every server to the directory `NAME-logs`.
+    pub(crate) fn save_logs(&self, name: &str) {
+        let directory = Path::new(OUTPUT_DIRECTORY).join(format!("{name}-logs"));
+        match self.world.as_ref().map(|world| world.save_logs(&directory)) {
+            Some(Ok(())) => println!("the logs are in {}", directory.display()),
+            Some(Err(error)) => println!("cannot save the logs: {error:#}"),
+            None => {}
+        }
+    }
+
     fn execute(&mut self, command: &ParsedCommand<'_>) -> Result<Outcome> {
         if command.verb == "cluster" {
             let nodes: u8 = command.number("nodes").unwrap_or(1);
             let has_acls = command.option("acls") == Some("on");
             ensure!(matches!(nodes, 1 | 3), "`nodes` must be 1 or 3");
-            self.model = Model { nodes: nodes.into(), has_acls, ..Model::default() };
+            self.model = Model::new(nodes, has_acls);
             self.world = Some(World::start(nodes.into(), has_acls)?);
             return Ok(Outcome::Done);
         }
@@ -87,21 +98,18 @@ impl Run {
     ) -> Result<Outcome> {
         let world = self.world.as_mut().context("no cluster")?;
         let before = self.model.clone();
-        let mut topics = BTreeMap::new();
-        for (name, topic) in &before.topics {
-            if !operation.stops_clients || name != step.topic() {
-                topics.insert(name.as_str(), topic.partitions.len());
-            }
-        }
+        let topics = operation.topics_with_traffic(&before, step);
 
-        world.clients.start_traffic(&world.cluster.bootstrap(), &topics)?;
+        world.clients.start_traffic(&world.cluster.bootstrap(), &topics).context(checks::HEALTH)?;
+        if before.columns.is_some() {
+            world.database()?.write_rows(before.steps)?;
+        }
+        world.kill_after = step.text("kill").parse().ok().map(Duration::from_millis);
         let result = (operation.action)(world, &before, step);
         let traffic = world.clients.stop_traffic().context(checks::RECORDS)?;
         checks::traffic(&before, &traffic)?;
 
-        let mut changed = before.clone();
-        (operation.effect)(&mut changed, step);
-        changed.append(&traffic.sent, &before);
+        let changed = operation.apply(&before, step, &traffic.sent);
         let Err(error) = result else {
             self.model = checks::eventually(|| checks::state(world, &changed))?;
             return Ok(Outcome::Done);

@@ -1,107 +1,102 @@
-//! Generates sequences from seeds, and shrinks the first one that fails.
+//! Runs random sequences, and shrinks the first one that fails.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-use crate::model::Model;
-use crate::operations::{self, Operation, Step};
-use crate::pairs::Pairs;
+use crate::OUTPUT_DIRECTORY;
+use crate::generator::{Generator, STEPS};
+use crate::pairs::{Coverage, History};
 use crate::run::{Outcome, Run};
-
-/// The number of operations per seed.
-const STEPS: usize = 40;
 
 /// No further attempt to shrink starts after this time.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// The SplitMix64 generator, so that a seed means the same on every machine.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut value = self.0;
-        value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((value ^ (value >> 31)) % limit as u64) as usize
-    }
-
-    fn pick<T: Copy>(&mut self, items: &[T]) -> T {
-        items[self.below(items.len())]
-    }
+/// Searches with different seeds can run at the same time, and share `pairs_file`.
+pub(crate) struct Search {
+    pub(crate) seed: u32,
+    pub(crate) duration: Duration,
+    pub(crate) shrinks: bool,
+    pub(crate) pairs_file: PathBuf,
 }
 
-/// Runs `first_seed` and the following seeds until `duration` has passed or a rule is broken.
-pub(crate) fn search(first_seed: u64, duration: Duration) -> Result<()> {
-    let start = Instant::now();
-    let mut pairs = Pairs::default();
-    let mut seed = first_seed;
-
-    while start.elapsed() < duration {
-        println!("\nseed {seed}");
+impl Search {
+    /// Runs sequences until the duration has passed or a rule is broken.
+    pub(crate) fn run(&self) -> Result<()> {
+        fs::create_dir_all(OUTPUT_DIRECTORY)?;
+        let (seed, start) = (self.seed, Instant::now());
         let mut lines = Vec::new();
-        if let Err(error) = run_seed(seed, start + duration, &mut lines, &mut pairs) {
-            let seconds = start.elapsed().as_secs();
-            pairs.print();
+        let (mut sequence, mut result) = (0, Ok(()));
+        while result.is_ok() && start.elapsed() < self.duration {
+            sequence += 1;
+            println!("\nseed {seed}, sequence {sequence}");
+            lines.clear();
+            let mut run = Run::default();
+            result = self.run_sequence(sequence, start + self.duration, &mut run, &mut lines);
+            if result.is_err() {
+                run.save_logs(&format!("seed-{seed}"));
+            }
+        }
 
-            // The full sequence is saved first, because shrinking is slow and may be interrupted.
-            let file = save(seed, &error, &lines)?;
+        let seconds = start.elapsed().as_secs();
+        println!();
+        Coverage::read(&self.pairs_file)?.print();
+        let Err(error) = result else {
+            println!("seed {seed} ran for {seconds} s, and found no failure");
+            return Ok(());
+        };
+
+        // The full sequence is saved first, because shrinking is slow and may be interrupted.
+        let file = save(seed, &error, &lines)?;
+        if self.shrinks {
             println!("\nsaved {file}; shrinking");
             let deadline = Instant::now() + SHRINK_TIMEOUT;
-            let lines = shrink(lines, |candidate| {
-                Instant::now() < deadline && fails_alike(candidate, &error)
-            });
-            save(seed, &error, &lines)?;
-            println!("\n{}", fs::read_to_string(&file)?);
-            bail!("seed {seed} failed after {seconds} s: cargo xtask endurance --replay {file}");
+            let fails = |lines: &[String]| Instant::now() < deadline && fails_alike(lines, &error);
+            save(seed, &error, &shrink(lines, fails))?;
         }
-        seed = seed.wrapping_add(1);
+        println!("\n{}", fs::read_to_string(&file)?);
+        let total = start.elapsed().as_secs();
+        println!("seed {seed} ran for {total} s, and found a failure after {seconds} s");
+        bail!("replay it with `cargo xtask endurance --replay {file}`");
     }
 
-    pairs.print();
-    Ok(())
-}
-
-/// Runs one sequence. Each line is added to `lines` before it is executed.
-fn run_seed(seed: u64, end: Instant, lines: &mut Vec<String>, pairs: &mut Pairs) -> Result<()> {
-    let mut random = Random(seed);
-    let nodes = random.pick(&[1, 3]);
-    let acls = random.pick(&["off", "on"]);
-    let all = operations::ALL.iter();
-    let subset: Vec<&Operation> =
-        all.filter(|operation| operation.name == "topic-create" || random.below(3) > 0).collect();
-
-    let mut run = Run::default();
-    let line = format!("cluster nodes={nodes} acls={acls}");
-    lines.push(line.clone());
-    run.execute_line(&line)?;
-    pairs.start_sequence();
-
-    while lines.len() <= STEPS && Instant::now() < end {
-        let Some((operation, step)) = choose(&mut random, &subset, &run.model) else { break };
-        let line = format!("{}{step}", operation.name);
+    /// Runs one sequence. Each line is added to `lines` before it is executed.
+    fn run_sequence(
+        &self,
+        sequence: u64,
+        end: Instant,
+        run: &mut Run,
+        lines: &mut Vec<String>,
+    ) -> Result<()> {
+        let mut last_append = Instant::now();
+        let mut generator = Generator::new(u64::from(self.seed) << 32 | sequence);
+        let (nodes, has_acls) = generator.cluster();
+        let line = format!("cluster nodes={nodes} acls={}", if has_acls { "on" } else { "off" });
         lines.push(line.clone());
-        if run.execute_line(&line)? == Outcome::Done {
-            pairs.record(operation.name, &step, &run.model);
-        }
-    }
-    Ok(())
-}
+        run.execute_line(&line)?;
 
-/// Draws operations and arguments until a precondition holds.
-fn choose(
-    random: &mut Random,
-    subset: &[&'static Operation],
-    model: &Model,
-) -> Option<(&'static Operation, Step)> {
-    (0..1000).find_map(|_| {
-        let operation = random.pick(subset);
-        let arguments = operation.arguments.iter();
-        let step = Step(arguments.map(|&(name, values)| (name, random.pick(values))).collect());
-        (operation.precondition)(model, &step).then_some((operation, step))
-    })
+        let mut history = History::default();
+        while lines.len() <= STEPS && Instant::now() < end {
+            let mut seen = Coverage::read(&self.pairs_file)?.seen;
+            let Some((operation, step)) = generator.choose(&run.model, &history, &seen) else {
+                break;
+            };
+            let line = format!("{}{step}", operation.name);
+            lines.push(line.clone());
+
+            let mut pairs = String::new();
+            if run.execute_line(&line)? == Outcome::Done {
+                pairs = history.record(operation, &step, &run.model, &mut seen);
+            } else if operation.name != "topic-create" {
+                generator.exclude(operation.name);
+            }
+            Coverage::append(&self.pairs_file, &pairs, last_append.elapsed())?;
+            last_append = Instant::now();
+        }
+        Ok(())
+    }
 }
 
 /// Whether `lines` break the same rule as `original` on a new cluster.
@@ -132,13 +127,12 @@ fn shrink(mut lines: Vec<String>, mut fails: impl FnMut(&[String]) -> bool) -> V
 }
 
 /// Writes a scenario file, and returns its path.
-fn save(seed: u64, error: &anyhow::Error, lines: &[String]) -> Result<String> {
+fn save(seed: u32, error: &anyhow::Error, lines: &[String]) -> Result<String> {
     let heading = format!("Seed {seed}: {error:#}");
     let comments = heading.lines().map(|line| format!("# {line}"));
     let content: Vec<String> = comments.chain(lines.iter().cloned()).collect();
 
-    let file = format!("target/endurance/seed-{seed}.txt");
-    fs::create_dir_all("target/endurance")?;
+    let file = format!("{OUTPUT_DIRECTORY}/seed-{seed}.txt");
     fs::write(&file, format!("{}\n----\n", content.join("\n")))?;
     Ok(file)
 }

@@ -1,39 +1,66 @@
-//! The processes under test, and the `keld` command that operates them.
+//! The processes under test.
 
-use std::fmt;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use keld_testkit::{Broker, ClusterPlan, NodeOptions, TestCluster, TestNode, setup, try_within};
-use serde_json::Value;
+use keld_testkit::{
+    Broker, ClusterPlan, NodeOptions, NodePlan, Roles, TestCluster, TestNode, free_port, setup,
+};
 use tempfile::TempDir;
 
 use crate::clients::Clients;
+use crate::commands::{Api, Process};
+use crate::database::Database;
 
-/// The time after which a command is killed. Its outcome is then unknown.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
+/// The password of every user.
+pub(crate) const PASSWORD: &str = "endurance-password";
+
+/// The super user of HTTP requests, which must authenticate if ACLs are on.
+pub(crate) const ADMIN: &str = "admin";
 
 /// A link needs two clusters with different IDs.
 const SECOND_CLUSTER_ID: &str = "c2Vjb25kLWNsdXN0ZXItMQ";
 
-/// Parts of error messages which mean that the command may have taken effect.
-const UNKNOWN_OUTCOME: [&str; 7] =
-    ["timed out", "timed_out", "timeout", "in time", "connect", "again", "not yet"];
+/// The ID of a cluster that restores from the object store.
+const RESTORED_CLUSTER_ID: &str = "cmVzdG9yZWQtY2x1c3RlcQ";
 
-const OPTIONS: [(&str, &str); 9] = [
+const OPTIONS: &[(&str, &str)] = &[
     ("keld.pipes.enable", "true"),
-    ("keld.registry.listeners", "http://127.0.0.1:0"),
     ("keld.topic.delete.grace.ms", "86400000"),
     ("log.cleaner.backoff.ms", "500"),
     ("log.initial.task.delay.ms", "0"),
     ("log.retention.check.interval.ms", "500"),
     ("remote.log.manager.task.interval.ms", "500"),
     ("transaction.state.log.num.partitions", "3"),
+    ("share.coordinator.state.topic.num.partitions", "3"),
+    // A new member gets its partitions with a heartbeat.
+    ("group.consumer.heartbeat.interval.ms", "200"),
+    ("group.consumer.min.heartbeat.interval.ms", "200"),
+    ("group.share.heartbeat.interval.ms", "200"),
+    ("group.share.min.heartbeat.interval.ms", "200"),
     // A machine that stalls for a few seconds must not fence brokers.
     ("broker.session.timeout.ms", "6000"),
+];
+
+const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+
+const ACL_OPTIONS: &[(&str, &str)] = &[
+    AUTHORIZER,
+    ("super.users", "User:ANONYMOUS;User:admin"),
+    (
+        "listener.security.protocol.map",
+        "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT",
+    ),
+    ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
+    (
+        "listener.name.sasl.scram-sha-256.sasl.jaas.config",
+        "org.apache.kafka.common.security.scram.ScramLoginModule required;",
+    ),
 ];
 
 /// The fields are dropped in order, so the processes end before their directory is removed.
@@ -43,35 +70,15 @@ pub(crate) struct World {
     sql_server: Option<Process>,
     second_cluster: Option<TestNode>,
     pub(crate) cluster: TestCluster,
+    database: Option<Database>,
     directory: TempDir,
-}
-
-/// A `keld` command that did not exit with status 0.
-#[derive(Debug)]
-pub(crate) struct CommandFailed {
-    message: String,
-    /// Whether the command may have taken effect nevertheless.
-    pub(crate) is_outcome_unknown: bool,
-}
-
-impl fmt::Display for CommandFailed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for CommandFailed {}
-
-/// A child process that is killed when dropped.
-#[derive(Debug)]
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Both calls fail only if the process has already ended.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+    pub(crate) has_acls: bool,
+    /// The addresses at which clients authenticate, if ACLs are on.
+    sasl_addresses: Vec<String>,
+    /// The address of each HTTP API, all on node 1.
+    pub(crate) api_addresses: BTreeMap<Api, String>,
+    /// The time after which the current operation's interruptible command is killed.
+    pub(crate) kill_after: Option<Duration>,
 }
 
 impl World {
@@ -81,25 +88,59 @@ impl World {
         let replicas = nodes.to_string();
         let min_in_sync = nodes.min(2).to_string();
 
-        let mut plan = ClusterPlan::keld(nodes)
+        let mut sasl_addresses = Vec::new();
+        let plans = (0..nodes).map(|_| node_plan(Roles::Both, has_acls, &mut sasl_addresses));
+        let mut plan = ClusterPlan::new(plans.collect::<Result<_>>()?)
             .with("keld.remote.location", &store)
             .with("default.replication.factor", &replicas)
             .with("offsets.topic.replication.factor", &replicas)
+            .with("share.coordinator.state.topic.replication.factor", &replicas)
             .with("transaction.state.log.replication.factor", &replicas)
             .with("transaction.state.log.min.isr", &min_in_sync)
             .with("min.insync.replicas", &min_in_sync);
-        for (name, value) in OPTIONS {
+        for (name, value) in OPTIONS.iter().chain(ACL_OPTIONS.iter().filter(|_| has_acls)) {
             plan = plan.with(name, value);
         }
-        if has_acls {
-            let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-            plan = plan.with("authorizer.class.name", authorizer);
-            plan = plan.with("super.users", "User:ANONYMOUS");
+
+        let mut api_addresses = BTreeMap::new();
+        for (api, option, scheme) in [
+            (Api::RestProxy, "keld.http.listeners", ""),
+            (Api::Registry, "keld.registry.listeners", "http://"),
+            (Api::Connect, "keld.connect.listeners", "http://"),
+        ] {
+            let address = free_address()?;
+            plan = plan.with_node_option(1, option, &format!("{scheme}{address}"));
+            api_addresses.insert(api, address);
         }
 
-        let clients = Clients::start()?;
-        let cluster = TestCluster::start(plan)?;
-        Ok(Self { clients, sql_server: None, second_cluster: None, cluster, directory })
+        let world = Self {
+            clients: Clients::start()?,
+            sql_server: None,
+            second_cluster: None,
+            cluster: TestCluster::start(plan)?,
+            database: None,
+            directory,
+            has_acls,
+            sasl_addresses,
+            api_addresses,
+            kill_after: None,
+        };
+        world.create_user(ADMIN)?;
+        Ok(world)
+    }
+
+    pub(crate) fn create_user(&self, name: &str) -> Result<()> {
+        let file = self.write_file("password.txt", PASSWORD)?;
+        self.keld(&["user", "create", name, "--password-file", &file, "-m", "SCRAM-SHA-256"])
+    }
+
+    pub(crate) fn add_broker(&mut self) -> Result<()> {
+        self.cluster.add_node(&node_plan(Roles::Broker, self.has_acls, &mut self.sasl_addresses)?);
+        Ok(())
+    }
+
+    pub(crate) fn sasl_bootstrap(&self) -> String {
+        self.sasl_addresses.join(",")
     }
 
     /// Returns the address of the single node that holds the mirrors, and starts it if necessary.
@@ -108,13 +149,24 @@ impl World {
             return Ok(node.bootstrap());
         }
 
-        let store = create_store(&self.directory.path().join("second-store"))?;
+        let store = create_store(&self.path("second-store"))?;
         let options = NodeOptions::default().with("keld.remote.location", &store);
-        let mut node = TestNode::prepared(Broker::Keld, options)?;
-        let (status, output) = node.format(&["-t", SECOND_CLUSTER_ID])?;
-        ensure!(status.success(), "format the second cluster: {output}");
-        node.start()?;
-        Ok(self.second_cluster.insert(node).bootstrap())
+        Ok(self.second_cluster.insert(start_node(SECOND_CLUSTER_ID, options)?).bootstrap())
+    }
+
+    /// Starts an empty single-node cluster on the main cluster's object store.
+    pub(crate) fn start_cluster_on_store(&self) -> Result<TestNode> {
+        let options = NodeOptions::default()
+            .with("keld.remote.location", &self.path("store").display().to_string())
+            .with(AUTHORIZER.0, AUTHORIZER.1)
+            .with("super.users", "User:ANONYMOUS");
+        start_node(RESTORED_CLUSTER_ID, options)
+    }
+
+    /// Returns the PostgreSQL server, and starts it if necessary.
+    pub(crate) fn database(&mut self) -> Result<&mut Database> {
+        let database = self.database.take().map_or_else(Database::create, Ok)?;
+        Ok(self.database.insert(database))
     }
 
     /// Starts the server that runs views, unless it has been started.
@@ -122,62 +174,63 @@ impl World {
         if self.sql_server.is_none() {
             let mut command = Command::new(setup::keld_binary()?.with_file_name("keld-sql"));
             command.args(["--serve", "--listen", "none", "-b", &self.cluster.bootstrap()]);
-            command.arg("--state-dir").arg(self.directory.path().join("views"));
+            command.arg("--state-dir").arg(self.path("views"));
             command.stdin(Stdio::null()).stdout(Stdio::null());
+            command.stderr(File::create(self.path("sql.txt"))?);
             self.sql_server = Some(Process(command.spawn().context("start keld-sql")?));
         }
         Ok(())
     }
 
+    /// Returns a path in this world's temporary directory.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
     /// Writes a file for a command to read, and returns its path.
     pub(crate) fn write_file(&self, name: &str, content: &str) -> Result<String> {
-        let path = self.directory.path().join(name);
+        let path = self.path(name);
         fs::write(&path, content)?;
         Ok(path.display().to_string())
     }
 
-    /// Runs a `keld` command that changes the main cluster. The error is a [`CommandFailed`].
-    pub(crate) fn keld(&self, arguments: &[&str]) -> Result<()> {
-        self.keld_at(&self.cluster.bootstrap(), arguments).map(drop)
-    }
-
-    /// Runs a `keld` command on the main cluster with `-o json`, and returns the rows of its list.
-    pub(crate) fn list(&self, arguments: &[&str]) -> Result<Vec<Value>> {
-        let arguments = [arguments, &["-o", "json"]].concat();
-        let output = self.keld_at(&self.cluster.bootstrap(), &arguments)?;
-        serde_json::from_str(&output).with_context(|| format!("{arguments:?} printed {output}"))
-    }
-
-    /// Runs `keld cluster health`, and fails unless it is green. Free disk space is ignored.
-    pub(crate) fn health(&self) -> Result<()> {
-        self.keld(&["cluster", "health", "--free-min", "0"])
-    }
-
-    /// Runs a `keld` command on the cluster at `bootstrap`, and returns its standard output.
-    pub(crate) fn keld_at(&self, bootstrap: &str, arguments: &[&str]) -> Result<String> {
-        let stdout = self.directory.path().join("stdout.txt");
-        let stderr = self.directory.path().join("stderr.txt");
-        let mut command = Command::new(setup::keld_binary()?);
-        command.args(arguments).args(["-b", bootstrap]).env_remove("KELD_PROFILE");
-        command.stdin(Stdio::null()).stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
-
-        let mut process = Process(command.spawn().context("start keld")?);
-        let status = try_within(COMMAND_TIMEOUT, || process.0.try_wait().ok().flatten());
-        drop(process);
-
-        let output = fs::read_to_string(stdout)?;
-        if status.is_some_and(|status| status.success()) {
-            return Ok(output);
+    /// Copies each server's output since its last start to `directory`.
+    pub(crate) fn save_logs(&self, directory: &Path) -> Result<()> {
+        fs::create_dir_all(directory)?;
+        for id in self.cluster.ids() {
+            fs::write(directory.join(format!("node-{id}.txt")), self.cluster.node(id).output())?;
         }
-
-        let errors = fs::read_to_string(stderr)?;
-        let lowercase = errors.to_lowercase();
-        let is_outcome_unknown =
-            status.is_none() || UNKNOWN_OUTCOME.iter().any(|part| lowercase.contains(part));
-        let ending = status.map_or_else(|| "no exit".to_owned(), |status| status.to_string());
-        let message = format!("`keld {}` ({ending}): {errors}{output}", arguments.join(" "));
-        Err(CommandFailed { message, is_outcome_unknown }.into())
+        if let Some(node) = &self.second_cluster {
+            fs::write(directory.join("second-cluster.txt"), node.output())?;
+        }
+        if self.sql_server.is_some() {
+            fs::copy(self.path("sql.txt"), directory.join("sql.txt"))?;
+        }
+        Ok(())
     }
+}
+
+/// With ACLs, the node gets a SASL listener, whose address is added to `sasl_addresses`.
+fn node_plan(roles: Roles, has_acls: bool, sasl_addresses: &mut Vec<String>) -> Result<NodePlan> {
+    let mut plan = NodePlan::new(Broker::Keld, roles);
+    if has_acls {
+        let address = free_address()?;
+        plan.extra_listener = Some(format!("SASL://{address}"));
+        sasl_addresses.push(address);
+    }
+    Ok(plan)
+}
+
+fn free_address() -> Result<String> {
+    Ok(format!("127.0.0.1:{}", free_port()?))
+}
+
+fn start_node(cluster_id: &str, options: NodeOptions) -> Result<TestNode> {
+    let mut node = TestNode::prepared(Broker::Keld, options)?;
+    let (status, output) = node.format(&["-t", cluster_id])?;
+    ensure!(status.success(), "format cluster {cluster_id}: {output}");
+    node.start()?;
+    Ok(node)
 }
 
 fn create_store(path: &Path) -> Result<String> {

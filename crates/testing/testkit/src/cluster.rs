@@ -102,6 +102,7 @@ impl TestCluster {
             properties,
             log_dirs: 1,
             small_disk: plan.small_disk,
+            extra_listener: plan.extra_listener.clone(),
             member: Some(member),
             space: route.space().cloned(),
             ..NodeOptions::default()

@@ -69,6 +69,8 @@ pub struct NodeOptions {
     /// If set, the node's last data directory is on its own size-limited volume, so that a test can
     /// fill the disk.
     pub small_disk: Option<SmallDisk>,
+    /// A further client listener of a broker, such as `SASL_PLAINTEXT://127.0.0.1:9095`.
+    pub extra_listener: Option<String>,
     /// The node's ID, roles and addresses within a cluster. `None` means a single-node cluster
     /// whose node 1 is both broker and controller.
     pub member: Option<Member>,
@@ -435,6 +437,11 @@ impl TestNode {
         self.options.small_disk.is_some()
     }
 
+    /// Puts the node's data on a [`SmallDisk`] from its next start, or back on the normal disk.
+    pub fn set_small_disk(&mut self, disk: Option<SmallDisk>) {
+        self.options.small_disk = disk;
+    }
+
     fn volume(&self) -> PathBuf {
         self.directory.path().join("volume")
     }
@@ -492,6 +499,13 @@ impl TestNode {
         let alone = Member::alone(self.port, self.controller_port);
         let member = self.options.member.as_ref().unwrap_or(&alone);
         let mut text = member.properties(self.port, self.controller_port);
+        if let Some(listener) = &self.options.extra_listener {
+            let extend = |line: &str| {
+                let lists_listeners = line.contains("listeners=");
+                if lists_listeners { format!("{line},{listener}\n") } else { format!("{line}\n") }
+            };
+            text = text.lines().map(extend).collect();
+        }
         text += &format!(
             "inter.broker.listener.name=PLAINTEXT\n\
              controller.listener.names=CONTROLLER\n\

@@ -1,6 +1,6 @@
 //! A size-limited volume for a test node's data directory.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -28,6 +28,16 @@ mount --bind "$2/data" "$1"
 shift 4
 exec "$@"
 "#;
+
+    /// Fails if this process may not mount the volume. It creates the directory `scratch`.
+    pub fn try_mount(self, scratch: &Path) -> Result<()> {
+        let data = scratch.join("data");
+        fs::create_dir_all(&data)?;
+        let output =
+            self.around(&Command::new("true"), &data, &scratch.join("volume"))?.output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+        Ok(())
+    }
 
     /// Wraps the command `node` so that the data directory `directory` is on a size-limited volume,
     /// mounted at `volume`.

@@ -8,7 +8,7 @@ use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "acl-toggle",
-    arguments: &[("topic", TOPICS), ("user", &["shop", "billing"])],
+    arguments: &[("topic", TOPICS), ("user", &["shop"])],
     stops_clients: false,
     precondition,
     action,

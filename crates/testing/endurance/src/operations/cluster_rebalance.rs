@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::Model;
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "cluster-rebalance",
-    arguments: &[],
+    arguments: &[KILL],
     stops_clients: false,
     precondition,
     action,
@@ -20,5 +20,5 @@ fn precondition(model: &Model, _: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, _: &Step) -> Result<()> {
-    world.keld(&["cluster", "rebalance", "--execute"])
+    world.keld_interruptible(&["cluster", "rebalance", "--execute"])
 }

@@ -4,11 +4,10 @@
 use anyhow::{Result, ensure};
 
 use super::{Operation, Step};
-use crate::checks::eventually;
 use crate::model::{Model, TOPICS};
 use crate::world::World;
 
-const OPTION: &str = "keld.conditional.append.enable";
+const OPTION: &str = "keld.conditional.append.enable=true";
 
 pub(super) const OPERATION: Operation = Operation {
     name: "conditional-append",
@@ -25,15 +24,8 @@ fn precondition(model: &Model, step: &Step) -> bool {
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let resource = format!("topic:{}", step.topic());
-    world.keld(&["config", "set", &resource, &format!("{OPTION}=true")])?;
-    for broker in world.cluster.running_brokers() {
-        let address = world.cluster.node(broker).bootstrap();
-        eventually(|| {
-            let options = world.keld_at(&address, &["config", "get", &resource])?;
-            ensure!(options.contains(OPTION), "broker {broker} lacks {OPTION}");
-            Ok(())
-        })?;
-    }
+    world.keld(&["config", "set", &resource, OPTION])?;
+    world.await_option(step.topic(), OPTION, true)?;
 
     let file = world.write_file("conditional.txt", "key:value\n")?;
     let header = "keld-expected-offset=999999999";

@@ -2,13 +2,13 @@
 
 use anyhow::{Context, Result};
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::{Kind, Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "link-failover",
-    arguments: &[("topic", TOPICS), ("verb", &["failover", "promote"])],
+    arguments: &[("topic", TOPICS), ("verb", &["failover", "promote"]), KILL],
     stops_clients: true,
     precondition,
     action,
@@ -25,7 +25,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     if step.text("verb") == "promote" {
         world.keld_at(&target, &["link", "verify", &mirror.name])?;
     }
-    world.keld_at(&target, &["link", step.text("verb"), &mirror.name]).map(drop)
+    world.keld_interruptible_at(&target, &["link", step.text("verb"), &mirror.name])
 }
 
 fn effect(model: &mut Model, step: &Step) {

@@ -1,7 +1,6 @@
 //! Adds a fourth broker.
 
 use anyhow::Result;
-use keld_testkit::{Broker, NodePlan, Roles};
 
 use super::{Operation, Step};
 use crate::model::Model;
@@ -21,8 +20,7 @@ fn precondition(model: &Model, _: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, _: &Step) -> Result<()> {
-    world.cluster.add_node(&NodePlan::new(Broker::Keld, Roles::Broker));
-    Ok(())
+    world.add_broker()
 }
 
 fn effect(model: &mut Model, _: &Step) {

@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::Model;
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "node-drain",
-    arguments: &[("node", &["1", "2", "3", "4"])],
+    arguments: &[("node", &["1", "2", "3", "4"]), KILL],
     stops_clients: false,
     precondition,
     action,
@@ -20,6 +20,6 @@ fn precondition(model: &Model, _: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
-    world.keld(&["cluster", "drain", step.text("node")])?;
+    world.keld_interruptible(&["cluster", "drain", step.text("node")])?;
     world.keld(&["cluster", "undrain", step.text("node")])
 }

@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, ensure};
 
 use super::{Operation, Step};
-use crate::checks;
 use crate::model::Model;
 use crate::world::World;
+use crate::{advice, checks};
 
 pub(super) const OPERATION: Operation = Operation {
     name: "node-replace",
@@ -24,7 +24,11 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let node = step.number("node");
     world.cluster.kill(node);
     checks::eventually(|| {
-        ensure!(world.health().is_err(), "health is green although node {node} is down");
+        let report = advice::report(world, &world.cluster.bootstrap(), "0");
+        ensure!(
+            !report.is_ok_and(|report| report.is_green),
+            "health is green although node {node} is down"
+        );
         Ok(())
     })
     .context(checks::HEALTH)?;

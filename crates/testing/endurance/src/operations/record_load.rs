@@ -1,5 +1,5 @@
-//! Writes one record to partition 0 from a CSV file with a row of totals, or from kcat's JSON. The
-//! clients would report the totals as a changed record.
+//! Writes one record to partition 0 from a CSV file with a row of totals, from kcat's JSON, or
+//! through the REST proxy. The clients would report the totals as a changed record.
 
 use anyhow::Result;
 use serde_json::json;
@@ -13,7 +13,7 @@ const FIRST_NUMBER: u64 = 1 << 41;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "record-load",
-    arguments: &[("topic", TOPICS), ("format", &["csv", "kcat"])],
+    arguments: &[("topic", TOPICS), ("format", &["csv", "kcat", "http"])],
     stops_clients: true,
     precondition,
     action,
@@ -31,11 +31,17 @@ fn precondition(model: &Model, step: &Step) -> bool {
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let number = number(model);
     let key = format!("k0-{}", number % KEYS);
+    let payload = format!(r#"{{"n":{number},"p":0}}"#);
+    if step.text("format") == "http" {
+        let [key, value] = [key, payload].map(|text| json!({ "type": "STRING", "data": text }));
+        let record = json!({ "partition_id": 0, "key": key, "value": value });
+        return world.rest("POST", &format!("/topics/{}/records", step.topic()), record).map(drop);
+    }
+
     let (content, options) = if step.text("format") == "csv" {
         let options = vec!["--format=csv", "--infer-types", "--skip-non-data", "-k", key.as_str()];
         (format!("n,p\n{number},0\nTotal,0\n"), options)
     } else {
-        let payload = format!(r#"{{"n":{number},"p":0}}"#);
         (json!({ "key": key, "payload": payload }).to_string(), vec!["-J"])
     };
 

@@ -1,14 +1,15 @@
 //! Turns compaction on or off.
 
 use anyhow::Result;
+use serde_json::json;
 
-use super::{Operation, Step};
+use super::{Operation, Step, VIA};
 use crate::model::{Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-cleanup",
-    arguments: &[("topic", TOPICS), ("policy", &["compact", "delete"])],
+    arguments: &[("topic", TOPICS), ("policy", &["compact", "delete"]), VIA],
     stops_clients: false,
     precondition,
     action,
@@ -22,6 +23,13 @@ fn precondition(model: &Model, step: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    if step.text("via") == "http" {
+        let path = format!("/topics/{}/configs:alter", step.topic());
+        let options = [("cleanup.policy", step.text("policy")), ("segment.ms", "1000")];
+        let options = options.map(|(name, value)| json!({ "name": name, "value": value }));
+        return world.rest("POST", &path, json!({ "data": options })).map(drop);
+    }
+
     let resource = format!("topic:{}", step.topic());
     let policy = format!("cleanup.policy={}", step.text("policy"));
     world.keld(&["config", "set", &resource, &policy, "segment.ms=1000"])

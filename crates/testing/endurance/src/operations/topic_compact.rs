@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::{Log, Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-compact",
-    arguments: &[("topic", TOPICS)],
+    arguments: &[("topic", TOPICS), KILL],
     stops_clients: true,
     precondition,
     action,
@@ -20,7 +20,7 @@ fn precondition(model: &Model, step: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
-    world.keld(&["topic", "compact", step.topic()])
+    world.keld_interruptible(&["topic", "compact", step.topic()])
 }
 
 fn effect(model: &mut Model, step: &Step) {

@@ -1,14 +1,15 @@
 //! Creates a topic, possibly with the name of a deleted one.
 
 use anyhow::Result;
+use serde_json::json;
 
-use super::{Operation, Step};
+use super::{Operation, Step, VIA};
 use crate::model::{Log, Model, TOPICS, Topic};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-create",
-    arguments: &[("topic", TOPICS), ("partitions", &["1", "3"])],
+    arguments: &[("topic", TOPICS), ("partitions", &["1", "3"]), VIA],
     stops_clients: false,
     precondition,
     action,
@@ -20,6 +21,11 @@ fn precondition(model: &Model, step: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    if step.text("via") == "http" {
+        let count: u32 = step.number("partitions");
+        let body = json!({ "topic_name": step.topic(), "partitions_count": count });
+        return world.rest("POST", "/topics", body).map(drop);
+    }
     world.keld(&["topic", "create", step.topic(), "-p", step.text("partitions")])
 }
 

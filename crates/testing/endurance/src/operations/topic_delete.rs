@@ -1,40 +1,72 @@
-//! Deletes or purges a topic that no copy follows.
+//! Deletes or purges a topic. Its view must fail, and its mirror must stop, and both must say so.
+//! Its pipes wait for a new topic of that name.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use serde_json::Value;
 
-use super::{Operation, Step};
-use crate::model::{Model, TOPICS};
+use super::{Operation, Step, VIA};
+use crate::advice;
+use crate::checks::{self, COMMANDS, COPIES};
+use crate::model::{Kind, Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-delete",
-    arguments: &[("topic", TOPICS), ("purge", &["no", "yes"])],
+    arguments: &[("topic", TOPICS), ("purge", &["no", "yes"]), VIA],
     stops_clients: true,
-    precondition,
+    precondition: |model, step| model.topics.contains_key(step.topic()),
     action,
     effect,
 };
 
-fn precondition(model: &Model, step: &Step) -> bool {
-    model
-        .topics
-        .get(step.topic())
-        .is_some_and(|topic| topic.copies.iter().all(|copy| !copy.is_following))
-}
-
-fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
-    let mut arguments = vec!["topic", "delete", step.topic(), "--force"];
-    if step.text("purge") == "yes" {
-        arguments.push("--purge");
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
+    let name = step.topic();
+    match (step.text("purge"), step.text("via")) {
+        ("yes", _) => world.keld(&["topic", "delete", name, "--force", "--purge"])?,
+        (_, "cli") => world.keld(&["topic", "delete", name, "--force"])?,
+        _ => drop(world.rest("DELETE", &format!("/topics/{name}"), Value::Null)?),
     }
-    world.keld(&arguments)
+
+    if let Some(view) = model.topics[name].follower(Kind::View) {
+        checks::require(COPIES, || {
+            let views = world.sql("show views")?;
+            let is_failed = |row: &Value| row["name"] == view.name && row["state"] == "failed";
+            ensure!(views.iter().any(is_failed), "{} has not failed: {views:?}", view.name);
+            Ok(())
+        })?;
+        let bootstrap = world.cluster.bootstrap();
+        let report =
+            advice::await_finding(world, &bootstrap, &format!("{} has failed", view.name))?;
+        report.run_suggestions(world, &bootstrap)?;
+        let statement = format!("drop materialized view {}", view.name);
+        checks::require(COMMANDS, || world.keld(&["sql", &statement]))?;
+    }
+
+    if let Some(mirror) = model.topics[name].follower(Kind::Mirror) {
+        let target = world.second_cluster()?;
+        let problem = format!("link {} has a problem", mirror.name);
+        advice::await_finding(world, &target, &problem)?.run_suggestions(world, &target)?;
+    }
+    Ok(())
 }
 
 fn effect(model: &mut Model, step: &Step) {
-    let Some(topic) = model.topics.remove(step.topic()) else { return };
+    let name = step.topic().to_owned();
+    let Some(mut topic) = model.topics.remove(&name) else { return };
+    for mut copy in std::mem::take(&mut topic.copies) {
+        match copy.kind {
+            Kind::Pipe | Kind::Table => model.waiting.entry(name.clone()).or_default().push(copy),
+            Kind::View => {}
+            Kind::Mirror => {
+                copy.is_following = false;
+                topic.copies.push(copy);
+            }
+        }
+    }
+
     if step.text("purge") == "yes" {
-        model.deleted.remove(step.topic());
+        model.deleted.remove(&name);
     } else {
-        model.deleted.insert(step.topic().to_owned(), topic);
+        model.deleted.insert(name, topic);
     }
 }

@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::{KEYS, Kind, Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-erase",
-    arguments: &[("topic", TOPICS), ("key", &["0", "3"])],
+    arguments: &[("topic", TOPICS), ("key", &["0", "3"]), KILL],
     stops_clients: true,
     precondition,
     action,
@@ -21,10 +21,19 @@ fn precondition(model: &Model, step: &Step) -> bool {
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let key = format!("k0-{}", step.text("key"));
-    world.keld(&["topic", "erase", step.topic(), "--key", &key, "--execute"])
+    world.keld_interruptible(&[
+        "topic",
+        "erase",
+        step.topic(),
+        "--key",
+        &key,
+        "--purge-deleted",
+        "--execute",
+    ])
 }
 
 fn effect(model: &mut Model, step: &Step) {
+    model.deleted.remove(step.topic());
     let Some(topic) = model.topics.get_mut(step.topic()) else { return };
     let key: u64 = step.number("key");
 

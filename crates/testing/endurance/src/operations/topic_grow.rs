@@ -1,14 +1,15 @@
 //! Adds a partition to a topic.
 
 use anyhow::Result;
+use serde_json::json;
 
-use super::{Operation, Step};
+use super::{Operation, Step, VIA};
 use crate::model::{Log, Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-grow",
-    arguments: &[("topic", TOPICS)],
+    arguments: &[("topic", TOPICS), VIA],
     stops_clients: false,
     precondition,
     action,
@@ -20,8 +21,12 @@ fn precondition(model: &Model, step: &Step) -> bool {
 }
 
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
-    let count = (model.topics[step.topic()].partitions.len() + 1).to_string();
-    world.keld(&["topic", "grow", step.topic(), "-p", &count])
+    let count = model.topics[step.topic()].partitions.len() + 1;
+    if step.text("via") == "http" {
+        let path = format!("/topics/{}", step.topic());
+        return world.rest("PATCH", &path, json!({ "partitions_count": count })).map(drop);
+    }
+    world.keld(&["topic", "grow", step.topic(), "-p", &count.to_string()])
 }
 
 fn effect(model: &mut Model, step: &Step) {

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::{KEYS, Model, Record, TOPICS};
 use crate::world::World;
 
@@ -11,7 +11,7 @@ const FIRST_NUMBER: u64 = 1 << 40;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-redrive",
-    arguments: &[("topic", TOPICS)],
+    arguments: &[("topic", TOPICS), KILL],
     stops_clients: true,
     precondition,
     action,
@@ -40,7 +40,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let mut produce = vec!["produce", &letters, "--whole", "-f", &file, "-k", &key];
     produce.extend(headers.iter().map(String::as_str));
     world.keld(&produce)?;
-    world.keld(&["topic", "redrive", &letters, "--execute"])
+    world.keld_interruptible(&["topic", "redrive", &letters, "--execute"])
 }
 
 fn effect(model: &mut Model, step: &Step) {

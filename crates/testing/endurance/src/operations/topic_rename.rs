@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::{Model, TOPICS, Topic};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-rename",
-    arguments: &[("topic", TOPICS), ("to", TOPICS), ("mode", &["in-place", "copy"])],
+    arguments: &[("topic", TOPICS), ("to", TOPICS), ("mode", &["in-place", "copy"]), KILL],
     stops_clients: true,
     precondition,
     action,
@@ -24,11 +24,12 @@ fn precondition(model: &Model, step: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
-    let mut arguments = vec!["topic", "rename", step.topic(), step.text("to")];
-    if step.text("mode") == "in-place" {
-        arguments.push("--in-place");
+    let rename = ["topic", "rename", step.topic(), step.text("to")];
+    if step.text("mode") == "copy" {
+        // After an interruption, the user must delete the incomplete copy.
+        return world.keld(&rename);
     }
-    world.keld(&arguments)
+    world.keld_interruptible(&[&rename[..], &["--in-place", "--allow-other-acls"]].concat())
 }
 
 fn effect(model: &mut Model, step: &Step) {

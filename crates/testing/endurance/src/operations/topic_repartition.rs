@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result};
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::checks::RECORDS;
 use crate::model::{KEYS, Log, Model, Observed, Record, TOPICS};
 use crate::world::World;
@@ -12,7 +12,7 @@ const COPY: &str = "repartitioned";
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-repartition",
-    arguments: &[("topic", TOPICS)],
+    arguments: &[("topic", TOPICS), KILL],
     stops_clients: true,
     precondition,
     action,
@@ -28,7 +28,8 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let topic = step.topic();
     let delete = ["topic", "delete", COPY, "--if-exists", "--force"];
     world.keld(&delete)?;
-    world.keld(&["topic", "copy", topic, COPY, "-p", "3", "--partitioner=murmur2", "--cutover"])?;
+    let copy = ["topic", "copy", topic, COPY, "-p", "3", "--partitioner=murmur2", "--cutover"];
+    world.keld_interruptible(&copy)?;
     world.keld(&["config", "unset", &format!("topic:{topic}"), "keld.write.fence"])?;
 
     let copied = world.clients.read(&world.cluster.bootstrap(), &[COPY])?.records;

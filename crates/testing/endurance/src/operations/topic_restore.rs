@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::{Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-restore",
-    arguments: &[("topic", TOPICS), ("to", TOPICS)],
+    arguments: &[("topic", TOPICS), ("to", TOPICS), KILL],
     stops_clients: true,
     precondition,
     action,
@@ -22,7 +22,7 @@ fn precondition(model: &Model, step: &Step) -> bool {
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     world.keld(&["restore", "--flush"])?;
-    world.keld(&["restore", step.topic(), "--as", step.text("to")])
+    world.keld_interruptible(&["restore", step.topic(), "--as", step.text("to")])
 }
 
 fn effect(model: &mut Model, step: &Step) {

@@ -2,13 +2,13 @@
 
 use anyhow::{Context, Result};
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::{Kind, Model, Record, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-trim",
-    arguments: &[("topic", TOPICS)],
+    arguments: &[("topic", TOPICS), KILL],
     stops_clients: false,
     precondition,
     action,
@@ -24,7 +24,16 @@ fn precondition(model: &Model, step: &Step) -> bool {
 
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let offset = model.topics[step.topic()].last_offset().context("no record")?.to_string();
-    world.keld(&["topic", "trim", step.topic(), "-p", "0", "--to", &offset, "--execute"])
+    world.keld_interruptible(&[
+        "topic",
+        "trim",
+        step.topic(),
+        "-p",
+        "0",
+        "--to",
+        &offset,
+        "--execute",
+    ])
 }
 
 fn effect(model: &mut Model, step: &Step) {

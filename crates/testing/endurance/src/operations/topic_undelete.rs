@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 
-use super::{Operation, Step};
+use super::{KILL, Operation, Step};
 use crate::model::{Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-undelete",
-    arguments: &[("topic", TOPICS)],
+    arguments: &[("topic", TOPICS), KILL],
     stops_clients: false,
     precondition,
     action,
@@ -20,9 +20,12 @@ fn precondition(model: &Model, step: &Step) -> bool {
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
-    world.keld(&["topic", "undelete", step.topic()])
+    world.keld_interruptible(&["topic", "undelete", step.topic()])
 }
 
 fn effect(model: &mut Model, step: &Step) {
-    model.topics.extend(model.deleted.remove_entry(step.topic()));
+    let Some((name, mut topic)) = model.deleted.remove_entry(step.topic()) else { return };
+    // The pipes' consumer offsets return too, so they read no record again.
+    topic.copies.extend(model.waiting.remove(&name).unwrap_or_default());
+    model.topics.insert(name, topic);
 }

@@ -8,7 +8,7 @@ use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "user-toggle",
-    arguments: &[("user", &["shop", "billing"])],
+    arguments: &[("user", &["shop"])],
     stops_clients: false,
     precondition: |_, _| true,
     action,
@@ -20,9 +20,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     if model.users.contains(user) {
         return world.keld(&["user", "delete", user]);
     }
-
-    let file = world.write_file("password.txt", "endurance-password")?;
-    world.keld(&["user", "create", user, "--password-file", &file, "-m", "SCRAM-SHA-256"])
+    world.create_user(user)
 }
 
 fn effect(model: &mut Model, step: &Step) {

@@ -1,4 +1,4 @@
-//! Creates a materialized view that counts a topic's records.
+//! Creates a materialized view that counts a topic's records by a field, so it must decode them.
 
 use anyhow::Result;
 
@@ -23,7 +23,7 @@ fn precondition(model: &Model, step: &Step) -> bool {
 }
 
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
-    let query = format!("select count(*) as records from {}", step.topic());
+    let query = format!("select count(n) as records from {}", step.topic());
     let statement = format!("create materialized view view{} as {query}", model.steps);
 
     world.start_sql_server()?;

@@ -16,12 +16,14 @@ pub struct NodePlan {
     pub properties: Vec<(String, String)>,
     /// If set, the node's data is on a size-limited volume, so that a test can fill the disk.
     pub small_disk: Option<SmallDisk>,
+    /// A further client listener of a broker, such as `SASL_PLAINTEXT://127.0.0.1:9095`.
+    pub extra_listener: Option<String>,
 }
 
 impl NodePlan {
     /// Creates the configuration of a test node with default properties and a normal disk.
     pub fn new(broker: Broker, roles: Roles) -> Self {
-        Self { broker, roles, properties: Vec::new(), small_disk: None }
+        Self { broker, roles, properties: Vec::new(), small_disk: None, extra_listener: None }
     }
 }
 

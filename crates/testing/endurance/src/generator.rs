@@ -1,0 +1,76 @@
+//! Chooses clusters and operations. It prefers an operation that forms new pairs.
+
+use crate::model::Model;
+use crate::operations::{self, Operation, Step};
+use crate::pairs::{History, Pairs};
+
+/// The number of operations per sequence.
+pub(crate) const STEPS: usize = 40;
+
+/// The number of steps that are drawn for a guided choice.
+const CANDIDATES: usize = 12;
+
+pub(crate) struct Generator {
+    random: Random,
+    /// The random subset of the operations that this sequence uses.
+    operations: Vec<&'static Operation>,
+}
+
+impl Generator {
+    pub(crate) fn new(seed: u64) -> Self {
+        let mut random = Random(seed);
+        let is_used =
+            |operation: &&Operation| operation.name == "topic-create" || random.below(4) > 0;
+        let operations = operations::ALL.iter().filter(is_used).collect();
+        Self { random, operations }
+    }
+
+    /// Returns the node count, and whether ACLs are on.
+    pub(crate) fn cluster(&mut self) -> (u8, bool) {
+        (self.random.pick(&[1, 3]), self.random.pick(&[false, true]))
+    }
+
+    /// Stops choosing an operation, because its pairs would stay new if it is always refused.
+    pub(crate) fn exclude(&mut self, name: &str) {
+        self.operations.retain(|operation| operation.name != name);
+    }
+
+    /// Returns a step whose precondition holds. One choice in three is not guided, because some
+    /// operations need a state that only known pairs lead to.
+    pub(crate) fn choose(
+        &mut self,
+        model: &Model,
+        history: &History,
+        seen: &Pairs,
+    ) -> Option<(&'static Operation, Step)> {
+        let count = self.random.pick(&[1, CANDIDATES, CANDIDATES]);
+        let candidates = (0..count).filter_map(|_| self.draw(model));
+        candidates.max_by_key(|(operation, step)| history.count_new(operation, step, model, seen))
+    }
+
+    fn draw(&mut self, model: &Model) -> Option<(&'static Operation, Step)> {
+        (0..1000).find_map(|_| {
+            let operation = self.random.pick(&self.operations);
+            let arguments = operation.arguments.iter();
+            let step = Step(arguments.map(|&(name, all)| (name, self.random.pick(all))).collect());
+            (operation.precondition)(model, &step).then_some((operation, step))
+        })
+    }
+}
+
+/// The SplitMix64 generator, so that a seed means the same on every machine.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut value = self.0;
+        value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((value ^ (value >> 31)) % limit as u64) as usize
+    }
+
+    fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len())]
+    }
+}

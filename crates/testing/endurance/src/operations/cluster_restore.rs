@@ -1,0 +1,48 @@
+//! Restores a tiered topic, or the whole cluster, into a new cluster as a drill. The new cluster
+//! must have the records and offsets, and must not disturb the running one.
+
+use anyhow::Result;
+
+use super::{KILL, Operation, Step};
+use crate::checks::{self, COPIES};
+use crate::model::{Model, TOPICS};
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "cluster-restore",
+    arguments: &[("topic", TOPICS), ("scope", &["topic", "cluster"]), KILL],
+    stops_clients: true,
+    precondition,
+    action,
+    effect: |_, _| {},
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    model.topics.get(step.topic()).is_some_and(|topic| topic.is_tiered)
+}
+
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
+    let name = step.topic();
+    world.keld(&["restore", "--flush"])?;
+
+    let node = world.start_cluster_on_store()?;
+    let target = node.bootstrap();
+    let mut restore = vec!["restore", "-c", "min.insync.replicas=1"];
+    restore.extend((step.text("scope") == "topic").then_some(name));
+    world.keld_interruptible_at(&target, &restore)?;
+
+    let topic = &model.topics[name];
+    checks::require(COPIES, || {
+        let records = world.clients.read(&target, &[name])?.records;
+        checks::check_logs(name, &mut topic.partitions.clone(), &records)?;
+
+        // An offset below the restored records moves to their start.
+        let first = records.iter().find(|record| record.partition == 0).and_then(|it| it.offset);
+        for (group, offset) in &topic.groups {
+            if first.is_some_and(|first| first <= *offset) {
+                checks::check_offset(world, &target, group, name, *offset)?;
+            }
+        }
+        Ok(())
+    })
+}

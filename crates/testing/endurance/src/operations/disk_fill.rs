@@ -1,0 +1,93 @@
+//! Restarts a node on a small tmpfs, and fills it beyond the node's reserve. Health must report
+//! that. The space is then freed, and the node is killed and goes back to its normal disk.
+
+use std::fs::File;
+use std::os::fd::AsRawFd as _;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use keld_testkit::SmallDisk;
+use serde_json::json;
+
+use super::{Operation, Step};
+use crate::advice;
+use crate::checks::{self, HEALTH};
+use crate::commands::{CommandFailed, output_of};
+use crate::model::Model;
+use crate::world::World;
+
+/// The node reserves 5 % of the volume. Filling it leaves 3 %.
+const DISK: SmallDisk = SmallDisk { megabytes: 512, filler_megabytes: 0 };
+const LEFT_PERCENT: u64 = 3;
+
+/// The node's log message once it refuses writes.
+const FULL_MESSAGE: &str = "log directory is full";
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "disk-fill",
+    arguments: &[("node", &["1", "2", "3"])],
+    stops_clients: false,
+    precondition,
+    action,
+    effect,
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    step.number::<i32>("node") <= model.nodes && !model.topics.is_empty()
+}
+
+fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    if let Err(error) = DISK.try_mount(&world.path("probe")) {
+        let message = format!("skipped, because this user cannot mount a tmpfs: {error}");
+        return Err(CommandFailed { message, is_outcome_unknown: false }.into());
+    }
+
+    let id = step.number("node");
+    world.cluster.stop(id);
+    world.cluster.node_mut(id).set_small_disk(Some(DISK));
+    world.cluster.restart(id);
+
+    let node = world.cluster.node(id);
+    let data = node.log_dir();
+    let mounted = node.seen_by_node(&data)?;
+    let filler = node.seen_by_node(&node.directory().join("volume/filler"))?;
+    fill(&filler)?;
+    checks::require(HEALTH, || {
+        ensure!(node.output().contains(FULL_MESSAGE), "node {id} has not noticed its full disk");
+        let report = advice::report(world, &world.cluster.bootstrap(), "5")?;
+        let is_reported = !report.is_green && report.mentions(&format!("of broker {id} has"));
+        ensure!(is_reported, "the full disk of node {id} is not reported: {report:?}");
+        Ok(())
+    })?;
+
+    node.free_space()?;
+    checks::require(HEALTH, || {
+        let report = advice::report(world, &world.cluster.bootstrap(), "0")?;
+        ensure!(!report.mentions("replica"), "the freed disk is still a problem: {report:?}");
+        Ok(())
+    })?;
+    world.clients.write("await_acks", json!({})).context(HEALTH)?;
+
+    // The open directory keeps the tmpfs alive after the node's mount namespace has ended.
+    let directory = File::open(mounted)?;
+    world.cluster.kill(id);
+    world.cluster.node(id).wipe()?;
+    let source = format!("/proc/{}/fd/{}/.", std::process::id(), directory.as_raw_fd());
+    output_of(Command::new("cp").args(["-a", &source]).arg(data))?;
+    world.cluster.node_mut(id).set_small_disk(None);
+    world.cluster.restart(id);
+    Ok(())
+}
+
+fn fill(filler: &Path) -> Result<()> {
+    let free = output_of(Command::new("stat").args(["-f", "-c", "%a %S"]).arg(filler))?;
+    let free = free.split_whitespace().map(str::parse::<u64>).product::<Result<u64, _>>()?;
+    let size = free.saturating_sub((u64::from(DISK.megabytes) << 20) * LEFT_PERCENT / 100);
+    output_of(Command::new("fallocate").args(["-l", &size.to_string()]).arg(filler)).map(drop)
+}
+
+/// A broker with a full disk erases deleted topics before their grace period ends.
+fn effect(model: &mut Model, _: &Step) {
+    model.deleted.clear();
+}

@@ -1,0 +1,43 @@
+//! Purges a deleted topic. Its replicas must leave the disks, and it cannot be undeleted.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+
+use super::{KILL, Operation, Step};
+use crate::checks::{self, RECORDS};
+use crate::model::{Model, TOPICS};
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "topic-purge",
+    arguments: &[("topic", TOPICS), KILL],
+    stops_clients: false,
+    precondition,
+    action,
+    effect,
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    model.deleted.contains_key(step.topic()) && !model.topics.contains_key(step.topic())
+}
+
+fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    let name = step.topic();
+    world.keld_interruptible(&["topic", "delete", name, "--purge", "--force"])?;
+
+    checks::require(RECORDS, || {
+        for node in world.cluster.ids() {
+            for entry in fs::read_dir(world.cluster.node(node).log_dir())? {
+                let file = entry?.file_name().display().to_string();
+                ensure!(!file.starts_with(&format!("{name}-")), "node {node} still has {file}");
+            }
+        }
+        ensure!(world.keld(&["topic", "undelete", name]).is_err(), "{name} was undeleted");
+        Ok(())
+    })
+}
+
+fn effect(model: &mut Model, step: &Step) {
+    model.deleted.remove(step.topic());
+}

@@ -1,0 +1,33 @@
+//! Aborts a transaction, commits one, and ends a third in one of four ways. The clients report
+//! only committed records as sent, so any other is a fault in the topic and in its copies.
+
+use anyhow::{Context, Result};
+use serde_json::json;
+
+use super::{Operation, Step};
+use crate::checks::{self, COMMANDS, RECORDS};
+use crate::model::{Model, TOPICS};
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "transaction-run",
+    arguments: &[("topic", TOPICS), ("end", &["commit", "abort", "fence", "command"])],
+    stops_clients: true,
+    precondition: |model, step| model.topics.contains_key(step.topic()),
+    action,
+    effect: |_, _| {},
+};
+
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
+    let id = format!("transaction{}", model.steps);
+    let topics = json!({ step.topic(): model.topics[step.topic()].partitions.len() });
+    let ends = ["abort", "commit", step.text("end")];
+    let bootstrap = world.cluster.bootstrap();
+    let request = json!({ "bootstrap": bootstrap, "name": id, "topics": topics, "ends": ends });
+    world.clients.write("transact", request).context(RECORDS)?;
+
+    if step.text("end") == "command" {
+        checks::require(COMMANDS, || world.keld(&["transaction", "abort", &id]))?;
+    }
+    Ok(())
+}
