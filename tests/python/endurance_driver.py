@@ -237,6 +237,12 @@ class Driver:
     def await_acks(self):
         self.traffic.await_acks(1)
 
+    def await_backlog(self):
+        """Waits until the writes of a second are not acknowledged."""
+        backlog = len(self.traffic.partitions) / WRITE_INTERVAL_S
+        for _ in poll_until(lambda: len(self.traffic.producer) >= backlog, lambda: "find a refused write"):
+            self.traffic.producer.poll(0.01)
+
     def write_with_schema(self, topic, encoding, schema_id, fields):
         number = next(self.numbers)
         values = {"n": number, "p": 0} | {f"f{index}": index for index in range(1, fields + 1)}

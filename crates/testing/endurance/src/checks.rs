@@ -18,8 +18,8 @@ use crate::world::World;
 pub(crate) static TIMEOUT_S: AtomicU32 = AtomicU32::new(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One slow attempt can use up [`TIMEOUT_S`], so a failure also takes this many attempts.
-const ATTEMPTS_MIN: u32 = 3;
+/// A failure takes at least this many attempts, so that one stall of the machine causes none.
+const ATTEMPTS_MIN: u32 = 4;
 
 pub(crate) const RECORDS: &str = "rule 1 (nothing is lost)";
 pub(crate) const COMMANDS: &str = "rule 2 (a command does what it says, or nothing)";
@@ -28,16 +28,16 @@ pub(crate) const HEALTH: &str = "rule 4 (health is true)";
 
 /// Repeats `check` until it passes. Returns its last error after the timeout.
 pub(crate) fn eventually<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let start = Instant::now();
     let timeout = Duration::from_secs(TIMEOUT_S.load(Ordering::Relaxed).into());
-    let mut attempts = 0;
+    let mut waited = Duration::ZERO;
     loop {
+        let start = Instant::now();
         let result = check();
-        attempts += 1;
-        if result.is_ok() || (attempts >= ATTEMPTS_MIN && start.elapsed() > timeout) {
+        if result.is_ok() || waited >= timeout {
             return result;
         }
         std::thread::sleep(POLL_INTERVAL);
+        waited += start.elapsed().min(timeout / ATTEMPTS_MIN);
     }
 }
 
@@ -114,18 +114,18 @@ fn check_released_topic(world: &World) -> Result<()> {
     Ok(())
 }
 
-/// Health must be green, unless it is red only for pipes whose input topic is deleted.
-fn check_health(world: &World, model: &Model) -> Result<()> {
+/// Health must be green and have no warning, except of pipes whose input topic is deleted. Groups
+/// may lag, because no consumer stays in them.
+pub(crate) fn check_health(world: &World, model: &Model) -> Result<()> {
     let report = advice::report(world, &world.cluster.bootstrap(), "0")?;
-    let is_of_waiting_pipe = |finding: &advice::Finding| {
+    let is_of_waiting_pipe = |finding: &&advice::Finding| {
         let mut pipes = model.waiting.values().flatten();
         pipes.any(|pipe| finding.what.starts_with(&format!("pipe {} is failing", pipe.name)))
     };
-    let mut causes = report.findings.iter().filter(|finding| {
-        !finding.is_note && ["cluster", "disks", "pipes"].contains(&finding.area.as_str())
-    });
-    let is_explained = causes.clone().next().is_some() && causes.all(is_of_waiting_pipe);
-    ensure!(report.is_green || is_explained, "{report:?}");
+    let warnings = report.findings.iter().filter(|it| !it.is_note && it.area != "groups");
+    let (expected, unexpected): (Vec<_>, Vec<_>) = warnings.partition(is_of_waiting_pipe);
+    ensure!(unexpected.is_empty(), "{unexpected:?}");
+    ensure!(report.is_green || !expected.is_empty(), "health is not green: {report:?}");
     Ok(())
 }
 

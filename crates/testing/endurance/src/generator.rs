@@ -45,7 +45,10 @@ impl Generator {
     ) -> Option<(&'static Operation, Step)> {
         let count = self.random.pick(&[1, CANDIDATES, CANDIDATES]);
         let candidates = (0..count).filter_map(|_| self.draw(model));
-        candidates.max_by_key(|(operation, step)| history.count_new(operation, step, model, seen))
+        // The second part makes a sequence without topics create one.
+        candidates.max_by_key(|(operation, step)| {
+            (history.count_new(operation, step, model, seen), !step.topic().is_empty())
+        })
     }
 
     fn draw(&mut self, model: &Model) -> Option<(&'static Operation, Step)> {

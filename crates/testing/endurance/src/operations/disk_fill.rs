@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{Operation, Step};
 use crate::advice;
-use crate::checks::{self, HEALTH};
+use crate::checks::{self, COMMANDS, HEALTH};
 use crate::commands::{CommandFailed, output_of};
 use crate::model::Model;
 use crate::world::World;
@@ -21,7 +21,7 @@ use crate::world::World;
 const DISK: SmallDisk = SmallDisk { megabytes: 512, filler_megabytes: 0 };
 const LEFT_PERCENT: u64 = 3;
 
-/// The node's log message once it refuses writes.
+/// The log message of a node whose replicas leave the ISR. A single node only refuses writes.
 const FULL_MESSAGE: &str = "log directory is full";
 
 pub(super) const OPERATION: Operation = Operation {
@@ -37,7 +37,7 @@ fn precondition(model: &Model, step: &Step) -> bool {
     step.number::<i32>("node") <= model.nodes && !model.topics.is_empty()
 }
 
-fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     if let Err(error) = DISK.try_mount(&world.path("probe")) {
         let message = format!("skipped, because this user cannot mount a tmpfs: {error}");
         return Err(CommandFailed { message, is_outcome_unknown: false }.into());
@@ -53,8 +53,12 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let mounted = node.seen_by_node(&data)?;
     let filler = node.seen_by_node(&node.directory().join("volume/filler"))?;
     fill(&filler)?;
+    if model.nodes == 1 {
+        world.clients.write("await_backlog", json!({})).context(COMMANDS)?;
+    }
     checks::require(HEALTH, || {
-        ensure!(node.output().contains(FULL_MESSAGE), "node {id} has not noticed its full disk");
+        let has_noticed = model.nodes == 1 || node.output().contains(FULL_MESSAGE);
+        ensure!(has_noticed, "node {id} has not noticed its full disk");
         let report = advice::report(world, &world.cluster.bootstrap(), "5")?;
         let is_reported = !report.is_green && report.mentions(&format!("of broker {id} has"));
         ensure!(is_reported, "the full disk of node {id} is not reported: {report:?}");
@@ -62,11 +66,7 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     })?;
 
     node.free_space()?;
-    checks::require(HEALTH, || {
-        let report = advice::report(world, &world.cluster.bootstrap(), "0")?;
-        ensure!(!report.mentions("replica"), "the freed disk is still a problem: {report:?}");
-        Ok(())
-    })?;
+    checks::require(HEALTH, || checks::check_health(world, model))?;
     world.clients.write("await_acks", json!({})).context(HEALTH)?;
 
     // The open directory keeps the tmpfs alive after the node's mount namespace has ended.
