@@ -1,6 +1,6 @@
 //! Runs load clients and other helper processes, and reads their results.
 
-use std::io::Read as _;
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -26,6 +26,16 @@ impl Background {
     /// Starts a load client, whose results [`Self::finish`] reads.
     pub(crate) fn client(mut command: Command) -> anyhow::Result<Self> {
         Self::start(command.stdin(Stdio::null()).stdout(Stdio::piped()))
+    }
+
+    /// Waits for a load client to print `running`.
+    pub(crate) fn await_running(&mut self) -> anyhow::Result<()> {
+        let output = self.0.stdout.as_mut().context("standard output is piped")?;
+        let mut line = String::new();
+        // A larger buffer could take the start of the results.
+        BufReader::with_capacity(1, output).read_line(&mut line)?;
+        ensure!(line == "running\n", "unexpected output from a client: {line:?}");
+        Ok(())
     }
 
     /// Fails if the process has exited with an error.

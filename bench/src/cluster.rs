@@ -96,8 +96,7 @@ impl Cluster {
         Placement::Automatic { partitions, replicas: self.nodes.len() }
     }
 
-    /// Creates a topic, and waits until its replicas are in sync and every leader serves it.
-    /// Metadata names a leader before that leader knows.
+    /// Creates a topic, and waits until it is served.
     pub(crate) fn create_topic(
         &self,
         topic: &str,
@@ -105,15 +104,20 @@ impl Cluster {
         options: &[(&str, &str)],
     ) -> anyhow::Result<()> {
         let mut options = options.to_vec();
-        if self.nodes.len() > 1 {
+        if placement.replicas() > 1 {
             options.push(("min.insync.replicas", "2"));
         }
         self.client()?.create_topic(topic, placement, &options)?;
+        self.await_topic(topic, placement.partitions())
+    }
 
+    /// Waits until a topic's replicas are in sync and every leader serves it. Metadata names a
+    /// leader before that leader knows.
+    pub(crate) fn await_topic(&self, topic: &str, partitions: usize) -> anyhow::Result<()> {
         for node in self.running() {
             let mut client = Client::connect(node.address())?;
             self.wait_until(&format!("{topic} to be served"), || {
-                client.is_ready(topic, placement.partitions(), node.id())
+                client.is_ready(topic, partitions, node.id())
             })?;
         }
         Ok(())
@@ -122,6 +126,11 @@ impl Cluster {
     /// Deletes a topic, and waits until its directories are gone, also those renamed for deletion.
     pub(crate) fn delete_topic(&self, topic: &str) -> anyhow::Result<()> {
         self.client()?.delete_topic(topic)?;
+        self.await_deletion(topic)
+    }
+
+    /// Waits until the directories of a deleted topic are gone.
+    pub(crate) fn await_deletion(&self, topic: &str) -> anyhow::Result<()> {
         let prefix = format!("{topic}-");
         for node in &self.nodes {
             self.wait_until(&format!("the files of {topic} to be deleted"), || {
@@ -187,14 +196,19 @@ impl Cluster {
         anyhow::anyhow!("{error:#}; the last output of the brokers: {}", tails.join("\n"))
     }
 
-    /// Waits, for a limited time, until the nodes use clearly less CPU than would disturb a run.
-    pub(crate) fn settle(&self) -> anyhow::Result<()> {
+    /// Whether `cpu_seconds` within `period` is clearly less than would disturb a run.
+    pub(crate) fn is_idle(&self, cpu_seconds: f64, period: Duration) -> bool {
         let cores = 0.75 * idle_share_max(self.nodes.len()) * procfs::processors() as f64;
+        cpu_seconds < cores * period.as_secs_f64()
+    }
+
+    /// Waits, for a limited time, until the nodes are idle.
+    pub(crate) fn settle(&self) -> anyhow::Result<()> {
         let began = now();
         while began.elapsed() < SETTLING_MAX {
             let before = self.cpu()?;
             pause(SETTLING_STEP);
-            if (self.cpu()? - before).total() < cores * SETTLING_STEP.as_secs_f64() {
+            if self.is_idle((self.cpu()? - before).total(), SETTLING_STEP) {
                 break;
             }
         }
@@ -206,7 +220,7 @@ impl Cluster {
         self.running().try_fold(Cpu::default(), |all, node| Ok(all + Cpu::of(node.pid()?)?))
     }
 
-    fn node_mut(&mut self, id: i32) -> anyhow::Result<&mut Server> {
+    pub(crate) fn node_mut(&mut self, id: i32) -> anyhow::Result<&mut Server> {
         let node = self.nodes.iter_mut().find(|node| node.id() == id);
         node.with_context(|| format!("no node {id}"))
     }

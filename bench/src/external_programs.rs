@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 
-use crate::child_process::run_client;
+use crate::child_process::{output_of, run_client};
 use crate::node_properties::NodeIdentity;
 use crate::system_under_test::Program;
 
@@ -52,6 +52,14 @@ pub(crate) fn keld_command(binary: &Path) -> Command {
     command
 }
 
+/// Runs `command` with a soft and a hard limit of `descriptors` open files, in the same process.
+pub(crate) fn with_descriptor_limit(command: &Command, descriptors: u32) -> Command {
+    let mut shell = keld_command(Path::new("sh"));
+    shell.args(["-c", r#"ulimit -n "$0" && exec "$@""#, &descriptors.to_string()]);
+    shell.arg(command.get_program()).args(command.get_args());
+    shell
+}
+
 impl Tools {
     /// Fails if a program is missing.
     pub(crate) fn check(&self) -> anyhow::Result<()> {
@@ -73,31 +81,45 @@ impl Tools {
         name.strip_prefix("kafka-").unwrap_or("of unknown version").to_owned()
     }
 
-    /// The command that formats the log directory named in the `properties` file.
-    pub(crate) fn format(&self, program: Program, properties: &Path) -> Command {
+    pub(crate) fn baseline(&self) -> anyhow::Result<&Path> {
+        self.baseline.as_deref().context("no --baseline")
+    }
+
+    /// Formats the log directory named in the `properties` file.
+    pub(crate) fn format(&self, program: Program, properties: &Path) -> anyhow::Result<()> {
         let (mut command, tool) = match program {
+            Program::Floor => return Ok(()),
             Program::Keld => (keld_command(&self.keld), "storage"),
+            Program::Baseline => (keld_command(self.baseline()?), "storage"),
             Program::Kafka => {
                 (self.java(&["-Xmx256m", "-XX:TieredStopAtLevel=1"]), "kafka.tools.StorageTool")
             }
         };
         command.args([tool, "format", "-t", CLUSTER_ID, "-c"]).arg(properties);
-        command
+        output_of(command).map(drop)
     }
 
-    /// The command that runs a broker.
+    /// The command that runs a broker. The floor reads no `properties`, and so needs `data`.
     pub(crate) fn serve(
         &self,
         program: Program,
         properties: &Path,
+        data: &Path,
         identity: &NodeIdentity,
-    ) -> Command {
+    ) -> anyhow::Result<Command> {
         let (mut command, verb) = match program {
+            Program::Floor => {
+                let mut command = Command::new(std::env::current_exe()?);
+                command.args(["floor", "--port", &identity.address().port().to_string()]);
+                command.arg("--directory").arg(data);
+                return Ok(command);
+            }
             Program::Keld => (keld_command(&self.keld), "start"),
+            Program::Baseline => (keld_command(self.baseline()?), "start"),
             Program::Kafka => (self.java(&[&JVM[..], &identity.heap()].concat()), "kafka.Kafka"),
         };
         command.arg(verb).arg(properties);
-        command
+        Ok(command)
     }
 
     /// A `java` command with Kafka's jars on the class path. The caller adds the main class.

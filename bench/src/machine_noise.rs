@@ -20,8 +20,9 @@ const STEAL_MAX: f64 = 0.05;
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(crate) struct ServerUsage {
     pub(crate) all_seconds: f64,
-    /// The part that the servers of the other program used, which are not being measured.
+    /// The part that the servers of the other programs used, which are not being measured.
     pub(crate) idle_seconds: f64,
+    /// The size of their largest cluster. They share its limit, however many programs are idle.
     pub(crate) idle_nodes: usize,
 }
 

@@ -1,12 +1,15 @@
 //! Benchmarks of the release binary against Apache Kafka.
 //!
 //! `cargo xtask bench` builds everything and calls `keld-bench run`, which starts `keld-bench raw`
-//! as a child process. The `scenario` module explains how the parts fit together.
+//! and `keld-bench floor` as child processes. The `scenario` module explains how the parts fit
+//! together.
 
 mod child_process;
 mod cluster;
 mod earlier_runs;
 mod external_programs;
+mod fixed_rate_producer;
+mod floor;
 mod machine_noise;
 mod measurement;
 mod metric;
@@ -19,11 +22,13 @@ mod runner;
 mod scenario;
 mod scenarios;
 mod schedule;
+mod secure_listener;
 mod server_process;
 mod stats;
 mod system_under_test;
 mod testbed;
 mod warm_up;
+mod wire_cursor;
 
 use std::path::{PathBuf, absolute};
 use std::process::ExitCode;
@@ -37,6 +42,7 @@ use crate::external_programs::Tools;
 use crate::runner::Runner;
 use crate::scenario::{Plan, ROUNDS};
 use crate::schedule::Selection;
+use crate::system_under_test::Subject;
 
 /// The default duration of the soak test.
 const SOAK_MINUTES: u32 = 30;
@@ -60,6 +66,9 @@ enum Verb {
     },
     /// Run the raw driver, which sends prepared requests on plain sockets
     Raw(raw_driver::Arguments),
+    /// Run the floor, a minimal durable broker
+    #[command(hide = true)]
+    Floor(floor::Arguments),
 }
 
 #[derive(Args)]
@@ -78,6 +87,9 @@ struct RunArguments {
     /// Only cases with this text in their name
     #[arg(long)]
     case: Option<String>,
+    /// Only this subject, such as `keld-fsync` or `floor` (repeatable)
+    #[arg(long = "subject", value_name = "NAME", value_parser = Subject::parse, requires = "out")]
+    subjects: Vec<Subject>,
     /// Time budget in minutes. Disturbed runs are repeated only within it; every round is run
     #[arg(long)]
     within: Option<u32>,
@@ -90,7 +102,7 @@ struct RunArguments {
     /// The release binary
     #[arg(long, default_value = "target/release/keld")]
     keld: PathBuf,
-    /// An earlier `keld` binary, with which the `pipes` scenario compares
+    /// An earlier `keld` binary, to compare with
     #[arg(long, value_name = "PATH")]
     baseline: Option<PathBuf>,
     /// Directory of Apache Kafka's jars, beside the directory `aiven-plugin`
@@ -112,6 +124,7 @@ fn main() -> ExitCode {
         Verb::Run(arguments) => run(arguments),
         Verb::Report { out } => report::write(&out),
         Verb::Raw(arguments) => raw_driver::run(arguments),
+        Verb::Floor(arguments) => floor::run(arguments),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -132,6 +145,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     let selection = Selection {
         scenarios: arguments.scenarios,
         case: arguments.case,
+        subjects: arguments.subjects,
         has_baseline: arguments.baseline.is_some(),
     };
     let jobs = selection.jobs(plan)?;

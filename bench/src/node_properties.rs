@@ -72,7 +72,7 @@ impl NodeIdentity {
              log.segment.bytes=1073741824\ngroup.initial.rebalance.delay.ms=0\nlog.dirs={}\n",
             log.display()
         );
-        if program == Program::Keld {
+        if program.is_keld() {
             // Nodes on one machine cannot share the default port.
             text.push_str("keld.http.listeners=127.0.0.1:0\n");
         }

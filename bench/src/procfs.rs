@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
 use std::ops::{Add, Sub};
-use std::time::Duration;
 
 use anyhow::Context;
 
@@ -95,33 +94,43 @@ fn kilobytes(text: &str, name: &str) -> anyhow::Result<u64> {
     Ok(number * 1024)
 }
 
-/// The CPU time of each thread of a process, in nanoseconds. The ticks of [`Cpu`] are too coarse
-/// for an idle process.
+/// A counter of each thread of a process.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ThreadTimes(BTreeMap<OsString, u64>);
+pub(crate) struct ThreadCounters(BTreeMap<OsString, u64>);
 
-impl ThreadTimes {
-    pub(crate) fn of(pid: u32) -> anyhow::Result<Self> {
-        let mut times = BTreeMap::new();
+impl ThreadCounters {
+    /// CPU time in nanoseconds. The ticks of [`Cpu`] are too coarse for an idle process.
+    pub(crate) fn cpu_nanoseconds(pid: u32) -> anyhow::Result<Self> {
+        Self::read(pid, "schedstat", |text| text.split_whitespace().next()?.parse().ok())
+    }
+
+    /// Voluntary and involuntary context switches.
+    pub(crate) fn context_switches(pid: u32) -> anyhow::Result<Self> {
+        Self::read(pid, "status", parse_context_switches)
+    }
+
+    fn read(pid: u32, file: &str, parse: fn(&str) -> Option<u64>) -> anyhow::Result<Self> {
+        let mut counters = BTreeMap::new();
         for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
             let thread = thread?;
             // A thread may have exited since the directory was read.
-            let text = fs::read_to_string(thread.path().join("schedstat")).unwrap_or_default();
-            if let Some(nanoseconds) = text.split_whitespace().next() {
-                times.insert(thread.file_name(), nanoseconds.parse()?);
-            }
+            let text = fs::read_to_string(thread.path().join(file)).unwrap_or_default();
+            counters.extend(parse(&text).map(|count| (thread.file_name(), count)));
         }
-        anyhow::ensure!(!times.is_empty(), "process {pid} has no scheduler statistics");
-        Ok(Self(times))
+        anyhow::ensure!(!counters.is_empty(), "process {pid} has no counter in {file}");
+        Ok(Self(counters))
     }
 
-    /// The CPU time used after `before`, except by threads that have exited.
-    pub(crate) fn since(&self, before: &Self) -> Duration {
-        let used = self.0.iter().map(|(thread, nanoseconds)| {
-            nanoseconds.saturating_sub(before.0.get(thread).copied().unwrap_or(0))
-        });
-        Duration::from_nanos(used.sum())
+    /// The total increase after `before`, except in threads that have exited.
+    pub(crate) fn since(&self, before: &Self) -> u64 {
+        let earlier = |thread| before.0.get(thread).copied().unwrap_or(0);
+        self.0.iter().map(|(thread, count)| count.saturating_sub(earlier(thread))).sum()
     }
+}
+
+fn parse_context_switches(status: &str) -> Option<u64> {
+    let counts = status.lines().filter_map(|line| line.split_once("voluntary_ctxt_switches:"));
+    counts.filter_map(|(_, count)| count.trim().parse::<u64>().ok()).reduce(Add::add)
 }
 
 /// The machine's CPU time in seconds, summed over all cores.
@@ -210,9 +219,17 @@ mod tests {
 
     #[test]
     fn a_thread_that_exits_does_not_hide_the_cpu_time_of_the_others() {
-        let times = |all: [(&str, u64); 2]| ThreadTimes(all.map(|(id, ns)| (id.into(), ns)).into());
+        let times =
+            |all: [(&str, u64); 2]| ThreadCounters(all.map(|(id, ns)| (id.into(), ns)).into());
         let (before, after) = (times([("1", 100), ("2", 900)]), times([("1", 130), ("3", 5)]));
-        assert_eq!(after.since(&before), Duration::from_nanos(35));
+        assert_eq!(after.since(&before), 35);
+    }
+
+    #[test]
+    fn both_kinds_of_context_switches_count() {
+        let status = "Threads:\t7\nvoluntary_ctxt_switches:\t40\nnonvoluntary_ctxt_switches:\t2\n";
+        assert_eq!(parse_context_switches(status), Some(42));
+        assert_eq!(parse_context_switches(""), None);
     }
 
     #[test]

@@ -8,7 +8,8 @@ mod client;
 mod cluster_state;
 mod event_loop;
 mod latency_histogram;
-mod requests;
+mod reassignment;
+pub(crate) mod requests;
 mod responses;
 mod workloads;
 
@@ -22,7 +23,7 @@ use serde_json::json;
 
 pub(crate) use client::Client;
 pub(crate) use cluster_state::NodeReplicas;
-pub(crate) use requests::Placement;
+pub(crate) use requests::{OFFSET_COMMIT_VERSION, PRODUCE_VERSION, Placement};
 
 use event_loop::{Outcome, Plan};
 use workloads::{Commits, Fetches, Produces};
@@ -34,6 +35,7 @@ pub(crate) struct Arguments {
     /// The broker, IP:PORT
     #[arg(long)]
     bootstrap: SocketAddr,
+    /// The topic. `produce` accepts a comma-separated list
     #[arg(long)]
     topic: String,
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..))]
@@ -113,9 +115,12 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
 
 fn produce(arguments: &Arguments, plan: Plan) -> anyhow::Result<Outcome> {
     let batch = requests::record_batch(arguments.records, arguments.record_size, now_ms())?;
-    let frames = (0..arguments.partitions)
-        .map(|partition| requests::produce(&arguments.topic, partition, &batch))
-        .collect::<anyhow::Result<_>>()?;
+    let mut frames = Vec::new();
+    for topic in arguments.topic.split(',') {
+        for partition in 0..arguments.partitions {
+            frames.push(requests::produce(topic, partition, &batch)?);
+        }
+    }
     event_loop::run(plan, &mut Produces { frames, turn: 0 })
 }
 

@@ -20,6 +20,7 @@ pub(crate) use self::case_result::shown;
 use self::charts::Chart;
 use crate::measurement::Measurement;
 use crate::scenarios;
+use crate::system_under_test::Subject;
 
 /// The directory of the published raw results, relative to the repository.
 pub(crate) const PUBLISHED: &str = "docs/benchmarks/data";
@@ -32,7 +33,7 @@ const BLOCK_END: &str = "<!-- /bench -->\n";
 
 /// A generated part of a page.
 struct Block {
-    name: &'static str,
+    name: String,
     /// Empty if there are no results.
     table: String,
     chart: Option<Chart>,
@@ -72,21 +73,32 @@ pub(crate) fn write(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The README's block, and one for each scenario.
+/// The README's block, and one for each scenario. A scenario that has both Kafka and the baseline
+/// shows the baseline in a second block, `ID-baseline`.
 fn blocks(runs: &[Measurement]) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut all_cases = Vec::new();
     for scenario in scenarios::ALL {
         let cases = scenario.cases.iter().filter_map(|case| CaseResult::of(scenario, case, runs));
-        let cases: Vec<CaseResult<'_>> = cases.collect();
+        let mut cases: Vec<CaseResult<'_>> = cases.collect();
+        let mut baseline = None;
+        if [Subject::Kafka, Subject::BaselineFsync].iter().all(|it| scenario.subjects.contains(it))
+        {
+            let name = format!("{}-baseline", scenario.id);
+            baseline = Some(Block { name, table: table::of_baseline(&cases), chart: None });
+            cases = cases.iter().filter_map(|result| result.only(|it| !it.is_baseline())).collect();
+        }
+
         let chart = cases.first().and_then(charts::memory);
-        blocks.push(Block { name: scenario.id, table: table::of_scenario(&cases), chart });
+        let name = scenario.id.to_owned();
+        blocks.push(Block { name, table: table::of_scenario(&cases), chart });
+        blocks.extend(baseline);
         all_cases.extend(cases);
     }
 
     all_cases.retain(|result| result.case.headlines > 0);
     let (table, chart) = (table::headlines(&all_cases), charts::ratios(&all_cases));
-    blocks.insert(0, Block { name: "headlines", table, chart });
+    blocks.insert(0, Block { name: "headlines".to_owned(), table, chart });
     blocks
 }
 
@@ -104,7 +116,6 @@ fn fill(page: &str, blocks: &[Block], chart_directory: &str) -> anyhow::Result<S
     Ok(filled + rest)
 }
 
-/// Reads the raw results of all scenarios that have any.
 /// Reads all raw results in `directory`.
 pub(crate) fn read_runs(directory: &Path) -> anyhow::Result<Vec<Measurement>> {
     let mut runs = Vec::new();

@@ -79,7 +79,7 @@ impl Runner {
 
         let mut failures = Vec::new();
         for job in jobs {
-            self.testbed.select(job.case.setup);
+            self.testbed.select(job.case.setup, &job.subjects);
             self.seconds_left -= job.setup_seconds;
             let mut failed_subjects = Vec::new();
             for round in 1..=job.rounds {
@@ -157,7 +157,7 @@ impl Runner {
         if let Err(error) = self.measure(job.case, &mut measurement) {
             measurement.void = Some(Measurement::failure(&error));
             self.stop(subject);
-        } else if let Err(error) = self.testbed.delete_topics(subject) {
+        } else if let Err(error) = self.testbed.clean_up(subject) {
             eprintln!("   cannot clean up, so the servers are replaced: {error:#}");
             self.stop(subject);
         }
@@ -173,7 +173,7 @@ impl Runner {
             if subject == Subject::Kafka {
                 self.warm_up_kafka(case)?;
             }
-            self.testbed.settle_others(subject)?;
+            self.testbed.settle_busy()?;
         }
         rustix::fs::sync();
         let probe = self.testbed.prefault()?;

@@ -74,7 +74,10 @@ pub(crate) type Run = fn(&mut Testbed, Subject) -> anyhow::Result<Metrics>;
 pub(crate) struct Case {
     /// Unique within the scenario.
     pub(crate) name: &'static str,
-    /// The published metrics, with the main one first.
+    /// The subjects that only this case has. They run after the scenario's.
+    pub(crate) extra_subjects: &'static [Subject],
+    /// The published metrics, with the main one first. A table of the baseline beside one of Kafka
+    /// has only the first and the last.
     pub(crate) metrics: &'static [Metric],
     /// How many of the first `metrics` the project's README shows.
     pub(crate) headlines: usize,

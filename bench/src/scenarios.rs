@@ -3,8 +3,10 @@
 mod defaults;
 mod failover;
 mod node;
+mod partitions;
 mod pipes;
 mod soak;
+mod steady;
 mod tiering;
 
 use crate::scenario::Scenario;
@@ -13,6 +15,8 @@ use crate::scenario::Scenario;
 pub(crate) const ALL: &[Scenario] = &[
     defaults::SCENARIO,
     failover::SCENARIO,
+    steady::SCENARIO,
+    partitions::SCENARIO,
     node::SCENARIO,
     tiering::SCENARIO,
     pipes::SCENARIO,

@@ -13,6 +13,8 @@ pub(crate) struct Selection {
     pub(crate) scenarios: Vec<String>,
     /// Selects only the cases whose name contains this text.
     pub(crate) case: Option<String>,
+    /// Empty selects all.
+    pub(crate) subjects: Vec<Subject>,
     pub(crate) has_baseline: bool,
 }
 
@@ -26,7 +28,8 @@ pub(crate) struct Job {
     pub(crate) setup_seconds: f64,
     /// The estimated time of one run.
     pub(crate) run_seconds: f64,
-    subjects: Vec<Subject>,
+    /// In the order of the first round.
+    pub(crate) subjects: Vec<Subject>,
 }
 
 impl Selection {
@@ -38,14 +41,23 @@ impl Selection {
             ensure!(is_known, "unknown scenario {name}; choose from {}", ids.join(", "));
         }
 
+        let needs_baseline = self.subjects.iter().any(|subject| subject.is_baseline());
+        ensure!(self.has_baseline || !needs_baseline, "that --subject needs --baseline");
+
         let mut jobs = Vec::new();
         let mut running = None;
         for scenario in scenarios::ALL {
-            let mut subjects = scenario.subjects.to_vec();
-            subjects.retain(|subject| *subject != Subject::Baseline || self.has_baseline);
             let (rounds, soak_minutes) =
                 if scenario.is_soak { (1, plan.soak_minutes) } else { (plan.rounds, 0) };
             for case in scenario.cases.iter().filter(|case| self.includes(scenario, case)) {
+                let mut subjects = [scenario.subjects, case.extra_subjects].concat();
+                subjects.retain(|subject| self.includes_subject(*subject));
+                if subjects.is_empty() {
+                    continue;
+                }
+
+                let jit_seconds =
+                    if subjects.contains(&Subject::Kafka) { case.jit_seconds } else { 0 };
                 let new_setup = case.setup.filter(|setup| running != Some(setup.name));
                 running = case.setup.map(|setup| setup.name);
                 jobs.push(Job {
@@ -53,19 +65,24 @@ impl Selection {
                     case,
                     rounds,
                     setup_seconds: new_setup.map_or(0.0, |setup| setup.seconds)
-                        + case.jit_seconds as f64,
+                        + jit_seconds as f64,
                     run_seconds: case.seconds + f64::from(soak_minutes) * 60.0,
-                    subjects: subjects.clone(),
+                    subjects,
                 });
             }
         }
-        ensure!(!jobs.is_empty(), "--case matches no case");
+        ensure!(!jobs.is_empty(), "--case and --subject match no case");
         Ok(jobs)
     }
 
     fn includes(&self, scenario: &Scenario, case: &Case) -> bool {
         (self.scenarios.is_empty() || self.scenarios.iter().any(|name| name == scenario.id))
             && self.case.as_deref().is_none_or(|text| case.name.contains(text))
+    }
+
+    fn includes_subject(&self, subject: Subject) -> bool {
+        (self.subjects.is_empty() || self.subjects.contains(&subject))
+            && (self.has_baseline || !subject.is_baseline())
     }
 }
 
@@ -88,7 +105,7 @@ impl Job {
 /// Formats the estimated duration of each scenario, and the total.
 pub(crate) fn list(jobs: &[Job]) -> String {
     let line = |name: &str, jobs: &[Job]| {
-        format!("{name:<10}{:>7}\n", minutes(jobs.iter().map(Job::seconds).sum()))
+        format!("{name:<11}{:>7}\n", minutes(jobs.iter().map(Job::seconds).sum()))
     };
     let scenarios = jobs.chunk_by(|left, right| left.scenario.id == right.scenario.id);
     let lines: String = scenarios.map(|jobs| line(jobs[0].scenario.id, jobs)).collect();
@@ -109,17 +126,26 @@ mod tests {
 
     fn jobs(scenarios: &[&str], has_baseline: bool) -> Vec<Job> {
         let scenarios = scenarios.iter().map(|name| (*name).to_owned()).collect();
-        Selection { scenarios, case: None, has_baseline }.jobs(PLAN).unwrap()
+        Selection { scenarios, has_baseline, ..Selection::default() }.jobs(PLAN).unwrap()
     }
 
     #[test]
     fn a_baseline_alternates_with_the_current_binary() {
-        let (current, baseline) = (Subject::KeldFsync, Subject::Baseline);
+        let (current, baseline) = (Subject::KeldFsync, Subject::BaselinePipe);
         let job = &jobs(&["pipes"], true)[0];
         assert_eq!(job.order(1), [current, baseline]);
         assert_eq!(job.order(2), [baseline, current]);
         assert_eq!(job.order(3), [current, baseline]);
         assert_eq!(jobs(&["pipes"], false)[0].order(2), [current]);
+    }
+
+    #[test]
+    fn chosen_subjects_run_only_in_the_cases_that_have_them() {
+        let select = |subjects| Selection { subjects, ..Selection::default() }.jobs(PLAN);
+        let jobs = select(vec![Subject::Floor, Subject::FloorUnsynced]).unwrap();
+        let counts: Vec<usize> = jobs.iter().map(|job| job.subjects.len()).collect();
+        assert_eq!(counts, [2, 2, 2, 2, 1]);
+        assert!(select(vec![Subject::KeldFsync, Subject::BaselineFsync]).is_err());
     }
 
     #[test]

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
 
-use crate::child_process::{Background, output_of};
-use crate::external_programs::Tools;
+use crate::child_process::Background;
+use crate::external_programs::{Tools, with_descriptor_limit};
 use crate::node_properties::NodeIdentity;
 use crate::system_under_test::Program;
 
@@ -37,6 +37,8 @@ pub(crate) struct Server {
     tools: Tools,
     identity: NodeIdentity,
     started: Instant,
+    /// The hard limit of open files, if it is not the harness's own.
+    descriptors_max: Option<u32>,
 }
 
 impl Server {
@@ -51,11 +53,19 @@ impl Server {
             .tempdir_in(&tools.scratch)
             .with_context(|| format!("a directory in {}", tools.scratch.display()))?;
         let tools = tools.clone();
-        let server = Self { process: None, directory, program, tools, identity, started: now() };
+        let server = Self {
+            process: None,
+            directory,
+            program,
+            tools,
+            identity,
+            started: now(),
+            descriptors_max: None,
+        };
 
         let properties = server.identity.properties(program, &server.data_directory());
         fs::write(server.properties_file(), properties)?;
-        output_of(server.tools.format(program, &server.properties_file()))?;
+        server.tools.format(program, &server.properties_file())?;
         Ok(server)
     }
 
@@ -75,7 +85,12 @@ impl Server {
     /// Starts the process, without waiting for it to respond.
     pub(crate) fn spawn(&mut self) -> anyhow::Result<()> {
         ensure!(self.process.is_none(), "{} runs already", self.program.name());
-        let mut command = self.tools.serve(self.program, &self.properties_file(), &self.identity);
+        let (properties, data) = (self.properties_file(), self.data_directory());
+        let mut command = self.tools.serve(self.program, &properties, &data, &self.identity)?;
+        if let Some(descriptors_max) = self.descriptors_max {
+            command = with_descriptor_limit(&command, descriptors_max);
+        }
+
         let log = OpenOptions::new().create(true).append(true).open(self.log_file())?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.started = now();
@@ -94,6 +109,18 @@ impl Server {
         let elapsed = self.started.elapsed();
         waited.with_context(|| format!("{}: {}", self.program.name(), self.output_tail()))?;
         Ok(elapsed)
+    }
+
+    /// Stops the server cleanly, and starts it with another hard limit of open files.
+    pub(crate) fn restart_with_descriptors(&mut self, limit: Option<u32>) -> anyhow::Result<()> {
+        self.process.take().context("nothing runs")?.terminate()?;
+        self.descriptors_max = limit;
+        self.spawn()?;
+        self.first_response().map(drop)
+    }
+
+    pub(crate) fn descriptors_max(&self) -> Option<u32> {
+        self.descriptors_max
     }
 
     /// When the process was started last.

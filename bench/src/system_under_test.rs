@@ -1,19 +1,31 @@
 //! The systems that the benchmarks compare. Each gets one column in the result tables.
 
+use crate::floor;
+
 /// A broker program. One process serves all of its [`Subject`]s, because they differ only in topic
 /// configs or in the client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Program {
     Keld,
+    /// The earlier `keld` binary of `--baseline`.
+    Baseline,
     Kafka,
+    /// `keld-bench floor`.
+    Floor,
 }
 
 impl Program {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Keld => "keld",
+            Self::Baseline => "baseline",
             Self::Kafka => "kafka",
+            Self::Floor => "floor",
         }
+    }
+
+    pub(crate) fn is_keld(self) -> bool {
+        matches!(self, Self::Keld | Self::Baseline)
     }
 }
 
@@ -23,25 +35,42 @@ pub(crate) enum Subject {
     /// Kafka's defaults: no fsync before an ack.
     Kafka,
     /// A pipe that runs in an earlier `keld` binary, against the current broker.
-    Baseline,
+    BaselinePipe,
+    /// An earlier `keld` binary as the broker, with its default durability.
+    BaselineFsync,
+    BaselineReplicated,
     /// `keld.durability=fsync`, Keld's default: records are on stable storage before their ack.
     KeldFsync,
     /// `keld.durability=replicated`, which gives Kafka's guarantee.
     KeldReplicated,
+    /// The bound for `KeldFsync`.
+    Floor,
+    /// The floor without its journal, which is the bound for `KeldReplicated`.
+    FloorUnsynced,
 }
 
 impl Subject {
-    /// In the order of a table's columns.
-    pub(crate) const ALL: [Self; 4] =
-        [Self::Kafka, Self::Baseline, Self::KeldFsync, Self::KeldReplicated];
+    pub(crate) const ALL: [Self; 8] = [
+        Self::Kafka,
+        Self::BaselinePipe,
+        Self::BaselineFsync,
+        Self::BaselineReplicated,
+        Self::KeldFsync,
+        Self::KeldReplicated,
+        Self::Floor,
+        Self::FloorUnsynced,
+    ];
 
     /// The column heading.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::Kafka => "Kafka",
-            Self::Baseline => "Baseline",
+            Self::BaselinePipe | Self::BaselineFsync => "Baseline",
+            Self::BaselineReplicated => "Baseline `replicated`",
             Self::KeldFsync => "Keld default",
             Self::KeldReplicated => "Keld `replicated`",
+            Self::Floor => "Floor",
+            Self::FloorUnsynced => "Unsynced floor",
         }
     }
 
@@ -49,9 +78,13 @@ impl Subject {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Kafka => "kafka",
-            Self::Baseline => "baseline",
+            Self::BaselinePipe => "baseline",
+            Self::BaselineFsync => "baseline fsync",
+            Self::BaselineReplicated => "baseline replicated",
             Self::KeldFsync => "keld fsync",
             Self::KeldReplicated => "keld replicated",
+            Self::Floor => "floor",
+            Self::FloorUnsynced => "floor unsynced",
         }
     }
 
@@ -59,24 +92,35 @@ impl Subject {
         Self::ALL.into_iter().find(|subject| subject.name() == name)
     }
 
-    /// Whether the ratios of a table divide by this subject.
-    pub(crate) fn is_reference(self) -> bool {
-        matches!(self, Self::Kafka | Self::Baseline)
+    /// Parses a value of `--subject`: a name with a hyphen in place of the space.
+    pub(crate) fn parse(argument: &str) -> Result<Self, String> {
+        let names = Self::ALL.map(|subject| subject.name().replace(' ', "-")).join(", ");
+        Self::named(&argument.replace('-', " ")).ok_or(format!("choose from {names}"))
+    }
+
+    /// Whether the subject needs `--baseline`.
+    pub(crate) fn is_baseline(self) -> bool {
+        matches!(self, Self::BaselinePipe | Self::BaselineFsync | Self::BaselineReplicated)
     }
 
     pub(crate) fn program(self) -> Program {
         match self {
             Self::Kafka => Program::Kafka,
-            Self::Baseline | Self::KeldFsync | Self::KeldReplicated => Program::Keld,
+            Self::BaselinePipe | Self::KeldFsync | Self::KeldReplicated => Program::Keld,
+            Self::BaselineFsync | Self::BaselineReplicated => Program::Baseline,
+            Self::Floor | Self::FloorUnsynced => Program::Floor,
         }
     }
 
     /// The topic configs that select this subject's durability.
     pub(crate) fn topic_options(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            Self::Kafka => &[],
-            Self::Baseline | Self::KeldFsync => &[("keld.durability", "fsync")],
-            Self::KeldReplicated => &[("keld.durability", "replicated")],
+            Self::Kafka | Self::Floor => &[],
+            Self::BaselinePipe | Self::BaselineFsync | Self::KeldFsync => {
+                &[("keld.durability", "fsync")]
+            }
+            Self::BaselineReplicated | Self::KeldReplicated => &[("keld.durability", "replicated")],
+            Self::FloorUnsynced => &[floor::UNSYNCED],
         }
     }
 }
@@ -91,5 +135,6 @@ mod tests {
             assert_eq!(Subject::named(subject.name()), Some(subject));
         }
         assert_eq!(Subject::named("redis"), None);
+        assert_eq!(Subject::parse("keld-fsync"), Ok(Subject::KeldFsync));
     }
 }

@@ -1,8 +1,9 @@
 //! Owns a session's servers and topics, and runs clients against them.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
+use std::time::Instant;
 
 use anyhow::Context;
 
@@ -15,6 +16,7 @@ use crate::prefault::{MemoryReserve, Probe};
 use crate::procfs::Cpu;
 use crate::raw_driver::Placement;
 use crate::scenario::{Plan, Setup};
+use crate::server_process::now;
 use crate::system_under_test::{Program, Subject};
 
 /// The servers that cases share: one node or cluster per program, started on demand.
@@ -31,6 +33,9 @@ pub(crate) struct Testbed {
     round: u32,
     /// The servers' CPU time at the start of the current run.
     cpu_at_start: BTreeMap<Program, Cpu>,
+    run_began: Instant,
+    /// The programs that should have been idle during the last run, and were not.
+    busy: BTreeSet<Program>,
 }
 
 impl Testbed {
@@ -45,6 +50,8 @@ impl Testbed {
             reserve: MemoryReserve::default(),
             round: 1,
             cpu_at_start: BTreeMap::new(),
+            run_began: now(),
+            busy: BTreeSet::new(),
         }
     }
 
@@ -61,8 +68,9 @@ impl Testbed {
         self.round
     }
 
-    /// Selects the servers of the next case, and kills those of another setup.
-    pub(crate) fn select(&mut self, setup: Option<&'static Setup>) {
+    /// Selects the servers of the next case, and kills those that none of its `subjects` uses.
+    pub(crate) fn select(&mut self, setup: Option<&'static Setup>, subjects: &[Subject]) {
+        self.servers.retain(|program, _| subjects.iter().any(|it| it.program() == *program));
         if self.setup.map(|setup| setup.name) != setup.map(|setup| setup.name) {
             self.servers.clear();
             self.setup = setup;
@@ -122,6 +130,19 @@ impl Testbed {
         Ok(())
     }
 
+    /// Deletes the topics of the current run, and waits for its servers to become idle. After a
+    /// run, a JVM is still compiling.
+    pub(crate) fn clean_up(&mut self, subject: Subject) -> anyhow::Result<()> {
+        let topics = std::mem::take(&mut self.topics);
+        let Some(cluster) = self.servers.get(&subject.program()) else { return Ok(()) };
+        for topic in &topics {
+            cluster.client()?.delete_topic(topic)?;
+        }
+        // Keld removes the files up to a second later, so settling first adds little time.
+        cluster.settle()?;
+        topics.iter().try_for_each(|topic| cluster.await_deletion(topic))
+    }
+
     /// The command of the librdkafka client, for the servers of `subject`.
     pub(crate) fn librdkafka(
         &mut self,
@@ -153,10 +174,10 @@ impl Testbed {
         Ok(metrics)
     }
 
-    /// Waits for the other program's servers to become idle. After a run, a JVM is still compiling.
-    pub(crate) fn settle_others(&self, subject: Subject) -> anyhow::Result<()> {
-        let mut others = self.servers.iter().filter(|(program, _)| **program != subject.program());
-        others.try_for_each(|(_, cluster)| cluster.settle())
+    /// Waits for the servers that were busy during the last run of another program to become idle.
+    pub(crate) fn settle_busy(&self) -> anyhow::Result<()> {
+        let mut busy = self.busy.iter().filter_map(|program| self.servers.get(program));
+        busy.try_for_each(Cluster::settle)
     }
 
     /// Pre-faults the memory that the next run will fill.
@@ -166,6 +187,7 @@ impl Testbed {
 
     pub(crate) fn begin_run(&mut self, round: u32) -> anyhow::Result<()> {
         self.round = round;
+        self.run_began = now();
         self.cpu_at_start.clear();
         for (program, cluster) in &self.servers {
             self.cpu_at_start.insert(*program, cluster.cpu()?);
@@ -174,15 +196,19 @@ impl Testbed {
     }
 
     /// The servers' CPU time since [`Self::begin_run`].
-    pub(crate) fn end_run(&self, subject: Subject) -> anyhow::Result<ServerUsage> {
+    pub(crate) fn end_run(&mut self, subject: Subject) -> anyhow::Result<ServerUsage> {
         let mut usage = ServerUsage::default();
+        self.busy.clear();
         for (program, cluster) in &self.servers {
             let before = self.cpu_at_start.get(program).copied().unwrap_or_default();
             let seconds = (cluster.cpu()? - before).total();
             usage.all_seconds += seconds;
             if *program != subject.program() {
                 usage.idle_seconds += seconds;
-                usage.idle_nodes += cluster.nodes().len();
+                usage.idle_nodes = usage.idle_nodes.max(cluster.nodes().len());
+                if !cluster.is_idle(seconds, self.run_began.elapsed()) {
+                    self.busy.insert(*program);
+                }
             }
         }
         Ok(usage)

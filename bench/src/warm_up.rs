@@ -7,39 +7,47 @@ use crate::child_process::run_client;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
 use crate::scenario::{Plan, Setup};
+use crate::secure_listener;
 use crate::server_process::now;
 use crate::system_under_test::Program;
 
-pub(crate) const ONE_NODE: Setup = Setup {
-    name: "one node",
-    seconds: 75.0,
-    start: |program, tools, plan| start(program, tools, plan, 1, Duration::from_secs(45)),
-};
+/// Every broker but the floor also has the [`secure_listener`].
+pub(crate) const ONE_NODE: Setup = Setup { name: "one node", seconds: 85.0, start: start_one };
 
 /// The warm-up is longer than for one node, because each JVM compiles separately.
 pub(crate) const THREE_NODES: Setup = Setup {
     name: "three nodes",
     seconds: 115.0,
-    start: |program, tools, plan| start(program, tools, plan, 3, Duration::from_secs(60)),
+    start: |program, tools, plan| {
+        let cluster = Cluster::start(program, tools, 3, |_| Ok(()))?;
+        warm_up(cluster, program, tools, plan, Duration::from_secs(60))
+    },
 };
 
-/// Starts the nodes and sends them every kind of load once. Kafka gets it until `duration` has
-/// passed.
-fn start(
+fn start_one(program: Program, tools: &Tools, plan: Plan) -> anyhow::Result<Cluster> {
+    if program == Program::Floor {
+        return Cluster::start(program, tools, 1, |_| Ok(()));
+    }
+    let cluster = Cluster::start(program, tools, 1, |node| secure_listener::add(node, tools))?;
+    secure_listener::create_user(cluster.first(), tools)?;
+    warm_up(cluster, program, tools, plan, Duration::from_secs(45))
+}
+
+/// Sends the nodes every kind of load once. Kafka gets it until `duration` has passed.
+fn warm_up(
+    cluster: Cluster,
     program: Program,
     tools: &Tools,
     plan: Plan,
-    nodes: usize,
     duration: Duration,
 ) -> anyhow::Result<Cluster> {
-    let cluster = Cluster::start(program, tools, nodes, |_| Ok(()))?;
     let began = now();
     for pass in 0.. {
         let topic = format!("warm-up.{pass}");
         cluster.create_topic(&topic, &cluster.on_all_nodes(4), &[])?;
         send_load(&cluster, tools, &topic).map_err(|error| cluster.with_output(&error))?;
         cluster.delete_topic(&topic)?;
-        if program == Program::Keld || plan.quick || began.elapsed() >= duration {
+        if program != Program::Kafka || plan.quick || began.elapsed() >= duration {
             break;
         }
     }

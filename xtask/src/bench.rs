@@ -25,6 +25,8 @@ interrupted session loses nothing, and `report` updates the pages.
 Scenarios:
   defaults         throughput, latency and CPU time of ordinary workloads
   failover         the gap in acknowledgements when a partition leader is killed
+  steady           latency and CPU time at fixed rates on three nodes, also during replica moves
+  partitions       one write to each of 2,000 and 20,000 partitions
   node             startup time, idle memory and idle CPU time
   tiering          a cold read from the object store
   pipes            throughput and CPU time of topic-to-topic pipes
@@ -37,7 +39,8 @@ Options:
   --within N       repeat invalid runs only while the session can end within N minutes
   --resume         continue the latest session: run only what is missing or invalid
   --case TEXT      run only the cases whose name contains TEXT
-  --baseline PATH  an earlier keld binary, with which `pipes` compares
+  --subject NAME   run only this subject, such as keld-fsync or floor (repeatable; needs --out)
+  --baseline PATH  an earlier keld binary, for `defaults`, `steady`, `partitions` and `pipes`
   --minutes N      duration of the soak test [default: 30]
   --out DIR        directory for the raw results [default: docs/benchmarks/data]
 

@@ -5,12 +5,16 @@
 //! run. The client prints `running` once records are being acknowledged.
 
 use std::io::{BufRead as _, Write as _};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::librdkafka::{self, ACKNOWLEDGED, Consumer, FAILED};
 use crate::{Job, Poller, RECORD_TIMEOUT, Result, ZERO, payload};
+
+/// The start of a run, in which the producer connects. Its latencies do not count.
+const CONNECTING: Duration = Duration::from_secs(1);
 
 /// Each acknowledged record's number, starting at 1, and ack time in microseconds since [`ZERO`].
 static ACKNOWLEDGEMENTS: Mutex<Vec<(u64, u32)>> = Mutex::new(Vec::new());
@@ -62,9 +66,10 @@ pub fn run(job: &Job) -> Result<()> {
     let mut values = payload::values(job.size.max(8));
     let (count, interval) = (values.len() as u64, 1e9 / job.rate as f64);
     let start = ZERO.elapsed();
+    let due_time = |index: u64| start + Duration::from_nanos((index as f64 * interval) as u64);
     let (mut sent, mut is_running) = (0, false);
     while sent < job.rate * job.seconds && !told.is_over.load(Ordering::Relaxed) {
-        let due = start + Duration::from_nanos((sent as f64 * interval) as u64);
+        let due = due_time(sent);
         let now = ZERO.elapsed();
         if now < due {
             std::thread::sleep(due - now);
@@ -86,14 +91,32 @@ pub fn run(job: &Job) -> Result<()> {
     write_ack_times(job, &all)?;
     let there = ReadCounts::read(job, sent)?;
     let lost = all.iter().filter(|(number, _)| there.times(*number) == 0).count();
+
+    let mark_us = told.mark_us.load(Ordering::Relaxed);
+    let mark = Duration::from_micros(mark_us);
+    let p99_ms = |period: Range<Duration>| {
+        let latencies = all.iter().filter_map(|(number, ack_us)| {
+            let due = due_time(number - 1);
+            let ack = Duration::from_micros((*ack_us).into());
+            period.contains(&due).then(|| ack.saturating_sub(due))
+        });
+        p99(latencies.collect())
+            .map_or("null".to_owned(), |p99| (p99.as_secs_f64() * 1e3).to_string())
+    };
     println!(
-        "{{\"records\":{sent},\"acknowledged\":{},\"failed\":{},\"seconds\":{seconds:.6},\"mark_us\":{},\
-         \"lost\":{lost}}}",
+        "{{\"records\":{sent},\"acknowledged\":{},\"failed\":{},\"seconds\":{seconds:.6},\
+         \"mark_us\":{mark_us},\"lost\":{lost},\"p99_before_ms\":{},\"p99_after_ms\":{}}}",
         all.len(),
         FAILED.load(Ordering::Relaxed),
-        told.mark_us.load(Ordering::Relaxed)
+        p99_ms(start + CONNECTING..mark),
+        p99_ms(mark..Duration::MAX),
     );
     Ok(())
+}
+
+fn p99(mut latencies: Vec<Duration>) -> Option<Duration> {
+    latencies.sort_unstable();
+    latencies.get(latencies.len() * 99 / 100).copied()
 }
 
 /// Writes the time of each ack to a file for the benchmark harness, in microseconds and four bytes

@@ -3,11 +3,13 @@
 //! ```text
 //! keld-bench-client produce --bootstrap HOST:PORT --topic T --records N --size BYTES
 //!     [--partitions N] [--keyed]      round-robin, or partitioned by random keys
+//!     [--json]                        compressible JSON values in place of random letters
 //! keld-bench-client consume --records N [--partitions N] [--group G]      from the beginning
 //! keld-bench-client latency --rate N --seconds N --size BYTES    one producer, one consumer;
-//!     latency from a record's scheduled time to its consumption
+//!     latency from a record's scheduled time to its consumption; prints `running` after the
+//!     warm-up
 //! keld-bench-client acks    --rate N --seconds MOST --size BYTES [--times FILE]    until standard
-//!     input closes; ack times around the input line `mark`, and lost records
+//!     input closes; ack times and their p99 around the input line `mark`, and lost records
 //! keld-bench-client version
 //! -X name=value   a producer property; -C name=value   a consumer property
 //! ```
@@ -46,6 +48,7 @@ struct Job {
     group: Option<String>,
     times: Option<String>,
     keyed: bool,
+    json: bool,
     producer: Vec<(String, String)>,
     consumer: Vec<(String, String)>,
 }
@@ -89,12 +92,14 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Job> {
         group: None,
         times: None,
         keyed: false,
+        json: false,
         producer: Vec::new(),
         consumer: Vec::new(),
     };
     while let Some(word) = words.next() {
-        if word == "--keyed" {
-            job.keyed = true;
+        if word == "--keyed" || word == "--json" {
+            job.keyed |= word == "--keyed";
+            job.json |= word == "--json";
             continue;
         }
         let value = words.next().ok_or_else(|| format!("{word} takes a value"))?;
@@ -194,7 +199,7 @@ impl Poller {
 /// Produces all records of the benchmark job and waits for their acks. Returns the bytes sent and
 /// the elapsed time.
 fn send_all(job: &Job, producer: &Arc<Producer>) -> Result<(u64, Duration)> {
-    let values = payload::values(job.size);
+    let values = if job.json { payload::events(job.size) } else { payload::values(job.size) };
     let mut random = payload::Random::new();
     let poller = Poller::start(producer);
     let (began, mut bytes) = (Instant::now(), 0);
@@ -325,6 +330,9 @@ fn latency(job: &Job) -> Result<()> {
             std::thread::sleep(due - now);
         } else {
             latest = latest.max(now - due);
+        }
+        if at == unrecorded {
+            println!("running");
         }
         let tag = if at < unrecorded { 0 } else { u64::try_from(due.as_nanos()).unwrap_or(0) };
         let value = &mut values[slot];

@@ -110,7 +110,7 @@ impl Client {
 }
 
 /// Fails with the first error in `codes`.
-fn check(
+pub(super) fn check(
     action: &str,
     topic: &str,
     mut codes: impl Iterator<Item = ErrorCode>,

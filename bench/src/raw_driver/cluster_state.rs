@@ -12,7 +12,7 @@ const DESCRIBE_QUORUM_VERSION: i16 = 0;
 
 impl Client {
     /// The metadata of `topics`, or of all topics if it is `None`.
-    fn metadata(&mut self, topics: Option<&[&str]>) -> anyhow::Result<MetadataResponse> {
+    pub(super) fn metadata(&mut self, topics: Option<&[&str]>) -> anyhow::Result<MetadataResponse> {
         match self.call(requests::metadata(topics), requests::METADATA_VERSION)? {
             Response::Metadata(response) => Ok(response),
             other => bail!("unexpected response to Metadata: {other:?}"),

@@ -35,11 +35,11 @@ pub(super) const HEAD_LENGTH: usize = 12;
 /// can be found and overwritten later. No length, epoch or name in a request has these bytes.
 const OFFSET_MARK: i64 = 0x0123_4567_89ab_cdef;
 
-const PRODUCE_VERSION: i16 = 8;
+pub(crate) const PRODUCE_VERSION: i16 = 8;
 const FETCH_VERSION: i16 = 11;
 pub(super) const LIST_OFFSETS_VERSION: i16 = 5;
 pub(super) const METADATA_VERSION: i16 = 8;
-const OFFSET_COMMIT_VERSION: i16 = 7;
+pub(crate) const OFFSET_COMMIT_VERSION: i16 = 7;
 pub(super) const CREATE_TOPICS_VERSION: i16 = 4;
 pub(super) const DELETE_TOPICS_VERSION: i16 = 3;
 pub(super) const ALTER_CONFIGS_VERSION: i16 = 0;
@@ -59,7 +59,7 @@ pub(super) fn frame<R: Rpc>(request: R, version: i16) -> anyhow::Result<Vec<u8>>
 
 /// Builds a batch of `records` records, each with `size` random letters. Every call gives the same
 /// letters.
-pub(super) fn record_batch(records: u64, size: usize, now_ms: i64) -> anyhow::Result<Bytes> {
+pub(crate) fn record_batch(records: u64, size: usize, now_ms: i64) -> anyhow::Result<Bytes> {
     // Marsaglia's xorshift generator.
     let mut state = 88_172_645_463_325_252_u64;
     let mut letter = || {
@@ -77,7 +77,7 @@ pub(super) fn record_batch(records: u64, size: usize, now_ms: i64) -> anyhow::Re
 }
 
 /// Builds a Produce request with `acks=all` that sends one record batch to one partition.
-pub(super) fn produce(topic: &str, partition: i32, batch: &Bytes) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn produce(topic: &str, partition: i32, batch: &Bytes) -> anyhow::Result<Vec<u8>> {
     let data = PartitionProduceData {
         index: partition,
         records: Some(Records::from(batch.clone())),
@@ -203,6 +203,13 @@ impl Placement {
         match self {
             Self::Automatic { partitions, .. } => *partitions,
             Self::OnePartition { .. } => 1,
+        }
+    }
+
+    pub(crate) fn replicas(&self) -> usize {
+        match self {
+            Self::Automatic { replicas, .. } => *replicas,
+            Self::OnePartition { replicas } => replicas.len(),
         }
     }
 }

@@ -2,59 +2,13 @@
 //!
 //! A truncated or unexpected response is an error, never a panic.
 
-use anyhow::{Context, bail};
-
-/// A cursor that decodes the fields of a Kafka response in order.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Reply<'a> {
-    bytes: &'a [u8],
-}
-
-impl<'a> Reply<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes }
-    }
-
-    fn take(&mut self, length: usize) -> anyhow::Result<&'a [u8]> {
-        let (head, rest) = self.bytes.split_at_checked(length).context("a short response")?;
-        self.bytes = rest;
-        Ok(head)
-    }
-
-    fn array<const N: usize>(&mut self) -> anyhow::Result<[u8; N]> {
-        Ok(self.take(N)?.try_into()?)
-    }
-
-    pub(super) fn i16(&mut self) -> anyhow::Result<i16> {
-        Ok(i16::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn i32(&mut self) -> anyhow::Result<i32> {
-        Ok(i32::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn i64(&mut self) -> anyhow::Result<i64> {
-        Ok(i64::from_be_bytes(self.array()?))
-    }
-
-    fn skip_string(&mut self) -> anyhow::Result<()> {
-        let length = self.i16()?;
-        self.take(usize::try_from(length).unwrap_or(0)).map(drop)
-    }
-
-    fn one(&mut self, what: &str) -> anyhow::Result<()> {
-        match self.i32()? {
-            1 => Ok(()),
-            count => bail!("{count} {what} in the response, expected one"),
-        }
-    }
-}
+use crate::wire_cursor::Cursor;
 
 /// Parses a single-partition Produce v8 response into its error code.
 pub(super) fn produce(body: &[u8]) -> anyhow::Result<i16> {
-    let mut reply = Reply::new(body);
+    let mut reply = Cursor(body);
     reply.one("topics")?;
-    reply.skip_string()?;
+    reply.string()?;
     reply.one("partitions")?;
     reply.i32()?;
     reply.i16()
@@ -62,10 +16,10 @@ pub(super) fn produce(body: &[u8]) -> anyhow::Result<i16> {
 
 /// Parses a single-partition OffsetCommit v7 response into its error code.
 pub(super) fn offset_commit(body: &[u8]) -> anyhow::Result<i16> {
-    let mut reply = Reply::new(body);
+    let mut reply = Cursor(body);
     reply.i32()?;
     reply.one("topics")?;
-    reply.skip_string()?;
+    reply.string()?;
     reply.one("partitions")?;
     reply.i32()?;
     reply.i16()
@@ -81,7 +35,7 @@ pub(super) struct Fetched<'a> {
 
 /// Parses a single-partition Fetch v11 response.
 pub(super) fn fetch(body: &[u8]) -> anyhow::Result<Fetched<'_>> {
-    let mut reply = Reply::new(body);
+    let mut reply = Cursor(body);
     reply.i32()?;
     let error = reply.i16()?;
     reply.i32()?;
@@ -89,7 +43,7 @@ pub(super) fn fetch(body: &[u8]) -> anyhow::Result<Fetched<'_>> {
         return Ok(Fetched { error, high_watermark: -1, records: &[] });
     }
     reply.one("topics")?;
-    reply.skip_string()?;
+    reply.string()?;
     reply.one("partitions")?;
     reply.i32()?;
     let error = reply.i16()?;
@@ -102,8 +56,7 @@ pub(super) fn fetch(body: &[u8]) -> anyhow::Result<Fetched<'_>> {
     }
     // Preferred read replica.
     reply.i32()?;
-    let length = usize::try_from(reply.i32()?).unwrap_or(0);
-    Ok(Fetched { error, high_watermark, records: reply.take(length)? })
+    Ok(Fetched { error, high_watermark, records: reply.bytes()? })
 }
 
 /// The record count of each complete batch in `records`, ignoring a truncated last one.

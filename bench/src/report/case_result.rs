@@ -11,6 +11,7 @@ use crate::stats::Spread;
 use crate::system_under_test::Subject;
 
 /// The latest session of a case.
+#[derive(Clone)]
 pub(super) struct CaseResult<'a> {
     pub(super) scenario: &'static Scenario,
     pub(super) case: &'static Case,
@@ -46,6 +47,13 @@ impl<'a> CaseResult<'a> {
         (!runs.is_empty()).then_some(Self { scenario, case, runs })
     }
 
+    /// The result with only the runs of the subjects that `is_wanted`. `None` if it has none.
+    pub(super) fn only(&self, is_wanted: impl Fn(Subject) -> bool) -> Option<Self> {
+        let mut result = self.clone();
+        result.runs.retain(|run| is_wanted(run.subject));
+        (!result.runs.is_empty()).then_some(result)
+    }
+
     pub(super) fn has(&self, subject: Subject) -> bool {
         self.runs.iter().any(|run| run.subject == subject)
     }
@@ -73,17 +81,44 @@ impl<'a> CaseResult<'a> {
         })
     }
 
-    /// Compares `subject` with the case's reference. `None` if either median is missing or zero.
-    pub(super) fn ratio(&self, subject: Subject, metric: Metric) -> Option<Ratio> {
-        let reference = self.scenario.subjects.iter().find(|subject| subject.is_reference())?;
+    /// Compares `subject` with `reference`. `None` if either median is missing or zero.
+    pub(super) fn ratio(
+        &self,
+        subject: Subject,
+        reference: Subject,
+        metric: Metric,
+    ) -> Option<Ratio> {
         let ours = self.cell(subject, metric)?.spread;
-        let theirs = self.cell(*reference, metric)?.spread;
+        let theirs = self.cell(reference, metric)?.spread;
         let quotient = ours.median / theirs.median;
         quotient.is_normal().then_some(Ratio {
             quotient,
             advantage: if metric.is_higher_better { quotient } else { quotient.recip() },
             ranges_overlap: ours.least <= theirs.most && theirs.least <= ours.most,
         })
+    }
+}
+
+impl Cell {
+    /// The cell without its range, unless it has too few valid runs.
+    pub(super) fn median_only(self) -> String {
+        let is_complete = self.spread.count >= ROUNDS as usize && !self.is_disturbed;
+        if is_complete { shown(self.spread.median) } else { self.to_string() }
+    }
+}
+
+impl Ratio {
+    /// Formats as `0.63×`, without a verdict.
+    pub(super) fn factor(self) -> String {
+        let decimals = match self.quotient {
+            100.0.. => 0,
+            10.0.. => 1,
+            0.1.. => 2,
+            0.01.. => 3,
+            0.001.. => 4,
+            _ => 5,
+        };
+        format!("{:.decimals$}×", self.quotient)
     }
 }
 
@@ -104,20 +139,12 @@ impl fmt::Display for Cell {
 impl fmt::Display for Ratio {
     /// Formats as `0.63× **worse**`, or if the ranges overlap as `0.63× worse?`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let decimals = match self.quotient {
-            100.0.. => 0,
-            10.0.. => 1,
-            0.1.. => 2,
-            0.01.. => 3,
-            0.001.. => 4,
-            _ => 5,
-        };
-        let number = format!("{:.decimals$}", self.quotient);
+        let factor = self.factor();
         let verdict = if self.advantage > 1.0 { "better" } else { "worse" };
-        match (number.as_str(), self.ranges_overlap) {
-            ("1.00", _) => write!(f, "{number}×"),
-            (_, true) => write!(f, "{number}× {verdict}?"),
-            (_, false) => write!(f, "{number}× **{verdict}**"),
+        match (factor.as_str(), self.ranges_overlap) {
+            ("1.00×", _) => write!(f, "{factor}"),
+            (_, true) => write!(f, "{factor} {verdict}?"),
+            (_, false) => write!(f, "{factor} **{verdict}**"),
         }
     }
 }

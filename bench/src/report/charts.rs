@@ -35,7 +35,10 @@ pub(super) fn ratios(cases: &[CaseResult<'_>]) -> Option<Chart> {
     let mut rows = Vec::new();
     for result in cases {
         for (label, metric) in result.headlines() {
-            rows.push((label, SERIES.map(|(subject, ..)| result.ratio(subject, metric))));
+            rows.push((
+                label,
+                SERIES.map(|(subject, ..)| result.ratio(subject, Subject::Kafka, metric)),
+            ));
         }
     }
     let advantages = || rows.iter().flat_map(|(_, bars)| bars).flatten().map(|bar| bar.advantage);

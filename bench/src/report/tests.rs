@@ -35,11 +35,9 @@ fn full_session() -> Vec<Measurement> {
     let mut runs = Vec::new();
     let mut seed = 1_u32;
     for scenario in scenarios::ALL {
-        for (case, subject) in scenario
-            .cases
-            .iter()
-            .flat_map(|case| scenario.subjects.iter().map(move |it| (case, it)))
-        {
+        for (case, subject) in scenario.cases.iter().flat_map(|case| {
+            scenario.subjects.iter().chain(case.extra_subjects).map(move |it| (case, it))
+        }) {
             for mut run in startups(*subject, &[0.0; 5]) {
                 (run.scenario, run.case) = (scenario.id.to_owned(), case.name.to_owned());
                 for (power, metric) in (-1..).zip(case.metrics) {
@@ -55,6 +53,11 @@ fn full_session() -> Vec<Measurement> {
 
 fn block(runs: &[Measurement], name: &str) -> Block {
     blocks(runs).into_iter().find(|block| block.name == name).unwrap()
+}
+
+/// The cells of a table's heading.
+fn headings(table: &str) -> Vec<&str> {
+    table.lines().next().unwrap().trim_matches('|').split('|').map(str::trim).collect()
 }
 
 /// The cells of each row below a table's heading.
@@ -84,11 +87,19 @@ fn every_ratio_is_the_quotient_of_the_two_printed_medians() {
     let median = |cell: &str| cell.split(' ').next().unwrap().replace(',', "").parse::<f64>();
     let mut checked = 0;
     for block in blocks(&full_session()) {
+        let headings = headings(&block.table);
         for cells in rows(&block.table) {
+            let cell_of = |heading: &str| {
+                cells[headings.iter().position(|it| it.eq_ignore_ascii_case(heading)).unwrap()]
+            };
             for (column, cell) in cells.iter().enumerate() {
                 let Some((ratio, _)) = cell.split_once('×') else { continue };
-                let reference = cells[if block.name == "headlines" { 1 } else { 2 }];
-                let quotient = median(cells[column - 1]).unwrap() / median(reference).unwrap();
+                let (dividend, divisor) = headings[column].split_once(" ÷ ").unwrap();
+                let dividend = match dividend {
+                    "Keld" => cells[column - 1],
+                    mode => cell_of(&format!("Keld {mode}")),
+                };
+                let quotient = median(dividend).unwrap() / median(cell_of(divisor)).unwrap();
                 let decimals = ratio.split_once('.').map_or(0, |(_, digits)| digits.len());
                 assert_eq!(ratio, format!("{quotient:.decimals$}"), "{cells:?}");
                 checked += 1;
@@ -109,6 +120,27 @@ fn the_readme_repeats_the_cells_of_the_scenarios() {
         let expected = format!("| {metric} | {} |", cells[1..].join(" | "));
         assert!(tables.contains(&expected), "{expected}");
     }
+}
+
+#[test]
+fn the_floors_share_the_main_table_and_the_baseline_has_its_own() {
+    let mut runs = full_session();
+    let main = block(&runs, "defaults").table;
+    assert!(!main.contains("aseline") && !block(&runs, "headlines").table.contains("aseline"));
+    let floor_cells = |case: &str| {
+        let row = rows(&main).into_iter().find(|cells| cells[0] == case).unwrap();
+        row[7..].iter().filter(|cell| !cell.is_empty()).count()
+    };
+    assert_eq!(floor_cells("offset commits, 16 groups"), 4);
+    assert_eq!(floor_cells("idempotent librdkafka, 1 partition"), 2);
+    assert_eq!(floor_cells("backlog read"), 0);
+
+    let baseline = block(&runs, "defaults-baseline").table;
+    assert_eq!(headings(&baseline)[2..], ["Baseline", "Keld default", "Keld ÷ Baseline"]);
+    assert!(baseline.contains("| p50, ms |") && !baseline.contains("p99"), "{baseline}");
+    runs.retain(|run| !run.subject.is_baseline());
+    assert_eq!(block(&runs, "defaults-baseline").table, "");
+    assert_eq!(block(&runs, "defaults").table, main);
 }
 
 #[test]
@@ -185,7 +217,8 @@ fn values_have_three_significant_digits_and_thousands_separators() {
 
 #[test]
 fn fill_replaces_only_the_marked_blocks_of_a_page() {
-    let blocks = |table: &str| [Block { name: "a", table: table.to_owned(), chart: None }];
+    let blocks =
+        |table: &str| [Block { name: "a".to_owned(), table: table.to_owned(), chart: None }];
     let page = |block: &str| format!("before\n<!-- bench: a -->\n{block}<!-- /bench -->\nafter\n");
     assert_eq!(fill(&page("old\n"), &blocks("new\n"), ".").unwrap(), page("\nnew\n\n"));
     assert_eq!(fill(&page("old\n"), &blocks(""), ".").unwrap(), page(""));

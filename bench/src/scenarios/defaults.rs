@@ -2,50 +2,73 @@
 
 use std::process::Command;
 
+use crate::floor;
 use crate::metric::{
     CPU_PER_GB, CPU_PER_RECORD, CPU_PER_REQUEST, MB_S, Metric, Metrics, P50, P99, REQUESTS_S,
 };
 use crate::scenario::{Case, Run, Scenario};
-use crate::system_under_test::{Program, Subject};
+use crate::secure_listener;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 use crate::warm_up::{ONE_NODE, THREE_NODES};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     id: "defaults",
-    subjects: &[Subject::KeldFsync, Subject::Kafka, Subject::KeldReplicated],
+    // Keld's default runs between the baseline and the floor, from which it differs least.
+    subjects: &[
+        Subject::Kafka,
+        Subject::KeldReplicated,
+        Subject::BaselineFsync,
+        Subject::KeldFsync,
+    ],
     cases: CASES,
     is_soak: false,
 };
 
 const CASES: &[Case] = &[
-    case("100 B records, 8 connections", REQUESTS, 2.7, |testbed, subject| {
-        single_records(testbed, subject, 8)
-    }),
-    headline(case("100 B records, 64 connections", REQUESTS, 3.5, |testbed, subject| {
+    small("100 B records, 8 connections", |testbed, subject| single_records(testbed, subject, 8)),
+    headline(small("100 B records, 64 connections", |testbed, subject| {
         single_records(testbed, subject, 64)
     })),
-    headline(case("100 B records, one at a time", REQUESTS, 2.7, |testbed, subject| {
+    headline(small("100 B records, one at a time", |testbed, subject| {
         single_records(testbed, subject, 1)
     })),
-    case("offset commits, 16 groups", REQUESTS, 3.0, commit_offsets),
-    headline(case("idempotent librdkafka, 1 partition", THROUGHPUT, 4.5, |testbed, subject| {
-        produce(testbed, subject, 1, IDEMPOTENT)
-    })),
-    case("idempotent librdkafka, 64 partitions", THROUGHPUT, 4.5, |testbed, subject| {
-        produce(testbed, subject, 64, &[IDEMPOTENT, &["--keyed"]].concat())
+    small("offset commits, 16 groups", commit_offsets),
+    Case {
+        headlines: 1,
+        extra_subjects: &[Subject::Floor],
+        ..case("idempotent librdkafka, 1 partition", THROUGHPUT, 3.9, |testbed, subject| {
+            produce(testbed, subject, 1, IDEMPOTENT)
+        })
+    },
+    case("idempotent librdkafka, 64 partitions", THROUGHPUT, 3.2, |testbed, subject| {
+        produce(testbed, subject, 64, &[IDEMPOTENT, KEYED].concat())
     }),
-    headline(case("Java producer, 1 partition", THROUGHPUT, 10.0, produce_with_java)),
+    case("keyed librdkafka, 12 partitions", THROUGHPUT, 2.4, |testbed, subject| {
+        produce(testbed, subject, 12, KEYED)
+    }),
+    Case {
+        jit_seconds: 30,
+        ..case("TLS and SCRAM, 12 partitions", THROUGHPUT, 3.0, produce_with_tls)
+    },
+    Case {
+        jit_seconds: 15,
+        ..case("zstd, 12 partitions", THROUGHPUT, 2.8, |testbed, subject| {
+            produce(testbed, subject, 12, &[KEYED, ZSTD].concat())
+        })
+    },
+    headline(case("Java producer, 1 partition", THROUGHPUT, 8.8, produce_with_java)),
     Case {
         headlines: 2,
         jit_seconds: 45,
-        ..case("end-to-end latency", &[P50, P99, CPU_PER_RECORD], 6.5, latency)
+        ..case("end-to-end latency", &[P50, P99, CPU_PER_RECORD], 5.4, latency)
     },
-    headline(case("backlog read", THROUGHPUT, 6.0, read_backlog)),
+    headline(case("backlog read", THROUGHPUT, 4.1, read_backlog)),
     Case {
         headlines: 1,
         jit_seconds: 210,
         setup: Some(&THREE_NODES),
-        ..case("3 replicas, 1 partition", THROUGHPUT, 5.5, |testbed, subject| {
+        ..case("3 replicas, 1 partition", THROUGHPUT, 3.0, |testbed, subject| {
             produce(testbed, subject, 1, LARGE_BATCHES)
         })
     },
@@ -56,11 +79,13 @@ const THROUGHPUT: &[Metric] = &[MB_S, CPU_PER_GB];
 
 const IDEMPOTENT: &[&str] = &["-X", "batch.size=65536", "-X", "enable.idempotence=true"];
 const LARGE_BATCHES: &[&str] = &["-X", "batch.size=1000000"];
+const KEYED: &[&str] = &["--keyed"];
+const ZSTD: &[&str] = &["--json", "-X", "compression.codec=zstd"];
 
 const REQUEST_SECONDS: u64 = 2;
-const LATENCY_SECONDS: u64 = 5;
-const LIBRDKAFKA_RECORDS: u64 = 250_000;
-const JAVA_RECORDS: u64 = 200_000;
+const LATENCY_SECONDS: u64 = 4;
+const LIBRDKAFKA_RECORDS: u64 = 200_000;
+const JAVA_RECORDS: u64 = 150_000;
 const BACKLOG_RECORDS: u64 = 500_000;
 
 /// Runs Kafka's `ProducerPerformance` and converts its summary to JSON. `$0` is the record count.
@@ -68,7 +93,16 @@ const JAVA_SCRIPT: &str = r#"set -o pipefail; "$@" | awk -v n="$0" '/steady stat
     printf "{\"records\":%.0f,\"bytes\":%.0f,\"mb_s\":%f}\n", n, n * 1024, $6 * 1024 / 1e6 }'"#;
 
 const fn case(name: &'static str, metrics: &'static [Metric], seconds: f64, run: Run) -> Case {
-    Case { name, metrics, headlines: 0, jit_seconds: 0, setup: Some(&ONE_NODE), seconds, run }
+    let setup = Some(&ONE_NODE);
+    Case { name, extra_subjects: &[], metrics, headlines: 0, jit_seconds: 0, setup, seconds, run }
+}
+
+/// A case of small requests, for which both floors are a bound.
+const fn small(name: &'static str, run: Run) -> Case {
+    Case {
+        extra_subjects: &[Subject::Floor, Subject::FloorUnsynced],
+        ..case(name, REQUESTS, 2.7, run)
+    }
 }
 
 const fn headline(case: Case) -> Case {
@@ -88,7 +122,7 @@ fn single_records(
 
 /// Commits one offset per request, with one group per connection.
 fn commit_offsets(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
-    if subject.program() == Program::Keld {
+    if subject.program().is_keld() {
         // The warm-up has created the topic.
         let mut client = testbed.cluster(subject)?.client()?;
         client.alter_topic("__consumer_offsets", subject.topic_options())?;
@@ -119,12 +153,27 @@ fn produce(
     partitions: usize,
     arguments: &[&str],
 ) -> anyhow::Result<Metrics> {
-    let topic = testbed.fresh_topic(subject, partitions, &[])?;
+    let mut producer = producer(testbed, subject, partitions)?;
+    producer.args(arguments);
+    testbed.measure(subject, producer)
+}
+
+fn produce_with_tls(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
+    let mut producer = producer(testbed, subject, 12)?;
+    secure_listener::connect_producer(producer.args(KEYED), testbed.cluster(subject)?.first())?;
+    testbed.measure(subject, producer)
+}
+
+/// The command of a librdkafka producer for a new topic. Both properties have their defaults.
+fn producer(testbed: &mut Testbed, subject: Subject, partitions: usize) -> anyhow::Result<Command> {
+    // For large batches, the floor is faster if it appends them after their acks.
+    let options = (subject == Subject::Floor).then_some(floor::BUFFERED);
+    let topic = testbed.fresh_topic(subject, partitions, options.as_slice())?;
     let mut producer = testbed.librdkafka(subject, "produce", &topic)?;
     producer.args(["--partitions", &partitions.to_string(), "--size", "1024"]);
     producer.args(["--records", &testbed.plan().amount(LIBRDKAFKA_RECORDS).to_string()]);
-    producer.args(["-X", "acks=all", "-X", "linger.ms=5"]).args(arguments);
-    testbed.measure(subject, producer)
+    producer.args(["-X", "acks=all", "-X", "linger.ms=5"]);
+    Ok(producer)
 }
 
 /// Writes 1 KiB records with `ProducerPerformance`. The rate excludes the first third of them,

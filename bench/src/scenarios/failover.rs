@@ -1,13 +1,10 @@
 //! The gap in a producer's acks when its partition's leader is killed.
 
-mod ack_timeline;
-mod fixed_rate_producer;
-
 use std::time::Duration;
 
 use anyhow::Context;
 
-use self::fixed_rate_producer::FixedRateProducer;
+use crate::fixed_rate_producer::FixedRateProducer;
 use crate::metric::{ACK_GAP, IN_SYNC, LOST, Metrics};
 use crate::raw_driver::Placement;
 use crate::scenario::{Case, ROUNDS, Scenario};
@@ -21,6 +18,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     subjects: &[Subject::KeldFsync, Subject::Kafka],
     cases: &[Case {
         name: "leader killed (SIGKILL)",
+        extra_subjects: &[],
         metrics: &[ACK_GAP, IN_SYNC, LOST],
         headlines: 1,
         jit_seconds: 0,
@@ -50,7 +48,7 @@ fn run(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     let phase = RECONNECT_INTERVAL * (testbed.round() % ROUNDS) / ROUNDS;
     let tools = testbed.tools().clone();
     let cluster = testbed.cluster(subject)?;
-    let mut producer = FixedRateProducer::start(&tools, cluster, &topic)?;
+    let mut producer = FixedRateProducer::start(&tools, cluster, &topic, &["--rate", "10000"])?;
     pause(STEADY_TIME + phase);
     producer.mark()?;
     cluster.kill(leader)?;

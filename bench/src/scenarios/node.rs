@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use crate::metric::{IDLE_CPU, IDLE_RSS, Metrics, STARTUP};
 use crate::node_properties::NodeIdentity;
-use crate::procfs::{Memory, ThreadTimes};
+use crate::procfs::{Memory, ThreadCounters};
 use crate::scenario::{Case, Scenario};
 use crate::server_process::{Server, now, pause};
 use crate::system_under_test::Subject;
@@ -17,6 +17,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     subjects: &[Subject::KeldFsync, Subject::Kafka],
     cases: &[Case {
         name: "empty node",
+        extra_subjects: &[],
         metrics: &[STARTUP, IDLE_RSS, IDLE_CPU],
         headlines: 2,
         jit_seconds: 0,
@@ -41,10 +42,11 @@ fn run(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     pause(Duration::from_secs(testbed.plan().seconds(SETTLING_SECONDS)));
 
     let pid = server.pid()?;
-    let before = ThreadTimes::of(pid)?;
+    let before = ThreadCounters::cpu_nanoseconds(pid)?;
     let began = now();
     pause(Duration::from_secs(testbed.plan().seconds(IDLE_SECONDS)));
-    let cores = ThreadTimes::of(pid)?.since(&before).div_duration_f64(began.elapsed());
+    let used = Duration::from_nanos(ThreadCounters::cpu_nanoseconds(pid)?.since(&before));
+    let cores = used.div_duration_f64(began.elapsed());
 
     let mut metrics = Metrics::new();
     STARTUP.set(&mut metrics, startup.as_secs_f64() * 1e3);

@@ -28,7 +28,7 @@ use crate::testbed::Testbed;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     id: "pipes",
-    subjects: &[Subject::KeldFsync, Subject::Baseline],
+    subjects: &[Subject::KeldFsync, Subject::BaselinePipe],
     cases: CASES,
     is_soak: false,
 };
@@ -80,7 +80,16 @@ struct Pipe<'a> {
 
 const fn case(name: &'static str, run: Run) -> Case {
     let metrics = &[RECORDS_S, PIPE_CPU];
-    Case { name, metrics, headlines: 0, jit_seconds: 0, setup: Some(&SETUP), seconds: 1.9, run }
+    Case {
+        name,
+        extra_subjects: &[],
+        metrics,
+        headlines: 0,
+        jit_seconds: 0,
+        setup: Some(&SETUP),
+        seconds: 1.9,
+        run,
+    }
 }
 
 /// Starts a node with a Schema Registry, and writes the input topics.
@@ -120,7 +129,7 @@ fn run(
 ) -> anyhow::Result<Metrics> {
     let output = testbed.fresh_topic(subject, 1, &[])?;
     let keld = match subject {
-        Subject::Baseline => testbed.tools().baseline.clone().context("no --baseline")?,
+        Subject::BaselinePipe => testbed.tools().baseline()?.to_owned(),
         _ => testbed.tools().keld.clone(),
     };
     let records = testbed.plan().amount(RECORDS);

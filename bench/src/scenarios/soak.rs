@@ -23,6 +23,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     subjects: &[Subject::KeldFsync],
     cases: &[Case {
         name: "fixed rate",
+        extra_subjects: &[],
         metrics: &[MINUTES, MB_S, P50, P99, P999, CPU_PER_GB, EARLY_RSS, LATE_RSS, PEAK_RSS],
         headlines: 0,
         jit_seconds: 0,

@@ -23,6 +23,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     subjects: &[Subject::KeldFsync, Subject::Kafka],
     cases: &[Case {
         name: "cold read",
+        extra_subjects: &[],
         metrics: &[MB_S, CPU_PER_GB],
         headlines: 0,
         jit_seconds: 0,
