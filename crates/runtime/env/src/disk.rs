@@ -10,8 +10,11 @@
 //!   Never retry it. Reads may still return those writes from the page cache, even in a later
 //!   process, until [`File::evict`] drops them.
 
+use crate::spawn::BoxFuture;
+use bytes::Bytes;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -205,6 +208,15 @@ pub trait File: Send + Sync + Debug {
     /// Writes all the slices from `position` on; the file grows as needed. The slices are consumed.
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
 
+    /// Starts a write to a file that was opened with [`OpenMode::Synchronous`], without blocking
+    /// the worker thread. The bytes are durable when the future completes.
+    ///
+    /// If this returns `None` or the future fails with `WouldBlock`, the system cannot do that.
+    /// The caller then uses [`Self::write_all_at`] on another thread.
+    fn start_write(&self, _bytes: Bytes, _position: u64) -> Option<BoxFuture<io::Result<()>>> {
+        None
+    }
+
     /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
 
@@ -222,6 +234,10 @@ pub trait File: Send + Sync + Debug {
 
     /// Syncs the file's content and length to disk.
     fn sync_data(&self) -> io::Result<()>;
+
+    /// Asks the system to start writing a range to the disk, so that a later sync has less to do.
+    /// This makes nothing durable, and that sync reports any failure. It may block.
+    fn write_back(&self, _range: Range<u64>) {}
 
     /// Asks the system to drop the file's clean pages from `position` on, so that reads return what
     /// the disk has. Writes that still await write-back are kept.

@@ -1,5 +1,7 @@
 //! The implementation of `Env` on the real operating system.
 
+#[cfg(target_os = "linux")]
+mod async_write;
 mod clock;
 mod disk;
 mod gradual_delete;

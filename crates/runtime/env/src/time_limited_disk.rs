@@ -10,12 +10,14 @@
 //! | create, rename, remove, reserve | runs after a helper's probe has returned | `StorageFull` |
 //! | truncate | the same | `TimedOut`, unless the file has that length |
 //! | read, sync, synchronous write | runs directly, because no partition lock depends on it | |
+//! | write without blocking | is not offered, because its submission would block | |
 
 mod deadline;
 
 use crate::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume};
 use deadline::Deadline;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,6 +46,7 @@ struct LimitedDir {
 #[derive(Debug)]
 struct LimitedFile {
     file: Arc<dyn File>,
+    mode: OpenMode,
     dir: Arc<LimitedDir>,
     /// The position of the last write, if that failed.
     refused_at: AtomicU64,
@@ -93,14 +96,14 @@ impl Disk for TimeLimitedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let Some(dir) = self.dir_of(path) else { return self.disk.open(path, mode) };
         match mode {
-            OpenMode::Read | OpenMode::Synchronous => return self.disk.open(path, mode),
-            OpenMode::Write => {}
+            OpenMode::Read => return self.disk.open(path, mode),
+            OpenMode::Write | OpenMode::Synchronous => {}
             OpenMode::Create | OpenMode::CreateNew | OpenMode::Truncate => dir.probe()?,
         }
 
         let file = self.disk.open(path, mode)?;
         let refused_at = AtomicU64::new(NO_POSITION);
-        Ok(Arc::new(LimitedFile { file, dir: Arc::clone(dir), refused_at }))
+        Ok(Arc::new(LimitedFile { file, mode, dir: Arc::clone(dir), refused_at }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -170,6 +173,10 @@ impl File for LimitedFile {
     }
 
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+        if self.mode == OpenMode::Synchronous {
+            return self.file.write_all_at(slices, position);
+        }
+
         // The helper may outlive the caller's buffers.
         let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
         for slice in slices.iter() {
@@ -216,6 +223,10 @@ impl File for LimitedFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    fn write_back(&self, range: Range<u64>) {
+        self.file.write_back(range);
     }
 
     fn evict(&self, position: u64) {

@@ -6,19 +6,23 @@
 
 use super::sync_latch::SyncLatch;
 use super::volume::OsVolume;
-use super::{gradual_delete, platform};
+use super::{gradual_delete, platform, spawn};
 use crate::disk::{
     DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
 };
+use crate::spawn::BoxFuture;
+use bytes::Bytes;
 use rustix::fs::{FlockOperation, OFlags};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The most slices one `pwritev` takes (`IOV_MAX` of Linux).
@@ -35,7 +39,12 @@ static LOCKED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
 pub struct OsDisk;
 
 #[derive(Debug)]
-struct OsFile(fs::File, SyncLatch);
+struct OsFile {
+    file: fs::File,
+    latch: SyncLatch,
+    /// Whether writes bypass the page cache, and can be submitted without waiting for the disk.
+    is_asynchronous: AtomicBool,
+}
 
 #[derive(Debug)]
 struct OsLock {
@@ -101,7 +110,9 @@ impl Disk for OsDisk {
         if mode == OpenMode::Read && at(path, file.metadata())?.is_dir() {
             return at(path, Err(io::ErrorKind::IsADirectory.into()));
         }
-        Ok(Arc::new(OsFile(file, SyncLatch::default())))
+        let is_asynchronous = mode == OpenMode::Synchronous && platform::can_start_write(&file);
+        let is_asynchronous = AtomicBool::new(is_asynchronous);
+        Ok(Arc::new(OsFile { file, latch: SyncLatch::default(), is_asynchronous }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -208,10 +219,11 @@ impl OsFile {
     /// disk with sectors above 4 KiB rejects direct writes of 4 KiB. `O_DSYNC` stays in effect.
     #[cold]
     fn stop_direct_io(&self) -> bool {
+        self.is_asynchronous.store(false, Ordering::Relaxed);
         let direct = OFlags::from_bits_retain(platform::direct_io_flag().cast_unsigned());
-        rustix::fs::fcntl_getfl(&self.0).is_ok_and(|flags| {
+        rustix::fs::fcntl_getfl(&self.file).is_ok_and(|flags| {
             flags.intersects(direct)
-                && rustix::fs::fcntl_setfl(&self.0, flags.difference(direct)).is_ok()
+                && rustix::fs::fcntl_setfl(&self.file, flags.difference(direct)).is_ok()
         })
     }
 }
@@ -220,7 +232,7 @@ impl File for OsFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match rustix::io::pread(&self.0, &mut buffer[filled..], position + filled as u64) {
+            match rustix::io::pread(&self.file, &mut buffer[filled..], position + filled as u64) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(Errno::INTR) => {}
@@ -234,7 +246,7 @@ impl File for OsFile {
         let mut filled = 0;
         while filled < buffer.len() {
             let at = position + filled as u64;
-            match platform::read_cached(&self.0, &mut buffer[filled..], at) {
+            match platform::read_cached(&self.file, &mut buffer[filled..], at) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(Errno::INTR) => {}
@@ -252,7 +264,7 @@ impl File for OsFile {
         IoSlice::advance_slices(&mut slices, 0);
         while !slices.is_empty() {
             let head = &slices[..slices.len().min(SLICES_MAX)];
-            match rustix::io::pwritev(&self.0, head, position) {
+            match rustix::io::pwritev(&self.file, head, position) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => {
                     position += written as u64;
@@ -266,34 +278,45 @@ impl File for OsFile {
         Ok(())
     }
 
+    fn start_write(&self, bytes: Bytes, position: u64) -> Option<BoxFuture<io::Result<()>>> {
+        if !self.is_asynchronous.load(Ordering::Relaxed) || !spawn::is_worker() {
+            return None;
+        }
+        platform::start_write(&self.file, bytes, position)
+    }
+
     fn len(&self) -> io::Result<u64> {
         // Called on every fetch, so use `fstat`. `metadata` requests more fields.
-        let size = rustix::fs::fstat(&self.0)?.st_size;
+        let size = rustix::fs::fstat(&self.file)?.st_size;
         u64::try_from(size).map_err(io::Error::other)
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.0.set_len(length)
+        self.file.set_len(length)
     }
 
     fn reserve(&self, position: u64, length: u64) -> io::Result<()> {
-        match platform::preallocate(&self.0, position, length) {
+        match platform::preallocate(&self.file, position, length) {
             Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.1.run(|| self.0.sync_data())
+        self.latch.run(|| self.file.sync_data())
+    }
+
+    fn write_back(&self, range: Range<u64>) {
+        platform::write_back(&self.file, range);
     }
 
     fn evict(&self, position: u64) {
         let start = position - position % FOLIO_BYTES_MAX;
-        platform::evict(&self.0, start, None);
+        platform::evict(&self.file, start, None);
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        Some(self.file.as_fd())
     }
 }
 

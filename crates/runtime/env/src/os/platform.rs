@@ -10,13 +10,17 @@
 use std::fs::{self, File};
 use std::io;
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::os::unix::net::SocketAddr;
 use std::process::Command;
 use std::sync::LazyLock;
 
+use bytes::Bytes;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::spawn::BoxFuture;
 
 /// `OPEN_MAX` of macOS, which may refuse a higher limit although its hard limit is unlimited.
 const PORTABLE_OPEN_FILES: u64 = 10_240;
@@ -116,6 +120,30 @@ pub(super) fn direct_io_flag() -> i32 {
     0
 }
 
+/// Whether [`start_write`] works for `file`.
+pub(super) fn can_start_write(file: &File) -> bool {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        let flags = rustix::fs::fcntl_getfl(file);
+        let is_direct = flags.is_ok_and(|flags| flags.contains(rustix::fs::OFlags::DIRECT));
+        return is_direct && super::async_write::is_supported(file);
+    }
+    false
+}
+
+/// Submits a direct write from a worker thread. `None` if the system refuses that.
+pub(super) fn start_write(
+    file: &File,
+    bytes: Bytes,
+    position: u64,
+) -> Option<BoxFuture<io::Result<()>>> {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        return super::async_write::submit(file, bytes, position);
+    }
+    None
+}
+
 /// Reads only what the page cache holds, and fails with `AGAIN` if that is nothing.
 pub(super) fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> Result<usize, Errno> {
     #[cfg(target_os = "linux")]
@@ -135,6 +163,22 @@ pub(super) fn preallocate(file: &File, position: u64, length: u64) -> Result<(),
         return rustix::fs::fallocate(file, flags, position, length);
     }
     Err(Errno::NOSYS)
+}
+
+/// Starts the write-back of a range, without waiting for it or consuming its errors.
+#[cfg_attr(
+    target_os = "linux",
+    expect(unsafe_code, reason = "no library in the tree calls `sync_file_range`")
+)]
+pub(super) fn write_back(file: &File, range: Range<u64>) {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        let descriptor = std::os::fd::AsRawFd::as_raw_fd(file);
+        let position = range.start.cast_signed();
+        let length = range.end.saturating_sub(range.start).cast_signed();
+        // SAFETY: the call takes only integers, and `file` keeps the descriptor open.
+        unsafe { libc::sync_file_range(descriptor, position, length, libc::SYNC_FILE_RANGE_WRITE) };
+    }
 }
 
 /// Asks the kernel to drop a range from the page cache. Without a length, it ends with the file.

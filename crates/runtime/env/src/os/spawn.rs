@@ -19,6 +19,11 @@ thread_local! {
     static WORKER: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
+/// Whether this thread is a worker.
+pub(super) fn is_worker() -> bool {
+    WORKER.get().is_some()
+}
+
 /// A process's worker threads and blocking pools. Dropping it stops the workers and cancels their
 /// tasks.
 #[derive(Debug)]

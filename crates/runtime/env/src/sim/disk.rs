@@ -18,6 +18,9 @@ pub use inodes::Crash;
 use crate::clock::Clock;
 use crate::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume};
 use crate::sim::clock::SimClock;
+use crate::sim::executor::yield_now;
+use crate::spawn::BoxFuture;
+use bytes::Bytes;
 use faults::Faults;
 use inodes::{Change, Inode, Tree};
 use std::collections::BTreeSet;
@@ -59,7 +62,7 @@ struct Recording {
     replayed: (usize, Tree),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct SimFile {
     disk: SimDisk,
     inode: Inode,
@@ -455,6 +458,17 @@ impl File for SimFile {
         }
         drop(shared);
         if self.mode == OpenMode::Synchronous { self.sync_data() } else { Ok(()) }
+    }
+
+    fn start_write(&self, bytes: Bytes, position: u64) -> Option<BoxFuture<io::Result<()>>> {
+        let file = Some(self).filter(|file| file.mode == OpenMode::Synchronous)?.clone();
+        // Other tasks run both before the write reaches the disk and before its completion is seen.
+        Some(Box::pin(async move {
+            yield_now().await;
+            let written = file.write_all_at(&mut [IoSlice::new(&bytes)], position);
+            yield_now().await;
+            written
+        }))
     }
 
     fn len(&self) -> io::Result<u64> {

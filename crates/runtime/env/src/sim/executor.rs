@@ -236,6 +236,19 @@ impl Executor {
     }
 }
 
+/// Lets the executor choose again among the ready tasks.
+pub(super) async fn yield_now() {
+    let mut has_yielded = false;
+    let poll = |context: &mut Context<'_>| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    };
+    std::future::poll_fn(poll).await;
+}
+
 /// The simulator's `Wakeup`, whose wait returns immediately. The simulator has one thread, so
 /// nothing could signal it during a wait.
 #[derive(Debug, Default)]
