@@ -18,18 +18,19 @@ pub(crate) mod file;
 pub(crate) mod lease;
 mod record;
 pub(crate) mod replay;
+pub(crate) mod write;
+mod writeback;
 
 use crate::directory_state::DirectoryState;
 use crate::error::LogError;
-use entry::Entry;
 use file::JournalFile;
-use keld_env::File;
 use lease::{Lease, LeaseId};
-use record::{RECORD_BYTES_MAX, RecordBuilder};
+use record::RecordBuilder;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use writeback::Writeback;
 
 /// The write-ahead journal of one log directory. It makes small appends to many logs durable with a
 /// single disk write.
@@ -44,6 +45,7 @@ pub struct Journal {
     /// The segments whose newest bytes are in the write-ahead journal but not yet synced in the
     /// segment file. Each is represented by its journal lease.
     unsynced: Mutex<Vec<Arc<Lease>>>,
+    writeback: Writeback,
     /// Whether the journal was closed. Background work holds this lock while it runs.
     is_closed: Mutex<bool>,
 }
@@ -70,21 +72,6 @@ struct Pool {
     is_stalled: bool,
 }
 
-/// One journal record under construction. Logs add their unsynced bytes to it with
-/// [`PartitionLog::prepare_journaled`](crate::PartitionLog::prepare_journaled).
-#[derive(Debug)]
-#[must_use = "nothing is durable before the record is written"]
-pub struct JournalWrite<'a> {
-    journal: &'a Journal,
-    writer: MutexGuard<'a, Writer>,
-    /// The maximum size of this journal record in bytes: the free space in the current journal file
-    /// or in the next one, whichever is larger.
-    room: u64,
-    /// Whether a log's unsynced bytes were left out of this journal record because no journal file
-    /// had enough free space for them.
-    is_short_of_room: bool,
-}
-
 impl Journal {
     /// Creates a write-ahead journal of at most `bytes_max` bytes. Its files are created on first
     /// use.
@@ -100,6 +87,7 @@ impl Journal {
             writer: Mutex::default(),
             pool: Mutex::new(Pool { spent, ..Pool::default() }),
             unsynced: Mutex::default(),
+            writeback: Writeback::default(),
             is_closed: Mutex::new(false),
         }
     }
@@ -113,21 +101,6 @@ impl Journal {
     /// ready.
     pub fn is_usable(&self) -> bool {
         locked(&self.pool).usable > 0
-    }
-
-    /// Starts a new record of the write-ahead journal, to which logs can add their unsynced bytes.
-    /// Only one record can be under construction at a time.
-    pub fn begin(&self) -> JournalWrite<'_> {
-        let mut writer = locked(&self.writer);
-        let mut pool = locked(&self.pool);
-        if writer.active.is_none() {
-            writer.active = pool.ready.pop_front();
-        }
-        let files = writer.active.iter().chain(pool.ready.front());
-        let room = files.map(JournalFile::room).max().unwrap_or(0);
-        drop(pool);
-        writer.record.clear();
-        JournalWrite { journal: self, writer, room, is_short_of_room: false }
     }
 
     /// Returns `true` if a used-up journal file must be made writable again. The caller must then
@@ -195,85 +168,10 @@ impl Journal {
     /// is still syncing some of those segments.
     fn sync_unsynced(&self) -> Result<(), LogError> {
         self.shared.check()?;
+        self.writeback.clear();
         let leases = std::mem::take(&mut *locked(&self.unsynced));
         leases.iter().for_each(|lease| lease.note_unlisted());
         lease::sync_all(&self.shared, &leases)
-    }
-
-    /// Stops writing to the current journal file and switches to the other one, if that is ready.
-    /// The old file is not written again until the segments that it covers are synced.
-    fn retire_active(&self, writer: &mut Writer) {
-        let mut pool = locked(&self.pool);
-        if let Some(spent) = writer.active.take() {
-            pool.usable -= 1;
-            pool.spent.push(spent);
-        }
-        writer.active = pool.ready.pop_front();
-    }
-}
-
-impl JournalWrite<'_> {
-    /// The size in bytes that this journal record will have on disk, or 0 while it is empty.
-    pub fn bytes(&self) -> u64 {
-        let record = &self.writer.record;
-        if record.is_empty() { 0 } else { record.size_with(0) }
-    }
-
-    /// Copies the bytes that `entry` describes from `segment` into this write-ahead journal record.
-    /// Returns `false` if they do not fit or cannot be read, in which case the caller must sync the
-    /// segment instead.
-    pub(crate) fn add(
-        &mut self,
-        lease: &Arc<Lease>,
-        segment: &Arc<dyn File>,
-        entry: Entry,
-    ) -> bool {
-        let size = self.writer.record.size_with(entry.length);
-        if size > RECORD_BYTES_MAX {
-            return false;
-        }
-        if size > self.room {
-            self.is_short_of_room = true;
-            return false;
-        }
-        if !self.writer.record.add(segment.as_ref(), entry) {
-            return false;
-        }
-        if lease.note_journaled(segment) {
-            locked(&self.journal.unsynced).push(Arc::clone(lease));
-        }
-        true
-    }
-
-    /// Writes the journal record and blocks until it is durable. After an error the log directory
-    /// is offline.
-    pub fn write(mut self) -> Result<(), LogError> {
-        let (journal, size) = (self.journal, self.bytes());
-        let writer = &mut *self.writer;
-        if writer.active.as_ref().is_some_and(|active| active.room() < size) {
-            journal.retire_active(writer);
-        }
-        let mut result = Ok(());
-        if size > 0 {
-            let Writer { active, record } = writer;
-            result = match active {
-                Some(active) => active.append(&journal.shared, record.finish()),
-                None => Err(LogError::Offline { path: journal.shared.path.clone() }),
-            };
-        }
-        // On a copy-on-write file system, even overwriting needs free space.
-        let is_disk_full = matches!(result, Err(LogError::NoSpace { .. }));
-        let gains_room = |active: &JournalFile| active.room() < journal.file_bytes_max;
-        if is_disk_full || self.is_short_of_room && writer.active.as_ref().is_some_and(gains_room) {
-            journal.retire_active(writer);
-        }
-        if is_disk_full {
-            result = journal.sync_segments();
-        }
-        if result.is_err() {
-            journal.shared.go_offline();
-        }
-        result
     }
 }
 

@@ -40,8 +40,9 @@ pub use directory::{LogDirectory, OpenLog, PartitionDirectory, RenamedLog, Undel
 pub use epochs::EpochEndOffset;
 pub use error::{AppendError, InvalidIndex, LogError};
 pub use file_names::DirectoryKind;
+pub use journal::Journal;
 pub use journal::replay::JournalReplay;
-pub use journal::{Journal, JournalWrite};
+pub use journal::write::{FinishedRecord, JournalWrite};
 pub use keld_record::AppendOrigin;
 pub use log::{
     AppendInfo, Compactable, DamagedRange, EndMark, ErasureStart, ExpectedFiles, ExportedSegment,

@@ -235,7 +235,7 @@ impl Partition {
 }
 
 impl Participant for Partition {
-    fn prepare_commit(&self, round: &mut RoundPlan<'_>) -> Option<PreparedFlush> {
+    fn prepare_commit(&self, round: &mut RoundPlan<'_, '_>) -> Option<PreparedFlush> {
         let mut state = self.state();
         if !state.committer.as_ref().is_some_and(|own| Arc::ptr_eq(own, round.committer)) {
             // The replica moved to another log directory and was submitted there.

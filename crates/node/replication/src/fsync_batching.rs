@@ -4,9 +4,10 @@
 //! ([`journal_routing`]) and the other syncs segment files ([`segment_syncs`]), so a small append does
 //! not wait for a round of bulk data. A partition belongs to one of them at a time.
 //!
-//! A round takes every queued partition, prepares each under its lock, syncs them all off the
-//! worker threads, completes each under its lock, and then wakes the waiting requests. Appends made
-//! meanwhile go into the next round, so a request waits for at most two rounds.
+//! A round takes every queued partition, prepares each under its lock, syncs them all, completes
+//! each under its lock, and then wakes the waiting requests. Appends made meanwhile go into the next
+//! round, so a request waits for at most two rounds. Rounds run on sync threads, except for journal
+//! rounds that need not block ([`worker_rounds`]).
 //!
 //! If no request is waiting (`acks=1` and no consumer at the log end), a round is delayed by up to
 //! 5 ms or 1 MiB. Otherwise a journal round starts at once, and a segment round lingers briefly
@@ -25,6 +26,7 @@ mod journal_routing;
 mod linger;
 mod running_rounds;
 mod segment_syncs;
+mod worker_rounds;
 mod write_cost;
 
 use journal_routing::{CommitterRole, SharedJournal};
@@ -48,7 +50,7 @@ const LAZY_BYTES: usize = 1 << 20;
 /// A partition as a group commit round sees it.
 pub(crate) trait Participant: Send + Sync + std::fmt::Debug {
     /// Adds the partition's log to a round. Returns `None` if there is nothing to sync.
-    fn prepare_commit(&self, round: &mut RoundPlan<'_>) -> Option<PreparedFlush>;
+    fn prepare_commit(&self, round: &mut RoundPlan<'_, '_>) -> Option<PreparedFlush>;
 
     /// Applies the result of the log's sync, and adds the wakers of waiting requests to `woken`.
     fn complete_commit(&self, outcome: FlushOutcome, now_ms: i64, woken: &mut Vec<Waker>);
@@ -122,10 +124,17 @@ pub(crate) struct CommitDemand {
 }
 
 /// A group commit round that is being prepared, to which each queued partition adds its log.
-pub(crate) struct RoundPlan<'a> {
+pub(crate) struct RoundPlan<'a, 'j> {
     pub(crate) committer: &'a Arc<Committer>,
     /// The journal record under construction, if this is a round of the journal's committer.
-    record: Option<JournalWrite<'a>>,
+    record: Option<&'a mut JournalWrite<'j>>,
+}
+
+/// The partitions of a round, once each has added its log.
+struct PreparedRound {
+    journaled: Vec<(Arc<dyn Participant>, JournaledFlush)>,
+    jobs: Vec<(Arc<dyn Participant>, FlushJob)>,
+    appends: usize,
 }
 
 /// The way in which a group commit round deals with one partition's log.
@@ -188,7 +197,7 @@ impl GroupCommitters {
     }
 }
 
-impl RoundPlan<'_> {
+impl RoundPlan<'_, '_> {
     /// Adds a log to the round. Returns `None` if it has nothing to flush. `was_handed_over` means
     /// that the other committer has just declined the log.
     pub(crate) fn add(
@@ -245,18 +254,39 @@ impl Committer {
         if queue.waiting.is_empty() || queue.phase == Phase::Running {
             return;
         }
-        let this = Arc::clone(self);
-        if queue.is_due() {
-            queue.phase = Phase::Running;
-            drop(queue);
-            self.env.spawn.urgent("commit", Box::new(move || this.run()));
-        } else {
-            queue.phase = Phase::Lazy;
-            if !std::mem::replace(&mut queue.has_sleeper, true) {
-                drop(queue);
-                self.env.spawn.urgent("commit", Box::new(move || this.sleep()));
-            }
+        if self.enter_next_phase(queue) && !self.start_on_worker() {
+            self.start_on_thread();
         }
+    }
+
+    /// Returns `true` if the caller must run a round now. Otherwise schedules a delayed round for
+    /// the queued partitions, or makes the committer idle if there are none.
+    fn enter_next_phase(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>) -> bool {
+        let phase = if queue.waiting.is_empty() {
+            Phase::Idle
+        } else if queue.is_due() {
+            Phase::Running
+        } else {
+            Phase::Lazy
+        };
+        queue.phase = phase;
+
+        if phase == Phase::Lazy && !std::mem::replace(&mut queue.has_sleeper, true) {
+            drop(queue);
+            let this = Arc::clone(self);
+            self.env.spawn.urgent("commit", Box::new(move || this.sleep()));
+        }
+        phase == Phase::Running
+    }
+
+    /// Decides after a round whether the next one follows at once.
+    fn is_round_due(self: &Arc<Self>) -> bool {
+        self.enter_next_phase(locked(&self.queue))
+    }
+
+    fn start_on_thread(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        self.env.spawn.urgent("commit", Box::new(move || this.run()));
     }
 
     /// Signals that a request now waits for the queued appends, so that their disk sync is no
@@ -285,43 +315,33 @@ impl Committer {
         // Otherwise the last sync thread to finish continues.
     }
 
-    /// Runs rounds of disk syncs (group commits) until no further round has to start immediately.
-    /// If partitions are still queued after that, schedules a delayed round for them. If none are
-    /// queued, the committer becomes idle.
+    /// Runs rounds on this thread until none is due, or until a worker or another thread continues.
     fn run_due_rounds(self: Arc<Self>) {
-        loop {
-            {
-                let mut queue = locked(&self.queue);
-                if queue.waiting.is_empty() {
-                    queue.phase = Phase::Idle;
-                    return;
-                }
-                if !queue.is_due() {
-                    queue.phase = Phase::Lazy;
-                    if std::mem::replace(&mut queue.has_sleeper, true) {
-                        return;
-                    }
-                    drop(queue);
-                    let this = Arc::clone(&self);
-                    self.env.spawn.urgent("commit", Box::new(move || this.sleep()));
-                    return;
-                }
-            }
-            if !self.round() {
-                return;
-            }
-        }
+        while self.is_round_due() && !self.start_on_worker() && self.round() {}
     }
 
     /// Runs one group commit round. Returns `false` if other threads are still syncing the round's
     /// partitions.
     fn round(self: &Arc<Self>) -> bool {
+        if let Some(shared) = self.journal() {
+            // A journal round does not linger: its write is about as short as the wait would be,
+            // and overlaps with the clients' work. Five requests in flight reach 120, not 80 MB/s.
+            let round = self.prepare_journal_round(shared.journal.begin());
+            self.finish_journal_round(shared, round, |record| shared.journal.write(record));
+            return true;
+        }
+
         self.gather();
+        let round = self.prepare(None);
+        self.sync(round.jobs, round.appends)
+    }
+
+    /// Takes the queued partitions, and lets each add its log to the round.
+    fn prepare(self: &Arc<Self>, record: Option<&mut JournalWrite<'_>>) -> PreparedRound {
         let (partitions, demand) = {
             let mut queue = locked(&self.queue);
             (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.demand))
         };
-        let record = self.role.get().and_then(CommitterRole::begin_record);
         let mut plan = RoundPlan { committer: self, record };
         let (mut journaled, mut jobs, mut handed_over) = (Vec::new(), Vec::new(), Vec::new());
         for partition in partitions {
@@ -338,23 +358,13 @@ impl Committer {
             let demand = CommitDemand { appends: 1, bytes: LAZY_BYTES, ..demand };
             other.submit(Some(partition), demand);
         }
-        if let Some((role, record)) = self.role.get().zip(plan.record) {
-            let begun = self.env.clock.monotonic();
-            let result = role.write_record(record);
-            let done = |(partition, flush): (_, JournaledFlush)| (partition, flush.finish(&result));
-            self.complete(journaled.into_iter().map(done).collect(), appends, begun);
-            return true;
-        }
-        self.sync(jobs, appends)
+        PreparedRound { journaled, jobs, appends }
     }
 
     /// Briefly delays a round of disk syncs (group commit), so that clients that were acknowledged
     /// by the previous round can send their next appends in time to share this one.
     fn gather(&self) {
-        // A journal write is about as short as the wait would be, and it overlaps with the clients'
-        // work. Without lingering, five requests in flight reach 120 instead of 80 MB/s.
-        let writes_journal = matches!(self.role.get(), Some(CommitterRole::Journal(..)));
-        if writes_journal || locked(&self.queue).is_complete() {
+        if locked(&self.queue).is_complete() {
             return;
         }
         let linger_time = locked(&self.linger).linger_time();

@@ -3,9 +3,10 @@
 
 use crate::directory_state::DirectoryState;
 use crate::error::LogError;
-use keld_env::{DIRECT_BLOCK_BYTES, File, OpenMode};
+use bytes::Bytes;
+use keld_env::{BoxFuture, DIRECT_BLOCK_BYTES, File, OpenMode};
 use keld_types::InjectedBug;
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,11 +27,20 @@ const ZERO_STEP_BYTES: u64 = 1 << 20;
 /// A journal file and the position of its next record.
 #[derive(Debug)]
 pub(super) struct JournalFile {
-    path: PathBuf,
+    path: Arc<Path>,
     /// The journal file, opened for synchronous writes. `None` until it has been created.
     file: Option<Arc<dyn File>>,
     size: u64,
     position: u64,
+}
+
+/// The write of one encoded journal record.
+#[derive(Debug)]
+pub(super) struct RecordWrite {
+    pub(super) path: Arc<Path>,
+    file: Arc<dyn File>,
+    position: u64,
+    pub(super) bytes: Bytes,
 }
 
 /// The paths of the journal files in the log directory `dir`.
@@ -52,9 +62,20 @@ pub(super) fn remove_all(shared: &DirectoryState) -> Result<(), LogError> {
     if is_changed { shared.sync_dir(&shared.path) } else { Ok(()) }
 }
 
+impl RecordWrite {
+    /// Blocks until the record is durable.
+    pub(super) fn run(&self) -> io::Result<()> {
+        self.file.write_all_at(&mut [IoSlice::new(&self.bytes)], self.position)
+    }
+
+    pub(super) fn start(&self) -> Option<BoxFuture<io::Result<()>>> {
+        self.file.start_write(self.bytes.clone(), self.position)
+    }
+}
+
 impl JournalFile {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { path, file: None, size: 0, position: 0 }
+        Self { path: path.into(), file: None, size: 0, position: 0 }
     }
 
     /// The bytes left in this journal file for further journal records, or 0 if the file has not
@@ -63,20 +84,13 @@ impl JournalFile {
         if self.file.is_some() { self.size - self.position } else { 0 }
     }
 
-    /// Appends an encoded journal record to this journal file. The record is durable on return.
-    pub(super) fn append(
-        &mut self,
-        shared: &DirectoryState,
-        record: &[u8],
-    ) -> Result<(), LogError> {
-        shared.check()?;
-        let Some(file) = &self.file else {
-            return Err(LogError::Offline { path: shared.path.clone() });
-        };
-        file.write_all_at(&mut [IoSlice::new(record)], self.position)
-            .map_err(|error| shared.failure("write", &self.path, error))?;
-        self.position += record.len() as u64;
-        Ok(())
+    /// Assigns the next position to an encoded journal record. `None` if the file has not been
+    /// created.
+    pub(super) fn place(&mut self, bytes: Bytes) -> Option<RecordWrite> {
+        let file = Arc::clone(self.file.as_ref()?);
+        let position = self.position;
+        self.position += bytes.len() as u64;
+        Some(RecordWrite { path: Arc::clone(&self.path), file, position, bytes })
     }
 
     /// Prepares this journal file to be overwritten from its start, and enlarges it by one step, up
@@ -111,6 +125,8 @@ impl JournalFile {
                 .map_err(|error| shared.failure("write", &self.path, error))?;
             file.sync_data().map_err(|error| shared.failure("sync", &self.path, error))?;
         }
+        // A direct write would have to block to drop the cached zeros.
+        file.evict(self.size);
         if self.file.is_none() {
             shared.sync_dir(&shared.path)?;
             let is_injected = InjectedBug::JournalNotSynced.is_injected();

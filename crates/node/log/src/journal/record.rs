@@ -15,8 +15,8 @@
 //! damaged record from a torn one, and names the logs that the damage affects.
 
 use super::entry::{ENTRY_BYTES, Entry};
-use bytes::Buf;
-use keld_env::{DIRECT_BLOCK_BYTES, File};
+use bytes::{Buf, Bytes, BytesMut};
+use keld_env::DIRECT_BLOCK_BYTES;
 use keld_record::{crc32c, crc32c_of_parts};
 
 /// The largest journal record in bytes. It bounds the write buffer and the duration of one write.
@@ -30,7 +30,9 @@ const LENGTHS_AT: usize = 8;
 /// Builds journal records in a reusable buffer that is aligned for direct I/O.
 #[derive(Debug, Default)]
 pub(super) struct RecordBuilder {
-    buffer: Vec<u8>,
+    buffer: BytesMut,
+    /// The buffer, while the last record is being written from it.
+    lent: Option<Bytes>,
     /// The index in `buffer` at which the journal record starts. It is the first byte whose address
     /// is aligned for direct I/O.
     start: usize,
@@ -49,7 +51,11 @@ pub(super) struct Record<'a> {
 }
 
 impl RecordBuilder {
-    pub(super) fn clear(&mut self) {
+    pub(super) fn begin(&mut self) {
+        if let Some(lent) = self.lent.take() {
+            self.buffer = lent.try_into_mut().unwrap_or_default();
+            self.start = aligned_start(&self.buffer);
+        }
         self.data_bytes = 0;
         self.table.clear();
     }
@@ -67,13 +73,13 @@ impl RecordBuilder {
             as u64
     }
 
-    /// Copies the byte range that `entry` describes from the `segment` file into the journal
-    /// record. Returns `false` if the range cannot be read.
-    pub(super) fn add(&mut self, segment: &dyn File, entry: Entry) -> bool {
+    /// Adds `entry` to the journal record, with the bytes that `fill` supplies. Returns `false` if
+    /// `fill` does.
+    pub(super) fn add(&mut self, entry: Entry, fill: impl FnOnce(&mut [u8]) -> bool) -> bool {
         self.reserve(self.size_with(entry.length) as usize);
         let (from, length) = (self.start + HEADER_BYTES + self.data_bytes, entry.length as usize);
         let data = &mut self.buffer[from..from + length];
-        if segment.read_at(data, entry.position).ok() != Some(length) {
+        if !fill(data) {
             return false;
         }
         Entry { crc: crc32c(data), ..entry }.encode(&mut self.table);
@@ -83,7 +89,7 @@ impl RecordBuilder {
 
     /// Finishes the journal record and returns its encoded bytes, padded for direct I/O. The record
     /// must have at least one entry.
-    pub(super) fn finish(&mut self) -> &[u8] {
+    pub(super) fn finish(&mut self) -> Bytes {
         let size = self.size_with(0) as usize;
         let (header, body) = self.buffer[self.start..self.start + size].split_at_mut(HEADER_BYTES);
         let (table, rest) = body[self.data_bytes..].split_at_mut(self.table.len());
@@ -99,8 +105,8 @@ impl RecordBuilder {
         header[..MAGIC.len()].copy_from_slice(MAGIC);
         header[MAGIC.len()..LENGTHS_AT].copy_from_slice(&crc.to_be_bytes());
         std::mem::swap(&mut self.table, &mut self.previous_table);
-        self.clear();
-        &self.buffer[self.start..self.start + size]
+        let lent = self.lent.insert(std::mem::take(&mut self.buffer).freeze());
+        lent.slice(self.start..self.start + size)
     }
 
     /// Grows the buffer to hold a journal record of `size` bytes, keeping the data added so far.
@@ -108,15 +114,20 @@ impl RecordBuilder {
         if self.start + size <= self.buffer.len() {
             return;
         }
-        let mut buffer = vec![0; size.next_power_of_two() + DIRECT_BLOCK_BYTES];
-        let address = buffer.as_ptr().addr();
-        let start = address.next_multiple_of(DIRECT_BLOCK_BYTES) - address;
+        let mut buffer = BytesMut::zeroed(size.next_power_of_two() + DIRECT_BLOCK_BYTES);
+        let start = aligned_start(&buffer);
         let used = HEADER_BYTES + self.data_bytes;
         if let Some(old) = self.buffer.get(self.start..self.start + used) {
             buffer[start..start + used].copy_from_slice(old);
         }
         (self.buffer, self.start) = (buffer, start);
     }
+}
+
+/// The index of the first byte of `buffer` whose address is aligned for direct I/O.
+fn aligned_start(buffer: &[u8]) -> usize {
+    let address = buffer.as_ptr().addr();
+    address.next_multiple_of(DIRECT_BLOCK_BYTES) - address
 }
 
 impl<'a> Record<'a> {

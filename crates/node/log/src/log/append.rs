@@ -469,6 +469,7 @@ impl PartitionLog {
             }
             return Err(failure);
         }
+        self.unsynced.keep(position, growth.bytes, batches.iter().flat_map(Batch::parts));
         if self.config.free_bytes_min == 0 {
             self.shared.space.note_written(&self.shared.path, growth.bytes);
         }
@@ -531,11 +532,13 @@ impl PartitionLog {
 }
 
 impl Batch<'_> {
+    /// The batch's bytes as they are stored.
+    fn parts(&self) -> [&[u8]; 2] {
+        [self.head.as_ref().map_or(&[], |head| head), self.rest]
+    }
+
     /// Parses the transaction marker of a control batch.
     fn marker(&self) -> Option<crate::producers::Marker> {
-        let mut bytes = Vec::with_capacity(self.header.size());
-        bytes.extend(self.head.iter().flatten());
-        bytes.extend_from_slice(self.rest);
-        marker_of(&Bytes::from(bytes)).ok().flatten()
+        marker_of(&Bytes::from(self.parts().concat())).ok().flatten()
     }
 }

@@ -9,7 +9,7 @@ use crate::directory_state::DirectoryState;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use crate::index::Index;
-use crate::journal::JournalWrite;
+use crate::journal::write::JournalWrite;
 use crate::segment::Segment;
 use keld_env::{File, OpenMode};
 use keld_types::{InjectedBug, Offset};

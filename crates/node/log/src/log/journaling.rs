@@ -5,10 +5,12 @@
 //! Invariant: while a segment has a lease, the bytes that were appended to it do not change.
 
 use super::PartitionLog;
+use super::unsynced_writes::KeptAppends;
 use crate::error::LogError;
+use crate::journal::Journal;
 use crate::journal::entry::Entry;
 use crate::journal::lease::{self, Lease};
-use crate::journal::{Journal, JournalWrite};
+use crate::journal::write::JournalWrite;
 use keld_env::OpenMode;
 use keld_types::{InjectedBug, Offset};
 use std::sync::Arc;
@@ -51,7 +53,8 @@ impl PartitionLog {
     }
 
     /// Copies the log's unsynced bytes into a journal record. Returns whether it did.
-    pub(super) fn add_to_journal(&self, write: &mut JournalWrite<'_>) -> bool {
+    pub(super) fn add_to_journal(&mut self, write: &mut JournalWrite<'_>) -> bool {
+        let kept = self.unsynced.kept.take();
         let (Some(length), Some(lease), Some(file), Some((base, position))) = (
             self.journal_bytes(),
             self.active_lease(),
@@ -61,7 +64,14 @@ impl PartitionLog {
             return false;
         };
         let entry = Entry { lease: lease.id, base, position, end: self.log_end, length, crc: 0 };
-        write.add(lease, &file, entry)
+        let kept = kept.filter(|kept| kept.lease == lease.id && kept.position == position);
+        if !write.add(lease, &file, entry, kept.as_ref().map(|kept| &kept.bytes[..])) {
+            return false;
+        }
+
+        let position = position + u64::from(length);
+        self.unsynced.kept = Some(KeptAppends { lease: entry.lease, position, bytes: Vec::new() });
+        true
     }
 
     /// Whether some of the log's records are durable only in the write-ahead journal, because their

@@ -1,10 +1,14 @@
 //! Tracks what a log has written but not synced: segments, directory entries and metadata files.
 
-use crate::journal::lease::Lease;
+use crate::journal::lease::{Lease, LeaseId};
 use keld_env::File;
 use keld_types::{LeaderEpoch, Offset};
 use smallvec::SmallVec;
 use std::sync::Arc;
+
+/// The most bytes that a log keeps for its next journal entry. For more, a second copy costs as much
+/// as the system call that reads them back.
+const KEPT_BYTES_MAX: u64 = 8 << 10;
 
 /// Tracks which of a log's writes have not been synced to disk yet.
 #[derive(Debug, Default)]
@@ -26,6 +30,17 @@ pub(super) struct Unsynced {
     /// The journal leases of the log's segments, oldest first. A lease permits crash recovery to
     /// replay the write-ahead journal into one segment.
     pub(super) leases: Vec<Arc<Lease>>,
+    /// `None` unless the last flush used the journal and the appends since then are small.
+    pub(super) kept: Option<KeptAppends>,
+}
+
+/// A copy of the bytes that follow a log's last journal entry, for its next entry.
+#[derive(Debug)]
+pub(super) struct KeptAppends {
+    /// The lease of the bytes' segment. They cannot change while it exists.
+    pub(super) lease: LeaseId,
+    pub(super) position: u64,
+    pub(super) bytes: Vec<u8>,
 }
 
 /// The files of a rolled (no longer active) segment that must be synced before its records count as
@@ -71,6 +86,26 @@ pub(super) struct MetadataFiles {
     /// records, as after a power loss.
     pub(super) stale_epoch: Option<LeaderEpoch>,
     pub(super) writes: ChangeCounter,
+}
+
+impl Unsynced {
+    /// Copies an append of `length` bytes at `position`, if it continues the kept ones.
+    #[inline]
+    pub(super) fn keep<'a>(
+        &mut self,
+        position: u64,
+        length: u64,
+        parts: impl Iterator<Item = &'a [u8]>,
+    ) {
+        let Some(kept) = &mut self.kept else { return };
+        let held = kept.bytes.len() as u64;
+        if kept.position + held != position || held + length > KEPT_BYTES_MAX {
+            self.kept = None;
+            return;
+        }
+        kept.bytes.reserve(length as usize);
+        parts.for_each(|part| kept.bytes.extend_from_slice(part));
+    }
 }
 
 impl ChangeCounter {

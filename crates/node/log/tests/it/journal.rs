@@ -329,6 +329,58 @@ fn a_failed_journal_write_makes_nothing_durable_and_takes_the_directory_offline(
 }
 
 #[test]
+fn a_record_that_is_in_flight_while_the_journal_is_erased_is_durable() {
+    let mut node = Node::journaled();
+    append(&mut node.log, &[b"j5"]);
+    let mut record = node.journal.begin();
+    let flush = node.log.prepare_journaled(&mut record).unwrap();
+    let record = record.finish();
+
+    node.directory.erase_journal().unwrap();
+    node.log.complete_flush(flush.finish(&node.journal.write(record)), NOW).unwrap();
+
+    assert_eq!(node.disk.stat(Path::new(JOURNAL)).unwrap(), None);
+    assert_eq!(values(&node.disk.crashed(Crash::PowerLossAll)), "s0 s1 j2 j3 j4 j5");
+}
+
+#[test]
+fn small_appends_are_journaled_without_reading_them_back() {
+    let mut node = Node::journaled();
+    node.disk.inject(DiskFault {
+        operation: Some(DiskOperation::Read),
+        path_contains: SEGMENT.into(),
+        skip: 0,
+        times: 1,
+        effect: FaultEffect::Error(ErrorKind::Other),
+    });
+
+    append(&mut node.log, &[b"j5"]);
+    node.write("j6");
+    assert_eq!(values(&node.disk.crashed(Crash::PowerLossAll)), "s0 s1 j2 j3 j4 j5 j6");
+
+    append(&mut node.log, &[&[b'x'; 10_000]]);
+    assert!(!commit(&mut node.log, &node.journal), "a larger one is read back, which fails");
+}
+
+#[test]
+fn a_journaled_segment_is_written_back_once_per_step() {
+    let mut node = Node::journaled();
+    let mut steps = 0;
+
+    for _ in 0..60 {
+        append(&mut node.log, &[&[b'x'; 10_000]]);
+        assert!(commit(&mut node.log, &node.journal));
+        if node.journal.start_writeback() {
+            assert!(!node.journal.start_writeback(), "it is running");
+            node.journal.write_back();
+            steps += 1;
+        }
+    }
+
+    assert_eq!(steps, 2);
+}
+
+#[test]
 fn a_failed_background_sync_keeps_the_journal() {
     let node = Node::journaled();
     let (operation, effect) = (Some(DiskOperation::Sync), FaultEffect::Error(ErrorKind::Other));

@@ -1,10 +1,11 @@
 //! Connects a log directory's two committers with its journal: decides which partitions commit
 //! through the journal, and runs the journal's background work (`docs/design/journal.md`).
 
+use super::worker_rounds::WorkerChoice;
 use super::write_cost::WriteCost;
-use super::{Committer, PreparedFlush, locked};
-use keld_env::Env;
-use keld_log::{Journal, JournalWrite, LogError, PartitionLog};
+use super::{Committer, PreparedFlush, PreparedRound, locked};
+use keld_env::{Env, Monotonic};
+use keld_log::{FinishedRecord, Journal, JournalWrite, JournaledFlush, LogError, PartitionLog};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -17,7 +18,8 @@ const SEGMENT_SYNC_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct SharedJournal {
     env: Env,
-    journal: Arc<Journal>,
+    pub(super) journal: Arc<Journal>,
+    pub(super) worker_choice: Mutex<WorkerChoice>,
     cost: Mutex<WriteCost>,
     /// The most bytes of one log that a round writes to the journal. Taken from `cost`.
     entry_bytes_max: AtomicU32,
@@ -36,6 +38,48 @@ pub(super) enum CommitterRole {
     Journal(Arc<SharedJournal>, Weak<Committer>),
 }
 
+/// A round of the journal's committer whose record has yet to be written.
+pub(super) struct JournalRound {
+    pub(super) record: FinishedRecord,
+    pub(super) begun: Monotonic,
+    partitions: PreparedRound,
+}
+
+impl Committer {
+    /// The journal, if this committer writes it.
+    pub(super) fn journal(&self) -> Option<&Arc<SharedJournal>> {
+        match self.role.get()? {
+            CommitterRole::Journal(shared, _) => Some(shared),
+            CommitterRole::Segments(..) => None,
+        }
+    }
+
+    pub(super) fn prepare_journal_round(
+        self: &Arc<Self>,
+        mut record: JournalWrite<'_>,
+    ) -> JournalRound {
+        let partitions = self.prepare(Some(&mut record));
+        JournalRound { record: record.finish(), begun: self.env.clock.monotonic(), partitions }
+    }
+
+    /// Completes a round with the result of `write`, which makes its record durable.
+    pub(super) fn finish_journal_round(
+        &self,
+        shared: &SharedJournal,
+        round: JournalRound,
+        write: impl FnOnce(FinishedRecord) -> Result<(), LogError>,
+    ) {
+        let JournalRound { record, begun, partitions } = round;
+        let bytes = record.bytes();
+        let result = write(record);
+        shared.note_write(bytes, begun);
+
+        let done = |(partition, flush): (_, JournaledFlush)| (partition, flush.finish(&result));
+        let outcomes = partitions.journaled.into_iter().map(done).collect();
+        self.complete(outcomes, partitions.appends, begun);
+    }
+}
+
 impl SharedJournal {
     /// Makes `writer` the committer of `journal`, beside the committer that syncs `segments`.
     pub(super) fn start(segments: &Arc<Committer>, writer: Arc<Committer>, journal: Arc<Journal>) {
@@ -44,6 +88,7 @@ impl SharedJournal {
             env: segments.env.clone(),
             journal,
             entry_bytes_max: AtomicU32::new(cost.entry_bytes_max()),
+            worker_choice: Mutex::default(),
             cost: Mutex::new(cost),
             is_in_use: AtomicBool::new(false),
             is_sync_scheduled: AtomicBool::new(false),
@@ -54,8 +99,24 @@ impl SharedJournal {
         segments.role.get_or_init(|| CommitterRole::Segments(shared, writer));
     }
 
+    /// Whether the next round may run on a worker thread.
+    pub(super) fn allows_worker(&self) -> bool {
+        locked(&self.worker_choice).is_allowed(self.env.clock.monotonic())
+    }
+
+    /// Records that the write of a record of `bytes`, which started at `begun`, has ended.
+    fn note_write(&self, bytes: u64, begun: Monotonic) {
+        if bytes > 0 {
+            let mut cost = locked(&self.cost);
+            cost.note_write(bytes, self.env.clock.monotonic() - begun);
+            self.entry_bytes_max.store(cost.entry_bytes_max(), Ordering::Relaxed);
+            locked(&self.worker_choice).note_write(begun, bytes);
+        }
+        self.is_in_use.store(true, Ordering::Relaxed);
+    }
+
     /// Runs `work` on the journal on a blocking thread, unless the node has dropped the journal.
-    fn in_background(self: &Arc<Self>, work: fn(&Journal) -> Result<(), LogError>) {
+    fn in_background<T: 'static>(self: &Arc<Self>, work: fn(&Journal) -> T) {
         let journal = Arc::downgrade(&self.journal);
         let work = move || {
             // A failure has been logged and has taken the log directory offline.
@@ -77,11 +138,6 @@ impl CommitterRole {
     fn shared(&self) -> &Arc<SharedJournal> {
         let (Self::Segments(shared, _) | Self::Journal(shared, _)) = self;
         shared
-    }
-
-    /// Starts a journal record if this is the journal's committer.
-    pub(super) fn begin_record(&self) -> Option<JournalWrite<'_>> {
-        matches!(self, Self::Journal(..)).then(|| self.shared().journal.begin())
     }
 
     /// Adds a log to the journal record, or hands it to the committer that syncs segments.
@@ -119,22 +175,8 @@ impl CommitterRole {
         self.other().filter(|_| !was_handed_over && shared.journal.is_usable())
     }
 
-    /// Writes a journal record durably and measures the write.
-    pub(super) fn write_record(&self, record: JournalWrite<'_>) -> Result<(), LogError> {
-        let shared = self.shared();
-        let (bytes, begun) = (record.bytes(), shared.env.clock.monotonic());
-        let result = record.write();
-        if bytes > 0 {
-            let mut cost = locked(&shared.cost);
-            cost.note_write(bytes, shared.env.clock.monotonic() - begun);
-            shared.entry_bytes_max.store(cost.entry_bytes_max(), Ordering::Relaxed);
-        }
-        shared.is_in_use.store(true, Ordering::Relaxed);
-        result
-    }
-
     /// Starts the background work that the last round made necessary: recycling a journal file, and
-    /// the delayed sync of the journaled segments.
+    /// the write-back and delayed sync of the journaled segments.
     pub(super) fn schedule_maintenance(&self) {
         let shared = self.shared();
         if !shared.is_in_use.swap(false, Ordering::Relaxed) {
@@ -142,6 +184,9 @@ impl CommitterRole {
         }
         if shared.journal.start_recycling() {
             shared.in_background(Journal::recycle);
+        }
+        if shared.journal.start_writeback() {
+            shared.in_background(Journal::write_back);
         }
         if shared.is_sync_scheduled.swap(true, Ordering::AcqRel) {
             return;

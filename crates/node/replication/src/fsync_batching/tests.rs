@@ -1,6 +1,8 @@
 //! Group commit tests: committed records survive every possible crash, however the partitions
 //! shared their rounds.
 
+mod write_paths;
+
 use super::segment_syncs::VOLUME_SYNCS_MIN;
 use super::*;
 use crate::{AckPolicy, Append, Partition, PartitionError, Settings};
@@ -18,6 +20,7 @@ use keld_types::{
     RequiredAcks, TopicId, TopicName, TopicPartition, Uuid,
 };
 use std::task::Poll;
+use write_paths::CountingSpawn;
 
 const LOCAL: BrokerId = BrokerId::new(1);
 const DIR: &str = "/d";
@@ -27,6 +30,7 @@ struct World {
     process: Process,
     directory: LogDirectory,
     partitions: Vec<Arc<Partition>>,
+    starts: Arc<CountingSpawn>,
 }
 
 fn settings() -> Settings {
@@ -92,7 +96,8 @@ fn world_with(seed: u64, partitions: usize, uses_journal: bool) -> World {
     LogDirectory::format(env.disk.as_ref(), Path::new(DIR), &meta).unwrap();
     env.disk.sync_dir(Path::new("/")).unwrap();
     let directory = LogDirectory::open(Arc::clone(&env.disk), PathBuf::from(DIR)).unwrap();
-    let committers = GroupCommitters::new(env);
+    let starts = CountingSpawn::new(Arc::clone(&env.spawn));
+    let committers = GroupCommitters::new(Env { spawn: Arc::clone(&starts) as _, ..env });
     if uses_journal {
         committers.use_journal(directory.start_journal(1, seed).unwrap());
     }
@@ -104,7 +109,7 @@ fn world_with(seed: u64, partitions: usize, uses_journal: bool) -> World {
             held
         })
         .collect();
-    World { simulation, process, directory, partitions }
+    World { simulation, process, directory, partitions, starts }
 }
 
 /// Builds a record whose value names its partition and offset.
@@ -268,16 +273,6 @@ fn committed_records_survive_every_crash_with_parallel_syncs() {
 fn committed_records_survive_every_crash_with_volume_syncs() {
     let states: usize = (0..2).map(|seed| enumerate(18, 4, 18, 100 + seed)).sum();
     assert!(states > 1000, "{states}");
-}
-
-#[test]
-fn committed_records_survive_every_crash_with_the_journal() {
-    for (partitions, appends, burst) in [(1, 150, 1), (3, 40, 2)] {
-        let world = world_with(7, partitions, true);
-        enumerate_in(&world, appends, burst, 7);
-        let journal = world.process.disk().content(Path::new("/d/.keld-journal-0")).unwrap();
-        assert!(journal.starts_with(b"KJR1"), "the journal was not used");
-    }
 }
 
 #[test]

@@ -38,7 +38,16 @@ impl Spawn for SlowCommits {
     }
 
     fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
-        self.env.spawn.spawn(name, task);
+        if name != "commit" {
+            return self.env.spawn.spawn(name, task);
+        }
+        let latency = self.latency.get().copied().unwrap_or_default();
+        let timer = self.env.clock.sleep_until(self.env.clock.monotonic() + latency);
+        let delayed = async move {
+            timer.await;
+            task.await;
+        };
+        self.env.spawn.spawn(name, Box::pin(delayed));
     }
 
     fn spawn_on(&self, worker: usize, name: &'static str, task: BoxFuture<()>) {
@@ -50,13 +59,7 @@ impl Spawn for SlowCommits {
     }
 
     fn urgent(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
-        let latency = self.latency.get().copied().unwrap_or_default();
-        let timer = self.env.clock.sleep_until(self.env.clock.monotonic() + latency);
-        let task = async move {
-            timer.await;
-            work();
-        };
-        self.env.spawn.spawn(name, Box::pin(task));
+        self.spawn(name, Box::pin(async move { work() }));
     }
 
     fn pause(&self, duration: Duration) {

@@ -98,7 +98,15 @@ impl Spawn for SlowSpawn {
     }
 
     fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
-        self.spawn.spawn(name, task);
+        // Only a round of group commit waits for the disk.
+        let Some(wait) = (name == "commit").then(|| self.wait(name)).flatten() else {
+            return self.spawn.spawn(name, task);
+        };
+        let delayed = async move {
+            wait.await;
+            task.await;
+        };
+        self.spawn.spawn(name, Box::pin(delayed));
     }
 
     fn spawn_on(&self, worker: usize, name: &'static str, task: BoxFuture<()>) {

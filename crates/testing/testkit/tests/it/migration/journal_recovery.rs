@@ -3,7 +3,7 @@
 //! without running `keld storage recover` first.
 
 use crate::support::{numbered, produce, read, start, unique};
-use keld_testkit::{Broker, Client, TestNode, setup};
+use keld_testkit::{Broker, Client, NodeOptions, TestNode, setup};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;
@@ -105,4 +105,35 @@ fn the_journal_is_not_replayed_over_a_log_that_kafka_has_continued() {
 
     let node = node.taken_over_by(Broker::Keld).unwrap_or_else(|e| panic!("take back: {e:#}"));
     assert_eq!(last_values(&node, &topic, RECORDS), values(&records));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn workers_write_the_journal_unless_writes_have_a_time_limit() {
+    const EXT4_AND_XFS: [u32; 2] = [0xEF53, 0x5846_5342];
+
+    for is_limited in [false, true] {
+        let timeout_ms = if is_limited { "30000" } else { "0" };
+        // The limit does not apply to the directory of the metadata log.
+        let metadata = tempfile::tempdir().expect("a directory");
+        let options = NodeOptions::default()
+            .with("metadata.log.dir", &metadata.path().join("log").display().to_string())
+            .with("keld.disk.write.timeout.ms", timeout_ms);
+        let mut node = TestNode::started(Broker::Keld, options).expect("Keld starts");
+        let file_system = rustix::fs::statfs(node.log_dir()).expect("statfs").f_type as u32;
+        let expects_aio = !is_limited && EXT4_AND_XFS.contains(&file_system);
+
+        let (topic, records) = produce_singly(&node);
+        let mut driver = start(Client::Java, &node.bootstrap());
+        let maps = format!("/proc/{}/maps", node.pid().expect("it runs"));
+        keld_testkit::eventually("the expected path is in use", || {
+            records.chunks(1).for_each(|record| drop(produce(&mut driver, &topic, 0, record)));
+            let has_aio = fs::read_to_string(&maps).expect("the node's maps").contains("[aio]");
+            if has_aio == expects_aio { Ok(()) } else { Err(format!("AIO context: {has_aio}")) }
+        });
+
+        lose_power(&mut node, &topic);
+        node.start().expect("Keld restarts");
+        assert_eq!(last_values(&node, &topic, RECORDS), values(&records));
+    }
 }
