@@ -6,6 +6,8 @@ use keld_env::Env;
 use keld_record::Compression;
 use keld_types::{BrokerId, TopicName};
 use std::sync::atomic::AtomicU64;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The parameters of the runtime that drives a coordinator's state machines, one per partition of
@@ -32,12 +34,35 @@ pub(crate) struct Common<M> {
     /// The next unused reply token. A reply token is a number that matches a coordinator's reply to
     /// the request that waits for it.
     pub(super) next_token: AtomicU64,
-    /// Wakes the coordinator's timer task when a shard's next deadline moves earlier.
-    pub(super) deadline_changed: Notify,
+    pub(super) timer: TimerSignal,
     /// Notified when a coordinator has finished loading one partition of its internal topic.
     pub(crate) loaded: Notify,
     /// Rate limit for logging failed appends, because clients retry immediately.
     pub(super) refused: LogRateLimiter,
+}
+
+/// Wakes the coordinator's timer task only for a deadline that it would miss, because it then visits
+/// every shard.
+#[derive(Default)]
+pub(super) struct TimerSignal {
+    /// When the task wakes by itself. `None` if it has no deadline or is visiting the shards.
+    armed: Mutex<Option<Duration>>,
+    pub(super) changed: Notify,
+}
+
+impl TimerSignal {
+    pub(super) fn arm(&self, deadline: Option<Duration>) {
+        *self.armed.lock().unwrap_or_else(PoisonError::into_inner) = deadline;
+    }
+
+    /// Makes the task wake by a shard's next `deadline`. Call it after changing the shard.
+    pub(super) fn wake_by(&self, deadline: Option<Duration>) {
+        let Some(deadline) = deadline else { return };
+        let armed = *self.armed.lock().unwrap_or_else(PoisonError::into_inner);
+        if armed.is_none_or(|armed| deadline < armed) {
+            self.changed.notify_one();
+        }
+    }
 }
 
 impl<M> Common<M> {
@@ -46,7 +71,7 @@ impl<M> Common<M> {
             env,
             options,
             next_token: AtomicU64::default(),
-            deadline_changed: Notify::new(),
+            timer: TimerSignal::default(),
             loaded: Notify::new(),
             refused: LogRateLimiter::default(),
         }
@@ -55,5 +80,26 @@ impl<M> Common<M> {
     /// The current wall-clock and monotonic time.
     pub(super) fn now(&self) -> Now {
         Now { wall_ms: self.env.clock.wall_ms(), monotonic: self.env.clock.monotonic() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+
+    #[test]
+    fn the_timer_task_is_woken_only_for_a_deadline_that_it_would_miss() {
+        let is_woken = |armed: Option<u64>, deadline: Option<u64>| {
+            let signal = TimerSignal::default();
+            signal.arm(armed.map(Duration::from_secs));
+            signal.wake_by(deadline.map(Duration::from_secs));
+            signal.changed.notified().now_or_never().is_some()
+        };
+
+        assert!(is_woken(Some(5), Some(4)));
+        assert!(is_woken(None, Some(9)));
+        assert!(!is_woken(Some(5), Some(5)));
+        assert!(!is_woken(None, None));
     }
 }

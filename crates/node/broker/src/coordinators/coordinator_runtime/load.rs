@@ -87,7 +87,7 @@ fn load_one<M: CoordinatorMachine>(common: &Arc<Common<M>>, shard: &Arc<Shard<M>
         Ok(loaded) => {
             let skipped = loaded.skipped_records();
             shard.loaded(common, loaded);
-            common.deadline_changed.notify_one();
+            common.timer.changed.notify_one();
             common.loaded.notify_one();
             let took_ms = (common.env.clock.monotonic() - began).as_millis();
             if skipped > 0 {

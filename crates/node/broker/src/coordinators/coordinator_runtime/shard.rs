@@ -159,14 +159,11 @@ impl<M: CoordinatorMachine> Shard<M> {
         let token = ReplyToken::new(common.next_token.fetch_add(1, Ordering::Relaxed));
         let (sender, mut receiver) = oneshot::channel();
         serving.waiting.insert(token, sender);
-        let before = serving.machine.next_deadline();
         let step = request(&mut serving.machine, token, common.now());
         self.drive(common, serving, step);
-        let after = serving.machine.next_deadline();
+        let deadline = serving.machine.next_deadline();
         drop(state);
-        if is_sooner(after, before) {
-            common.deadline_changed.notify_one();
-        }
+        common.timer.wake_by(deadline);
         match receiver.try_recv() {
             Ok(reply) => ShardReply::Now(reply),
             Err(_) => ShardReply::Later(receiver),
@@ -196,13 +193,10 @@ impl<M: CoordinatorMachine> Shard<M> {
             State::Loading(_) => return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
             State::Unloaded => return Err(ErrorCode::NOT_COORDINATOR),
         };
-        let before = machine.next_deadline();
         let touched = touch(machine, common.now());
-        let after = machine.next_deadline();
+        let deadline = machine.next_deadline();
         drop(state);
-        if is_sooner(after, before) {
-            common.deadline_changed.notify_one();
-        }
+        common.timer.wake_by(deadline);
         Ok(touched)
     }
 
@@ -219,7 +213,7 @@ impl<M: CoordinatorMachine> Shard<M> {
             State::Loading(deleted) => deleted.extend_from_slice(topics),
             State::Unloaded => {}
         }
-        common.deadline_changed.notify_one();
+        common.timer.changed.notify_one();
     }
 
     /// Fires the expired timers of this coordinator shard and returns the deadline of its next
@@ -329,8 +323,9 @@ async fn watch_commits<M: CoordinatorMachine>(
         seen = serving.committed;
         if !serving.machine.has_uncommitted() {
             serving.is_watching = false;
+            let deadline = serving.machine.next_deadline();
             drop(state);
-            common.deadline_changed.notify_one();
+            common.timer.wake_by(deadline);
             return;
         }
     }
@@ -342,13 +337,5 @@ fn send<R>(waiting: &mut PendingReplies<R>, replies: Vec<(ReplyToken, R)>) {
             // The client may have disconnected.
             drop(sender.send(reply));
         }
-    }
-}
-
-fn is_sooner(after: Option<Duration>, before: Option<Duration>) -> bool {
-    match (after, before) {
-        (Some(after), Some(before)) => after < before,
-        (Some(_), None) => true,
-        (None, _) => false,
     }
 }

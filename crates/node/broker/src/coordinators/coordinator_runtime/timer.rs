@@ -13,8 +13,10 @@ pub(crate) async fn run<M: CoordinatorMachine>(
 ) {
     let clock = Arc::clone(&shards.common.env.clock);
     loop {
+        shards.common.timer.arm(None);
         let deadlines = shards.all().into_iter().filter_map(|shard| shard.fire_due(&shards.common));
         let earliest = deadlines.min();
+        shards.common.timer.arm(earliest);
         let wait = async {
             match earliest {
                 Some(deadline) => clock.sleep_until(deadline).await,
@@ -24,7 +26,7 @@ pub(crate) async fn run<M: CoordinatorMachine>(
         tokio::select! {
             biased;
             () = stopping.cancelled() => break,
-            () = shards.common.deadline_changed.notified() => {}
+            () = shards.common.timer.changed.notified() => {}
             () = wait => {}
         }
     }
