@@ -337,7 +337,7 @@ impl FetchContext {
         Some(lock(session)).filter(|session| session.epoch == next_epoch(request.epoch))
     }
 
-    /// Prepares a follower's large fetch session for a fetch that skips idle partitions. An idle
+    /// Prepares a follower's fetch session for a fetch that skips idle partitions. An idle
     /// partition is read again if it has changed, and in any case once per `period`. Returns the
     /// notifier that signals changes to the partitions that remain idle.
     pub(crate) fn sweep(&self, now: Monotonic, period: Duration) -> Option<Arc<SessionNotifier>> {

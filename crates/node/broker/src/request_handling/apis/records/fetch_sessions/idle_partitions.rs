@@ -1,5 +1,5 @@
-//! Skips idle partitions in large follower fetch sessions. Otherwise every replicated record would
-//! wait for thousands of empty reads.
+//! Skips idle partitions in follower fetch sessions. Otherwise every replicated record would cost
+//! an empty read of each partition in the session.
 //!
 //! A partition becomes idle when a fetch finds the follower in sync and at the log end. It is woken
 //! when the follower lists it, when it notifies the session, or by a sweep that each fetch advances
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The minimum number of partitions in a follower's fetch session for idle ones to be skipped.
 /// Smaller sessions read all partitions on every fetch.
-const PARTITIONS_MIN: usize = 64;
+const PARTITIONS_MIN: usize = 4;
 
 /// Tracks which partitions of a follower's fetch session are idle and can be skipped. Partitions
 /// are identified by their position in the session.
