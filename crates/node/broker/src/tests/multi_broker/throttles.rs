@@ -3,6 +3,7 @@
 use super::replication::ALL;
 use super::{BrokerId, Cluster, Duration, ErrorCode, wire};
 use keld_env::Clock as _;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 const BROKER: i8 = 4;
@@ -201,4 +202,21 @@ fn a_replica_in_the_isr_is_not_throttled_after_a_leader_change() {
     assert_eq!(cluster.produce(2, "next", ALL), (ErrorCode::NONE, 1));
     let took = cluster.simulation.clock().monotonic() - began;
     assert!(took < Duration::from_millis(200), "{took:?}");
+}
+
+#[test]
+fn a_moved_replica_catches_up_in_small_fetches_while_clients_write() {
+    let cluster = Cluster::new(2);
+    cluster.fill(20);
+    cluster.reassign(&[1, 2]);
+
+    let mut sizes = BTreeSet::from([0]);
+    while cluster.bytes(2) < 20_000_000 {
+        assert_eq!(cluster.produce(1, "x", ALL).0, ErrorCode::NONE);
+        sizes.insert(cluster.bytes(2));
+    }
+    cluster.wait_isr(1, &[1, 2]);
+
+    // Unpaced fetches have 1 MiB, so the replica would have had only 20 sizes.
+    assert!(sizes.len() > 60, "{sizes:?}");
 }

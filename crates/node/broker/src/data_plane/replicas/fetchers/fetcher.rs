@@ -5,8 +5,10 @@
 //! corrupt response changes nothing. Adding a partition interrupts a pending long poll, so it need
 //! not wait for other partitions. Between requests, only partitions that changed are examined.
 
+mod move_pacing;
 mod repair;
 
+use self::move_pacing::{MovePacing, Pace, Progress};
 use super::bootstrap::{BootstrapReason, Bootstraps};
 use super::request::{self, FetchLimits};
 use super::session::{self, Session, SessionUpdate};
@@ -114,6 +116,11 @@ impl Tracked {
     fn is_settled(&self, now: Monotonic) -> bool {
         self.until <= now && self.is_in_sync && !self.position.awaits_durability
     }
+
+    fn progress(&self) -> Progress {
+        let fetch_offset = self.position.fetch_offset;
+        Progress { fetch_offset, high_watermark: fetch_offset + self.lag }
+    }
 }
 
 /// The plan for a replica fetcher's next request: which partitions to fetch from which position,
@@ -125,11 +132,13 @@ struct FetchPlan {
     positions: Vec<(Key, Option<FollowerPosition>)>,
     /// The partitions that this fetch request omits because they are backing off or throttled.
     left_out: BTreeSet<Key>,
-    /// The maximum bytes to fetch for each partition that is subject to the replication throttle.
+    /// The maximum bytes to fetch for each partition that is throttled or paced.
     throttled: BTreeMap<Key, i32>,
-    /// How long until the replication throttle lets the omitted partitions be fetched again. `None`
-    /// if it omits none.
+    /// How long until the throttle or the pacing lets the omitted partitions be fetched again.
+    /// `None` if they omit none.
     pause: Option<Duration>,
+    /// Whether the request is the first for a moved replica, whose lag is therefore unknown.
+    asks_for_lag: bool,
     /// The time until the first of the omitted partitions ends its backoff, if any is backing off.
     backoff: Option<Duration>,
     /// The largest follower lag in committed records, including the partitions that this fetch
@@ -141,6 +150,11 @@ impl FetchPlan {
     fn leave_out(&mut self, key: Key) {
         self.positions.push((key, None));
         self.left_out.insert(key);
+    }
+
+    fn pause_for(&mut self, key: Key, pause: Duration) {
+        self.pause = Some(self.pause.map_or(pause, |other| other.min(pause)));
+        self.leave_out(key);
     }
 }
 
@@ -162,6 +176,7 @@ struct Task {
     /// The partitions whose log start offset has moved since the last request.
     moved_starts: Vec<Arc<Partition>>,
     tiered: TieredFollowers,
+    pacing: MovePacing,
     interrupted_at: Monotonic,
     /// Whether the leader refused the replica fetcher's last connection attempt.
     is_refused: bool,
@@ -198,6 +213,7 @@ pub(super) async fn run(
         next_damage_query: Monotonic::ZERO,
         moved_starts: Vec::new(),
         tiered,
+        pacing: MovePacing::default(),
         interrupted_at,
         is_refused: false,
     };
@@ -293,8 +309,10 @@ impl Task {
     /// Plans the next replica fetch request. To keep the ISR intact, only out-of-sync partitions
     /// are throttled. They share the bytes that the throttle allows, or are omitted if it allows
     /// none.
-    fn wanted(&self, now: Monotonic) -> FetchPlan {
+    fn wanted(&mut self, now: Monotonic) -> FetchPlan {
         let mut wanted = FetchPlan::default();
+        let mut is_turn_taken = false;
+        let mut paced = None;
         let allowance = self.shared.throttles.follower.allowance(now);
         for key in &self.unsettled {
             let Some(tracked) = self.tracked.get(key) else {
@@ -313,9 +331,23 @@ impl Task {
                 && tracked.partition.is_throttled_following()
                 && !self.is_in_isr(&tracked.partition);
             if is_throttled && let Some(pause) = allowance.pause() {
-                wanted.pause = Some(pause);
-                wanted.leave_out(*key);
+                wanted.pause_for(*key, pause);
                 continue;
+            }
+            let is_unasked = !tracked.is_in_sync && tracked.lag == 0;
+            wanted.asks_for_lag |= is_unasked && self.is_added(&tracked.partition);
+            if tracked.lag > 0 && self.pacing.is_active(now) && self.is_added(&tracked.partition) {
+                if std::mem::replace(&mut is_turn_taken, true) {
+                    wanted.leave_out(*key);
+                    continue;
+                }
+                match self.pacing.pace(*key, tracked.progress(), now) {
+                    Pace::Fetch { bytes_max } => paced = Some((*key, bytes_max)),
+                    Pace::Pause(pause) => {
+                        wanted.pause_for(*key, pause);
+                        continue;
+                    }
+                }
             }
             wanted.positions.push((*key, Some(tracked.position)));
             if is_throttled {
@@ -325,7 +357,19 @@ impl Task {
         let share = allowance.bytes_max() / wanted.throttled.len().max(1);
         let share = i32::try_from(share).unwrap_or(i32::MAX).max(1);
         wanted.throttled.values_mut().for_each(|max| *max = share);
+        if let Some((key, bytes_max)) = paced {
+            let max = wanted.throttled.entry(key).or_insert(bytes_max);
+            *max = bytes_max.min(*max);
+        }
         wanted
+    }
+
+    /// Whether a reassignment adds this replica, and it has not joined the ISR yet.
+    fn is_added(&self, partition: &Partition) -> bool {
+        let local = self.node_context.config().node_id;
+        let image = self.node_context.image_now();
+        let known = image.partition(partition.id());
+        known.is_some_and(|it| it.adding_replicas.contains(&local) && !it.isr.contains(&local))
     }
 
     /// Whether the cluster metadata lists this broker in the partition's ISR. Producers wait for
@@ -492,12 +536,13 @@ impl Task {
         // End the long poll when an omitted partition becomes eligible again.
         let pause = wanted.pause.into_iter().chain(wanted.backoff).min();
         let pause = pause.and_then(|pause| i32::try_from(pause.as_micros().div_ceil(1000)).ok());
+        let bytes_max = if wanted.asks_for_lag { move_pacing::FIRST_BYTES } else { i32::MAX };
         FetchLimits {
             replica: config.node_id,
             broker_epoch: self.node_context.broker_epoch(),
             max_wait_ms: replication.replica_fetch_wait_max_ms.min(pause.unwrap_or(i32::MAX)),
             min_bytes: replication.replica_fetch_min_bytes,
-            max_bytes: replication.replica_fetch_response_max_bytes,
+            max_bytes: replication.replica_fetch_response_max_bytes.min(bytes_max),
             partition_max_bytes: replication.replica_fetch_max_bytes,
             throttled: wanted.throttled.clone(),
         }
@@ -614,6 +659,14 @@ impl Task {
                 }
                 self.unsettled.insert(*key);
                 if let Some(tracked) = self.tracked.get_mut(key) {
+                    if fetched.high_watermark > tracked.progress().high_watermark {
+                        self.pacing.note_client_write(self.node_context.env.clock.monotonic());
+                    }
+                    // A throttle makes its own pauses.
+                    let is_behind = fetched.high_watermark > appended.next.fetch_offset;
+                    if is_behind && appended.bytes > 0 && !appended.is_throttled {
+                        self.pacing.note_fetched(*key);
+                    }
                     tracked.position = appended.next;
                     tracked.is_in_sync = fetched.high_watermark <= appended.next.fetch_offset;
                     let end = appended.next.fetch_offset.get();

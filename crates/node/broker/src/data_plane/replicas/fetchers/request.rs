@@ -31,8 +31,7 @@ pub(super) struct FetchLimits {
     pub(super) min_bytes: i32,
     pub(super) max_bytes: i32,
     pub(super) partition_max_bytes: i32,
-    /// The reduced byte limit in this fetch for each partition that is subject to the replication
-    /// throttle.
+    /// The reduced byte limit in this fetch for each partition that is throttled or paced.
     pub(super) throttled: BTreeMap<Key, i32>,
 }
 
