@@ -145,7 +145,7 @@ impl World {
         Ok(Finished { stdout, failure, was_killed: status.is_none() })
     }
 
-    /// Waits until every broker of the main cluster shows, or does not show, a topic's `NAME=VALUE`.
+    /// Waits until every broker shows, or does not show, a topic's `NAME=VALUE`.
     pub(crate) fn await_option(&self, topic: &str, option: &str, is_set: bool) -> Result<()> {
         self.cluster.running_brokers().into_iter().try_for_each(|broker| {
             self.await_option_at(&self.cluster.node(broker).bootstrap(), topic, option, is_set)

@@ -39,6 +39,8 @@ pub(crate) struct Topic {
     pub(crate) partitions: Vec<Log>,
     pub(crate) is_compacted: bool,
     pub(crate) is_tiered: bool,
+    /// Whether conditional append is on, so that the topic refuses transactions.
+    pub(crate) is_conditional: bool,
     /// The committed offset of each group on partition 0.
     pub(crate) groups: BTreeMap<String, u64>,
     pub(crate) copies: Vec<Derived>,

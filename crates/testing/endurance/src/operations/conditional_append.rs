@@ -15,7 +15,7 @@ pub(super) const OPERATION: Operation = Operation {
     stops_clients: false,
     precondition,
     action,
-    effect: |_, _| {},
+    effect,
 };
 
 fn precondition(model: &Model, step: &Step) -> bool {
@@ -33,4 +33,10 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let refusal = sent.err().map(|error| error.to_string()).unwrap_or_default();
     ensure!(refusal.contains("would get offset"), "the record was not refused: {refusal}");
     Ok(())
+}
+
+fn effect(model: &mut Model, step: &Step) {
+    if let Some(topic) = model.topics.get_mut(step.topic()) {
+        topic.is_conditional = true;
+    }
 }

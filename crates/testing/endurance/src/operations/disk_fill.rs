@@ -47,6 +47,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     world.cluster.stop(id);
     world.cluster.node_mut(id).set_small_disk(Some(DISK));
     world.cluster.restart(id);
+    world.clients.write("await_acks", json!({})).context(HEALTH)?;
 
     let node = world.cluster.node(id);
     let data = node.log_dir();

@@ -1,5 +1,5 @@
 //! Starts a single node from the last release's data, which must be complete. One of its topics is
-//! renamed and trimmed, because the clients know only their own records, and then used as any other.
+//! renamed for later operations, and trimmed, because the clients know only their own records.
 
 use std::fs;
 use std::process::Command;

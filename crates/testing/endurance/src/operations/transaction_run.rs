@@ -13,10 +13,14 @@ pub(super) const OPERATION: Operation = Operation {
     name: "transaction-run",
     arguments: &[("topic", TOPICS), ("end", &["commit", "abort", "fence", "command"])],
     stops_clients: true,
-    precondition: |model, step| model.topics.contains_key(step.topic()),
+    precondition,
     action,
     effect: |_, _| {},
 };
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    model.topics.get(step.topic()).is_some_and(|topic| !topic.is_conditional)
+}
 
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let id = format!("transaction{}", model.steps);
