@@ -2,6 +2,7 @@
 
 use super::replication::produce_request;
 use super::{Cluster, ErrorCode, Node, formatted, host, properties};
+use crate::tests::simulation::disk_and_clock::delayed_in_flight;
 use keld_env::sim::WALL_START_MS;
 use keld_env::{BoxFuture, Env, Spawn, Wakeup};
 use keld_record::{BatchBuilder, Compression};
@@ -32,22 +33,21 @@ struct SlowCommits {
     latency: OnceLock<Duration>,
 }
 
+impl SlowCommits {
+    fn timer(&self) -> BoxFuture<()> {
+        let latency = self.latency.get().copied().unwrap_or_default();
+        self.env.clock.sleep_until(self.env.clock.monotonic() + latency)
+    }
+}
+
 impl Spawn for SlowCommits {
     fn workers(&self) -> usize {
         self.env.spawn.workers()
     }
 
     fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
-        if name != "commit" {
-            return self.env.spawn.spawn(name, task);
-        }
-        let latency = self.latency.get().copied().unwrap_or_default();
-        let timer = self.env.clock.sleep_until(self.env.clock.monotonic() + latency);
-        let delayed = async move {
-            timer.await;
-            task.await;
-        };
-        self.env.spawn.spawn(name, Box::pin(delayed));
+        let task = if name == "commit" { delayed_in_flight(task, self.timer()) } else { task };
+        self.env.spawn.spawn(name, task);
     }
 
     fn spawn_on(&self, worker: usize, name: &'static str, task: BoxFuture<()>) {
@@ -59,7 +59,12 @@ impl Spawn for SlowCommits {
     }
 
     fn urgent(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
-        self.spawn(name, Box::pin(async move { work() }));
+        let timer = self.timer();
+        let task = async move {
+            timer.await;
+            work();
+        };
+        self.env.spawn.spawn(name, Box::pin(task));
     }
 
     fn pause(&self, duration: Duration) {

@@ -1,5 +1,6 @@
 //! The machine of one simulated node: a disk that can be slow, and a wall clock that can be wrong.
 
+use futures_util::FutureExt as _;
 use keld_env::sim::Process;
 use keld_env::{BoxFuture, Clock, Env, Monotonic, Spawn, Wakeup};
 use std::sync::Arc;
@@ -92,6 +93,17 @@ impl SlowSpawn {
     }
 }
 
+/// Lets a task of group commit start its write, which then takes until `wait` ends. A task that
+/// leaves the write to a thread is not delayed, because that thread is.
+pub(crate) fn delayed_in_flight(mut task: BoxFuture<()>, wait: BoxFuture<()>) -> BoxFuture<()> {
+    Box::pin(async move {
+        if task.as_mut().now_or_never().is_none() {
+            wait.await;
+            task.await;
+        }
+    })
+}
+
 impl Spawn for SlowSpawn {
     fn workers(&self) -> usize {
         self.spawn.workers()
@@ -102,11 +114,7 @@ impl Spawn for SlowSpawn {
         let Some(wait) = (name == "commit").then(|| self.wait(name)).flatten() else {
             return self.spawn.spawn(name, task);
         };
-        let delayed = async move {
-            wait.await;
-            task.await;
-        };
-        self.spawn.spawn(name, Box::pin(delayed));
+        self.spawn.spawn(name, delayed_in_flight(task, wait));
     }
 
     fn spawn_on(&self, worker: usize, name: &'static str, task: BoxFuture<()>) {
