@@ -2,9 +2,9 @@
 //! writable when records fill the disk.
 //!
 //! Free space is not queried on every append. Each query grants an allowance of at most half of the
-//! space above the reserve, and the next query happens when that is used up. While appends are
-//! rejected, each one queries again, and they resume once free space exceeds the reserve by a
-//! quarter.
+//! space above the reserve, and the next query happens when that is used up or after about a second.
+//! While appends are rejected, each one queries again, and they resume once free space exceeds the
+//! reserve by a quarter.
 //!
 //! Logs without a reserve, such as the metadata log, keep writing while other appends are rejected,
 //! so their success does not end a shortage. The exception is a shortage reported by the OS, which
@@ -18,6 +18,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 /// writers use goes unnoticed until the next query.
 const ALLOWANCE_MAX: u64 = 64 << 20;
 
+/// An allowance ends with the period in which it was granted, because other programs also fill the
+/// volume. A period has 2 to the power of this many milliseconds.
+const PERIOD_BITS: u32 = 10;
+
 /// The disk space that appends must leave free is capped at the volume's size divided by this
 /// number.
 const RESERVE_DIVISOR: u64 = 20;
@@ -27,6 +31,8 @@ const RESERVE_DIVISOR: u64 = 20;
 pub(crate) struct FreeSpace {
     /// Bytes that may be appended before free space is queried again.
     allowance: AtomicI64,
+    /// The period of the last append.
+    period: AtomicI64,
     /// Whether the volume has less free space than appends are required to leave.
     is_full: AtomicBool,
     /// The size in bytes of the largest write that failed with `ENOSPC`, or 0 if writes succeed.
@@ -43,6 +49,16 @@ pub(crate) struct SpaceShortage {
 }
 
 impl FreeSpace {
+    /// Ends the allowance if `now_ms` is in another period than the last append.
+    #[inline(always)]
+    pub(crate) fn expire(&self, now_ms: i64) {
+        let period = now_ms >> PERIOD_BITS;
+        if self.period.load(Ordering::Relaxed) != period {
+            self.period.store(period, Ordering::Relaxed);
+            self.allowance.store(0, Ordering::Relaxed);
+        }
+    }
+
     /// Checks that appending `bytes` leaves at least `reserve` bytes of disk space free. The
     /// callback `ask` returns the disk's free space. If it fails, the append is allowed, and the
     /// write itself reports any error.
@@ -149,6 +165,18 @@ mod tests {
             assert_eq!(take(&space, 100 * MIB, MIB, 0), (Ok(()), false));
         }
         assert_eq!(take(&space, 100 * MIB, MIB, 111 * MIB), (Ok(()), true));
+    }
+
+    #[test]
+    fn space_that_another_program_has_taken_is_noticed_in_the_next_period() {
+        let space = FreeSpace::default();
+        assert_eq!(take(&space, 100 * MIB, MIB, 900 * MIB), (Ok(()), true));
+
+        space.expire(1023);
+        assert_eq!(take(&space, 100 * MIB, MIB, 50 * MIB), (Ok(()), false));
+
+        space.expire(1024);
+        assert_eq!(take(&space, 100 * MIB, MIB, 50 * MIB), (Err(51 * MIB), true));
     }
 
     #[test]

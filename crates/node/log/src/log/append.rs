@@ -333,6 +333,7 @@ impl PartitionLog {
             });
         }
         let (changes, completed) = self.check_producers(batches, rules)?;
+        self.shared.space.expire(now_ms);
         self.shared.take_space(self.config.free_bytes_min, bytes as u64)?;
         let max_timestamp =
             batches.iter().map(|batch| batch.header.max_timestamp).max().unwrap_or(-1);
