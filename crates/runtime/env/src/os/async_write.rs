@@ -165,7 +165,11 @@ impl AioContext {
             libc::syscall(libc::SYS_io_getevents, self.id, count_min, count_max, found, no_timeout)
         };
         match count {
-            ..0 => Err(io::Error::last_os_error()),
+            ..0 => match io::Error::last_os_error() {
+                // Linux reports a pending signal only if there is no completion.
+                error if error.kind() == io::ErrorKind::Interrupted => Ok(None),
+                error => Err(error),
+            },
             0 => Ok(None),
             1.. => Ok(Some(completion.result)),
         }
