@@ -38,6 +38,7 @@ use linger::Linger;
 use segment_syncs::SyncCosts;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -62,6 +63,7 @@ pub(crate) trait Participant: Send + Sync + std::fmt::Debug {
 pub struct GroupCommitters {
     env: Env,
     by_dir: Mutex<BTreeMap<PathBuf, Arc<Committer>>>,
+    has_several_dirs: Arc<AtomicBool>,
 }
 
 /// Syncs the appends of one log directory's partitions to disk in shared rounds (group commit).
@@ -151,7 +153,7 @@ impl GroupCommitters {
     /// Creates a node's empty set of group committers. A log directory's committer is created when
     /// the directory's first partition needs it.
     pub fn new(env: Env) -> Arc<Self> {
-        Arc::new(Self { env, by_dir: Mutex::default() })
+        Arc::new(Self { env, by_dir: Mutex::default(), has_several_dirs: Arc::default() })
     }
 
     pub(crate) fn env(&self) -> &Env {
@@ -173,13 +175,15 @@ impl GroupCommitters {
         });
         let committer = Committer::new(&self.env, volume.ok());
         by_dir.insert(dir.to_owned(), Arc::clone(&committer));
+        self.has_several_dirs.store(by_dir.len() > 1, Ordering::Relaxed);
         committer
     }
 
     /// Lets the partitions in the log directory of `journal` commit small appends through it.
     pub fn use_journal(&self, journal: Arc<Journal>) {
         let segments = self.of(journal.log_dir());
-        SharedJournal::start(&segments, Committer::new(&self.env, None), journal);
+        let writer = Committer::new(&self.env, None);
+        SharedJournal::start(&segments, writer, journal, Arc::clone(&self.has_several_dirs));
     }
 
     /// Returns, for each log directory, the typical duration of one round of disk syncs (group

@@ -12,7 +12,8 @@ use std::sync::{Arc, Mutex, Weak};
 /// A segment is written back whenever it has grown past a multiple of this size.
 const STEP_BYTES: u64 = 256 << 10;
 
-/// The ranges of segments whose write-back has yet to be started.
+/// The ranges of segments whose write-back has yet to be started. The journal's size bounds them,
+/// because recycling a journal file clears them.
 #[derive(Debug, Default)]
 pub(super) struct Writeback(Mutex<Queue>);
 

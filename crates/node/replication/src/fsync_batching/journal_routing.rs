@@ -20,6 +20,9 @@ pub(super) struct SharedJournal {
     env: Env,
     pub(super) journal: Arc<Journal>,
     pub(super) worker_choice: Mutex<WorkerChoice>,
+    /// Whether the node has another log directory. An append to that could block a worker, and this
+    /// directory's round with it.
+    has_several_dirs: Arc<AtomicBool>,
     cost: Mutex<WriteCost>,
     /// The most bytes of one log that a round writes to the journal. Taken from `cost`.
     entry_bytes_max: AtomicU32,
@@ -82,13 +85,19 @@ impl Committer {
 
 impl SharedJournal {
     /// Makes `writer` the committer of `journal`, beside the committer that syncs `segments`.
-    pub(super) fn start(segments: &Arc<Committer>, writer: Arc<Committer>, journal: Arc<Journal>) {
+    pub(super) fn start(
+        segments: &Arc<Committer>,
+        writer: Arc<Committer>,
+        journal: Arc<Journal>,
+        has_several_dirs: Arc<AtomicBool>,
+    ) {
         let cost = WriteCost::default();
         let shared = Arc::new(Self {
             env: segments.env.clone(),
             journal,
             entry_bytes_max: AtomicU32::new(cost.entry_bytes_max()),
             worker_choice: Mutex::default(),
+            has_several_dirs,
             cost: Mutex::new(cost),
             is_in_use: AtomicBool::new(false),
             is_sync_scheduled: AtomicBool::new(false),
@@ -101,7 +110,8 @@ impl SharedJournal {
 
     /// Whether the next round may run on a worker thread.
     pub(super) fn allows_worker(&self) -> bool {
-        locked(&self.worker_choice).is_allowed(self.env.clock.monotonic())
+        !self.has_several_dirs.load(Ordering::Relaxed)
+            && locked(&self.worker_choice).is_allowed(self.env.clock.monotonic())
     }
 
     /// Records that the write of a record of `bytes`, which started at `begun`, has ended.

@@ -30,6 +30,7 @@ struct World {
     process: Process,
     directory: LogDirectory,
     partitions: Vec<Arc<Partition>>,
+    committers: Arc<GroupCommitters>,
     starts: Arc<CountingSpawn>,
 }
 
@@ -109,7 +110,7 @@ fn world_with(seed: u64, partitions: usize, uses_journal: bool) -> World {
             held
         })
         .collect();
-    World { simulation, process, directory, partitions, starts }
+    World { simulation, process, directory, partitions, committers, starts }
 }
 
 /// Builds a record whose value names its partition and offset.

@@ -116,6 +116,13 @@ fn a_round_wakes_no_thread_unless_the_disk_has_not_answered_lately() {
 }
 
 #[test]
+fn rounds_run_on_threads_if_another_disk_could_block_the_worker() {
+    let world = journaling();
+    world.committers.of(Path::new("/other"));
+    assert_eq!(commit(&world), Starts { on_worker: 0, on_thread: 1 });
+}
+
+#[test]
 fn a_write_that_would_block_or_finds_the_disk_full_is_finished_on_a_thread() {
     for kind in [ErrorKind::WouldBlock, ErrorKind::StorageFull] {
         let world = journaling();
