@@ -165,9 +165,7 @@ impl Partition {
     pub fn keep<T>(&self, work: impl FnOnce(&mut PartitionLog) -> T) -> Option<T> {
         let mut state = self.locked();
         state.dirty.clear();
-        let result = state.log.as_mut().map(work);
-        state.note_failure();
-        result
+        state.with_log(work)
     }
 
     /// Adds the partition to `touched`, the node's list of partitions that need background
@@ -322,10 +320,7 @@ impl Partition {
     /// Runs `work` on the partition's log under the partition lock, so `work` must not block.
     /// Returns `None` while the log directory is offline.
     pub fn with_log<T>(&self, work: impl FnOnce(&mut PartitionLog) -> T) -> Option<T> {
-        let mut state = self.state();
-        let result = state.log.as_mut().map(work);
-        state.note_failure();
-        result
+        self.state().with_log(work)
     }
 
     /// The number of producers whose state this replica keeps in memory.

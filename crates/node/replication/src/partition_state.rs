@@ -375,6 +375,20 @@ impl State {
         only_durable && is_leader && self.log.as_ref().filter(usable).is_some_and(is_behind)
     }
 
+    /// Runs `work` on the log. If that moves the log start offset, as retention does, the followers'
+    /// next responses report it even for an idle partition.
+    pub(crate) fn with_log<T>(&mut self, work: impl FnOnce(&mut PartitionLog) -> T) -> Option<T> {
+        let log = self.log.as_mut()?;
+        let start = log.log_start_offset();
+        let result = work(log);
+
+        if log.log_start_offset() != start {
+            self.followers.idle_sessions.notify(Waker::wake);
+        }
+        self.note_failure();
+        Some(result)
+    }
+
     /// Wakes all waiting requests if the log has failed.
     pub(crate) fn note_failure(&mut self) {
         if self.log.as_ref().is_some_and(PartitionLog::is_failed) {

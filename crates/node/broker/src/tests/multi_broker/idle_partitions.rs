@@ -2,7 +2,7 @@
 
 use super::replication::ALL;
 use super::{Cluster, Duration, ErrorCode, wire};
-use keld_types::PartitionIndex;
+use keld_types::{Offset, PartitionIndex};
 
 const PARTITIONS: i32 = 80;
 
@@ -77,4 +77,21 @@ fn idle_partitions_fail_over_and_regain_their_full_isr() {
     cluster.wait("the ISRs are whole", |cluster| all(cluster, 3));
     cluster.rest();
     assert_eq!(cluster.at_once(|| cluster.produce(2, "y", ALL)), (ErrorCode::NONE, 1));
+}
+
+#[test]
+fn a_log_start_that_retention_moves_reaches_idle_followers_within_a_long_poll() {
+    let cluster = Cluster::at_rest();
+
+    for offset in 0..4 {
+        assert_eq!(cluster.produce(1, "x", ALL), (ErrorCode::NONE, offset));
+        cluster.rest();
+
+        let start = Offset::new(offset + 1);
+        let leader = cluster.replica(1).unwrap();
+        leader.keep(|log| log.increment_log_start_offset(start)).unwrap().unwrap();
+        cluster.simulation.run_for(Duration::from_millis(600)).unwrap();
+
+        assert_eq!(cluster.replica(2).unwrap().offsets().unwrap().log_start, start);
+    }
 }

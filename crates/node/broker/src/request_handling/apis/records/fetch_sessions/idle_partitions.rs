@@ -62,9 +62,9 @@ impl IdlePartitions {
         let passed = now.saturating_sub(self.swept).as_nanos();
         let due = passed * partitions.len() as u128 / period.as_nanos().max(1);
         let mut left = usize::try_from(due).unwrap_or(usize::MAX).min(partitions.len());
-        if left > 0 {
-            self.swept = now;
-        }
+        // Time that was too short for one more partition counts towards the next call.
+        let used = period.mul_f64(left as f64 / partitions.len() as f64);
+        self.swept = if left < partitions.len() { self.swept + used } else { now };
         while left > 0 {
             match partitions.range(self.sweep.clone()).next() {
                 Some((place, _)) => {
