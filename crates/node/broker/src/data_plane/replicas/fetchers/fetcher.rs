@@ -104,6 +104,9 @@ struct Tracked {
     /// Whether the follower had all committed records at the last fetch response, which exempts it
     /// from throttling.
     is_in_sync: bool,
+    /// Whether it ever had them in this leader epoch. The leader may then hold back the high
+    /// watermark for it, so it is never paced.
+    has_caught_up: bool,
     /// The number of committed records that the follower lacked at the last fetch response.
     lag: i64,
     /// The number of consecutive failed fetches of the partition.
@@ -115,11 +118,6 @@ impl Tracked {
     /// sync, not backing off and not waiting for a flush.
     fn is_settled(&self, now: Monotonic) -> bool {
         self.until <= now && self.is_in_sync && !self.position.awaits_durability
-    }
-
-    fn progress(&self) -> Progress {
-        let fetch_offset = self.position.fetch_offset;
-        Progress { fetch_offset, high_watermark: fetch_offset + self.lag }
     }
 }
 
@@ -311,8 +309,8 @@ impl Task {
     /// none.
     fn wanted(&mut self, now: Monotonic) -> FetchPlan {
         let mut wanted = FetchPlan::default();
-        let mut is_turn_taken = false;
-        let mut paced = None;
+        let paced = self.paced(now);
+        let pace = self.pacing.pace(&paced, now);
         let allowance = self.shared.throttles.follower.allowance(now);
         for key in &self.unsettled {
             let Some(tracked) = self.tracked.get(key) else {
@@ -334,20 +332,18 @@ impl Task {
                 wanted.pause_for(*key, pause);
                 continue;
             }
-            let is_unasked = !tracked.is_in_sync && tracked.lag == 0;
-            wanted.asks_for_lag |= is_unasked && self.is_added(&tracked.partition);
-            if tracked.lag > 0 && self.pacing.is_active(now) && self.is_added(&tracked.partition) {
-                if std::mem::replace(&mut is_turn_taken, true) {
+            let is_unasked = !tracked.has_caught_up && tracked.lag == 0;
+            wanted.asks_for_lag |= is_unasked && self.is_moved(&tracked.partition);
+            match pace.filter(|_| paced.binary_search(key).is_ok()) {
+                Some(Pace::Fetch(turn, _)) if turn != *key => {
                     wanted.leave_out(*key);
                     continue;
                 }
-                match self.pacing.pace(*key, tracked.progress(), now) {
-                    Pace::Fetch { bytes_max } => paced = Some((*key, bytes_max)),
-                    Pace::Pause(pause) => {
-                        wanted.pause_for(*key, pause);
-                        continue;
-                    }
+                Some(Pace::Pause(pause)) => {
+                    wanted.pause_for(*key, pause);
+                    continue;
                 }
+                Some(Pace::Fetch(..)) | None => {}
             }
             wanted.positions.push((*key, Some(tracked.position)));
             if is_throttled {
@@ -357,19 +353,27 @@ impl Task {
         let share = allowance.bytes_max() / wanted.throttled.len().max(1);
         let share = i32::try_from(share).unwrap_or(i32::MAX).max(1);
         wanted.throttled.values_mut().for_each(|max| *max = share);
-        if let Some((key, bytes_max)) = paced {
+        if let Some(Pace::Fetch(key, bytes_max)) = pace {
             let max = wanted.throttled.entry(key).or_insert(bytes_max);
             *max = bytes_max.min(*max);
         }
         wanted
     }
 
-    /// Whether a reassignment adds this replica, and it has not joined the ISR yet.
-    fn is_added(&self, partition: &Partition) -> bool {
+    /// The moved replicas that must give way to clients' writes now, in order.
+    fn paced(&self, now: Monotonic) -> Vec<Key> {
+        let is_paced = |tracked: &Tracked| {
+            let is_behind = tracked.lag > 0 && !tracked.has_caught_up && tracked.until <= now;
+            is_behind && self.pacing.is_active(now) && self.is_moved(&tracked.partition)
+        };
+        let keys = self.unsettled.iter().copied();
+        keys.filter(|key| self.tracked.get(key).is_some_and(is_paced)).collect()
+    }
+
+    fn is_moved(&self, partition: &Partition) -> bool {
         let local = self.node_context.config().node_id;
         let image = self.node_context.image_now();
-        let known = image.partition(partition.id());
-        known.is_some_and(|it| it.adding_replicas.contains(&local) && !it.isr.contains(&local))
+        image.partition(partition.id()).is_some_and(|known| move_pacing::is_moved(known, local))
     }
 
     /// Whether the cluster metadata lists this broker in the partition's ISR. Producers wait for
@@ -423,7 +427,16 @@ impl Task {
                 let (lag, failures) = held.map_or((0, 0), |held| (held.lag, held.failures));
                 let parked = self.tiered.parked_until(&key, position.leader_epoch);
                 let until = parked.unwrap_or(until);
-                let tracked = Tracked { partition, position, until, is_in_sync, lag, failures };
+                let has_caught_up = held.is_some_and(|held| held.has_caught_up);
+                let tracked = Tracked {
+                    partition,
+                    position,
+                    until,
+                    is_in_sync,
+                    has_caught_up,
+                    lag,
+                    failures,
+                };
                 self.tracked.insert(key, tracked);
             }
             Ok(_) => {
@@ -659,16 +672,18 @@ impl Task {
                 }
                 self.unsettled.insert(*key);
                 if let Some(tracked) = self.tracked.get_mut(key) {
-                    if fetched.high_watermark > tracked.progress().high_watermark {
-                        self.pacing.note_client_write(self.node_context.env.clock.monotonic());
-                    }
-                    // A throttle makes its own pauses.
-                    let is_behind = fetched.high_watermark > appended.next.fetch_offset;
-                    if is_behind && appended.bytes > 0 && !appended.is_throttled {
-                        self.pacing.note_fetched(*key);
-                    }
+                    let known = tracked.position.fetch_offset + tracked.lag;
+                    let progress = Progress {
+                        fetched: appended.next.fetch_offset - asked.fetch_offset,
+                        written: fetched.high_watermark.get().saturating_sub(known.get()),
+                        is_throttled: appended.is_throttled,
+                    };
+                    let now = self.node_context.env.clock.monotonic();
+                    self.pacing.note_response(*key, progress, now);
+
                     tracked.position = appended.next;
                     tracked.is_in_sync = fetched.high_watermark <= appended.next.fetch_offset;
+                    tracked.has_caught_up |= tracked.is_in_sync;
                     let end = appended.next.fetch_offset.get();
                     tracked.lag = fetched.high_watermark.get().saturating_sub(end);
                     tracked.failures = 0;
