@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::checks::{self, HEALTH};
+use crate::rules::{self, HEALTH};
 use crate::world::World;
 
 /// Parts of the suggestions that are not run: they give up data or a node, stop a pipe, or have a
@@ -44,7 +44,7 @@ pub(crate) fn report(world: &World, bootstrap: &str, free_min: &str) -> Result<R
 
 /// Waits until health has a finding that contains `text`, and returns the whole report.
 pub(crate) fn await_finding(world: &World, bootstrap: &str, text: &str) -> Result<Report> {
-    checks::require(HEALTH, || {
+    rules::require(HEALTH, || {
         let report = report(world, bootstrap, "0")?;
         ensure!(report.mentions(text), "no finding has `{text}`: {report:?}");
         Ok(report)
@@ -54,7 +54,7 @@ pub(crate) fn await_finding(world: &World, bootstrap: &str, text: &str) -> Resul
 /// Waits for a finding that contains `text`, and runs all suggestions, which must remove it.
 pub(crate) fn fix(world: &World, bootstrap: &str, text: &str) -> Result<()> {
     await_finding(world, bootstrap, text)?.run_suggestions(world, bootstrap)?;
-    checks::require(HEALTH, || {
+    rules::require(HEALTH, || {
         let report = report(world, bootstrap, "0")?;
         ensure!(!report.mentions(text), "the suggested commands did not help: {report:?}");
         Ok(())
@@ -70,7 +70,7 @@ impl Report {
     pub(crate) fn run_suggestions(&self, world: &World, bootstrap: &str) -> Result<()> {
         for command in self.findings.iter().flat_map(|it| commands(&it.remedy, bootstrap)) {
             let arguments: Vec<&str> = command.iter().map(String::as_str).collect();
-            checks::require(HEALTH, || world.keld_at(bootstrap, &arguments))?;
+            rules::require(HEALTH, || world.keld_at(bootstrap, &arguments))?;
         }
         Ok(())
     }

@@ -3,8 +3,6 @@
 mod copies;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
@@ -12,40 +10,8 @@ use serde_json::Value;
 use crate::advice;
 use crate::clients::Traffic;
 use crate::model::{Kind, Log, Model, Observed, TOPICS};
+use crate::rules::{COMMANDS, COPIES, HEALTH, RECORDS};
 use crate::world::World;
-
-/// The seconds that the cluster gets to reach the model's state. `--timeout` changes them.
-pub(crate) static TIMEOUT_S: AtomicU32 = AtomicU32::new(90);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// A failure takes at least this many attempts, so that one stall of the machine causes none.
-const ATTEMPTS_MIN: u32 = 4;
-
-pub(crate) const RECORDS: &str = "rule 1 (nothing is lost)";
-pub(crate) const COMMANDS: &str = "rule 2 (a command does what it says, or nothing)";
-pub(crate) const COPIES: &str = "rule 3 (every copy equals its source)";
-pub(crate) const HEALTH: &str = "rule 4 (health is true)";
-
-/// Repeats `check` until it passes. Returns its last error after the timeout.
-pub(crate) fn eventually<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let timeout = Duration::from_secs(TIMEOUT_S.load(Ordering::Relaxed).into());
-    let mut waited = Duration::ZERO;
-    loop {
-        let start = Instant::now();
-        let result = check();
-        if result.is_ok() || waited >= timeout {
-            return result;
-        }
-        std::thread::sleep(POLL_INTERVAL);
-        waited += start.elapsed().min(timeout / ATTEMPTS_MIN);
-    }
-}
-
-/// Like [`eventually`], for a check inside an action. The error breaks `rule`, and is never taken
-/// for a refusal, even if a command caused it.
-pub(crate) fn require<T>(rule: &'static str, check: impl FnMut() -> Result<T>) -> Result<T> {
-    eventually(check).map_err(|error| anyhow!("{error:#}").context(rule))
-}
 
 /// Checks all rules once. Returns the model with the offsets that the consumers have seen.
 pub(crate) fn state(world: &mut World, model: &Model) -> Result<Model> {

@@ -8,7 +8,7 @@ use keld_testkit::{Driver, setup};
 use serde_json::{Value, json};
 
 use crate::model::Observed;
-use crate::world::PASSWORD;
+use crate::model::PASSWORD;
 
 #[derive(Debug)]
 pub(crate) struct Clients(Driver);

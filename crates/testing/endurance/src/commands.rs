@@ -2,15 +2,16 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use keld_testkit::{CLUSTER_ID, setup, try_within};
 use serde_json::Value;
 
-use crate::checks::{self, COMMANDS};
-use crate::world::{ADMIN, World};
+use crate::process::Process;
+use crate::rules::{self, COMMANDS};
+use crate::world::{ADMIN, Api, World};
 
 /// The time after which a command is killed. Its outcome is then unknown.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
@@ -18,13 +19,6 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 /// Parts of error messages which mean that the command may have taken effect.
 const UNKNOWN_OUTCOME: [&str; 7] =
     ["timed out", "timed_out", "timeout", "in time", "connect", "again", "not yet"];
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Api {
-    RestProxy,
-    Registry,
-    Connect,
-}
 
 /// A `keld` command that did not exit with status 0, or an HTTP request that failed.
 #[derive(Debug)]
@@ -41,18 +35,6 @@ impl fmt::Display for CommandFailed {
 }
 
 impl std::error::Error for CommandFailed {}
-
-/// A child process that is killed when dropped.
-#[derive(Debug)]
-pub(crate) struct Process(pub(crate) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Both calls fail only if the process has already ended.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// The result of a `keld` command.
 pub(crate) struct Finished {
@@ -159,7 +141,7 @@ impl World {
         option: &str,
         is_set: bool,
     ) -> Result<()> {
-        checks::require(COMMANDS, || {
+        rules::require(COMMANDS, || {
             let options = self.keld_at(address, &["config", "get", &format!("topic:{topic}")])?;
             let is_shown =
                 options.lines().any(|row| row.split_whitespace().take(2).eq(option.split('=')));
@@ -191,11 +173,4 @@ impl World {
         let message = format!("{method} {path}: {message}");
         Err(CommandFailed { message, is_outcome_unknown }.into())
     }
-}
-
-/// Runs a program other than `keld` that must succeed, and returns its standard output.
-pub(crate) fn output_of(command: &mut Command) -> Result<String> {
-    let output = command.stdin(Stdio::null()).output().with_context(|| format!("{command:?}"))?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }

@@ -10,9 +10,9 @@ use anyhow::Result;
 use keld_testkit::{free_port, setup};
 use tempfile::TempDir;
 
-use crate::checks::eventually;
-use crate::commands::{Process, output_of};
-use crate::world::PASSWORD;
+use crate::model::PASSWORD;
+use crate::process::{Process, output_of};
+use crate::rules::eventually;
 
 #[derive(Debug)]
 pub(crate) struct Database {

@@ -10,11 +10,14 @@ mod advice;
 mod checks;
 mod clients;
 mod commands;
+mod coverage;
 mod database;
 mod generator;
 mod model;
 mod operations;
 mod pairs;
+mod process;
+mod rules;
 mod run;
 mod search;
 mod world;
@@ -26,7 +29,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::pairs::Coverage;
+use crate::coverage::Coverage;
 use crate::run::Run;
 use crate::search::Search;
 
@@ -52,7 +55,7 @@ fn main() -> Result<()> {
             "--minutes" => minutes = Some(number(value()?)?),
             "--replay" => scenario = Some(value()?),
             "--pairs" => pairs_file = value()?.into(),
-            "--timeout" => checks::TIMEOUT_S.store(number(value()?)?, Ordering::Relaxed),
+            "--timeout" => rules::TIMEOUT_S.store(number(value()?)?, Ordering::Relaxed),
             "--no-shrink" => shrinks = false,
             "--report" => only_reports = true,
             _ => bail!(USAGE),

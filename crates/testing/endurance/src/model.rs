@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
 
+/// The password of every user.
+pub(crate) const PASSWORD: &str = "endurance-password";
+
 /// The topic names that operations choose from. They are few, so that names are reused.
 pub(crate) const TOPICS: &[&str] = &["orders", "clicks", "alerts"];
 

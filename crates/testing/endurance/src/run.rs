@@ -10,6 +10,7 @@ use keld_scenario::{ParsedCommand, Script};
 use crate::commands::CommandFailed;
 use crate::model::Model;
 use crate::operations::{self, Operation, Step};
+use crate::rules;
 use crate::world::World;
 use crate::{OUTPUT_DIRECTORY, checks};
 
@@ -100,18 +101,18 @@ impl Run {
         let before = self.model.clone();
         let topics = operation.topics_with_traffic(&before, step);
 
-        world.clients.start_traffic(&world.cluster.bootstrap(), &topics).context(checks::HEALTH)?;
+        world.clients.start_traffic(&world.cluster.bootstrap(), &topics).context(rules::HEALTH)?;
         if before.columns.is_some() {
             world.database()?.write_rows(before.steps)?;
         }
         world.kill_after = step.text("kill").parse().ok().map(Duration::from_millis);
         let result = (operation.action)(world, &before, step);
-        let traffic = world.clients.stop_traffic().context(checks::RECORDS)?;
+        let traffic = world.clients.stop_traffic().context(rules::RECORDS)?;
         checks::traffic(&before, &traffic)?;
 
         let changed = operation.apply(&before, step, &traffic.sent);
         let Err(error) = result else {
-            self.model = checks::eventually(|| checks::state(world, &changed))?;
+            self.model = rules::eventually(|| checks::state(world, &changed))?;
             return Ok(Outcome::Done);
         };
 
@@ -119,14 +120,14 @@ impl Run {
         *is_outcome_unknown |= failure.is_outcome_unknown;
         let mut unchanged = before.clone();
         unchanged.append(&traffic.sent, &before);
-        let settled = checks::eventually(|| match checks::state(world, &unchanged) {
+        let settled = rules::eventually(|| match checks::state(world, &unchanged) {
             Ok(model) => Ok((model, Outcome::Refused(failure.to_string()))),
             Err(_) if *is_outcome_unknown => Ok((checks::state(world, &changed)?, Outcome::Done)),
             Err(error) => Err(error),
         });
 
         let (model, outcome) =
-            settled.with_context(|| format!("after {failure}")).context(checks::COMMANDS)?;
+            settled.with_context(|| format!("after {failure}")).context(rules::COMMANDS)?;
         self.model = model;
         Ok(outcome)
     }

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 use crate::OUTPUT_DIRECTORY;
+use crate::coverage::Coverage;
 use crate::generator::{Generator, STEPS};
-use crate::pairs::{Coverage, History};
+use crate::pairs::History;
 use crate::run::{Outcome, Run};
 
 /// No further attempt to shrink starts after this time.

@@ -13,11 +13,9 @@ use keld_testkit::{
 use tempfile::TempDir;
 
 use crate::clients::Clients;
-use crate::commands::{Api, Process};
 use crate::database::Database;
-
-/// The password of every user.
-pub(crate) const PASSWORD: &str = "endurance-password";
+use crate::model::PASSWORD;
+use crate::process::Process;
 
 /// The super user of HTTP requests, which must authenticate if ACLs are on.
 pub(crate) const ADMIN: &str = "admin";
@@ -62,6 +60,13 @@ const ACL_OPTIONS: &[(&str, &str)] = &[
         "org.apache.kafka.common.security.scram.ScramLoginModule required;",
     ),
 ];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Api {
+    RestProxy,
+    Registry,
+    Connect,
+}
 
 /// The fields are dropped in order, so the processes end before their directory is removed.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 use anyhow::Result;
 
 use super::{KILL, Operation, Step};
-use crate::checks::{self, COPIES};
 use crate::model::Model;
+use crate::rules::{self, COPIES};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -18,5 +18,5 @@ pub(super) const OPERATION: Operation = Operation {
 
 fn action(world: &mut World, _: &Model, _: &Step) -> Result<()> {
     world.keld_interruptible(&["pipe", "resync", "items"])?;
-    checks::require(COPIES, || world.keld(&["pipe", "verify", "cdc-copy"]))
+    rules::require(COPIES, || world.keld(&["pipe", "verify", "cdc-copy"]))
 }

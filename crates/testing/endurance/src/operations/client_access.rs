@@ -4,8 +4,8 @@
 use anyhow::{Result, ensure};
 
 use super::{Operation, Step};
-use crate::checks::{self, COMMANDS};
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, COMMANDS};
 use crate::world::World;
 
 const USER: &str = "shop";
@@ -35,7 +35,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
         (true, false) => ["denied"; 2],
         (true, true) => ["allowed", "denied"],
     };
-    checks::require(COMMANDS, || {
+    rules::require(COMMANDS, || {
         let actual = world.clients.access(&world.sasl_bootstrap(), USER, step.topic())?;
         ensure!(actual == expected, "a read and a write are {actual:?}, not {expected:?}");
         Ok(())

@@ -4,8 +4,9 @@
 use anyhow::Result;
 
 use super::{KILL, Operation, Step};
-use crate::checks::{self, COPIES};
+use crate::checks;
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, COPIES};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -32,7 +33,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     world.keld_interruptible_at(&target, &restore)?;
 
     let topic = &model.topics[name];
-    checks::require(COPIES, || {
+    rules::require(COPIES, || {
         let records = world.clients.read(&target, &[name])?.records;
         checks::check_logs(name, &mut topic.partitions.clone(), &records)?;
 

@@ -12,9 +12,11 @@ use serde_json::json;
 
 use super::{Operation, Step};
 use crate::advice;
-use crate::checks::{self, COMMANDS, HEALTH};
-use crate::commands::{CommandFailed, output_of};
+use crate::checks;
+use crate::commands::CommandFailed;
 use crate::model::Model;
+use crate::process::output_of;
+use crate::rules::{self, COMMANDS, HEALTH};
 use crate::world::World;
 
 /// The node reserves 5 % of the volume. Filling it leaves 3 %.
@@ -57,7 +59,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     if model.nodes == 1 {
         world.clients.write("await_backlog", json!({})).context(COMMANDS)?;
     }
-    checks::require(HEALTH, || {
+    rules::require(HEALTH, || {
         let has_noticed = model.nodes == 1 || node.output().contains(FULL_MESSAGE);
         ensure!(has_noticed, "node {id} has not noticed its full disk");
         let report = advice::report(world, &world.cluster.bootstrap(), "5")?;
@@ -67,7 +69,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     })?;
 
     node.free_space()?;
-    checks::require(HEALTH, || checks::check_health(world, model))?;
+    rules::require(HEALTH, || checks::check_health(world, model))?;
     world.clients.write("await_acks", json!({})).context(HEALTH)?;
 
     // The open directory keeps the tmpfs alive after the node's mount namespace has ended.

@@ -5,8 +5,9 @@ use anyhow::{Context, Result, anyhow};
 use serde_json::json;
 
 use super::{Operation, Step};
-use crate::checks::{self, COMMANDS, RECORDS};
+use crate::checks;
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, COMMANDS, RECORDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -51,7 +52,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let last = topic.last_offset().context("no record")?.to_string();
     let reset = ["group", "reset", &group, name, "--execute"];
     for target in [&["--to", "earliest"][..], &["-p", "0", "--to", &last]] {
-        checks::require(COMMANDS, || world.keld(&[&reset, target].concat()))?;
+        rules::require(COMMANDS, || world.keld(&[&reset, target].concat()))?;
     }
     Ok(())
 }

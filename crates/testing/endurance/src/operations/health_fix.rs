@@ -4,8 +4,8 @@ use anyhow::Result;
 
 use super::{Operation, Step};
 use crate::advice;
-use crate::checks::{self, COMMANDS};
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, COMMANDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -24,5 +24,5 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
 
     // The suggested minimum would not survive the loss of a node.
     let unset = ["config", "unset", &resource, "min.insync.replicas"];
-    checks::require(COMMANDS, || world.keld(&unset))
+    rules::require(COMMANDS, || world.keld(&unset))
 }

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use super::{Operation, Step};
 use crate::model::Model;
 use crate::world::World;
-use crate::{advice, checks};
+use crate::{advice, rules};
 
 pub(super) const OPERATION: Operation = Operation {
     name: "node-replace",
@@ -23,7 +23,7 @@ fn precondition(model: &Model, _: &Step) -> bool {
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let node = step.number("node");
     world.cluster.kill(node);
-    checks::eventually(|| {
+    rules::eventually(|| {
         let report = advice::report(world, &world.cluster.bootstrap(), "0");
         ensure!(
             !report.is_ok_and(|report| report.is_green),
@@ -31,7 +31,7 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
         );
         Ok(())
     })
-    .context(checks::HEALTH)?;
+    .context(rules::HEALTH)?;
 
     world.cluster.wipe(node);
     world.cluster.restart(node);

@@ -8,9 +8,9 @@ use anyhow::{Result, ensure};
 use keld_testkit::setup;
 
 use super::{Operation, Step};
-use crate::checks::{self, COMMANDS, RECORDS};
-use crate::commands::output_of;
 use crate::model::{Log, Model, TOPICS, Topic};
+use crate::process::output_of;
+use crate::rules::{self, COMMANDS, RECORDS};
 use crate::world::{ADMIN, World};
 
 /// The last release's data in `tests/released`, without the extension.
@@ -44,18 +44,18 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let mut read = Command::new(setup::python()?);
     read.arg(tests.join("released/read.py")).arg(world.cluster.bootstrap());
     read.env("KELD", setup::keld_binary()?);
-    checks::require(RECORDS, || {
+    rules::require(RECORDS, || {
         let facts = output_of(&mut read)?;
         let lost = expected.lines().find(|line| !facts.lines().any(|fact| fact == *line));
         ensure!(lost.is_none(), "the upgrade has changed {lost:?}");
         Ok(())
     })?;
 
-    checks::require(COMMANDS, || world.create_user(ADMIN))?;
+    rules::require(COMMANDS, || world.create_user(ADMIN))?;
     let rename = ["topic", "rename", "several", step.topic(), "--in-place"];
     let trim = ["topic", "trim", step.topic(), "--to", "latest", "--execute"];
-    checks::require(COMMANDS, || world.keld(&rename))?;
-    checks::require(COMMANDS, || world.keld(&trim))
+    rules::require(COMMANDS, || world.keld(&rename))?;
+    rules::require(COMMANDS, || world.keld(&trim))
 }
 
 fn effect(model: &mut Model, step: &Step) {

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::{Operation, Step};
-use crate::checks::eventually;
 use crate::model::{Model, TOPICS};
+use crate::rules::eventually;
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {

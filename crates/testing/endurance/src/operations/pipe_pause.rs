@@ -4,9 +4,9 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::{Operation, Step};
-use crate::checks::{self, COMMANDS};
-use crate::commands::Api;
 use crate::model::{Kind, Model, TOPICS};
+use crate::rules::{self, COMMANDS};
+use crate::world::Api;
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -30,5 +30,5 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     world.http(Api::Connect, method, &format!("/connectors/{name}/{verb}"), Value::Null)?;
 
     let resume = format!("/connectors/{name}/resume");
-    checks::require(COMMANDS, || world.http(Api::Connect, "PUT", &resume, Value::Null).map(drop))
+    rules::require(COMMANDS, || world.http(Api::Connect, "PUT", &resume, Value::Null).map(drop))
 }

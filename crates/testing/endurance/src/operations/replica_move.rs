@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::{Operation, Step};
-use crate::checks::{self, COMMANDS};
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, COMMANDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -36,7 +36,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
         let tool = "kafka-reassign-partitions";
         world.keld(&[tool, "--execute", "--additional", "--reassignment-json-file", &file])?;
 
-        checks::require(COMMANDS, || {
+        rules::require(COMMANDS, || {
             let states = world.cluster.partitions(topic)?;
             let is_moved = states.iter().all(|it| it.replicas == replicas && it.is_in_sync());
             ensure!(is_moved, "{topic} has not moved to {replicas:?}: {states:?}");

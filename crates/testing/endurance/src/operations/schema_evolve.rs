@@ -5,9 +5,9 @@ use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
 use super::{Operation, Step, VIA};
-use crate::checks::{self, COMMANDS, RECORDS};
-use crate::commands::Api;
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, COMMANDS, RECORDS};
+use crate::world::Api;
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -44,7 +44,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
 
     let path = format!("{versions}/{fields}");
     let version =
-        checks::require(COMMANDS, || world.http(Api::Registry, "GET", &path, Value::Null))?;
+        rules::require(COMMANDS, || world.http(Api::Registry, "GET", &path, Value::Null))?;
     let record = json!({
         "topic": step.topic(),
         "encoding": format,

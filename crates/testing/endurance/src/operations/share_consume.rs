@@ -5,8 +5,9 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::{Operation, Step};
-use crate::checks::{self, COMMANDS, RECORDS};
+use crate::checks;
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, COMMANDS, RECORDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -40,7 +41,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     for command in [&reset[..], &["group", "delete", &group]] {
         let records = world.clients.consume("consume_shared", request.clone()).context(RECORDS)?;
         checks::check_logs(name, &mut logs.clone(), &records).context(RECORDS)?;
-        checks::require(COMMANDS, || world.keld(command))?;
+        rules::require(COMMANDS, || world.keld(command))?;
     }
     Ok(())
 }

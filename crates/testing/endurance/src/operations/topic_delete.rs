@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::{Operation, Step, VIA};
 use crate::advice;
-use crate::checks::{self, COMMANDS, COPIES};
 use crate::model::{Kind, Model, TOPICS};
+use crate::rules::{self, COMMANDS, COPIES};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -28,7 +28,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     }
 
     if let Some(view) = model.topics[name].follower(Kind::View) {
-        checks::require(COPIES, || {
+        rules::require(COPIES, || {
             let views = world.sql("show views")?;
             let is_failed = |row: &Value| row["name"] == view.name && row["state"] == "failed";
             ensure!(views.iter().any(is_failed), "{} has not failed: {views:?}", view.name);
@@ -39,7 +39,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
             advice::await_finding(world, &bootstrap, &format!("{} has failed", view.name))?;
         report.run_suggestions(world, &bootstrap)?;
         let statement = format!("drop materialized view {}", view.name);
-        checks::require(COMMANDS, || world.keld(&["sql", &statement]))?;
+        rules::require(COMMANDS, || world.keld(&["sql", &statement]))?;
     }
 
     if let Some(mirror) = model.topics[name].follower(Kind::Mirror) {

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 
 use super::{Operation, Step};
-use crate::checks::{self, COMMANDS, COPIES};
 use crate::model::{Kind, Log, Model, TOPICS};
+use crate::rules::{self, COMMANDS, COPIES};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -39,12 +39,12 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
 
     world.keld(&["config", "set", &resource, &setting])?;
     await_option(world, true)?;
-    checks::require(COMMANDS, || {
+    rules::require(COMMANDS, || {
         let left = world.clients.read(&world.cluster.bootstrap(), &[name])?.records;
         ensure!(left.is_empty(), "{setting} has not deleted {} records", left.len());
         Ok(())
     })?;
-    checks::require(COMMANDS, || world.keld(&["config", "unset", &resource, option]))?;
+    rules::require(COMMANDS, || world.keld(&["config", "unset", &resource, option]))?;
     await_option(world, false)
 }
 

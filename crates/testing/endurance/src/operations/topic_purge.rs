@@ -5,8 +5,8 @@ use std::fs;
 use anyhow::{Result, ensure};
 
 use super::{KILL, Operation, Step};
-use crate::checks::{self, RECORDS};
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, RECORDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -26,7 +26,7 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let name = step.topic();
     world.keld_interruptible(&["topic", "delete", name, "--purge", "--force"])?;
 
-    checks::require(RECORDS, || {
+    rules::require(RECORDS, || {
         for node in world.cluster.ids() {
             for entry in fs::read_dir(world.cluster.node(node).log_dir())? {
                 let file = entry?.file_name().display().to_string();

@@ -4,8 +4,8 @@
 use anyhow::{Context, Result};
 
 use super::{KILL, Operation, Step};
-use crate::checks::RECORDS;
 use crate::model::{KEYS, Log, Model, Observed, Record, TOPICS};
+use crate::rules::RECORDS;
 use crate::world::World;
 
 const COPY: &str = "repartitioned";

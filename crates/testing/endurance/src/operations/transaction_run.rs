@@ -5,8 +5,8 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::{Operation, Step};
-use crate::checks::{self, COMMANDS, RECORDS};
 use crate::model::{Model, TOPICS};
+use crate::rules::{self, COMMANDS, RECORDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -31,7 +31,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     world.clients.write("transact", request).context(RECORDS)?;
 
     if step.text("end") == "command" {
-        checks::require(COMMANDS, || world.keld(&["transaction", "abort", &id]))?;
+        rules::require(COMMANDS, || world.keld(&["transaction", "abort", &id]))?;
     }
     Ok(())
 }
