@@ -26,6 +26,7 @@ mod journal_routing;
 mod linger;
 mod running_rounds;
 mod segment_syncs;
+mod worker_choice;
 mod worker_rounds;
 mod write_cost;
 

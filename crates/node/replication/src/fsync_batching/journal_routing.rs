@@ -1,7 +1,7 @@
 //! Connects a log directory's two committers with its journal: decides which partitions commit
 //! through the journal, and runs the journal's background work (`docs/design/journal.md`).
 
-use super::worker_rounds::WorkerChoice;
+use super::worker_choice::WorkerChoice;
 use super::write_cost::WriteCost;
 use super::{Committer, PreparedFlush, PreparedRound, locked};
 use keld_env::{Env, Monotonic};

@@ -5,43 +5,8 @@
 
 use super::journal_routing::{JournalRound, SharedJournal};
 use super::{Committer, locked};
-use keld_env::Monotonic;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// A worker submits a write only within this time of the start of a completed one. Submitting blocks
-/// while the disk's queue is full, as it soon is when the disk hangs.
-const RESPONSIVE_TIME: Duration = Duration::from_millis(50);
-
-/// After a larger record, the next round runs on a thread, because copying it would hold up a worker
-/// for longer than a hand-off takes.
-const RECORD_BYTES_MAX: u64 = 256 << 10;
-
-/// How long rounds stay on threads after a worker could not start a write.
-const REFUSAL_BACKOFF: Duration = Duration::from_secs(1);
-
-/// Decides from the last journal write whether the next round runs on a worker.
-#[derive(Debug, Default)]
-pub(super) struct WorkerChoice {
-    allowed_until: Monotonic,
-    refused_until: Monotonic,
-}
-
-impl WorkerChoice {
-    pub(super) fn note_write(&mut self, begun: Monotonic, bytes: u64) {
-        let is_small = bytes <= RECORD_BYTES_MAX;
-        self.allowed_until = if is_small { begun + RESPONSIVE_TIME } else { Monotonic::ZERO };
-    }
-
-    pub(super) fn is_allowed(&self, now: Monotonic) -> bool {
-        (self.refused_until..self.allowed_until).contains(&now)
-    }
-
-    fn note_refusal(&mut self, now: Monotonic) {
-        self.refused_until = now + REFUSAL_BACKOFF;
-    }
-}
 
 impl Committer {
     /// Starts the due round on a worker, if this is the journal's committer and that is safe.
@@ -90,29 +55,5 @@ impl Committer {
             this.run_due_rounds();
         };
         self.env.spawn.urgent("commit", Box::new(work));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_worker_writes_only_soon_after_a_small_write_and_not_after_a_refusal() {
-        let at = Duration::from_millis;
-        let mut choice = WorkerChoice::default();
-        assert!(!choice.is_allowed(at(0)), "nothing is known of the disk");
-
-        choice.note_write(at(100), 4096);
-        assert!(choice.is_allowed(at(149)));
-        assert!(!choice.is_allowed(at(150)));
-
-        choice.note_write(at(200), RECORD_BYTES_MAX + 4096);
-        assert!(!choice.is_allowed(at(201)));
-
-        choice.note_refusal(at(300));
-        choice.note_write(at(1290), 4096);
-        assert!(!choice.is_allowed(at(1299)));
-        assert!(choice.is_allowed(at(1300)));
     }
 }

@@ -73,7 +73,9 @@ fn commit(world: &World) -> Starts {
 /// Eight partitions with five records each, the last in the journal. A segment holds eight.
 fn journaling() -> World {
     let world = world_with(3, 8, true);
-    (0..5).for_each(|_| drop(commit(&world)));
+    for _ in 0..5 {
+        commit(&world);
+    }
     world
 }
 
