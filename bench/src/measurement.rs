@@ -1,7 +1,8 @@
 //! The stored result of one benchmark run of one system under test: a JSON line in
-//! `docs/benchmarks/data/<scenario>.jsonl`.
+//! `docs/benchmarks/data/<scenario>.jsonl` or its continuations.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde_json::{Map, Value, json};
@@ -96,6 +97,24 @@ impl Measurement {
             environment: value["environment"].as_object().cloned().unwrap_or_default(),
         })
     }
+}
+
+/// The size from which a file of raw results is continued in the next. The repository limits a file
+/// to 256 KiB.
+const FILE_BYTES_FULL: u64 = 240 << 10;
+
+/// The possible files of a scenario's raw results, in order.
+pub(crate) fn files(directory: &Path, scenario: &str) -> impl Iterator<Item = PathBuf> {
+    (1_u32..).map(move |number| match number {
+        1 => directory.join(format!("{scenario}.jsonl")),
+        _ => directory.join(format!("{scenario}-{number}.jsonl")),
+    })
+}
+
+/// The file to which a scenario's next result is appended.
+pub(crate) fn open_file(directory: &Path, scenario: &str) -> Option<PathBuf> {
+    let is_full = |path: &PathBuf| path.metadata().is_ok_and(|it| it.len() >= FILE_BYTES_FULL);
+    files(directory, scenario).find(|path| !is_full(path))
 }
 
 /// The last attempt of each subject in each round, in the latest session of a case.

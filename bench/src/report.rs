@@ -119,12 +119,9 @@ fn fill(page: &str, blocks: &[Block], chart_directory: &str) -> anyhow::Result<S
 /// Reads all raw results in `directory`.
 pub(crate) fn read_runs(directory: &Path) -> anyhow::Result<Vec<Measurement>> {
     let mut runs = Vec::new();
-    for scenario in scenarios::ALL {
-        let path = directory.join(format!("{}.jsonl", scenario.id));
-        let text = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
-            other => other.with_context(|| format!("read {}", path.display()))?,
-        };
+    let files = |id| crate::measurement::files(directory, id).take_while(|path| path.exists());
+    for path in scenarios::ALL.iter().flat_map(|scenario| files(scenario.id)) {
+        let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
         for (index, line) in text.lines().enumerate() {
             let run = Measurement::from_line(line);
             runs.push(run.with_context(|| format!("line {} of {}", index + 1, path.display()))?);

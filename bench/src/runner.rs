@@ -213,7 +213,8 @@ impl Runner {
     }
 
     fn store(&self, measurement: &Measurement) -> anyhow::Result<()> {
-        let path = self.out.join(format!("{}.jsonl", measurement.scenario));
+        let path = crate::measurement::open_file(&self.out, &measurement.scenario)
+            .context("no file for the results")?;
         let mut file = OpenOptions::new()
             .create(true)
             .append(true)
