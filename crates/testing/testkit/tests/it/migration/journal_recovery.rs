@@ -2,6 +2,7 @@
 //! in the journal must be recovered. Also tests starting Apache Kafka on the same data, with and
 //! without running `keld storage recover` first.
 
+use crate::console::keld;
 use crate::support::{numbered, produce, read, start, unique};
 use keld_testkit::{Broker, Client, NodeOptions, TestNode, setup};
 use serde_json::{Value, json};
@@ -123,17 +124,23 @@ fn workers_write_the_journal_unless_writes_have_a_time_limit() {
         let file_system = rustix::fs::statfs(node.log_dir()).expect("statfs").f_type as u32;
         let expects_aio = !is_limited && EXT4_AND_XFS.contains(&file_system);
 
-        let (topic, records) = produce_singly(&node);
-        let mut driver = start(Client::Java, &node.bootstrap());
+        let topic = unique("journaled");
+        keld(&node.bootstrap(), &["topic", "create", &topic, "-p", "1"], "");
+        let lines: Vec<String> = (0..200).map(|number| format!("record {number}")).collect();
         let maps = format!("/proc/{}/maps", node.pid().expect("it runs"));
         keld_testkit::eventually("the expected path is in use", || {
-            records.chunks(1).for_each(|record| drop(produce(&mut driver, &topic, 0, record)));
+            // One request per record, each soon after the last.
+            keld(&node.bootstrap(), &["produce", &topic, "-X", "batch.size=1"], &lines.join("\n"));
+            let journal = fs::read(node.log_dir().join(".keld-journal-0")).unwrap_or_default();
+            if !journal.starts_with(b"KJR1") {
+                return Err("the journal has no record".to_owned());
+            }
             let has_aio = fs::read_to_string(&maps).expect("the node's maps").contains("[aio]");
             if has_aio == expects_aio { Ok(()) } else { Err(format!("AIO context: {has_aio}")) }
         });
 
         lose_power(&mut node, &topic);
         node.start().expect("Keld restarts");
-        assert_eq!(last_values(&node, &topic, RECORDS), values(&records));
+        assert_eq!(json!(last_values(&node, &topic, lines.len())), json!(lines));
     }
 }
