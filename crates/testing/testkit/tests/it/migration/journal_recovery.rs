@@ -141,6 +141,9 @@ fn workers_write_the_journal_unless_writes_have_a_time_limit() {
 
         lose_power(&mut node, &topic);
         node.start().expect("Keld restarts");
-        assert_eq!(json!(last_values(&node, &topic, lines.len())), json!(lines));
+        let from_end = format!("-{}", lines.len());
+        let read =
+            keld(&node.bootstrap(), &["consume", &topic, "-o", &from_end, "-e", "-f", "%s\n"], "");
+        assert_eq!(read.lines().collect::<Vec<_>>(), lines);
     }
 }
