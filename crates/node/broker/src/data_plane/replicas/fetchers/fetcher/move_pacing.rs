@@ -29,7 +29,7 @@ pub(super) struct MovePacing {
     moves: Option<Moves>,
 }
 
-/// What the moved replicas may do in the next fetch.
+/// The moved replicas' part in the next fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Pace {
     /// Only this one is fetched.
@@ -37,7 +37,7 @@ pub(super) enum Pace {
     Pause(Duration),
 }
 
-/// What one response meant for a replica, in records.
+/// A replica's progress with one response, in records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Progress {
     pub(super) fetched: i64,
