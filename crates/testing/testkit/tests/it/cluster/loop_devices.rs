@@ -119,3 +119,16 @@ fn a_power_cut_of_all_nodes_loses_no_acknowledged_record() {
     stage.cluster.restart_all(&[1, 2, 3]);
     stage.finish();
 }
+
+#[test]
+fn a_disk_returns_from_a_power_cut_while_its_old_mount_is_in_use() {
+    let mut disk = LoopDisk::new();
+    let path = disk.path().join("synced");
+    fs::write(&path, "on the device").expect("is written");
+    let open_file = fs::File::open(&path).expect("opens");
+    open_file.sync_all().expect("is synced");
+
+    disk.cut_power();
+
+    assert_eq!(fs::read_to_string(&path).expect("is read"), "on the device");
+}

@@ -57,17 +57,17 @@ impl LoopDisk {
         frozen
     }
 
-    /// Discards what has not reached the device, and mounts it again. No process may use it.
+    /// Discards what has not reached the device, and mounts it again.
     pub(super) fn cut_power(&mut self) {
         run(Command::new("python3").args(["-c", SHUTDOWN_SCRIPT]).arg(self.path()));
-        self.unmount();
+        self.detach();
         self.mount();
     }
 
-    /// Flips a bit on the device, `position` bytes into the file that starts with `head`. No process
-    /// may use it.
+    /// Flips a bit on the device, `position` bytes into the file that starts with `head`. The file
+    /// must be synced, and no process may write to the disk.
     pub(super) fn flip_bit(&mut self, head: &[u8], position: usize) {
-        self.unmount();
+        self.detach();
         let bytes = fs::read(self.image()).expect("the image");
         let image = fs::OpenOptions::new().write(true).open(self.image()).expect("the image");
         for (number, block) in bytes.chunks(BLOCK_BYTES).enumerate() {
@@ -94,6 +94,18 @@ impl LoopDisk {
         let output = mounter.stdout.take().expect("a pipe");
         BufReader::new(output).read_line(&mut line).expect("its output");
         assert_eq!(line, "mounted\n", "mounting a loop device needs root");
+    }
+
+    /// Unmounts the image and replaces it with a copy.
+    ///
+    /// A mount namespace that another test has created meanwhile still has the mount. Mounting the
+    /// same file again would return that file system, with its cache and its shutdown.
+    fn detach(&mut self) {
+        self.unmount();
+
+        let copy = self.directory.path().join("copy");
+        fs::copy(self.image(), &copy).expect("a copy of the image");
+        fs::rename(copy, self.image()).expect("the image is replaced");
     }
 
     fn unmount(&mut self) {
