@@ -19,7 +19,6 @@ pub(crate) mod lease;
 mod record;
 pub(crate) mod replay;
 pub(crate) mod write;
-mod writeback;
 
 use crate::directory_state::DirectoryState;
 use crate::error::LogError;
@@ -30,7 +29,6 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use writeback::Writeback;
 
 /// The write-ahead journal of one log directory. It makes small appends to many logs durable with a
 /// single disk write.
@@ -45,7 +43,6 @@ pub struct Journal {
     /// The segments whose newest bytes are in the write-ahead journal but not yet synced in the
     /// segment file. Each is represented by its journal lease.
     unsynced: Mutex<Vec<Arc<Lease>>>,
-    writeback: Writeback,
     /// Whether the journal was closed. Background work holds this lock while it runs.
     is_closed: Mutex<bool>,
 }
@@ -87,7 +84,6 @@ impl Journal {
             writer: Mutex::default(),
             pool: Mutex::new(Pool { spent, ..Pool::default() }),
             unsynced: Mutex::default(),
-            writeback: Writeback::default(),
             is_closed: Mutex::new(false),
         }
     }
@@ -168,7 +164,6 @@ impl Journal {
     /// is still syncing some of those segments.
     fn sync_unsynced(&self) -> Result<(), LogError> {
         self.shared.check()?;
-        self.writeback.clear();
         let leases = std::mem::take(&mut *locked(&self.unsynced));
         leases.iter().for_each(|lease| lease.note_unlisted());
         lease::sync_all(&self.shared, &leases)

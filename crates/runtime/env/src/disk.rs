@@ -14,7 +14,6 @@ use crate::spawn::BoxFuture;
 use bytes::Bytes;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
-use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -234,10 +233,6 @@ pub trait File: Send + Sync + Debug {
 
     /// Syncs the file's content and length to disk.
     fn sync_data(&self) -> io::Result<()>;
-
-    /// Asks the system to start writing a range to the disk, so that a later sync has less to do.
-    /// This makes nothing durable, and that sync reports any failure. It may block.
-    fn write_back(&self, _range: Range<u64>) {}
 
     /// Asks the system to drop the file's clean pages from `position` on, so that reads return what
     /// the disk has. Writes that still await write-back are kept.

@@ -17,7 +17,6 @@ mod deadline;
 use crate::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume};
 use deadline::Deadline;
 use std::io::{self, IoSlice};
-use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -223,10 +222,6 @@ impl File for LimitedFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
-    }
-
-    fn write_back(&self, range: Range<u64>) {
-        self.file.write_back(range);
     }
 
     fn evict(&self, position: u64) {

@@ -142,12 +142,6 @@ impl JournalWrite<'_> {
         FinishedRecord { write: write.map(Some), is_short_of_room }
     }
 
-    /// Completes the record and writes it with [`Journal::write`].
-    pub fn write(self) -> Result<(), LogError> {
-        let journal = self.journal;
-        journal.write(self.finish())
-    }
-
     /// Adds the bytes that `entry` describes to this record: `copy` if the log has kept them, and
     /// otherwise from `segment`. Returns `false` if they do not fit or cannot be read, in which case
     /// the caller must sync the segment instead.
@@ -181,7 +175,6 @@ impl JournalWrite<'_> {
         if lease.note_journaled(segment) {
             locked(&self.journal.unsynced).push(Arc::clone(lease));
         }
-        self.journal.writeback.note_journaled(segment, &entry);
         true
     }
 }

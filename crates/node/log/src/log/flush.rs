@@ -71,7 +71,7 @@ struct FlushScope {
 
 impl JournaledFlush {
     /// Completes a log flush that was done through the write-ahead journal. `result` is the result
-    /// of writing the journal record with [`JournalWrite::write`].
+    /// of writing the journal record with [`Journal::write`](crate::Journal::write).
     pub fn finish(self, result: &Result<(), LogError>) -> FlushOutcome {
         let Self { shared, scope } = self;
         let result = match result {

@@ -26,7 +26,7 @@ pub(crate) fn commit(log: &mut PartitionLog, journal: &Journal) -> bool {
     }
     let mut record = journal.begin();
     let journaled = log.prepare_journaled(&mut record);
-    let result = record.write();
+    let result = journal.write(record.finish());
     let Some(flush) = journaled else {
         if log.journal_bytes().is_some() && !log.has_journal_lease() {
             log.create_journal_lease(journal).unwrap();
@@ -323,7 +323,8 @@ fn a_failed_journal_write_makes_nothing_durable_and_takes_the_directory_offline(
     append(&mut node.log, &[b"j5"]);
     let mut record = node.journal.begin();
     let flush = node.log.prepare_journaled(&mut record).unwrap();
-    assert!(node.log.complete_flush(flush.finish(&record.write()), NOW).is_err());
+    let result = node.journal.write(record.finish());
+    assert!(node.log.complete_flush(flush.finish(&result), NOW).is_err());
     assert_eq!(node.log.durable_offset(), offset(5));
     assert!(node.directory.is_offline());
 }
@@ -360,24 +361,6 @@ fn small_appends_are_journaled_without_reading_them_back() {
 
     append(&mut node.log, &[&[b'x'; 10_000]]);
     assert!(!commit(&mut node.log, &node.journal), "a larger one is read back, which fails");
-}
-
-#[test]
-fn a_journaled_segment_is_written_back_once_per_step() {
-    let mut node = Node::journaled();
-    let mut steps = 0;
-
-    for _ in 0..60 {
-        append(&mut node.log, &[&[b'x'; 10_000]]);
-        assert!(commit(&mut node.log, &node.journal));
-        if node.journal.start_writeback() {
-            assert!(!node.journal.start_writeback(), "it is running");
-            node.journal.write_back();
-            steps += 1;
-        }
-    }
-
-    assert_eq!(steps, 2);
 }
 
 #[test]

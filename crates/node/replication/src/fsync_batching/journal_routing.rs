@@ -126,7 +126,7 @@ impl SharedJournal {
     }
 
     /// Runs `work` on the journal on a blocking thread, unless the node has dropped the journal.
-    fn in_background<T: 'static>(self: &Arc<Self>, work: fn(&Journal) -> T) {
+    fn in_background(self: &Arc<Self>, work: fn(&Journal) -> Result<(), LogError>) {
         let journal = Arc::downgrade(&self.journal);
         let work = move || {
             // A failure has been logged and has taken the log directory offline.
@@ -186,7 +186,7 @@ impl CommitterRole {
     }
 
     /// Starts the background work that the last round made necessary: recycling a journal file, and
-    /// the write-back and delayed sync of the journaled segments.
+    /// the delayed sync of the journaled segments.
     pub(super) fn schedule_maintenance(&self) {
         let shared = self.shared();
         if !shared.is_in_use.swap(false, Ordering::Relaxed) {
@@ -194,9 +194,6 @@ impl CommitterRole {
         }
         if shared.journal.start_recycling() {
             shared.in_background(Journal::recycle);
-        }
-        if shared.journal.start_writeback() {
-            shared.in_background(Journal::write_back);
         }
         if shared.is_sync_scheduled.swap(true, Ordering::AcqRel) {
             return;

@@ -211,7 +211,6 @@ mod tests {
         let runtime = OsRuntime::start(1, 1).unwrap();
         let disk = runtime.env().disk;
         let cached = disk.open(&path, OpenMode::Write).unwrap();
-        cached.write_back(0..DIRECT_BLOCK_BYTES as u64);
         cached.sync_data().unwrap();
         cached.evict(0);
         let file = disk.open(&path, OpenMode::Synchronous).unwrap();

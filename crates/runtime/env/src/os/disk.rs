@@ -18,7 +18,6 @@ use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, IoSlice};
-use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
@@ -304,10 +303,6 @@ impl File for OsFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.latch.run(|| self.file.sync_data())
-    }
-
-    fn write_back(&self, range: Range<u64>) {
-        platform::write_back(&self.file, range);
     }
 
     fn evict(&self, position: u64) {

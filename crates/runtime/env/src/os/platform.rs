@@ -10,7 +10,6 @@
 use std::fs::{self, File};
 use std::io;
 use std::num::NonZeroU64;
-use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::os::unix::net::SocketAddr;
 use std::process::Command;
@@ -163,22 +162,6 @@ pub(super) fn preallocate(file: &File, position: u64, length: u64) -> Result<(),
         return rustix::fs::fallocate(file, flags, position, length);
     }
     Err(Errno::NOSYS)
-}
-
-/// Starts the write-back of a range, without waiting for it or consuming its errors.
-#[cfg_attr(
-    target_os = "linux",
-    expect(unsafe_code, reason = "no library in the tree calls `sync_file_range`")
-)]
-pub(super) fn write_back(file: &File, range: Range<u64>) {
-    #[cfg(target_os = "linux")]
-    if !is_portable() {
-        let descriptor = std::os::fd::AsRawFd::as_raw_fd(file);
-        let position = range.start.cast_signed();
-        let length = range.end.saturating_sub(range.start).cast_signed();
-        // SAFETY: the call takes only integers, and `file` keeps the descriptor open.
-        unsafe { libc::sync_file_range(descriptor, position, length, libc::SYNC_FILE_RANGE_WRITE) };
-    }
 }
 
 /// Asks the kernel to drop a range from the page cache. Without a length, it ends with the file.
