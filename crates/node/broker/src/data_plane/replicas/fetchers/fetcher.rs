@@ -420,14 +420,13 @@ impl Task {
                 if position.is_repair && partition.needs_refetch() {
                     self.refetches.insert(key);
                 }
-                let is_in_sync = self.tracked.get(&key).is_some_and(|held| {
-                    held.is_in_sync && held.position.leader_epoch == position.leader_epoch
-                });
                 let held = self.tracked.get(&key);
+                let in_epoch = held.filter(|it| it.position.leader_epoch == position.leader_epoch);
+                let is_in_sync = in_epoch.is_some_and(|held| held.is_in_sync);
+                let has_caught_up = in_epoch.is_some_and(|held| held.has_caught_up);
                 let (lag, failures) = held.map_or((0, 0), |held| (held.lag, held.failures));
                 let parked = self.tiered.parked_until(&key, position.leader_epoch);
                 let until = parked.unwrap_or(until);
-                let has_caught_up = held.is_some_and(|held| held.has_caught_up);
                 let tracked = Tracked {
                     partition,
                     position,
