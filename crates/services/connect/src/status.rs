@@ -148,6 +148,13 @@ impl Progress {
         self.probation_end = restart + expected * 3 / 2 + PROBATION_MIN;
         self.last_error = Some(error);
     }
+
+    /// Forgets the last failure, because the next one does not repeat it. Returns whether there was
+    /// one.
+    fn recovered(&mut self) -> bool {
+        self.last_attempt = Duration::ZERO;
+        self.last_error.take().is_some()
+    }
 }
 
 impl StatusReporter {
@@ -241,7 +248,7 @@ impl StatusReporter {
 
     /// Stops reporting the error of the previous attempt.
     fn recovered(&self) {
-        if self.progress().last_error.take().is_some() {
+        if self.progress().recovered() {
             self.news.notify_one();
         }
     }
@@ -403,6 +410,20 @@ mod tests {
         assert_eq!(reason(&progress, 123 + 95), None);
         progress.failed(error(), seconds(86_400), seconds(90_000));
         assert_eq!(reason(&progress, 90_005), None, "an idle pipe recovers soon");
+    }
+
+    #[test]
+    fn failures_with_progress_between_them_are_no_repeated_timeout() {
+        let mut progress = Progress::default();
+        let seconds = Duration::from_secs;
+        let error = || Problem { reason: "connection lost".to_owned(), since_ms: 0 };
+
+        progress.failed(error(), seconds(200), seconds(201));
+        assert!(progress.recovered());
+        progress.failed(error(), seconds(200), seconds(402));
+
+        assert!(reason(&progress, 406).is_some());
+        assert_eq!(reason(&progress, 407), None, "an idle pipe recovers soon");
     }
 
     #[test]
