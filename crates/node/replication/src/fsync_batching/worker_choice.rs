@@ -7,9 +7,9 @@ use std::time::Duration;
 /// while the disk's queue is full, as it soon is when the disk hangs.
 const RESPONSIVE_TIME: Duration = Duration::from_millis(50);
 
-/// After a larger record, the next round runs on a thread, because copying it would hold up a worker
-/// for longer than a hand-off takes.
-const RECORD_BYTES_MAX: u64 = 256 << 10;
+/// After a larger record, the next round runs on a thread, so that the worker reads requests while
+/// the record is copied and submitted. A limit of 256 KiB cost 7 % of the throughput to 64 partitions.
+const RECORD_BYTES_MAX: u64 = 16 << 10;
 
 /// How long rounds stay on threads after a worker could not start a write.
 const REFUSAL_BACKOFF: Duration = Duration::from_secs(1);
