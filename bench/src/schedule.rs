@@ -72,6 +72,10 @@ impl Selection {
             }
         }
         ensure!(!jobs.is_empty(), "--case and --subject match no case");
+        for subject in &self.subjects {
+            let is_used = jobs.iter().any(|job| job.subjects.contains(subject));
+            ensure!(is_used, "no selected case has the subject `{}`", subject.name());
+        }
         Ok(jobs)
     }
 
@@ -146,6 +150,16 @@ mod tests {
         let counts: Vec<usize> = jobs.iter().map(|job| job.subjects.len()).collect();
         assert_eq!(counts, [2, 2, 2, 2, 1]);
         assert!(select(vec![Subject::KeldFsync, Subject::BaselineFsync]).is_err());
+    }
+
+    #[test]
+    fn a_subject_that_no_selected_case_has_is_an_error() {
+        let selection = Selection {
+            scenarios: vec!["node".to_owned()],
+            subjects: vec![Subject::KeldFsync, Subject::Floor],
+            ..Selection::default()
+        };
+        assert!(selection.jobs(PLAN).unwrap_err().to_string().contains("`floor`"));
     }
 
     #[test]
