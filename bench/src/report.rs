@@ -10,6 +10,7 @@ mod case_result;
 mod charts;
 mod table;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -74,8 +75,9 @@ pub(crate) fn write(directory: &Path) -> anyhow::Result<()> {
 }
 
 /// The README's block, and one for each scenario. A scenario that has both Kafka and the baseline
-/// shows the baseline in a second block, `ID-baseline`.
+/// shows the baseline in a second block, `ID-baseline`, which may be from a later session.
 fn blocks(runs: &[Measurement]) -> Vec<Block> {
+    let with_kafka = sessions_with_kafka(runs);
     let mut blocks = Vec::new();
     let mut all_cases = Vec::new();
     for scenario in scenarios::ALL {
@@ -86,7 +88,11 @@ fn blocks(runs: &[Measurement]) -> Vec<Block> {
         {
             let name = format!("{}-baseline", scenario.id);
             baseline = Some(Block { name, table: table::of_baseline(&cases), chart: None });
-            cases = cases.iter().filter_map(|result| result.only(|it| !it.is_baseline())).collect();
+
+            let compared = cases
+                .into_iter()
+                .map(|latest| CaseResult::of(scenario, latest.case, &with_kafka).unwrap_or(latest));
+            cases = compared.filter_map(|result| result.only(|it| !it.is_baseline())).collect();
         }
 
         let chart = cases.first().and_then(charts::memory);
@@ -100,6 +106,13 @@ fn blocks(runs: &[Measurement]) -> Vec<Block> {
     let (table, chart) = (table::headlines(&all_cases), charts::ratios(&all_cases));
     blocks.insert(0, Block { name: "headlines".to_owned(), table, chart });
     blocks
+}
+
+/// The runs of the sessions in which Kafka was measured.
+fn sessions_with_kafka(runs: &[Measurement]) -> Vec<Measurement> {
+    let of_kafka = runs.iter().filter(|run| run.subject == Subject::Kafka);
+    let sessions: BTreeSet<&String> = of_kafka.map(|run| &run.session).collect();
+    runs.iter().filter(|run| sessions.contains(&run.session)).cloned().collect()
 }
 
 /// Replaces the content of each generated block in `page`.

@@ -144,6 +144,21 @@ fn the_floors_share_the_main_table_and_the_baseline_has_its_own() {
 }
 
 #[test]
+fn a_later_session_without_kafka_replaces_only_the_baseline_table() {
+    let first = full_session();
+    let mut later = first.clone();
+    later.retain(|run| matches!(run.subject, Subject::KeldFsync | Subject::BaselineFsync));
+    for run in &mut later {
+        "2026-02-03T00:00:00Z".clone_into(&mut run.session);
+    }
+
+    let runs = [first.as_slice(), &later].concat();
+
+    assert_eq!(block(&runs, "defaults").table, block(&first, "defaults").table);
+    assert!(block(&runs, "defaults-baseline").table.contains("2026-02-03"));
+}
+
+#[test]
 fn wins_losses_and_overlapping_ranges_are_marked() {
     let kafka = [1900.0, 2000.0, 2000.0, 2000.0, 2100.0];
     let cells = |keld: &[f64]| startup_cells(&both(&kafka, keld));
