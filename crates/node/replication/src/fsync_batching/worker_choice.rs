@@ -7,14 +7,18 @@ use std::time::Duration;
 /// while the disk's queue is full, as it soon is when the disk hangs.
 const RESPONSIVE_TIME: Duration = Duration::from_millis(50);
 
-/// After a larger record, the next round runs on a thread, so that the worker reads requests while
-/// the record is copied and submitted. A limit of 256 KiB cost 7 % of the throughput to 64 partitions.
+/// After a larger record, rounds run on a thread, so that the worker reads requests while a
+/// record is copied and submitted. A limit of 256 KiB cost 7 % of the throughput to 64 partitions.
 const RECORD_BYTES_MAX: u64 = 16 << 10;
+
+/// How long rounds stay on threads after a larger record. Otherwise records of mixed sizes, such as
+/// a Java producer's, would move the rounds back and forth.
+const LARGE_RECORD_BACKOFF: Duration = Duration::from_millis(50);
 
 /// How long rounds stay on threads after a worker could not start a write.
 const REFUSAL_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Decides from the last journal write whether the next round runs on a worker.
+/// Decides from the recent journal writes whether the next round runs on a worker.
 #[derive(Debug, Default)]
 pub(super) struct WorkerChoice {
     allowed_until: Monotonic,
@@ -23,8 +27,10 @@ pub(super) struct WorkerChoice {
 
 impl WorkerChoice {
     pub(super) fn note_write(&mut self, begun: Monotonic, bytes: u64) {
-        let is_small = bytes <= RECORD_BYTES_MAX;
-        self.allowed_until = if is_small { begun + RESPONSIVE_TIME } else { Monotonic::ZERO };
+        self.allowed_until = begun + RESPONSIVE_TIME;
+        if bytes > RECORD_BYTES_MAX {
+            self.refused_until = self.refused_until.max(begun + LARGE_RECORD_BACKOFF);
+        }
     }
 
     pub(super) fn is_allowed(&self, now: Monotonic) -> bool {
@@ -52,6 +58,9 @@ mod tests {
 
         choice.note_write(at(200), RECORD_BYTES_MAX + 4096);
         assert!(!choice.is_allowed(at(201)));
+        choice.note_write(at(240), 4096);
+        assert!(!choice.is_allowed(at(249)), "a small record among large ones");
+        assert!(choice.is_allowed(at(250)));
 
         choice.note_refusal(at(300));
         choice.note_write(at(1290), 4096);
