@@ -251,6 +251,16 @@ class Driver:
         with self.traffic.lock:
             self.traffic.sent.append(send(self.traffic.producer, [topic, 0, number, None], value))
 
+    def write_by_key(self, bootstrap, topic, keys, value):
+        """Writes records that librdkafka's partitioner places, and that the model does not know."""
+        errors = []
+        producer = open_producer(bootstrap)
+        for key in keys:
+            producer.produce(topic, value, key, on_delivery=lambda error, _message: errors.append(error))
+        producer.flush(TIMEOUT_S + 5)
+        if errors != [None] * len(keys):
+            raise RuntimeError(f"cannot write to {topic}: {errors}")
+
     def transact(self, bootstrap, name, topics, ends):
         """Writes a transaction for each of `ends`. Any end but commit, abort and fence leaves it open."""
 

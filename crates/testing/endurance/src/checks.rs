@@ -1,6 +1,7 @@
 //! Compares the cluster with the model. Each error starts with the rule that is broken.
 
 mod copies;
+pub(crate) mod removed_bytes;
 
 use std::collections::BTreeSet;
 

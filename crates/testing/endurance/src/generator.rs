@@ -10,6 +10,10 @@ pub(crate) const STEPS: usize = 40;
 /// The number of steps that are drawn for a guided choice.
 const CANDIDATES: usize = 12;
 
+/// The share of the operations that a sequence uses. With a small one, the same few operations meet
+/// in many orders. A large one reaches those that need several others first.
+const SUBSET_PERCENTS: [usize; 3] = [35, 55, 80];
+
 pub(crate) struct Generator {
     random: Random,
     /// The random subset of the operations that this sequence uses.
@@ -19,8 +23,10 @@ pub(crate) struct Generator {
 impl Generator {
     pub(crate) fn new(seed: u64) -> Self {
         let mut random = Random(seed);
-        let is_used =
-            |operation: &&Operation| operation.name == "topic-create" || random.below(4) > 0;
+        let percent = random.pick(&SUBSET_PERCENTS);
+        let is_used = |operation: &&Operation| {
+            operation.name == "topic-create" || random.below(100) < percent
+        };
         let operations = operations::ALL.iter().filter(is_used).collect();
         Self { random, operations }
     }
@@ -28,11 +34,6 @@ impl Generator {
     /// Returns the node count, and whether ACLs are on.
     pub(crate) fn cluster(&mut self) -> (u8, bool) {
         (self.random.pick(&[1, 3]), self.random.pick(&[false, true]))
-    }
-
-    /// Stops choosing an operation, because its pairs would stay new if it is always refused.
-    pub(crate) fn exclude(&mut self, name: &str) {
-        self.operations.retain(|operation| operation.name != name);
     }
 
     /// Returns a step whose precondition holds. One choice in three is not guided, because some

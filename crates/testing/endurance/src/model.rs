@@ -17,6 +17,8 @@ pub(crate) const KEYS: u64 = 5;
 pub(crate) struct Model {
     pub(crate) nodes: i32,
     pub(crate) has_acls: bool,
+    /// Whether this user may mount a tmpfs.
+    pub(crate) can_mount: bool,
     /// The number of operations so far. It makes the names of groups and copies unique.
     pub(crate) steps: usize,
     pub(crate) topics: BTreeMap<String, Topic>,
@@ -96,7 +98,7 @@ pub(crate) struct Observed {
 impl Model {
     pub(crate) fn new(nodes: u8, has_acls: bool) -> Self {
         let users = BTreeSet::from(["admin".to_owned()]);
-        Self { nodes: nodes.into(), has_acls, users, ..Self::default() }
+        Self { nodes: nodes.into(), has_acls, can_mount: true, users, ..Self::default() }
     }
 
     /// Makes each waiting pipe read a new topic with the name of its input, from the start.
@@ -143,6 +145,11 @@ impl Topic {
     /// Returns a topic with the same records and settings, but without groups and copies.
     pub(crate) fn duplicate(&self) -> Self {
         Self { groups: BTreeMap::new(), copies: Vec::new(), ..self.clone() }
+    }
+
+    /// Returns the records of all partitions.
+    pub(crate) fn records(&self) -> impl Iterator<Item = &Record> {
+        self.partitions.iter().flat_map(|log| &log.0)
     }
 
     /// Returns the copy of this kind that still follows the topic.

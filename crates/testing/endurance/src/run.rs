@@ -14,7 +14,7 @@ use crate::rules;
 use crate::world::World;
 use crate::{OUTPUT_DIRECTORY, checks};
 
-/// A command can fail on a broker's stale metadata, so only repeated failures are a refusal.
+/// A command can fail on a broker's stale metadata, so only repeated failures are a fault.
 const ATTEMPTS: u32 = 4;
 
 #[derive(Default, Debug)]
@@ -29,8 +29,6 @@ pub(crate) enum Outcome {
     Done,
     /// The operation's precondition does not hold.
     Skipped,
-    /// The command failed with this message, and changed nothing.
-    Refused(String),
 }
 
 impl Run {
@@ -66,7 +64,8 @@ impl Run {
             let has_acls = command.option("acls") == Some("on");
             ensure!(matches!(nodes, 1 | 3), "`nodes` must be 1 or 3");
             self.model = Model::new(nodes, has_acls);
-            self.world = Some(World::start(nodes.into(), has_acls)?);
+            let world = self.world.insert(World::start(nodes.into(), has_acls)?);
+            self.model.can_mount = world.can_mount();
             return Ok(Outcome::Done);
         }
 
@@ -78,17 +77,18 @@ impl Run {
 
         self.model.steps += 1;
         let mut is_outcome_unknown = false;
-        let mut outcome = Outcome::Skipped;
+        let mut refusal = String::new();
         for _ in 0..ATTEMPTS {
-            outcome = self.attempt(operation, &step, &mut is_outcome_unknown)?;
-            if outcome == Outcome::Done {
-                break;
+            match self.attempt(operation, &step, &mut is_outcome_unknown)? {
+                Some(failure) => refusal = failure.message,
+                None => return Ok(Outcome::Done),
             }
         }
-        Ok(outcome)
+        Err(anyhow!("a valid command is refused: {refusal}").context(rules::COMMANDS))
     }
 
-    /// Runs the action once under traffic, and waits until the cluster matches the model.
+    /// Runs the action once under traffic, and waits until the cluster matches the model. Returns
+    /// the failure of a command that changed nothing.
     ///
     /// `is_outcome_unknown` lasts across attempts, because a command can take effect late.
     fn attempt(
@@ -96,7 +96,7 @@ impl Run {
         operation: &Operation,
         step: &Step,
         is_outcome_unknown: &mut bool,
-    ) -> Result<Outcome> {
+    ) -> Result<Option<CommandFailed>> {
         let world = self.world.as_mut().context("no cluster")?;
         let before = self.model.clone();
         let topics = operation.topics_with_traffic(&before, step);
@@ -113,7 +113,7 @@ impl Run {
         let changed = operation.apply(&before, step, &traffic.sent);
         let Err(error) = result else {
             self.model = rules::eventually(|| checks::state(world, &changed))?;
-            return Ok(Outcome::Done);
+            return Ok(None);
         };
 
         let failure = error.downcast::<CommandFailed>()?;
@@ -121,15 +121,15 @@ impl Run {
         let mut unchanged = before.clone();
         unchanged.append(&traffic.sent, &before);
         let settled = rules::eventually(|| match checks::state(world, &unchanged) {
-            Ok(model) => Ok((model, Outcome::Refused(failure.to_string()))),
-            Err(_) if *is_outcome_unknown => Ok((checks::state(world, &changed)?, Outcome::Done)),
+            Ok(model) => Ok((model, true)),
+            Err(_) if *is_outcome_unknown => Ok((checks::state(world, &changed)?, false)),
             Err(error) => Err(error),
         });
 
-        let (model, outcome) =
+        let (model, is_refused) =
             settled.with_context(|| format!("after {failure}")).context(rules::COMMANDS)?;
         self.model = model;
-        Ok(outcome)
+        Ok(is_refused.then_some(failure))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::OUTPUT_DIRECTORY;
 use crate::coverage::Coverage;
 use crate::generator::{Generator, STEPS};
 use crate::pairs::History;
-use crate::run::{Outcome, Run};
+use crate::run::Run;
 
 /// No further attempt to shrink starts after this time.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -87,12 +87,8 @@ impl Search {
             let line = format!("{}{step}", operation.name);
             lines.push(line.clone());
 
-            let mut pairs = String::new();
-            if run.execute_line(&line)? == Outcome::Done {
-                pairs = history.record(operation, &step, &run.model, &mut seen);
-            } else if operation.name != "topic-create" {
-                generator.exclude(operation.name);
-            }
+            run.execute_line(&line)?;
+            let pairs = history.record(operation, &step, &run.model, &mut seen);
             Coverage::append(&self.pairs_file, &pairs, last_append.elapsed())?;
             last_append = Instant::now();
         }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use keld_testkit::{
-    Broker, ClusterPlan, NodeOptions, NodePlan, Roles, TestCluster, TestNode, free_port, setup,
+    Broker, ClusterPlan, NodeOptions, NodePlan, Roles, SmallDisk, TestCluster, TestNode, free_port,
+    setup,
 };
 use tempfile::TempDir;
 
@@ -132,6 +133,13 @@ impl World {
         };
         world.create_user(ADMIN)?;
         Ok(world)
+    }
+
+    /// Returns whether this user may mount a tmpfs, and prints the reason if not.
+    pub(crate) fn can_mount(&self) -> bool {
+        let disk = SmallDisk { megabytes: 1, filler_megabytes: 0 };
+        let mounted = disk.try_mount(&self.path("probe"));
+        mounted.inspect_err(|error| println!("no disk is filled: cannot mount: {error}")).is_ok()
     }
 
     pub(crate) fn create_user(&self, name: &str) -> Result<()> {

@@ -13,7 +13,6 @@ use serde_json::json;
 use super::{Operation, Step};
 use crate::advice;
 use crate::checks;
-use crate::commands::CommandFailed;
 use crate::model::Model;
 use crate::process::output_of;
 use crate::rules::{self, COMMANDS, HEALTH};
@@ -36,15 +35,10 @@ pub(super) const OPERATION: Operation = Operation {
 };
 
 fn precondition(model: &Model, step: &Step) -> bool {
-    step.number::<i32>("node") <= model.nodes && !model.topics.is_empty()
+    model.can_mount && step.number::<i32>("node") <= model.nodes && !model.topics.is_empty()
 }
 
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
-    if let Err(error) = DISK.try_mount(&world.path("probe")) {
-        let message = format!("skipped, because this user cannot mount a tmpfs: {error}");
-        return Err(CommandFailed { message, is_outcome_unknown: false }.into());
-    }
-
     let id = step.number("node");
     world.cluster.stop(id);
     world.cluster.node_mut(id).set_small_disk(Some(DISK));
@@ -67,6 +61,11 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
         ensure!(is_reported, "the full disk of node {id} is not reported: {report:?}");
         Ok(())
     })?;
+
+    if model.nodes > 1 {
+        // The other replicas must go on without the full one.
+        world.clients.write("await_acks", json!({})).context(HEALTH)?;
+    }
 
     node.free_space()?;
     rules::require(HEALTH, || checks::check_health(world, model))?;

@@ -2,6 +2,7 @@
 //! clients cannot read tombstones.
 
 use anyhow::{Result, ensure};
+use serde_json::json;
 
 use super::{Operation, Step};
 use crate::model::Model;
@@ -21,16 +22,19 @@ fn action(world: &mut World, model: &Model, _: &Step) -> Result<()> {
     let policy = "cleanup.policy=compact";
     world.keld(&["topic", "create", &name, "-p", "3", "-c", policy, "--if-not-exists"])?;
 
-    for value in ["personal", ""] {
-        let lines: Vec<String> = (0..12).map(|key| format!("c{key}:{value}\n")).collect();
-        let file = world.write_file("customers.txt", &lines.concat())?;
-        let partitioner = "partitioner=consistent_random";
-        world.keld(&["produce", &name, "-K", ":", "-Z", "-X", partitioner, "-f", &file])?;
-    }
+    let keys: Vec<String> = (0..12).map(|key| format!("c{key}")).collect();
+    let bootstrap = world.cluster.bootstrap();
+    let request =
+        json!({ "bootstrap": bootstrap, "topic": name, "keys": keys, "value": "personal" });
+    world.clients.write("write_by_key", request)?;
+
+    let file = world.write_file("tombstones.txt", &(keys.join(":\n") + ":\n"))?;
+    let partitioner = "partitioner=consistent_random";
+    world.keld(&["produce", &name, "-K", ":", "-Z", "-X", partitioner, "-f", &file])?;
     world.keld(&["topic", "compact", &name])?;
 
     let consume = ["consume", &name, "-o", "beginning", "-e", "-f", "%k %s\n"];
-    let records = world.keld_at(&world.cluster.bootstrap(), &consume)?;
+    let records = world.keld_at(&bootstrap, &consume)?;
     ensure!(!records.contains("personal"), "{name} still has values:\n{records}");
     Ok(())
 }

@@ -25,7 +25,15 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     if step.text("verb") == "promote" {
         world.keld_at(&target, &["link", "verify", &mirror.name])?;
     }
-    world.keld_interruptible_at(&target, &["link", step.text("verb"), &mirror.name])
+
+    // The records cannot show whether an interrupted command had finished, so the link must.
+    let result = world.keld_interruptible_at(&target, &["link", step.text("verb"), &mirror.name]);
+    match result {
+        Err(error) if world.kill_after.is_some() && error.to_string().contains("no mirrors") => {
+            Ok(())
+        }
+        result => result,
+    }
 }
 
 fn effect(model: &mut Model, step: &Step) {

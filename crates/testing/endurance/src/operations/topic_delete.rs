@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{Operation, Step, VIA};
 use crate::advice;
+use crate::checks::removed_bytes;
 use crate::model::{Kind, Model, TOPICS};
 use crate::rules::{self, COMMANDS, COPIES};
 use crate::world::World;
@@ -22,7 +23,10 @@ pub(super) const OPERATION: Operation = Operation {
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let name = step.topic();
     match (step.text("purge"), step.text("via")) {
-        ("yes", _) => world.keld(&["topic", "delete", name, "--force", "--purge"])?,
+        ("yes", _) => {
+            world.keld(&["topic", "delete", name, "--force", "--purge"])?;
+            removed_bytes::require_absent(world, name, model.topics[name].records())?;
+        }
         (_, "cli") => world.keld(&["topic", "delete", name, "--force"])?,
         _ => drop(world.rest("DELETE", &format!("/topics/{name}"), Value::Null)?),
     }

@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use super::{KILL, Operation, Step};
+use crate::checks::removed_bytes;
 use crate::model::{KEYS, Kind, Model, TOPICS};
 use crate::world::World;
 
@@ -19,7 +20,7 @@ fn precondition(model: &Model, step: &Step) -> bool {
     model.topics.get(step.topic()).is_some_and(|topic| !topic.is_compacted)
 }
 
-fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let key = format!("k0-{}", step.text("key"));
     world.keld_interruptible(&[
         "topic",
@@ -29,7 +30,11 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
         &key,
         "--purge-deleted",
         "--execute",
-    ])
+    ])?;
+
+    let records = model.topics[step.topic()].partitions[0].0.iter();
+    let erased = records.filter(|record| record.number % KEYS == step.number::<u64>("key"));
+    removed_bytes::require_absent(world, step.topic(), erased)
 }
 
 fn effect(model: &mut Model, step: &Step) {

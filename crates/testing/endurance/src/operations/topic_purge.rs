@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::{Result, ensure};
 
 use super::{KILL, Operation, Step};
+use crate::checks::removed_bytes;
 use crate::model::{Model, TOPICS};
 use crate::rules::{self, RECORDS};
 use crate::world::World;
@@ -22,9 +23,10 @@ fn precondition(model: &Model, step: &Step) -> bool {
     model.deleted.contains_key(step.topic()) && !model.topics.contains_key(step.topic())
 }
 
-fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let name = step.topic();
     world.keld_interruptible(&["topic", "delete", name, "--purge", "--force"])?;
+    removed_bytes::require_absent(world, name, model.deleted[name].records())?;
 
     rules::require(RECORDS, || {
         for node in world.cluster.ids() {
