@@ -90,6 +90,30 @@ fn a_deleted_topic_can_be_fully_restored_until_it_is_purged_or_expires() {
     assert_eq!(run(&node, "topic delete shipments --purge"), "purged topic shipments\n");
 }
 
+#[test]
+fn a_purge_removes_the_former_replicas_of_its_topic_only() {
+    let node = TestNode::started(Broker::Keld, NodeOptions::default()).expect("a node");
+    let mut driver = client(&node.bootstrap());
+    let mut former_replicas = |topic: &str| {
+        run(&node, &format!("topic create {topic} -p 1"));
+        produce(&mut driver, topic, 0, &numbered(1, "r"));
+        let metadata = node.log_dir().join(format!("{topic}-0/partition.metadata"));
+        ["stray", "delete"].map(|kind| {
+            let path = node.log_dir().join(format!("{topic}-0.{:032x}-{kind}", 7));
+            std::fs::create_dir(&path).expect("a directory");
+            std::fs::copy(&metadata, path.join("partition.metadata")).expect("a copy");
+            path
+        })
+    };
+    let purged = former_replicas("purged");
+    let kept = former_replicas("kept");
+
+    run(&node, "topic delete purged --purge --force");
+
+    assert_eq!(purged.map(|path| path.exists()), [false; 2]);
+    assert_eq!(kept.map(|path| path.exists()), [true; 2]);
+}
+
 fn records_settings_and_offsets_survive_a_kill(node: &mut TestNode) {
     run(node, "topic create orders -p 2 -c retention.ms=-1");
     let mut driver = client(&node.bootstrap());

@@ -8,7 +8,9 @@ use super::LogDirectories;
 use super::undelete_state::{JournalPurge, KeptTopic};
 use keld_config::NodeConfig;
 use keld_diagnostics::{DeletedTopic, DeletedTopics, GraceStatus, KeptReplica};
-use keld_log::{DirectoryKind, LogError, PartitionDirectory, PartitionLog, UndeleteLog};
+use keld_log::{
+    DirectoryKind, LogDirectory, LogError, PartitionDirectory, PartitionLog, UndeleteLog,
+};
 use keld_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -38,6 +40,24 @@ fn topic_of(directory: &PartitionDirectory) -> Option<TopicId> {
     let name = directory.path.file_name()?.to_str()?.strip_suffix("-delete")?;
     let bits = u128::from_str_radix(name.rsplit_once('.')?.1, 16).ok()?;
     Some(TopicId::new(Uuid::from_bytes(bits.to_be_bytes())))
+}
+
+/// Removes the replicas of `purged` topics that had left this broker before. Their directories are
+/// stray or await deletion, and only their content names the topic.
+fn remove_former_replicas(
+    directory: &LogDirectory,
+    purged: &BTreeSet<TopicId>,
+) -> Result<(), LogError> {
+    for found in directory.partitions()? {
+        if matches!(found.kind, DirectoryKind::Stray | DirectoryKind::Delete)
+            && let Ok(Some(id)) = directory.topic_id(&found)
+            && purged.contains(&id)
+            && topic_of(&found) != Some(id)
+        {
+            directory.remove(&found)?;
+        }
+    }
+    Ok(())
 }
 
 fn parse_id(text: &str) -> Option<TopicId> {
@@ -295,16 +315,18 @@ impl LogDirectories {
         // A replica can take records after its id is listed, until the deletion is applied. And a
         // journal can hold records of a replica whose directory is long gone.
         if has_purged_replica || self.has_new_purge(config) {
-            self.erase_journals(config);
+            self.erase_other_copies(config, &purged);
         }
     }
 
-    fn erase_journals(&self, config: &NodeConfig) {
+    /// Erases the records of `purged` topics from the journals and from former replicas.
+    fn erase_other_copies(&self, config: &NodeConfig, purged: &BTreeSet<TopicId>) {
         let mut has_failed = false;
         for directory in self.dirs.iter().filter_map(|dir| dir.directory.as_ref()) {
-            if let Err(error) = directory.erase_journal() {
+            let removed = remove_former_replicas(directory, purged);
+            if let Err(error) = directory.erase_journal().and(removed) {
                 let dir = directory.path().display();
-                tracing::error!(%dir, %error, "cannot erase purged records from the journal");
+                tracing::error!(%dir, %error, "cannot erase every copy of purged records");
                 has_failed = true;
             }
         }
@@ -314,7 +336,7 @@ impl LogDirectories {
     /// Erases the deleted topics that are kept for undelete in log directory `index`, oldest first,
     /// until its volume has enough free space.
     fn make_room(&self, kept: &mut BTreeMap<TopicId, KeptTopic>, index: usize, reserve: u64) {
-        let Ok(space) = self.directory_at(index).and_then(keld_log::LogDirectory::space) else {
+        let Ok(space) = self.directory_at(index).and_then(LogDirectory::space) else {
             return;
         };
         let wanted = reserve.min(space.total_bytes / 20) + HEADROOM_BYTES;
