@@ -17,7 +17,6 @@ mod licenses;
 mod lint;
 mod message_schema_format;
 mod package;
-mod scenarios;
 #[path = "../../crates/testing/testkit/src/setup.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the suites use more of it")]
 mod setup;
@@ -44,7 +43,7 @@ fn main() -> anyhow::Result<()> {
         "lint" => lint::run(),
         "package" => package::run(&rest),
         "imports" | "rooms" => imports::run(),
-        "scenarios" => scenarios::run(&rest),
+        "scenarios" => test::scenarios::run(&rest),
         "test" => test::run(&rest),
         "tidy" => tidy::run(),
         _ => bail!(

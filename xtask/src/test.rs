@@ -10,10 +10,12 @@ mod panic_excerpts;
 mod plan;
 mod report;
 mod runner;
+pub(crate) mod scenarios;
 mod selection;
 
 use std::io::Write;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 
@@ -33,6 +35,9 @@ const SEEDS: [(&str, &str); 3] =
 /// The default tier runs this many of those seeds, and the extended tier the rest.
 const DEFAULT_TIER_SEEDS: &str = "4";
 
+/// How long a job may run before it counts as hung.
+const TIMEOUT: Duration = Duration::from_mins(20);
+
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let selection = Selection::parse(arguments)?;
     let plan = Plan::read()?;
@@ -43,7 +48,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
             print_line(&setup::system_packages_notice());
         } else {
             let checks = check::QUICK.map(|name| Job::xtask(&["check", name], Schedule::Shared));
-            runner::run(checks.into_iter().collect::<Result<_>>()?, &mut report)?;
+            runner::run(checks.into_iter().collect::<Result<_>>()?, TIMEOUT, &mut report)?;
         }
     }
 
@@ -83,8 +88,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     }
     jobs.extend(other_jobs(&selection, &built)?);
 
-    runner::run(jobs, &mut report)?;
-    report.finish(&selection)
+    runner::run(jobs, TIMEOUT, &mut report)?;
+    report.finish(if selection.is_extended { "test-extended.json" } else { "test.json" })
 }
 
 fn test_job(test: &executables::Test<'_>, marks: plan::Marks, selection: &Selection) -> Job {

@@ -72,6 +72,16 @@ pub(super) fn build(package: Option<&str>) -> Result<Built> {
     Ok(built)
 }
 
+/// Builds only the tests that Cargo's `flags` select, and no binary.
+pub(super) fn build_targets(flags: &[&str]) -> Result<Built> {
+    let package_flags = FEATURE_ANCHORS.map(|name| format!("--package={name}")).to_vec();
+    let flags: Vec<String> = flags.iter().map(ToString::to_string).collect();
+
+    let mut built = Built { package_flags, ..Built::default() };
+    built.compile(&flags, &cargo::packages(&["--no-deps"])?)?;
+    Ok(built)
+}
+
 /// The flags that select a package's tests, and the examples that tests may start.
 fn target_flags(package: &Value) -> Vec<String> {
     let flag = |target: &Value| {

@@ -17,7 +17,7 @@ pub(super) struct Marks {
     pub(super) starts_sql: bool,
 }
 
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Plan(Vec<Rule>);
 
 #[derive(Debug)]

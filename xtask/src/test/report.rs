@@ -1,6 +1,7 @@
 //! The results of a test run: progress lines, a summary, and a JSON file with every duration.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,6 @@ use serde_json::{Value, json};
 use super::job::Outcome;
 use super::panic_excerpts::PanicExcerpts;
 use super::print_line;
-use super::selection::Selection;
 use crate::setup;
 
 /// Passed tests that are quicker than this get no progress line.
@@ -30,6 +30,8 @@ struct JobResult {
     name: String,
     duration: Duration,
     outcome: Outcome,
+    /// The longest time without an acknowledgement, if the test measured it.
+    silence_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -69,7 +71,10 @@ impl Report {
         outcome: Outcome,
         output: &str,
     ) {
-        let result = JobResult { name, duration, outcome };
+        let silences = output.split("longest silence ").skip(1);
+        let silence_ms = silences.filter_map(|rest| rest.split(' ').next()?.parse().ok()).max();
+
+        let result = JobResult { name, duration, outcome, silence_ms };
         if duration >= QUIET_BELOW || !matches!(result.outcome, Outcome::Passed(_)) {
             print_line(&format!("{progress:>9}  {result}"));
         }
@@ -92,11 +97,27 @@ impl Report {
         totals
     }
 
+    /// Returns a line for each test, with its passes, its failures and its longest silence.
+    pub(super) fn repetitions(&self) -> Vec<String> {
+        let mut by_name: BTreeMap<&str, Vec<&JobResult>> = BTreeMap::new();
+        for result in &self.results {
+            by_name.entry(&result.name).or_default().push(result);
+        }
+
+        let line = |(name, runs): (&str, Vec<&JobResult>)| {
+            let passed = runs.iter().filter(|it| matches!(it.outcome, Outcome::Passed(_))).count();
+            let failed = runs.iter().filter(|it| it.outcome == Outcome::Failed).count();
+            let silence = runs.iter().filter_map(|it| it.silence_ms).max();
+            let silence = silence.map_or_else(|| "-".to_owned(), |time| format!("{time} ms"));
+            format!("{passed:>4} {failed:>4} {silence:>10}  {name}")
+        };
+        by_name.into_iter().map(line).collect()
+    }
+
     /// Prints the summary, writes the JSON file, and fails if the run has.
-    pub(super) fn finish(mut self, selection: &Selection) -> Result<()> {
+    pub(super) fn finish(mut self, file_name: &str) -> Result<()> {
         self.results.sort_by_key(|result| Reverse(result.duration));
-        let name = if selection.is_extended { "test-extended.json" } else { "test.json" };
-        let path = setup::target_directory().join(name);
+        let path = setup::target_directory().join(file_name);
         let results: Value = self.results.iter().map(JobResult::to_json).collect();
         std::fs::write(&path, format!("{results:#}\n"))
             .with_context(|| format!("write {}", path.display()))?;
@@ -173,6 +194,21 @@ impl fmt::Display for Totals {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn results_and_longest_silences_are_tracked_per_test() {
+        let mut report = Report::default();
+        for (name, outcome, output) in [
+            ("one", Outcome::Passed(1), "900 records, longest silence 120 ms of java-0"),
+            ("two", Outcome::Failed, ""),
+            ("one", Outcome::Passed(1), "900 records, longest silence 80 ms of java-0"),
+        ] {
+            report.add("", name.to_owned(), Duration::ZERO, outcome, output);
+        }
+
+        let expected = ["   2    0     120 ms  one", "   0    1          -  two"];
+        assert_eq!(report.repetitions(), expected);
+    }
 
     #[test]
     fn a_skipped_test_fails_only_in_ci() {

@@ -15,10 +15,6 @@ use super::job::{Job, Outcome, Schedule};
 use super::report::Report;
 use super::{print_line, spawn};
 
-/// How long a job may run before it counts as hung. Background jobs have no limit, because the
-/// other jobs decide how much CPU time they get.
-const TIMEOUT: Duration = Duration::from_mins(20);
-
 /// How long the run may print nothing before it lists the running jobs.
 const PROGRESS_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -38,7 +34,10 @@ struct Ended {
 }
 
 /// Runs all `jobs`, in their order as far as their schedules allow.
-pub(super) fn run(mut jobs: Vec<Job>, report: &mut Report) -> Result<()> {
+///
+/// A job is killed after `timeout`. Background jobs have no limit, because the other jobs decide
+/// how much CPU time they get.
+pub(super) fn run(mut jobs: Vec<Job>, timeout: Duration, report: &mut Report) -> Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let (sender, ended) = mpsc::channel();
     let mut running: BTreeMap<u32, Running> = BTreeMap::new();
@@ -65,7 +64,7 @@ pub(super) fn run(mut jobs: Vec<Job>, report: &mut Report) -> Result<()> {
             let names: Vec<_> = running.values().map(|job| job.name.as_str()).collect();
             print_line(&format!("still running: {}", names.join(", ")));
         }
-        kill_hung(&running)?;
+        kill_hung(&running, timeout)?;
     }
     Ok(())
 }
@@ -105,10 +104,10 @@ fn start(mut job: Job, sender: Sender<Ended>) -> Result<(u32, Running)> {
     Ok((pid, Running { name: job.name, schedule: job.schedule, started }))
 }
 
-fn kill_hung(running: &BTreeMap<u32, Running>) -> Result<()> {
+fn kill_hung(running: &BTreeMap<u32, Running>, timeout: Duration) -> Result<()> {
     for (pid, job) in running {
-        if job.schedule != Schedule::Background && job.started.elapsed() > TIMEOUT {
-            print_line(&format!("{} has not ended after {TIMEOUT:?}, and is killed", job.name));
+        if job.schedule != Schedule::Background && job.started.elapsed() > timeout {
+            print_line(&format!("{} has not ended after {timeout:?}, and is killed", job.name));
             Command::new("sh").args(["-c", &format!("kill -KILL {pid}")]).status()?;
         }
     }
@@ -146,7 +145,7 @@ mod tests {
         let jobs = vec![job("exit 1", Serial), job("true", Alone), job(skip, Background)];
 
         let mut report = Report::default();
-        run(jobs, &mut report).unwrap();
+        run(jobs, Duration::MAX, &mut report).unwrap();
         assert_eq!(report.totals().to_string(), "1 passed, 1 failed, 1 skipped");
     }
 }
