@@ -39,7 +39,7 @@ fn bring_back(disk: &SimDisk) {
 
 /// Starts two brokers with two log directories each. `elr` enables eligible leader replicas
 /// (KIP-966).
-fn pair(elr: bool) -> Cluster {
+pub(super) fn pair(elr: bool) -> Cluster {
     let mut cluster = Cluster::with(0, two_disks);
     for id in [1, 2] {
         let disk = formatted(id);

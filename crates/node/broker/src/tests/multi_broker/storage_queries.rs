@@ -2,6 +2,7 @@
 
 use super::repair::{compacting, create_with_an_invalid_file, tombstones, write};
 use super::{Cluster, ErrorCode, wire};
+use crate::tests::audit::alter;
 use keld_diagnostics::{
     DELETED_TOPICS_QUERY, DeletedTopics, StorageQuery, StorageResponse, StorageStatus, StorageTask,
 };
@@ -186,4 +187,24 @@ fn the_directory_of_an_unopened_replica_counts_as_not_erased() {
     let before = removing();
     keld_env::Disk::remove_dir_all(cluster.disk(1), invalid.parent().unwrap()).unwrap();
     assert_eq!(removing(), before - 1);
+}
+
+#[test]
+fn a_broker_that_started_without_a_log_directory_does_not_confirm_a_purge() {
+    let mut cluster = super::disk_loss::pair(false);
+    let disk = cluster.stop(2);
+    keld_env::Disk::replace_file(&disk, Path::new("/more/meta.properties"), b"damaged").unwrap();
+    cluster.start(2, disk);
+    cluster.wait("it is back", |cluster| cluster.active() == [1, 2]);
+
+    let id = keld_types::Uuid::from_parts(7, 7).to_string();
+    let purge = [("keld.topic.purged.ids", Some(id.as_str()))];
+    cluster.ask(1, alter(ConfigResourceType::Broker.id(), "", &purge), 1);
+    cluster.run_for(5_000);
+
+    let removing = [1, 2].map(|broker| {
+        let lines = lines(&cluster, broker, format!("{DELETED_TOPICS_QUERY}.{id}"));
+        DeletedTopics::parse(&lines).unwrap().broker.removing
+    });
+    assert_eq!(removing, [0, 1]);
 }

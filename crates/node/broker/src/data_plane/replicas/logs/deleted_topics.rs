@@ -49,12 +49,21 @@ fn remove_former_replicas(
     purged: &BTreeSet<TopicId>,
 ) -> Result<(), LogError> {
     for found in directory.partitions()? {
-        if matches!(found.kind, DirectoryKind::Stray | DirectoryKind::Delete)
-            && let Ok(Some(id)) = directory.topic_id(&found)
-            && purged.contains(&id)
-            && topic_of(&found) != Some(id)
-        {
-            directory.remove(&found)?;
+        if !matches!(found.kind, DirectoryKind::Stray | DirectoryKind::Delete) {
+            continue;
+        }
+
+        match directory.topic_id(&found) {
+            Ok(Some(id)) if purged.contains(&id) && topic_of(&found) != Some(id) => {
+                directory.remove(&found)?;
+            }
+            Ok(_) => {}
+            // Failing would block the purge of every topic.
+            Err(error) => tracing::warn!(
+                path = %found.path.display(),
+                %error,
+                "cannot tell whether this former replica is of a purged topic; remove it if it is"
+            ),
         }
     }
     Ok(())
@@ -322,10 +331,13 @@ impl LogDirectories {
     /// Erases the records of `purged` topics from the journals and from former replicas.
     fn erase_other_copies(&self, config: &NodeConfig, purged: &BTreeSet<TopicId>) {
         let mut has_failed = false;
-        for directory in self.dirs.iter().filter_map(|dir| dir.directory.as_ref()) {
-            let removed = remove_former_replicas(directory, purged);
-            if let Err(error) = directory.erase_journal().and(removed) {
-                let dir = directory.path().display();
+        for (index, dir) in self.dirs.iter().enumerate() {
+            let erased = self.directory_at(index).and_then(|directory| {
+                let removed = remove_former_replicas(directory, purged);
+                directory.erase_journal().and(removed)
+            });
+            if let Err(error) = erased {
+                let dir = dir.path.display();
                 tracing::error!(%dir, %error, "cannot erase every copy of purged records");
                 has_failed = true;
             }
