@@ -72,11 +72,12 @@ def varint(number):
 def decode(message):
     """Reports a record with the partition that it was first written to, which a pipe does not keep."""
     with_schema = VALUES_WITH_SCHEMA.get(message.value())
-    value = with_schema or json.loads(message.value())
-    key, plain = encode(value["p"], value["n"])
-    if message.key() != key or not (with_schema or message.value() == plain):
-        raise ValueError(f"{message.topic()} has a changed record: {message.key()} {message.value()}")
-    return [message.topic(), value["p"], value["n"], message.offset()]
+    with contextlib.suppress(ValueError, TypeError, KeyError):
+        value = with_schema or json.loads(message.value())
+        key, plain = encode(value["p"], value["n"])
+        if message.key() == key and (with_schema or message.value() == plain):
+            return [message.topic(), value["p"], value["n"], message.offset()]
+    raise ValueError(f"{message.topic()} has a changed record: {message.key()} {message.value()}")
 
 
 def open_producer(bootstrap, settings=None):
@@ -101,10 +102,15 @@ def send(producer, record, value=None):
     return record
 
 
-def poll_until(condition, goal):
-    """Yields until `condition` holds. The loop's body must block briefly."""
-    deadline = time.monotonic() + TIMEOUT_S
+def poll_until(condition, goal, progress=lambda: None):
+    """Yields until `condition` holds. The loop's body must block briefly.
+
+    The timeout starts again whenever `progress` changes.
+    """
+    reached, deadline = progress(), time.monotonic() + TIMEOUT_S
     while not condition():
+        if progress() != reached:
+            reached, deadline = progress(), time.monotonic() + TIMEOUT_S
         if time.monotonic() > deadline:
             raise TimeoutError(f"cannot {goal()}")
         yield
@@ -304,7 +310,8 @@ class Driver:
         accepted = []
         with ShareConsumer({**RECONNECT, **settings, "fetch.wait.max.ms": 50}) as consumer:
             consumer.subscribe([topic])
-            for _ in poll_until(lambda: not missing, lambda: f"receive the records {sorted(missing)}"):
+            # The client asks one broker at a time and gets one remote segment, so many small ones take long.
+            for _ in poll_until(lambda: not missing, lambda: f"receive {sorted(missing)}", lambda: len(missing)):
                 for message in consumer.poll(0.1):
                     if message.error():
                         raise KafkaException(message.error())

@@ -1,9 +1,8 @@
 //! Compares the cluster with the model. Each error starts with the rule that is broken.
 
 mod copies;
+mod metadata;
 pub(crate) mod removed_bytes;
-
-use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
@@ -40,7 +39,7 @@ pub(crate) fn state(world: &mut World, model: &Model) -> Result<Model> {
     }
 
     copies::check(world, &mut model, &snapshot.records).context(COPIES)?;
-    check_metadata(world, &model).context(COMMANDS)?;
+    metadata::check(world, &model).context(COMMANDS)?;
     check_health(world, &model).context(HEALTH)?;
     Ok(model)
 }
@@ -109,31 +108,5 @@ pub(crate) fn check_offset(
     let row = rows.iter().find(|row| row["topic"] == topic && row["partition"] == 0);
     let committed = row.and_then(|row| row["committed"].as_u64());
     ensure!(committed == Some(offset), "{group} is at {committed:?}, not at {offset}");
-    Ok(())
-}
-
-fn check_metadata(world: &World, model: &Model) -> Result<()> {
-    for (name, topic) in &model.topics {
-        for (group, offset) in &topic.groups {
-            check_offset(world, &world.cluster.bootstrap(), group, name, *offset)?;
-        }
-    }
-
-    for (subject, expected) in &model.subjects {
-        let actual = world.list(&["schema", "versions", subject])?.len();
-        ensure!(actual == *expected, "{subject} has {actual} versions, not {expected}");
-    }
-
-    let text = |row: &Value, field: &str| row[field].as_str().unwrap_or_default().to_owned();
-    let users: BTreeSet<String> =
-        world.list(&["user", "list"])?.iter().map(|row| text(row, "user")).collect();
-    ensure!(users == model.users, "the users are {users:?}, not {:?}", model.users);
-
-    if model.has_acls {
-        let rows = world.list(&["acl", "list"])?;
-        let acls: BTreeSet<(String, String)> =
-            rows.iter().map(|row| (text(row, "principal"), text(row, "name"))).collect();
-        ensure!(acls == model.acls, "the ACLs are {acls:?}, not {:?}", model.acls);
-    }
     Ok(())
 }

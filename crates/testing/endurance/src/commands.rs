@@ -49,6 +49,11 @@ impl Finished {
     }
 }
 
+/// Whether a table from [`World::options_at`] has `NAME=VALUE`.
+pub(crate) fn shows_option(table: &str, option: &str) -> bool {
+    table.lines().any(|row| row.split_whitespace().take(2).eq(option.split('=')))
+}
+
 impl World {
     /// Runs a `keld` command that changes the main cluster. The error is a [`CommandFailed`].
     pub(crate) fn keld(&self, arguments: &[&str]) -> Result<()> {
@@ -127,6 +132,29 @@ impl World {
         Ok(Finished { stdout, failure, was_killed: status.is_none() })
     }
 
+    pub(crate) fn elect_preferred_leaders(&self) -> Result<()> {
+        self.keld(&[
+            "kafka-leader-election",
+            "--election-type",
+            "preferred",
+            "--all-topic-partitions",
+        ])
+    }
+
+    /// Returns the table of the options that are set on a topic.
+    pub(crate) fn options_at(&self, address: &str, topic: &str) -> Result<String> {
+        self.keld_at(address, &["config", "get", &format!("topic:{topic}")])
+    }
+
+    /// Whether a link of the second cluster still has a mirror.
+    pub(crate) fn has_mirror(&mut self, link: &str) -> Result<bool> {
+        let target = self.second_cluster()?;
+        let output = self.keld_at(&target, &["link", "describe", link, "--json"])?;
+        let details: Value = serde_json::from_str(&output)?;
+        let partitions = details["partitions"].as_array().context("no list of partitions")?;
+        Ok(!partitions.is_empty())
+    }
+
     /// Waits until every broker shows, or does not show, a topic's `NAME=VALUE`.
     pub(crate) fn await_option(&self, topic: &str, option: &str, is_set: bool) -> Result<()> {
         self.cluster.running_brokers().into_iter().try_for_each(|broker| {
@@ -142,9 +170,8 @@ impl World {
         is_set: bool,
     ) -> Result<()> {
         rules::require(COMMANDS, || {
-            let options = self.keld_at(address, &["config", "get", &format!("topic:{topic}")])?;
-            let is_shown =
-                options.lines().any(|row| row.split_whitespace().take(2).eq(option.split('=')));
+            let options = self.options_at(address, topic)?;
+            let is_shown = shows_option(&options, option);
             ensure!(is_shown == is_set, "{option} has not changed at {address}:\n{options}");
             Ok(())
         })

@@ -46,6 +46,8 @@ pub(crate) struct Topic {
     pub(crate) is_tiered: bool,
     /// Whether conditional append is on, so that the topic refuses transactions.
     pub(crate) is_conditional: bool,
+    /// Whether another topic with the same records may have put them in the object store.
+    pub(crate) is_duplicated: bool,
     /// The committed offset of each group on partition 0.
     pub(crate) groups: BTreeMap<String, u64>,
     pub(crate) copies: Vec<Derived>,
@@ -143,7 +145,8 @@ impl Model {
 
 impl Topic {
     /// Returns a topic with the same records and settings, but without groups and copies.
-    pub(crate) fn duplicate(&self) -> Self {
+    pub(crate) fn duplicate(&mut self) -> Self {
+        self.is_duplicated = true;
         Self { groups: BTreeMap::new(), copies: Vec::new(), ..self.clone() }
     }
 

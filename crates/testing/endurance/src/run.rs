@@ -25,7 +25,7 @@ pub(crate) struct Run {
 
 /// The outcome of a line that broke no rule.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) enum Outcome {
+enum Outcome {
     Done,
     /// The operation's precondition does not hold.
     Skipped,
@@ -34,7 +34,7 @@ pub(crate) enum Outcome {
 impl Run {
     /// Executes a line and prints its outcome. A panic of the harness, such as for a node that does
     /// not start, is returned as an error.
-    pub(crate) fn execute_line(&mut self, line: &str) -> Result<Outcome> {
+    pub(crate) fn execute_line(&mut self, line: &str) -> Result<()> {
         let start = Instant::now();
         let command = ParsedCommand::parse(line);
         let result = panic::catch_unwind(AssertUnwindSafe(|| self.execute(&command)));
@@ -45,7 +45,7 @@ impl Run {
             Ok(outcome) => println!("{seconds:6.1} s  {line}: {outcome:?}"),
             Err(error) => println!("{seconds:6.1} s  {line}: FAILED: {error:#}"),
         }
-        result
+        result.map(drop)
     }
 
     /// Copies the output of every server to the directory `NAME-logs`.

@@ -67,6 +67,7 @@ fn check_mirror(world: &mut World, source: &str, copy: &mut Derived) -> Result<(
     let bootstrap = world.second_cluster()?;
     let snapshot = world.clients.read(&bootstrap, &[mirror.as_str()])?;
     ensure!(snapshot.partitions.contains_key(&mirror), "{mirror} does not exist");
+    ensure!(!copy.is_following || world.has_mirror(&copy.name)?, "{mirror} is not a mirror");
     check_logs(&mirror, &mut copy.partitions, &snapshot.records)
 }
 

@@ -43,6 +43,8 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     world.cluster.stop(id);
     world.cluster.node_mut(id).set_small_disk(Some(DISK));
     world.cluster.restart(id);
+    // Only a leader refuses writes, and the node has given up its leaderships.
+    rules::require(COMMANDS, || world.elect_preferred_leaders())?;
     world.clients.write("await_acks", json!({})).context(HEALTH)?;
 
     let node = world.cluster.node(id);

@@ -1,9 +1,10 @@
 //! Promotes or fails over a mirror that has caught up. It keeps its records and receives no more.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::{KILL, Operation, Step};
 use crate::model::{Kind, Model, TOPICS};
+use crate::rules::{self, COMMANDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -26,14 +27,12 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
         world.keld_at(&target, &["link", "verify", &mirror.name])?;
     }
 
-    // The records cannot show whether an interrupted command had finished, so the link must.
-    let result = world.keld_interruptible_at(&target, &["link", step.text("verb"), &mirror.name]);
-    match result {
-        Err(error) if world.kill_after.is_some() && error.to_string().contains("no mirrors") => {
-            Ok(())
-        }
-        result => result,
-    }
+    world.keld_interruptible_at(&target, &["link", step.text("verb"), &mirror.name])?;
+
+    rules::require(COMMANDS, || {
+        ensure!(!world.has_mirror(&mirror.name)?, "{} still has its mirror", mirror.name);
+        Ok(())
+    })
 }
 
 fn effect(model: &mut Model, step: &Step) {

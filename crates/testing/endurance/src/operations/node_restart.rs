@@ -1,4 +1,4 @@
-//! Stops or kills a node, and starts it again.
+//! Stops or kills one node or all of them, and starts them again.
 
 use anyhow::Result;
 
@@ -8,7 +8,7 @@ use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "node-restart",
-    arguments: &[("node", &["1", "2", "3"]), ("signal", &["term", "kill"])],
+    arguments: &[("node", &["1", "2", "3", "all"]), ("signal", &["term", "kill"])],
     stops_clients: false,
     precondition,
     action,
@@ -16,17 +16,20 @@ pub(super) const OPERATION: Operation = Operation {
 };
 
 fn precondition(model: &Model, step: &Step) -> bool {
-    step.number::<i32>("node") <= model.nodes
+    step.text("node") == "all" || step.number::<i32>("node") <= model.nodes
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
-    let node = step.number("node");
-    if step.text("signal") == "kill" {
-        world.cluster.kill(node);
-    } else {
-        world.cluster.stop(node);
-    }
+    let nodes =
+        if step.text("node") == "all" { world.cluster.ids() } else { vec![step.number("node")] };
 
-    world.cluster.restart(node);
+    for &node in nodes.iter().rev() {
+        if step.text("signal") == "kill" {
+            world.cluster.kill(node);
+        } else {
+            world.cluster.stop(node);
+        }
+    }
+    world.cluster.restart_all(&nodes);
     Ok(())
 }

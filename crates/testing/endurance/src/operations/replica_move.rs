@@ -43,5 +43,5 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
             Ok(())
         })?;
     }
-    world.keld(&["kafka-leader-election", "--election-type", "preferred", "--all-topic-partitions"])
+    world.elect_preferred_leaders()
 }

@@ -29,7 +29,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     world.keld(&["config", "set", &format!("group:{group}"), options[0], options[1]])?;
 
     let logs = &model.topics[name].partitions;
-    let required = logs.iter().flat_map(|log| &log.0).filter(|record| record.is_required);
+    let required = model.topics[name].records().filter(|record| record.is_required);
     let numbers: Vec<u64> = required.map(|record| record.number).collect();
     let bootstrap = world.cluster.bootstrap();
     let request =

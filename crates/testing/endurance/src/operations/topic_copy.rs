@@ -24,7 +24,8 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
 }
 
 fn effect(model: &mut Model, step: &Step) {
-    let mut copy = model.topics[step.topic()].duplicate();
+    let Some(source) = model.topics.get_mut(step.topic()) else { return };
+    let mut copy = source.duplicate();
     for record in copy.partitions.iter_mut().flat_map(|log| &mut log.0) {
         record.offset = None;
     }

@@ -25,7 +25,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     match (step.text("purge"), step.text("via")) {
         ("yes", _) => {
             world.keld(&["topic", "delete", name, "--force", "--purge"])?;
-            removed_bytes::require_absent(world, name, model.topics[name].records())?;
+            removed_bytes::require_absent(world, name, &model.topics[name], |_, _| true)?;
         }
         (_, "cli") => world.keld(&["topic", "delete", name, "--force"])?,
         _ => drop(world.rest("DELETE", &format!("/topics/{name}"), Value::Null)?),

@@ -32,9 +32,10 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
         "--execute",
     ])?;
 
-    let records = model.topics[step.topic()].partitions[0].0.iter();
-    let erased = records.filter(|record| record.number % KEYS == step.number::<u64>("key"));
-    removed_bytes::require_absent(world, step.topic(), erased)
+    let topic = &model.topics[step.topic()];
+    removed_bytes::require_absent(world, step.topic(), topic, |partition, record| {
+        partition == 0 && record.number % KEYS == step.number::<u64>("key")
+    })
 }
 
 fn effect(model: &mut Model, step: &Step) {

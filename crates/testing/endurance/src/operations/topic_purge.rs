@@ -26,7 +26,7 @@ fn precondition(model: &Model, step: &Step) -> bool {
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let name = step.topic();
     world.keld_interruptible(&["topic", "delete", name, "--purge", "--force"])?;
-    removed_bytes::require_absent(world, name, model.deleted[name].records())?;
+    removed_bytes::require_absent(world, name, &model.deleted[name], |_, _| true)?;
 
     rules::require(RECORDS, || {
         for node in world.cluster.ids() {

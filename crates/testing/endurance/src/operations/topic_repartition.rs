@@ -16,7 +16,7 @@ pub(super) const OPERATION: Operation = Operation {
     stops_clients: true,
     precondition,
     action,
-    effect: |_, _| {},
+    effect,
 };
 
 fn precondition(model: &Model, step: &Step) -> bool {
@@ -42,4 +42,11 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
         expected.check(&read).with_context(|| format!("key {key} of {COPY}")).context(RECORDS)?;
     }
     world.keld(&delete)
+}
+
+/// The deleted copy keeps its records for the grace period.
+fn effect(model: &mut Model, step: &Step) {
+    if let Some(topic) = model.topics.get_mut(step.topic()) {
+        topic.is_duplicated = true;
+    }
 }

@@ -26,6 +26,7 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
 }
 
 fn effect(model: &mut Model, step: &Step) {
-    let restored = model.topics[step.topic()].duplicate();
+    let Some(source) = model.topics.get_mut(step.topic()) else { return };
+    let restored = source.duplicate();
     model.topics.insert(step.text("to").to_owned(), restored);
 }

@@ -1,4 +1,5 @@
-//! Turns tiered storage on, with a local retention of one second.
+//! Turns tiered storage on. With `upload=soon`, records move to the object store after a second.
+//! Otherwise only a flush uploads them.
 
 use anyhow::Result;
 
@@ -8,7 +9,7 @@ use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-tier",
-    arguments: &[("topic", TOPICS)],
+    arguments: &[("topic", TOPICS), ("upload", &["soon", "flush"])],
     stops_clients: false,
     precondition,
     action,
@@ -21,8 +22,11 @@ fn precondition(model: &Model, step: &Step) -> bool {
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let resource = format!("topic:{}", step.topic());
-    let tiering = "remote.storage.enable=true";
-    world.keld(&["config", "set", &resource, tiering, "local.retention.ms=1000", "segment.ms=1000"])
+    let mut set = vec!["config", "set", &resource, "remote.storage.enable=true"];
+    if step.text("upload") == "soon" {
+        set.extend(["local.retention.ms=1000", "segment.ms=1000"]);
+    }
+    world.keld(&set)
 }
 
 fn effect(model: &mut Model, step: &Step) {
