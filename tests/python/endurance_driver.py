@@ -168,7 +168,8 @@ class Traffic(threading.Thread):
         self.error = None
         self.stopping = threading.Event()
         self.lock = threading.Lock()
-        self.producer = open_producer(bootstrap)
+        # After a timeout, librdkafka sends the later records again in a new epoch, which can duplicate them.
+        self.producer = open_producer(bootstrap, {"message.timeout.ms": 0})
         self.consumer = open_consumer(bootstrap)
         self.consumer.list_topics(timeout=TIMEOUT_S)
         self.partitions = assign(self.consumer, topics)
@@ -209,10 +210,12 @@ class Traffic(threading.Thread):
     def finish(self):
         self.stopping.set()
         self.join()
-        self.producer.flush(TIMEOUT_S + 5)
+        unsent = self.producer.flush(TIMEOUT_S + 5)
         self.consumer.close()
         if self.error:
             raise self.error
+        if unsent:
+            raise TimeoutError(f"cannot write {unsent} records")
         return {"sent": self.sent, "received": self.received}
 
 

@@ -36,13 +36,15 @@ const OPTIONS: &[(&str, &str)] = &[
     ("remote.log.manager.task.interval.ms", "500"),
     ("transaction.state.log.num.partitions", "3"),
     ("share.coordinator.state.topic.num.partitions", "3"),
+    ("rlmm.config.remote.log.metadata.topic.num.partitions", "3"),
     // A new member gets its partitions with a heartbeat.
     ("group.consumer.heartbeat.interval.ms", "200"),
     ("group.consumer.min.heartbeat.interval.ms", "200"),
     ("group.share.heartbeat.interval.ms", "200"),
     ("group.share.min.heartbeat.interval.ms", "200"),
-    // A machine that stalls for a few seconds must not fence brokers.
+    // A machine that stalls for a few seconds must not fence brokers or shrink the ISR.
     ("broker.session.timeout.ms", "6000"),
+    ("replica.lag.time.max.ms", "30000"),
 ];
 
 const AUTHORIZER: (&str, &str) =
