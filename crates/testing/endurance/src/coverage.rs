@@ -29,8 +29,14 @@ pub(crate) struct Coverage {
 impl Coverage {
     pub(crate) fn read(file: &Path) -> Result<Self> {
         let mut coverage = Self::default();
-        let text = if file.exists() { fs::read_to_string(file)? } else { String::new() };
-        for (first, second) in text.lines().filter_map(|line| line.split_once(' ')) {
+        let name = file.display();
+        let text = fs::read_to_string(file).with_context(|| format!("read {name}"))?;
+
+        // Another search may be writing the last line.
+        for line in text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
+            let words = line.split_once(' ').filter(|(_, second)| !second.contains(' '));
+            let (first, second) =
+                words.with_context(|| format!("{name} is not a file of pairs: `{line}`"))?;
             if let ("ms", Ok(milliseconds)) = (first, second.parse()) {
                 coverage.run_time += Duration::from_millis(milliseconds);
             } else if let (Some(first), Some(second)) = (index_of(first), index_of(second)) {

@@ -13,12 +13,14 @@ mod commands;
 mod coverage;
 mod database;
 mod generator;
+mod interrupt;
 mod model;
 mod operations;
 mod pairs;
 mod process;
 mod rules;
 mod run;
+mod scenario_file;
 mod search;
 mod world;
 
@@ -27,60 +29,85 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use clap::{ArgGroup, Parser, value_parser};
 
 use crate::coverage::Coverage;
-use crate::run::Run;
+use crate::run::{Outcome, Run};
 use crate::search::Search;
-
-const USAGE: &str = "usage: cargo xtask endurance --seed N --minutes M [--no-shrink] [--pairs FILE]
-       cargo xtask endurance --report [--pairs FILE]
-       cargo xtask endurance --replay FILE
---timeout SECONDS limits the wait for the expected state after an operation (default: 90)";
 
 /// The directory for failing sequences, node logs and the default file of pairs.
 const OUTPUT_DIRECTORY: &str = "target/endurance";
 
+/// Runs random operations on real processes, and compares the result with a model.
+#[derive(Parser, Debug)]
+#[command(bin_name = "cargo xtask endurance", group = ArgGroup::new("mode").required(true))]
+struct Options {
+    /// Search with this seed.
+    #[arg(long, group = "mode", requires = "minutes")]
+    seed: Option<u32>,
+    /// How long to search.
+    #[arg(long, conflicts_with_all = NO_SEARCH, value_parser = value_parser!(u32).range(1..))]
+    minutes: Option<u32>,
+    /// Save a failing sequence as it is.
+    #[arg(long, conflicts_with_all = NO_SEARCH)]
+    no_shrink: bool,
+    /// Run a scenario file.
+    #[arg(long, group = "mode", value_name = "FILE")]
+    replay: Option<String>,
+    /// List the pairs of operations that no search has covered.
+    #[arg(long, group = "mode")]
+    report: bool,
+    /// List the operations and their arguments.
+    #[arg(long, group = "mode")]
+    operations: bool,
+    /// The file of covered pairs (default: target/endurance/pairs.txt).
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["replay", "operations"])]
+    pairs: Option<PathBuf>,
+    /// How long to wait for the expected state after an operation (default: 90).
+    #[arg(long, value_name = "SECONDS", conflicts_with_all = ["report", "operations"])]
+    timeout: Option<u32>,
+}
+
+const NO_SEARCH: [&str; 3] = ["replay", "report", "operations"];
+
 fn main() -> Result<()> {
-    let (mut seed, mut minutes, mut scenario) = (None, None, None);
-    let (mut shrinks, mut only_reports) = (true, false);
-    let mut pairs_file = PathBuf::from(OUTPUT_DIRECTORY).join("pairs.txt");
+    let options = Options::parse();
+    let default_pairs = || PathBuf::from(OUTPUT_DIRECTORY).join("pairs.txt");
+    let pairs_file = options.pairs.unwrap_or_else(default_pairs);
+    if let Some(seconds) = options.timeout {
+        rules::TIMEOUT_S.store(seconds, Ordering::Relaxed);
+    }
+    interrupt::watch()?;
 
-    let mut arguments = std::env::args().skip(1);
-    while let Some(option) = arguments.next() {
-        let mut value = || arguments.next().context(USAGE);
-        let number = |text: String| text.parse::<u32>().context("expected a whole number");
-        match option.as_str() {
-            "--seed" => seed = Some(number(value()?)?),
-            "--minutes" => minutes = Some(number(value()?)?),
-            "--replay" => scenario = Some(value()?),
-            "--pairs" => pairs_file = value()?.into(),
-            "--timeout" => rules::TIMEOUT_S.store(number(value()?)?, Ordering::Relaxed),
-            "--no-shrink" => shrinks = false,
-            "--report" => only_reports = true,
-            _ => bail!(USAGE),
+    if let Some((seed, minutes)) = options.seed.zip(options.minutes) {
+        let duration = Duration::from_mins(minutes.into());
+        Search { seed, duration, shrinks: !options.no_shrink, pairs_file }.run()?;
+    } else if let Some(file) = options.replay {
+        replay(&file).with_context(|| format!("replay {file}"))?;
+    } else if options.report {
+        Coverage::read(&pairs_file)?.print();
+    } else {
+        println!("{}", operations::usage("cluster", scenario_file::CLUSTER));
+        for operation in operations::ALL {
+            println!("{}", operations::usage(operation.name, operation.arguments));
         }
     }
-
-    match (seed, minutes, scenario, only_reports) {
-        (None, None, Some(file), false) => replay(&file),
-        (None, None, None, true) => Coverage::read(&pairs_file).map(|coverage| coverage.print()),
-        (Some(seed), Some(minutes), None, false) => {
-            ensure!(minutes > 0, "--minutes must be at least 1");
-            let duration = Duration::from_secs(u64::from(minutes) * 60);
-            Search { seed, duration, shrinks, pairs_file }.run()
-        }
-        _ => bail!(USAGE),
-    }
+    Ok(())
 }
 
 fn replay(file: &str) -> Result<()> {
-    let text = fs::read_to_string(file).with_context(|| format!("read {file}"))?;
-    let lines = text.lines().map(str::trim).take_while(|line| *line != "----");
+    let text = fs::read_to_string(file)?;
 
     let mut run = Run::default();
-    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        run.execute_line(line).inspect_err(|_| run.save_logs("replay"))?;
+    for (number, line) in scenario_file::parse(&text)? {
+        let outcome = run.execute_line(line).inspect_err(|_| run.save_logs("replay"))?;
+        let module = line.split_whitespace().next().unwrap_or_default().replace('-', "_");
+        ensure!(
+            outcome == Outcome::Done,
+            "line {number} cannot run in this state; see `precondition` in \
+             crates/testing/endurance/src/operations/{module}.rs"
+        );
     }
     Ok(())
 }

@@ -118,7 +118,7 @@ pub(crate) static ALL: &[Operation] = &[
 
 /// An argument's name, and the values that the generator chooses from. A scenario file that omits
 /// the argument gets the first value.
-type Argument = (&'static str, &'static [&'static str]);
+pub(crate) type Argument = (&'static str, &'static [&'static str]);
 
 /// The milliseconds after which [`World::keld_interruptible`] kills the command.
 const KILL: Argument = ("kill", &["never", "never", "20", "50", "150", "400"]);
@@ -165,6 +165,22 @@ impl Operation {
 pub(crate) struct Step(pub(crate) BTreeMap<&'static str, &'static str>);
 
 impl Step {
+    /// Reads the arguments of a line, which may have only the `declared` names and values.
+    pub(crate) fn parse(command: &ParsedCommand<'_>, declared: &[Argument]) -> Result<Self> {
+        let mut arguments = BTreeMap::new();
+        for &(name, values) in declared {
+            let given = command.option(name);
+            let value = values.iter().find(|&&value| given.is_none_or(|given| given == value));
+            let value =
+                value.with_context(|| format!("`{name}` must be one of {}", choices(values)))?;
+            arguments.insert(name, *value);
+        }
+
+        let is_known = command.options.keys().all(|name| arguments.contains_key(name));
+        ensure!(is_known && command.words.is_empty(), "usage: {}", usage(command.verb, declared));
+        Ok(Self(arguments))
+    }
+
     /// Returns an argument, or the empty string if the operation has none of that name.
     pub(crate) fn text(&self, name: &str) -> &'static str {
         self.0.get(name).copied().unwrap_or_default()
@@ -186,21 +202,24 @@ impl fmt::Display for Step {
     }
 }
 
-/// Finds the operation of a line, and checks that it has only the declared arguments.
+/// Finds the operation of a line, and reads its arguments.
 pub(crate) fn parse(command: &ParsedCommand<'_>) -> Result<(&'static Operation, Step)> {
     let verb = command.verb;
     let operation = ALL.iter().find(|operation| operation.name == verb);
-    let operation = operation.with_context(|| format!("unknown operation `{verb}`"))?;
+    let operation = operation
+        .with_context(|| format!("unknown operation `{verb}`; `--operations` lists them"))?;
+    Ok((operation, Step::parse(command, operation.arguments)?))
+}
 
-    let mut arguments = BTreeMap::new();
-    for &(name, values) in operation.arguments {
-        let given = command.option(name);
-        let value = values.iter().copied().find(|&value| given.is_none_or(|given| given == value));
-        let value = value.with_context(|| format!("`{verb}` needs `{name}`, one of {values:?}"))?;
-        arguments.insert(name, value);
-    }
+/// Returns the form of a line, with the values of each argument.
+pub(crate) fn usage(verb: &str, arguments: &[Argument]) -> String {
+    let append = |line, (name, values): &Argument| format!("{line} {name}={}", choices(values));
+    arguments.iter().fold(verb.to_owned(), append)
+}
 
-    let is_known = command.options.keys().all(|name| arguments.contains_key(name));
-    ensure!(is_known && command.words.is_empty(), "`{verb}` takes only {:?}", arguments.keys());
-    Ok((operation, Step(arguments)))
+/// A value is declared twice to make it more likely, but is shown once.
+fn choices(values: &[&str]) -> String {
+    let mut values = values.to_vec();
+    values.dedup();
+    values.join("|")
 }

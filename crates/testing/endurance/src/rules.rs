@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
+use crate::interrupt;
+
 /// The seconds that the cluster gets to reach the model's state. `--timeout` changes them.
 pub(crate) static TIMEOUT_S: AtomicU32 = AtomicU32::new(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -22,6 +24,7 @@ pub(crate) fn eventually<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
     let timeout = Duration::from_secs(TIMEOUT_S.load(Ordering::Relaxed).into());
     let mut waited = Duration::ZERO;
     loop {
+        interrupt::check()?;
         let start = Instant::now();
         let result = check();
         if result.is_ok() || waited >= timeout {

@@ -12,7 +12,7 @@ use crate::model::Model;
 use crate::operations::{self, Operation, Step};
 use crate::rules;
 use crate::world::World;
-use crate::{OUTPUT_DIRECTORY, checks};
+use crate::{OUTPUT_DIRECTORY, checks, interrupt, scenario_file};
 
 /// A command can fail on a broker's stale metadata, so only repeated failures are a fault.
 const ATTEMPTS: u32 = 4;
@@ -25,7 +25,7 @@ pub(crate) struct Run {
 
 /// The outcome of a line that broke no rule.
 #[derive(PartialEq, Eq, Debug)]
-enum Outcome {
+pub(crate) enum Outcome {
     Done,
     /// The operation's precondition does not hold.
     Skipped,
@@ -34,18 +34,21 @@ enum Outcome {
 impl Run {
     /// Executes a line and prints its outcome. A panic of the harness, such as for a node that does
     /// not start, is returned as an error.
-    pub(crate) fn execute_line(&mut self, line: &str) -> Result<()> {
+    pub(crate) fn execute_line(&mut self, line: &str) -> Result<Outcome> {
+        interrupt::check()?;
         let start = Instant::now();
         let command = ParsedCommand::parse(line);
         let result = panic::catch_unwind(AssertUnwindSafe(|| self.execute(&command)));
         let result = result.unwrap_or_else(|_| Err(anyhow!("the harness panicked")));
+        // Ctrl-C reaches the servers too, and that is no fault.
+        interrupt::check()?;
 
         let seconds = start.elapsed().as_secs_f64();
         match &result {
             Ok(outcome) => println!("{seconds:6.1} s  {line}: {outcome:?}"),
             Err(error) => println!("{seconds:6.1} s  {line}: FAILED: {error:#}"),
         }
-        result.map(drop)
+        result
     }
 
     /// Copies the output of every server to the directory `NAME-logs`.
@@ -60,9 +63,8 @@ impl Run {
 
     fn execute(&mut self, command: &ParsedCommand<'_>) -> Result<Outcome> {
         if command.verb == "cluster" {
-            let nodes: u8 = command.number("nodes").unwrap_or(1);
-            let has_acls = command.option("acls") == Some("on");
-            ensure!(matches!(nodes, 1 | 3), "`nodes` must be 1 or 3");
+            let step = Step::parse(command, scenario_file::CLUSTER)?;
+            let (nodes, has_acls) = (step.number::<u8>("nodes"), step.text("acls") == "on");
             self.model = Model::new(nodes, has_acls);
             let world = self.world.insert(World::start(nodes.into(), has_acls)?);
             self.model.can_mount = world.can_mount();
@@ -107,16 +109,16 @@ impl Run {
         }
         world.kill_after = step.text("kill").parse().ok().map(Duration::from_millis);
         let result = (operation.action)(world, &before, step);
+        let failure = result.err().map(anyhow::Error::downcast::<CommandFailed>).transpose()?;
         let traffic = world.clients.stop_traffic().context(rules::RECORDS)?;
         checks::traffic(&before, &traffic)?;
 
         let changed = operation.apply(&before, step, &traffic.sent);
-        let Err(error) = result else {
+        let Some(failure) = failure else {
             self.model = rules::eventually(|| checks::state(world, &changed))?;
             return Ok(None);
         };
 
-        let failure = error.downcast::<CommandFailed>()?;
         *is_outcome_unknown |= failure.is_outcome_unknown;
         let mut unchanged = before.clone();
         unchanged.append(&traffic.sent, &before);

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-use crate::OUTPUT_DIRECTORY;
 use crate::coverage::Coverage;
 use crate::generator::{Generator, STEPS};
 use crate::pairs::History;
-use crate::run::Run;
+use crate::run::{Outcome, Run};
+use crate::scenario_file::END;
+use crate::{OUTPUT_DIRECTORY, interrupt};
 
 /// No further attempt to shrink starts after this time.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -27,6 +28,9 @@ impl Search {
     /// Runs sequences until the duration has passed or a rule is broken.
     pub(crate) fn run(&self) -> Result<()> {
         fs::create_dir_all(OUTPUT_DIRECTORY)?;
+        Coverage::append(&self.pairs_file, "", Duration::ZERO)?;
+        Coverage::read(&self.pairs_file)?;
+
         let (seed, start) = (self.seed, Instant::now());
         let mut lines = Vec::new();
         let (mut sequence, mut result) = (0, Ok(()));
@@ -36,6 +40,7 @@ impl Search {
             lines.clear();
             let mut run = Run::default();
             result = self.run_sequence(sequence, start + self.duration, &mut run, &mut lines);
+            interrupt::check()?;
             if result.is_err() {
                 run.save_logs(&format!("seed-{seed}"));
             }
@@ -54,7 +59,10 @@ impl Search {
         if self.shrinks {
             println!("\nsaved {file}; shrinking");
             let deadline = Instant::now() + SHRINK_TIMEOUT;
-            let fails = |lines: &[String]| Instant::now() < deadline && fails_alike(lines, &error);
+            let fails = |lines: &[String]| {
+                let has_time = Instant::now() < deadline && interrupt::check().is_ok();
+                has_time.then(|| failing_lines(lines, &error)).flatten()
+            };
             save(seed, &error, &shrink(lines, fails))?;
         }
         println!("\n{}", fs::read_to_string(&file)?);
@@ -96,24 +104,36 @@ impl Search {
     }
 }
 
-/// Whether `lines` break the same rule as `original` on a new cluster.
-fn fails_alike(lines: &[String], original: &anyhow::Error) -> bool {
+/// Runs `lines` on a new cluster. If they break the same rule as `original`, returns those that ran.
+fn failing_lines(lines: &[String], original: &anyhow::Error) -> Option<Vec<String>> {
     println!("\ntrying {} lines", lines.len());
     let mut run = Run::default();
-    let error = lines.iter().find_map(|line| run.execute_line(line).err());
-    error.is_some_and(|error| error.to_string() == original.to_string())
+    let mut executed = Vec::new();
+    for line in lines {
+        let result = run.execute_line(line);
+        if !matches!(result, Ok(Outcome::Skipped)) {
+            executed.push(line.clone());
+        }
+        if let Err(error) = result {
+            return (error.to_string() == original.to_string()).then_some(executed);
+        }
+    }
+    None
 }
 
-/// Removes ever smaller runs of lines while `fails` holds. The first and the last line stay.
-fn shrink(mut lines: Vec<String>, mut fails: impl FnMut(&[String]) -> bool) -> Vec<String> {
+/// Removes ever smaller runs of lines between the first and the last, while the rest still `fails`.
+fn shrink(
+    mut lines: Vec<String>,
+    mut fails: impl FnMut(&[String]) -> Option<Vec<String>>,
+) -> Vec<String> {
     let mut size = lines.len() / 2;
     while size > 0 {
         let mut start = 1;
         while start + 1 < lines.len() {
             let end = (start + size).min(lines.len() - 1);
             let candidate = [&lines[..start], &lines[end..]].concat();
-            if fails(&candidate) {
-                lines = candidate;
+            if let Some(executed) = fails(&candidate) {
+                lines = executed;
             } else {
                 start = end;
             }
@@ -130,7 +150,7 @@ fn save(seed: u32, error: &anyhow::Error, lines: &[String]) -> Result<String> {
     let content: Vec<String> = comments.chain(lines.iter().cloned()).collect();
 
     let file = format!("{OUTPUT_DIRECTORY}/seed-{seed}.txt");
-    fs::write(&file, format!("{}\n----\n", content.join("\n")))?;
+    fs::write(&file, format!("{}\n{END}\n", content.join("\n")))?;
     Ok(file)
 }
 
@@ -141,7 +161,9 @@ mod tests {
     #[test]
     fn shrinking_keeps_only_the_lines_that_cause_the_failure() {
         let lines = ["cluster", "a", "b", "cause", "c", "d", "e", "last"].map(str::to_owned);
-        let shrunk = shrink(lines.to_vec(), |lines| lines.iter().any(|line| line == "cause"));
+        let shrunk = shrink(lines.to_vec(), |lines| {
+            lines.iter().any(|line| line == "cause").then(|| lines.to_vec())
+        });
         assert_eq!(shrunk, ["cluster", "cause", "last"]);
     }
 }
