@@ -30,7 +30,10 @@ from confluent_kafka import (
 KEYS = 5
 FIRST_LOADED_NUMBER = 1 << 41
 TIMEOUT_S = 30
-WRITE_INTERVAL_S = 0.1
+# The first writes of an operation are frequent. At that rate, a slow operation would slow all later checks.
+FIRST_WRITE_INTERVALS_S = [0.1] * 15
+WRITE_INTERVAL_S = 0.5
+BACKLOG_WRITES = 10
 RECONNECT = {"reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 1000}
 OUTCOMES = {
     KafkaError._PARTITION_EOF: "allowed",
@@ -199,8 +202,9 @@ class Traffic(threading.Thread):
             self.producer.poll(0.01)
 
     def run(self):
+        intervals = iter(FIRST_WRITE_INTERVALS_S)
         try:
-            while not self.stopping.wait(WRITE_INTERVAL_S):
+            while not self.stopping.wait(next(intervals, WRITE_INTERVAL_S)):
                 self.write()
                 self.producer.poll(0)
                 self.receive(10_000, 0)
@@ -247,8 +251,8 @@ class Driver:
         self.traffic.await_acks(1)
 
     def await_backlog(self):
-        """Waits until the writes of a second are not acknowledged."""
-        backlog = len(self.traffic.partitions) / WRITE_INTERVAL_S
+        """Waits until several writes in a row are not acknowledged."""
+        backlog = len(self.traffic.partitions) * BACKLOG_WRITES
         for _ in poll_until(lambda: len(self.traffic.producer) >= backlog, lambda: "find a refused write"):
             self.traffic.producer.poll(0.01)
 
