@@ -97,12 +97,17 @@ fn transactional_message_copier_is_exactly_once_despite_killed_coordinators() {
         .collect();
     for round in 0..=rounds() {
         let id = format!("{group}-{}", round % copiers.len());
-        let leader = coordinator(&cluster, 1, &id);
+        // Only the partition's leader reports its end.
+        let copied = || {
+            let of = |id| end(cluster.node(id), &to, 0, IsolationLevel::ReadUncommitted);
+            cluster.ids().into_iter().map(of).fold(0, i64::max)
+        };
+        let before = copied();
         eventually_within("records are copied", TIMEOUT, || {
-            let found = end(cluster.node(leader), &to, 0, IsolationLevel::ReadUncommitted);
-            let is_on = found > 0 || copiers.iter_mut().all(|one| one.ended().is_some());
-            is_on.then_some(()).ok_or("not yet")
+            (copied() > before || copiers[0].ended().is_some()).then_some(()).ok_or("not yet")
         });
+
+        let leader = coordinator(&cluster, 1, &id);
         cluster.kill(leader);
         cluster.await_leader("__transaction_state", 0, Some(leader));
         cluster.restart(leader);
@@ -145,16 +150,15 @@ fn count_though_killed(run: impl Fn([&str; 4]) -> Program) {
         let before = end(&node, &counts, 0, IsolationLevel::ReadCommitted);
         produce(&mut driver, &words, 0, &records[..150]);
         produce(&mut driver, &words, 1, &records[150..]);
-        if round == rounds() {
-            break;
-        }
         // Flink spends about 15 s of CPU time compiling before it starts.
         eventually_within("words are counted", 4 * TIMEOUT, || {
             let found = end(&node, &counts, 0, IsolationLevel::ReadCommitted);
             (found > before).then_some(()).ok_or("not yet")
         });
-        running.kill();
-        running = run();
+        if round < rounds() {
+            running.kill();
+            running = run();
+        }
     }
     let total = written.values().sum();
     let found = read_committed(&mut driver, &counts, 0, total);
