@@ -206,6 +206,7 @@ impl SinkRunner<'_> {
     /// group rebalances.
     async fn settle(&mut self) -> Result<(), PipeError> {
         let mut restarts = RestartBackoff::default();
+        let mut has_failed = false;
         let safe = loop {
             let wait = self.wait_for_sink();
             let settled = self.sink.settle(false).await;
@@ -213,14 +214,18 @@ impl SinkRunner<'_> {
             match settled {
                 Ok(safe) => break safe,
                 Err(reason) => {
+                    has_failed = true;
                     if !self.back_off(reason, &mut restarts).await? {
                         return Ok(());
                     }
                 }
             }
         };
-        if !safe.is_empty() {
+
+        if has_failed {
             self.job.report.is(PipeState::Running, "");
+        }
+        if !safe.is_empty() {
             self.commit_settled(safe).await;
         }
         Ok(())
@@ -240,7 +245,6 @@ impl SinkRunner<'_> {
                 Err(reason) => {
                     has_failed = true;
                     if !self.back_off(reason, &mut restarts).await? {
-                        self.job.report.is(PipeState::Running, "");
                         return Ok(());
                     }
                 }
@@ -415,10 +419,10 @@ impl SinkRunner<'_> {
                 }
             }
         };
+        self.job.report.is(PipeState::Running, "");
         if let Some(offset) = rewind {
             return self.rewind(batch.partition, offset).await.map(|()| true);
         }
-        self.job.report.is(PipeState::Running, "");
         let mut next = batch.next;
         if let Some((index, reason)) = deferred
             && let Some(item) = batch.items.get(index)
@@ -469,6 +473,10 @@ impl SinkRunner<'_> {
         let is_same = self.rest(pause).await?;
         if is_same {
             self.job.report.restarted();
+        } else {
+            // The failed call may now be another node's, so its error expires as after a restart.
+            self.job.report.failed(&error.to_string(), Duration::ZERO, Duration::ZERO);
+            self.job.report.is(PipeState::Running, "");
         }
         Ok(is_same)
     }

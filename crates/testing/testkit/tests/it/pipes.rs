@@ -36,6 +36,7 @@ mod postgres_types;
 mod random_histories;
 mod recreated_topics;
 mod schema_encoding;
+mod shared_sinks;
 mod sinks;
 mod stalls;
 mod topic_to_topic;

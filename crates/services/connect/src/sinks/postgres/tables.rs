@@ -8,8 +8,13 @@ use keld_pipes::postgres::{Column, Type, identifier, literal, quoted};
 use keld_pipes::postgres_upsert::{TargetColumn, Writable, new_table};
 use keld_pipes::{Item, Options};
 
+use super::bisection::UNIQUE_VIOLATION;
 use crate::pipe_error::PipeError;
 use crate::postgres::{PgConfig, PgConnection, captured_tables};
+
+/// The SQLSTATEs of a `CREATE TABLE IF NOT EXISTS` that loses a race with another session. The last
+/// two are `duplicate_table` and `duplicate_object`.
+const CREATED_CONCURRENTLY: [&str; 3] = [UNIQUE_VIOLATION, "42P07", "42710"];
 
 /// Returns the table for the records of `topic`, given the setting `sink.table`.
 pub(crate) fn table_name(setting: &str, topic: &str) -> String {
@@ -175,7 +180,12 @@ pub(super) async fn create(
             connection.value("SELECT quote_ident(coalesce(current_schema(), 'public'))").await?
         }
     };
-    let created = connection.attempt(statement).await?;
+
+    let mut created = connection.attempt(statement).await?;
+    if created.as_ref().is_err_and(|error| CREATED_CONCURRENTLY.contains(&error.sqlstate())) {
+        // In a transaction this fails too, and the first error is the one to report.
+        created = connection.attempt(statement).await?.or(created);
+    }
     created
         .map_err(|error| config.suggest_grant(error, &format!("USAGE, CREATE ON SCHEMA {schema}")))
 }
