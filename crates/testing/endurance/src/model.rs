@@ -48,6 +48,8 @@ pub(crate) struct Topic {
     pub(crate) is_conditional: bool,
     /// Whether another topic with the same records may have put them in the object store.
     pub(crate) is_duplicated: bool,
+    /// Whether a restore has made another topic use the same remote segments.
+    pub(crate) shares_segments: bool,
     /// The committed offset of each group on partition 0.
     pub(crate) groups: BTreeMap<String, u64>,
     pub(crate) copies: Vec<Derived>,

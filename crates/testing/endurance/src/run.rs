@@ -131,6 +131,7 @@ impl Run {
         let (model, is_refused) =
             settled.with_context(|| format!("after {failure}")).context(rules::COMMANDS)?;
         self.model = model;
+        println!("{}: {failure}", if is_refused { "refused" } else { "failed, but took effect" });
         Ok(is_refused.then_some(failure))
     }
 }

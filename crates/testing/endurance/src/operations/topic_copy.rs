@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::{Operation, Step};
-use crate::model::{Model, TOPICS};
+use crate::model::{Model, TOPICS, Topic};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -25,7 +25,7 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
 
 fn effect(model: &mut Model, step: &Step) {
     let Some(source) = model.topics.get_mut(step.topic()) else { return };
-    let mut copy = source.duplicate();
+    let mut copy = Topic { shares_segments: false, ..source.duplicate() };
     for record in copy.partitions.iter_mut().flat_map(|log| &mut log.0) {
         record.offset = None;
     }

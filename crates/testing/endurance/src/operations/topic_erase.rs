@@ -1,10 +1,13 @@
 //! Erases one key of a topic that is not compacted. The clients cannot read tombstones.
+//!
+//! An erasure in shared segments stays unconfirmed until the other topic is erased too.
 
 use anyhow::Result;
 
 use super::{KILL, Operation, Step};
 use crate::checks::removed_bytes;
 use crate::model::{KEYS, Kind, Model, TOPICS};
+use crate::rules::{self, COMMANDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -17,20 +20,17 @@ pub(super) const OPERATION: Operation = Operation {
 };
 
 fn precondition(model: &Model, step: &Step) -> bool {
-    model.topics.get(step.topic()).is_some_and(|topic| !topic.is_compacted)
+    model
+        .topics
+        .get(step.topic())
+        .is_some_and(|topic| !topic.is_compacted && !topic.shares_segments)
 }
 
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let key = format!("k0-{}", step.text("key"));
-    world.keld_interruptible(&[
-        "topic",
-        "erase",
-        step.topic(),
-        "--key",
-        &key,
-        "--purge-deleted",
-        "--execute",
-    ])?;
+    let erase = ["topic", "erase", step.topic(), "--key", &key, "--purge-deleted", "--execute"];
+    // The records are gone before the erasure is confirmed, so only the exit status shows its end.
+    rules::require(COMMANDS, || world.keld_interruptible(&erase))?;
 
     let topic = &model.topics[step.topic()];
     removed_bytes::require_absent(world, step.topic(), topic, |partition, record| {

@@ -27,6 +27,7 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
 
 fn effect(model: &mut Model, step: &Step) {
     let Some(source) = model.topics.get_mut(step.topic()) else { return };
+    source.shares_segments = true;
     let restored = source.duplicate();
     model.topics.insert(step.text("to").to_owned(), restored);
 }
