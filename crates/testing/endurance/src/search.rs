@@ -28,8 +28,11 @@ impl Search {
     /// Runs sequences until the duration has passed or a rule is broken.
     pub(crate) fn run(&self) -> Result<()> {
         fs::create_dir_all(OUTPUT_DIRECTORY)?;
+        if self.pairs_file.exists() {
+            // A file of another kind is refused before anything is written to it.
+            Coverage::read(&self.pairs_file)?;
+        }
         Coverage::append(&self.pairs_file, "", Duration::ZERO)?;
-        Coverage::read(&self.pairs_file)?;
 
         let (seed, start) = (self.seed, Instant::now());
         let mut lines = Vec::new();
