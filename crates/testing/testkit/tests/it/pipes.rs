@@ -101,6 +101,17 @@ fn protect(port: &str, certs: &Path) -> (Killed, String) {
     (Killed(child), format!("127.0.0.1:{}", line.trim()))
 }
 
+/// Waits until `keld pipe list` shows `pipe` in `state`, with `reason` in its row.
+#[track_caller]
+fn await_status(node: &TestNode, pipe: &str, state: &str, reason: &str) {
+    keld_testkit::eventually(&format!("{pipe} is {state}: {reason}"), || {
+        let list = keld(node, &["pipe", "list", "-o", "json"], "").expect("listed");
+        let rows: Vec<Value> = serde_json::from_str(&list).expect("JSON");
+        let row = rows.iter().find(|row| row["pipe"] == pipe).expect("the pipe");
+        (row["state"] == state && row.to_string().contains(reason)).then_some(()).ok_or(list)
+    });
+}
+
 /// Creates a pipe, and returns the addresses on which it listens.
 #[track_caller]
 fn create(node: &TestNode, name: &str, settings: &[&str]) -> Vec<String> {

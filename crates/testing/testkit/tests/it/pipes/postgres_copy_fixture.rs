@@ -2,7 +2,7 @@
 
 use super::postgres_fixture::Database;
 use super::postgres_to_iceberg::read_tables;
-use super::{node, try_read};
+use super::{await_status, node, try_read};
 use crate::transactions::commands::keld;
 use keld_testkit::{TestNode, eventually};
 use serde_json::Value;
@@ -157,12 +157,7 @@ impl Fixture {
 
     #[track_caller]
     pub(super) fn await_status(&self, pipe: &str, state: &str, reason: &str) {
-        eventually(&format!("{pipe} is {state}: {reason}"), || {
-            let list = self.keld(&["pipe", "list", "-o", "json"]);
-            let rows: Vec<Value> = serde_json::from_str(&list).expect("JSON");
-            let row = rows.iter().find(|row| row["pipe"] == pipe).expect("the pipe");
-            (row["state"] == state && row.to_string().contains(reason)).then_some(()).ok_or(list)
-        });
+        await_status(&self.node, pipe, state, reason);
     }
 
     pub(super) fn assert_no_dead_letters(&self) {

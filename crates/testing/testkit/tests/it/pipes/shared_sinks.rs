@@ -1,21 +1,12 @@
 //! A sink shares its partitions and its tables with the same pipe on other nodes.
 
 use super::postgres_fixture::Database;
-use super::{Killed, create, node};
+use super::{Killed, await_status, create, node};
 use crate::transactions::commands::keld;
-use keld_testkit::{TestNode, eventually, setup};
-use serde_json::Value;
+use keld_testkit::{eventually, setup};
 use std::io::Write;
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
-
-fn await_state(node: &TestNode, state: &str) {
-    eventually(&format!("the pipe is {state}"), || {
-        let list = keld(node, &["pipe", "list", "-o", "json"], "")?;
-        let rows: Value = serde_json::from_str(&list).expect("JSON");
-        (rows[0]["state"] == state).then_some(()).ok_or(list)
-    });
-}
 
 fn await_one(database: &Database, rows: &str) {
     eventually(rows, || {
@@ -33,17 +24,17 @@ fn a_failure_is_reported_only_while_the_node_has_its_partition() {
     keld(&node, &["topic", "create", "in", "-p", "1"], "").expect("created");
     create(&node, "out", &["from=in", "sink=http", "sink.timeout.ms=200", &url]);
     keld(&node, &["produce", "in"], "{}\n").expect("written");
-    await_state(&node, "failed");
+    await_status(&node, "out", "failed", "");
 
     // The range assignor gives the partition to the first member ID, which starts with the client ID.
     let mut kcat = Command::new(setup::kcat().expect("kcat"));
     kcat.args(["-b", &node.bootstrap(), "-X", "client.id=0", "-X", "enable.auto.commit=false"]);
     kcat.args(["-X", "session.timeout.ms=6000", "-G", "keld-pipe-out", "in"]);
     let other_member = Killed(kcat.stdout(Stdio::null()).spawn().expect("kcat runs"));
-    await_state(&node, "running");
+    await_status(&node, "out", "running", "");
 
     drop(other_member);
-    await_state(&node, "failed");
+    await_status(&node, "out", "failed", "");
 }
 
 #[test]
