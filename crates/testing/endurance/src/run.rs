@@ -15,7 +15,7 @@ use crate::world::World;
 use crate::{OUTPUT_DIRECTORY, checks, interrupt, scenario_file};
 
 /// A command can fail on a broker's stale metadata, so only repeated failures are a fault.
-const ATTEMPTS: u32 = 4;
+pub(crate) const ATTEMPTS: u32 = 4;
 
 #[derive(Default, Debug)]
 pub(crate) struct Run {

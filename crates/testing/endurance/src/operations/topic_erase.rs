@@ -2,12 +2,14 @@
 //!
 //! An erasure in shared segments stays unconfirmed until the other topic is erased too.
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 
 use super::{KILL, Operation, Step};
 use crate::checks::removed_bytes;
+use crate::commands::CommandFailed;
 use crate::model::{KEYS, Kind, Model, TOPICS};
-use crate::rules::{self, COMMANDS};
+use crate::rules::COMMANDS;
+use crate::run::ATTEMPTS;
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -29,13 +31,27 @@ fn precondition(model: &Model, step: &Step) -> bool {
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let key = format!("k0-{}", step.text("key"));
     let erase = ["topic", "erase", step.topic(), "--key", &key, "--purge-deleted", "--execute"];
-    // The records are gone before the erasure is confirmed, so only the exit status shows its end.
-    rules::require(COMMANDS, || world.keld_interruptible(&erase))?;
+    run_until_confirmed(world, &erase)?;
 
     let topic = &model.topics[step.topic()];
     removed_bytes::require_absent(world, step.topic(), topic, |partition, record| {
         partition == 0 && record.number % KEYS == step.number::<u64>("key")
     })
+}
+
+/// Repeats the command while its outcome is unknown. The records are gone before the erasure is
+/// confirmed, so only the exit status shows its end. A refusal is returned like any other.
+fn run_until_confirmed(world: &World, erase: &[&str]) -> Result<()> {
+    for _ in 0..ATTEMPTS {
+        let Err(error) = world.keld_interruptible(erase) else { return Ok(()) };
+
+        let failure: CommandFailed = error.downcast()?;
+        if !failure.is_outcome_unknown {
+            return Err(failure.into());
+        }
+        println!("not confirmed: {failure}");
+    }
+    Err(anyhow!("the erasure is not confirmed after {ATTEMPTS} attempts").context(COMMANDS))
 }
 
 fn effect(model: &mut Model, step: &Step) {
