@@ -19,6 +19,12 @@ pub(crate) const COMMANDS: &str = "rule 2 (a command does what it says, or nothi
 pub(crate) const COPIES: &str = "rule 3 (every copy equals its source)";
 pub(crate) const HEALTH: &str = "rule 4 (health is true)";
 
+/// Returns the rule that `error` names. An operation's own check may name none.
+pub(crate) fn broken_by(error: &anyhow::Error) -> Option<&'static str> {
+    let message = error.to_string();
+    [RECORDS, COMMANDS, COPIES, HEALTH].into_iter().find(|rule| *rule == message)
+}
+
 /// Repeats `check` until it passes. Returns its last error after the timeout.
 pub(crate) fn eventually<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
     let timeout = Duration::from_secs(TIMEOUT_S.load(Ordering::Relaxed).into());

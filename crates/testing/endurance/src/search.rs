@@ -1,7 +1,7 @@
 //! Runs random sequences, and shrinks the first one that fails.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -11,7 +11,7 @@ use crate::generator::{Generator, STEPS};
 use crate::pairs::History;
 use crate::run::{Outcome, Run};
 use crate::scenario_file::END;
-use crate::{OUTPUT_DIRECTORY, interrupt};
+use crate::{OUTPUT_DIRECTORY, interrupt, rules};
 
 /// No further attempt to shrink starts after this time.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -35,6 +35,7 @@ impl Search {
         Coverage::append(&self.pairs_file, "", Duration::ZERO)?;
 
         let (seed, start) = (self.seed, Instant::now());
+        let name = unused_name(Path::new(OUTPUT_DIRECTORY), seed);
         let mut lines = Vec::new();
         let (mut sequence, mut result) = (0, Ok(()));
         while result.is_ok() && start.elapsed() < self.duration {
@@ -45,20 +46,22 @@ impl Search {
             result = self.run_sequence(sequence, start + self.duration, &mut run, &mut lines);
             interrupt::check()?;
             if result.is_err() {
-                run.save_logs(&format!("seed-{seed}"));
+                run.save_logs(&name);
             }
         }
 
         let seconds = start.elapsed().as_secs();
         println!();
-        Coverage::read(&self.pairs_file)?.print();
         let Err(error) = result else {
+            Coverage::read(&self.pairs_file)?.print();
             println!("seed {seed} ran for {seconds} s, and found no failure");
             return Ok(());
         };
 
-        // The full sequence is saved first, because shrinking is slow and may be interrupted.
-        let file = save(seed, &error, &lines)?;
+        // The full sequence is saved first, because the rest is slow and may be interrupted.
+        let file = format!("{OUTPUT_DIRECTORY}/{name}.txt");
+        save(&file, seed, &error, &lines)?;
+        Coverage::read(&self.pairs_file)?.print();
         if self.shrinks {
             println!("\nsaved {file}; shrinking");
             let deadline = Instant::now() + SHRINK_TIMEOUT;
@@ -66,7 +69,7 @@ impl Search {
                 let has_time = Instant::now() < deadline && interrupt::check().is_ok();
                 has_time.then(|| failing_lines(lines, &error)).flatten()
             };
-            save(seed, &error, &shrink(lines, fails))?;
+            save(&file, seed, &error, &shrink(lines, fails))?;
         }
         println!("\n{}", fs::read_to_string(&file)?);
         let total = start.elapsed().as_secs();
@@ -107,7 +110,7 @@ impl Search {
     }
 }
 
-/// Runs `lines` on a new cluster. If they break the same rule as `original`, returns those that ran.
+/// Runs `lines` on a new cluster. If they fail as `original` did, returns those that ran.
 fn failing_lines(lines: &[String], original: &anyhow::Error) -> Option<Vec<String>> {
     println!("\ntrying {} lines", lines.len());
     let mut run = Run::default();
@@ -118,10 +121,18 @@ fn failing_lines(lines: &[String], original: &anyhow::Error) -> Option<Vec<Strin
             executed.push(line.clone());
         }
         if let Err(error) = result {
-            return (error.to_string() == original.to_string()).then_some(executed);
+            let is_last_line = lines.last() == Some(line);
+            return is_same_failure(&error, original, is_last_line).then_some(executed);
         }
     }
     None
+}
+
+/// Messages contain names and offsets that change with the sequence. So a failure is identified by
+/// its rule or, if it names none, by its line.
+fn is_same_failure(error: &anyhow::Error, original: &anyhow::Error, is_same_line: bool) -> bool {
+    let rule = rules::broken_by(error);
+    rule == rules::broken_by(original) && (rule.is_some() || is_same_line)
 }
 
 /// Removes ever smaller runs of lines between the first and the last, while the rest still `fails`.
@@ -146,20 +157,52 @@ fn shrink(
     lines
 }
 
-/// Writes a scenario file, and returns its path.
-fn save(seed: u32, error: &anyhow::Error, lines: &[String]) -> Result<String> {
+/// Returns a name that no scenario in `directory` has. A seed does not repeat its sequences, so an
+/// earlier failure must be kept.
+fn unused_name(directory: &Path, seed: u32) -> String {
+    let (mut name, mut count) = (format!("seed-{seed}"), 1);
+    while directory.join(format!("{name}.txt")).exists() {
+        count += 1;
+        name = format!("seed-{seed}-{count}");
+    }
+    name
+}
+
+fn save(file: &str, seed: u32, error: &anyhow::Error, lines: &[String]) -> Result<()> {
     let heading = format!("Seed {seed}: {error:#}");
     let comments = heading.lines().map(|line| format!("# {line}"));
     let content: Vec<String> = comments.chain(lines.iter().cloned()).collect();
 
-    let file = format!("{OUTPUT_DIRECTORY}/seed-{seed}.txt");
-    fs::write(&file, format!("{}\n{END}\n", content.join("\n")))?;
-    Ok(file)
+    Ok(fs::write(file, format!("{}\n{END}\n", content.join("\n")))?)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::shrink;
+    use anyhow::anyhow;
+
+    use super::{is_same_failure, shrink, unused_name};
+    use crate::rules::{COPIES, HEALTH};
+
+    #[test]
+    fn a_failure_is_recognized_although_its_names_have_changed() {
+        let error = |step: u32| anyhow!("masked{step} has the record");
+        assert!(is_same_failure(&error(2), &error(10), true));
+        assert!(!is_same_failure(&error(2), &error(10), false));
+
+        let original = error(10).context(COPIES);
+        assert!(is_same_failure(&error(2).context(COPIES), &original, false));
+        assert!(!is_same_failure(&error(10).context(HEALTH), &original, true));
+        assert!(!is_same_failure(&error(10), &original, true));
+    }
+
+    #[test]
+    fn an_earlier_failure_of_a_seed_is_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["seed-7", "seed-7-2", "seed-7-3"] {
+            assert_eq!(unused_name(directory.path(), 7), name);
+            std::fs::write(directory.path().join(format!("{name}.txt")), "").unwrap();
+        }
+    }
 
     #[test]
     fn shrinking_keeps_only_the_lines_that_cause_the_failure() {
