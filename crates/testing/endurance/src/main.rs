@@ -78,6 +78,10 @@ fn main() -> Result<()> {
     if let Some(seconds) = options.timeout {
         rules::TIMEOUT_S.store(seconds, Ordering::Relaxed);
     }
+    if options.seed.is_some() || options.replay.is_some() {
+        let keld = keld_testkit::setup::keld_binary()?;
+        ensure!(keld.is_file(), "there is no file {}: correct KELD_BINARY", keld.display());
+    }
     interrupt::watch()?;
 
     if let Some((seed, minutes)) = options.seed.zip(options.minutes) {
@@ -86,6 +90,8 @@ fn main() -> Result<()> {
     } else if let Some(file) = options.replay {
         replay(&file).with_context(|| format!("replay {file}"))?;
     } else if options.report {
+        let name = pairs_file.display();
+        ensure!(pairs_file.exists(), "there is no {name}: run a search with --seed first");
         Coverage::read(&pairs_file)?.print();
     } else {
         println!("{}", operations::usage("cluster", scenario_file::CLUSTER));
