@@ -14,6 +14,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A failure takes at least this many attempts, so that one stall of the machine causes none.
 const ATTEMPTS_MIN: u32 = 4;
 
+/// A command can fail on a broker's stale metadata, so only repeated failures are a fault.
+pub(crate) const COMMAND_ATTEMPTS: u32 = 4;
+
 pub(crate) const RECORDS: &str = "rule 1 (nothing is lost)";
 pub(crate) const COMMANDS: &str = "rule 2 (a command does what it says, or nothing)";
 pub(crate) const COPIES: &str = "rule 3 (every copy equals its source)";

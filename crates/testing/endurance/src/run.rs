@@ -14,9 +14,6 @@ use crate::rules;
 use crate::world::World;
 use crate::{OUTPUT_DIRECTORY, checks, interrupt, scenario_file};
 
-/// A command can fail on a broker's stale metadata, so only repeated failures are a fault.
-pub(crate) const ATTEMPTS: u32 = 4;
-
 #[derive(Default, Debug)]
 pub(crate) struct Run {
     world: Option<World>,
@@ -80,7 +77,7 @@ impl Run {
         self.model.steps += 1;
         let mut is_outcome_unknown = false;
         let mut refusal = String::new();
-        for _ in 0..ATTEMPTS {
+        for _ in 0..rules::COMMAND_ATTEMPTS {
             match self.attempt(operation, &step, &mut is_outcome_unknown)? {
                 Some(failure) => refusal = failure.message,
                 None => return Ok(Outcome::Done),

@@ -1,6 +1,11 @@
 //! Erases one key of a topic that is not compacted. The clients cannot read tombstones.
 //!
 //! An erasure in shared segments stays unconfirmed until the other topic is erased too.
+//!
+//! A link erases only the records that the source still had. With `mirror=command`, the command also
+//! runs on the mirror's cluster, and must erase the older ones.
+
+use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow};
 
@@ -8,13 +13,12 @@ use super::{KILL, Operation, Step};
 use crate::checks::removed_bytes;
 use crate::commands::CommandFailed;
 use crate::model::{KEYS, Kind, Model, TOPICS};
-use crate::rules::COMMANDS;
-use crate::run::ATTEMPTS;
+use crate::rules::{COMMAND_ATTEMPTS, COMMANDS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
     name: "topic-erase",
-    arguments: &[("topic", TOPICS), ("key", &["0", "3"]), KILL],
+    arguments: &[("topic", TOPICS), ("key", &["0", "3"]), ("mirror", &["link", "command"]), KILL],
     stops_clients: true,
     precondition,
     action,
@@ -30,10 +34,16 @@ fn precondition(model: &Model, step: &Step) -> bool {
 
 fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let key = format!("k0-{}", step.text("key"));
-    let erase = ["topic", "erase", step.topic(), "--key", &key, "--purge-deleted", "--execute"];
-    run_until_confirmed(world, &erase)?;
+    erase(world, &world.cluster.bootstrap(), step.topic(), &key)?;
 
     let topic = &model.topics[step.topic()];
+    if let Some(link) = topic.follower(Kind::Mirror)
+        && step.text("mirror") == "command"
+    {
+        let target = world.second_cluster()?;
+        erase(world, &target, &format!("{}.{}", link.name, step.topic()), &key)?;
+    }
+
     removed_bytes::require_absent(world, step.topic(), topic, |partition, record| {
         partition == 0 && record.number % KEYS == step.number::<u64>("key")
     })
@@ -41,9 +51,10 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
 
 /// Repeats the command while its outcome is unknown. The records are gone before the erasure is
 /// confirmed, so only the exit status shows its end. A refusal is returned like any other.
-fn run_until_confirmed(world: &World, erase: &[&str]) -> Result<()> {
-    for _ in 0..ATTEMPTS {
-        let Err(error) = world.keld_interruptible(erase) else { return Ok(()) };
+fn erase(world: &World, bootstrap: &str, topic: &str, key: &str) -> Result<()> {
+    let command = ["topic", "erase", topic, "--key", key, "--purge-deleted", "--execute"];
+    for _ in 0..COMMAND_ATTEMPTS {
+        let Err(error) = world.keld_interruptible_at(bootstrap, &command) else { return Ok(()) };
 
         let failure: CommandFailed = error.downcast()?;
         if !failure.is_outcome_unknown {
@@ -51,7 +62,7 @@ fn run_until_confirmed(world: &World, erase: &[&str]) -> Result<()> {
         }
         println!("not confirmed: {failure}");
     }
-    Err(anyhow!("the erasure is not confirmed after {ATTEMPTS} attempts").context(COMMANDS))
+    Err(anyhow!("the erasure is not confirmed after {COMMAND_ATTEMPTS} attempts").context(COMMANDS))
 }
 
 fn effect(model: &mut Model, step: &Step) {
@@ -59,9 +70,13 @@ fn effect(model: &mut Model, step: &Step) {
     let Some(topic) = model.topics.get_mut(step.topic()) else { return };
     let key: u64 = step.number("key");
 
+    let erased = topic.partitions[0].0.extract_if(.., |record| record.number % KEYS == key);
+    let found: BTreeSet<u64> = erased.filter(|it| it.is_required).map(|it| it.number).collect();
+
     // Pipes and views keep the records.
-    let mirrors = topic.copies.iter_mut().filter(|it| it.kind == Kind::Mirror && it.is_following);
-    for logs in mirrors.map(|mirror| &mut mirror.partitions).chain([&mut topic.partitions]) {
-        logs[0].0.retain(|record| record.number % KEYS != key);
-    }
+    let Some(mirror) = topic.follower_mut(Kind::Mirror) else { return };
+    mirror.partitions[0].0.retain(|record| match step.text("mirror") {
+        "command" => record.number % KEYS != key,
+        _ => !found.contains(&record.number),
+    });
 }
