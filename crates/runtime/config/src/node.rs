@@ -9,8 +9,10 @@ mod cross_option_validation;
 mod delegation_tokens;
 mod directories;
 mod dynamic_update;
+mod groups;
 mod http_access;
 mod http_authentication;
+mod http_services;
 mod listeners;
 mod otlp;
 mod pipes;
@@ -20,6 +22,7 @@ mod replication;
 mod restore_catalog;
 mod roles;
 mod security;
+mod sockets;
 mod subsystem_settings;
 mod tiering;
 
@@ -35,7 +38,10 @@ pub use balancer::{BalancerConfig, BalancerMode, IncomingReplica};
 pub use cleaner::CleanerConfig;
 pub use console_oidc::OidcConfig;
 pub use delegation_tokens::DelegationConfig;
+pub use groups::{ConsumerGroupDefaults, GroupDefaults, GroupRange, StreamsGroupDefaults};
+pub(crate) use groups::{GROUP_RANGES, STREAMS_ASSIGNOR, bound_names};
 pub use http_access::HttpAccessConfig;
+pub use http_services::{ConsoleConfig, HttpConfig, HttpListener};
 pub use otlp::OtlpConfig;
 pub use pipes::PipesConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig};
@@ -44,12 +50,11 @@ pub use replication::{ReplicationConfig, ThrottleConfig};
 pub use restore_catalog::CatalogConfig;
 pub use roles::ProcessRoles;
 pub use security::NodeSecurityConfig;
+pub use sockets::{ListenerConnections, SocketConfig};
 pub use subsystem_settings::{
-    ConsoleConfig, ConsumerGroupDefaults, GroupDefaults, GroupRange, HttpConfig, HttpListener,
-    ListenerConnections, LogManagerConfig, OffsetsConfig, RequestLimits, ShareConfig, SocketConfig,
-    StateTopicConfig, StreamsGroupDefaults, TopicCreationConfig, TransactionConfig,
+    LogManagerConfig, OffsetsConfig, RequestLimits, ShareConfig, StateTopicConfig,
+    TopicCreationConfig, TransactionConfig,
 };
-pub(crate) use subsystem_settings::{GROUP_RANGES, STREAMS_ASSIGNOR, bound_names};
 pub use tiering::{RemoteMetadataTopic, RemoteQuota, TieringOptions};
 
 use crate::definition::Scope;

@@ -2,13 +2,11 @@
 
 use std::path::PathBuf;
 
+use super::groups::{CONSUMER_ASSIGNORS, GROUP_RANGES, STREAMS_ASSIGNOR, assignor, bound_names};
 use super::listeners::require;
 use super::replication::{RACK_AWARE_SELECTOR, REPLICA_SELECTOR, is_rack_aware};
 use super::roles::ProcessRoles;
-use super::subsystem_settings::{
-    CONSUMER_ASSIGNORS, GROUP_RANGES, LISTENER_SOCKET_OPTIONS, STREAMS_ASSIGNOR, assignor,
-    bound_names,
-};
+use super::sockets::LISTENER_SOCKET_OPTIONS;
 use super::tiering::is_plugin_option;
 use crate::config_providers::{advice as advice_on_variable, is_provider_option, variable};
 use crate::definition::Scope;
