@@ -14,6 +14,7 @@ mod fetch;
 mod fetch_buffer;
 mod group;
 mod idle;
+mod partition_reader;
 mod positions;
 mod reconcile_assignment;
 mod record_stream;
@@ -21,12 +22,13 @@ mod revocation;
 mod rewinds;
 mod subscription;
 
-pub use conditional_append_log::{Append, LogRead, SharedLog, StoredBatches};
+pub use conditional_append_log::Append;
 pub use config::{
     ConsumerConfig, ConsumerRecord, GroupMetadata, GroupProtocol, OffsetAndMetadata, OffsetReset,
     RebalanceEvent,
 };
 pub(crate) use fetch_buffer::Buffer;
+pub use partition_reader::{LogRead, SharedLog, StoredBatches};
 pub use rewinds::{Rewind, RewindCause};
 
 use crate::admin::{Admin, ApiResult, GroupOffset, OffsetSpec, fetch_offsets};

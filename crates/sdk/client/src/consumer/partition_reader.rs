@@ -1,0 +1,357 @@
+//! Reads the records, stored batches and offsets of one partition directly from its leader,
+//! without a consumer group. `conditional_append_log` adds appends to the same handle.
+
+use super::ConsumerRecord;
+use super::fetch_buffer::{AbortedRange, Buffer};
+use crate::client::Client;
+use crate::config::in_ms;
+use crate::error::{ApiError, ClientError};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use keld_record::RecordBatch;
+use keld_types::{BrokerId, ErrorCode, IsolationLevel, Offset, ProducerId, TopicPartition};
+use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use keld_wire::messages::{FetchRequest, ListOffsetsRequest};
+use keld_wire::{FetchFilter, Records, SkippedRecords, Str};
+use std::time::Duration;
+
+/// The last Fetch version that uses topic names instead of IDs.
+const FETCH_BY_NAME_VERSION: i16 = 12;
+
+/// The default size limit of one Fetch from the partition, in bytes. A single larger batch is still
+/// returned.
+const READ_BYTES_MAX: i32 = 8 << 20;
+
+/// The ListOffsets timestamp that selects the high watermark.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+/// The ListOffsets timestamp that selects the first offset on the broker's disk.
+const EARLIEST_LOCAL: i64 = -4;
+
+/// Reads one partition directly and appends to it conditionally, at an expected offset.
+///
+/// Conditional appends let several writers share the partition without a lock. They are a Keld
+/// extension of the Produce API.
+#[derive(Clone, Debug)]
+pub struct SharedLog {
+    /// The client that sends Fetch requests. It has its own connection, because a fetch may wait
+    /// for data and would block other requests.
+    reader: Client,
+    pub(super) writer: Client,
+    pub(super) partition: TopicPartition,
+    /// The size limit of one Fetch from the partition, in bytes.
+    read_bytes_max: i32,
+}
+
+/// The records that one [`SharedLog::read`] returned from a partition, with the offset at which to
+/// continue.
+#[derive(Clone, Debug)]
+pub struct LogRead {
+    /// The records from the requested offset. Empty if none arrived in time.
+    pub records: Vec<ConsumerRecord>,
+    /// The offset for the next read, past any offsets removed by compaction.
+    pub next: Offset,
+    /// The partition's high watermark.
+    pub high_watermark: Offset,
+}
+
+/// Record batches that were read from a partition without being decoded, with the offset at which
+/// to continue.
+#[derive(Clone, Debug)]
+pub struct StoredBatches {
+    /// The record batches as the broker stores them. The first may start before the requested
+    /// offset.
+    pub batches: Vec<RecordBatch>,
+    /// The offset for the next read, past any skipped batches.
+    pub next: Offset,
+}
+
+/// The record batches and offsets that one Fetch response returned for the partition.
+struct Fetched {
+    bytes: Bytes,
+    high_watermark: Offset,
+    last_stable: Offset,
+    aborted: Vec<AbortedRange>,
+    sifted: Option<SkippedRecords>,
+}
+
+impl SharedLog {
+    /// Creates a handle for reading and appending to `partition`. It opens its own connections, and
+    /// each read returns up to 8 MiB.
+    pub fn new(client: &Client, partition: TopicPartition) -> Self {
+        let (reader, writer) = (client.separate(), client.separate());
+        Self { reader, writer, partition, read_bytes_max: READ_BYTES_MAX }
+    }
+
+    /// Creates a handle for reading and appending to `partition`. Each read returns up to
+    /// `read_bytes_max` bytes.
+    ///
+    /// The handle shares the connections of `client`. Do not use it for reads that wait for new
+    /// records, because they would block the client's other requests.
+    pub fn sharing(client: &Client, partition: TopicPartition, read_bytes_max: i32) -> Self {
+        Self { reader: client.clone(), writer: client.clone(), partition, read_bytes_max }
+    }
+
+    /// Reads records from `from` up to the high watermark, waiting up to `wait` for the first one.
+    pub async fn read(&self, from: Offset, wait: Duration) -> Result<LogRead, ClientError> {
+        let isolation = IsolationLevel::ReadUncommitted;
+        let Fetched { mut bytes, high_watermark, .. } =
+            self.fetch(from, wait, isolation, None).await?;
+        if bytes.is_empty() {
+            if high_watermark <= from {
+                return Ok(LogRead { records: Vec::new(), next: from, high_watermark });
+            }
+            // Either the records arrived while the response was built, or compaction removed them.
+            // A second fetch sees everything below the first one's high watermark.
+            bytes = self.fetch(from, Duration::ZERO, isolation, None).await?.bytes;
+        }
+        if bytes.is_empty() {
+            let next = if self.is_remote(from).await? { from } else { high_watermark };
+            return Ok(LogRead { records: Vec::new(), next, high_watermark });
+        }
+        let mut buffer = Buffer::new(self.partition.clone(), from, bytes, isolation, Vec::new());
+        let mut records = Vec::new();
+        while let Some(record) = buffer.next()? {
+            records.push(record);
+        }
+        Ok(LogRead { records, next: buffer.position(), high_watermark })
+    }
+
+    /// Reads whole batches from `from`, compressed as stored, without waiting for new data.
+    ///
+    /// Uses `read_committed`: skips control batches and aborted transactions, and stops at the last
+    /// stable offset. Retries across leader changes.
+    pub async fn stored_batches(&self, from: Offset) -> Result<StoredBatches, ClientError> {
+        self.stored_batches_for(from, IsolationLevel::ReadCommitted).await
+    }
+
+    /// Like [`stored_batches`](Self::stored_batches), with the given isolation level.
+    pub async fn stored_batches_for(
+        &self,
+        from: Offset,
+        isolation: IsolationLevel,
+    ) -> Result<StoredBatches, ClientError> {
+        Ok(self.sifted_batches(from, isolation, None).await?.0)
+    }
+
+    /// Reads whole record batches like [`stored_batches_for`](Self::stored_batches_for), with
+    /// optional filtering on the broker. `sought` holds the record filter, and the offset at which
+    /// the broker stops applying it.
+    ///
+    /// A Keld broker may skip batches in which no record can match the filter, and reports the
+    /// records that it skipped. The filter is approximate: a returned batch may contain no matching
+    /// record.
+    pub async fn sifted_batches(
+        &self,
+        from: Offset,
+        isolation: IsolationLevel,
+        sought: Option<(&FetchFilter, Offset)>,
+    ) -> Result<(StoredBatches, Option<SkippedRecords>), ClientError> {
+        let what = format!("reading {}", self.partition);
+        self.reader.retrying(&what, || self.stored_batches_once(from, isolation, sought)).await
+    }
+
+    async fn stored_batches_once(
+        &self,
+        from: Offset,
+        isolation: IsolationLevel,
+        sought: Option<(&FetchFilter, Offset)>,
+    ) -> Result<(StoredBatches, Option<SkippedRecords>), ClientError> {
+        let mut fetched = self.fetch(from, Duration::ZERO, isolation, sought).await?;
+        let end = match isolation {
+            IsolationLevel::ReadCommitted => fetched.last_stable,
+            IsolationLevel::ReadUncommitted => fetched.high_watermark,
+        };
+        if fetched.bytes.is_empty() && fetched.sifted.is_none() && end > from {
+            // As in `read`: a second fetch sees everything that existed at the first.
+            fetched = self.fetch(from, Duration::ZERO, isolation, None).await?;
+            if fetched.bytes.is_empty() {
+                if self.is_remote(from).await? {
+                    return Err(self.refusal(ErrorCode::REPLICA_NOT_AVAILABLE));
+                }
+                return Ok((StoredBatches { batches: Vec::new(), next: end }, None));
+            }
+        }
+        let partition = self.partition.clone();
+        let mut buffer = Buffer::new(partition, from, fetched.bytes, isolation, fetched.aborted);
+        let mut batches = Vec::new();
+        while let Some(batch) = buffer.next_stored()? {
+            batches.push(batch);
+        }
+        let next = fetched.sifted.map_or(from, |sifted| sifted.next).max(buffer.position());
+        Ok((StoredBatches { batches, next }, fetched.sifted))
+    }
+
+    fn fetch<'a>(
+        &'a self,
+        from: Offset,
+        wait: Duration,
+        isolation: IsolationLevel,
+        sought: Option<(&'a FetchFilter, Offset)>,
+    ) -> BoxFuture<'a, Result<Fetched, ClientError>> {
+        Box::pin(async move {
+            let leader = self.leader(&self.reader).await?;
+            let mut request = FetchRequest {
+                replica_id: -1,
+                max_wait_ms: in_ms(wait),
+                min_bytes: 1,
+                max_bytes: self.read_bytes_max,
+                isolation_level: i8::from(isolation == IsolationLevel::ReadCommitted),
+                session_epoch: -1,
+                topics: vec![FetchTopic {
+                    topic: Str::from(self.partition.topic.as_str()),
+                    partitions: vec![FetchPartition {
+                        partition: self.partition.partition.get(),
+                        fetch_offset: from.get(),
+                        partition_max_bytes: self.read_bytes_max,
+                        ..FetchPartition::default()
+                    }],
+                    ..FetchTopic::default()
+                }],
+                ..FetchRequest::default()
+            };
+            if let Some((sought, until)) = sought {
+                request.seek(sought, until);
+            }
+            let timeout = self.reader.config().request_timeout + wait;
+            let clock = &*self.reader.env().clock;
+            let after = self.reader.config().api_timeout + wait;
+            let deadline = clock.monotonic() + after;
+            let response = loop {
+                let call = self.reader.call_broker(
+                    leader,
+                    request.clone(),
+                    FETCH_BY_NAME_VERSION,
+                    timeout,
+                );
+                let answer = call.await;
+                let response = self.noted(&self.reader, answer)?;
+                self.checked(&self.reader, response.error_code)?;
+                if response.throttle_time_ms <= 0 || !response.responses.is_empty() {
+                    break response;
+                }
+
+                // A throttled Fetch has no partitions, and must be repeated after its throttle time.
+                let throttle =
+                    Duration::from_millis(u64::from(response.throttle_time_ms.unsigned_abs()));
+                let end = clock.monotonic() + throttle;
+                clock.sleep_until(end.min(deadline)).await;
+                if end > deadline {
+                    let what = format!("reading {}, which a quota throttles,", self.partition);
+                    return Err(ClientError::Timeout { what, after });
+                }
+            };
+            let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+            let data = data.ok_or_else(|| self.silent(leader))?;
+            self.checked(&self.reader, data.error_code)?;
+            let sifted = data.sifted();
+            let aborted = data.aborted_transactions.unwrap_or_default();
+            let aborted = aborted.iter().map(|aborted| AbortedRange {
+                first_offset: Offset::new(aborted.first_offset),
+                producer_id: ProducerId::new(aborted.producer_id),
+            });
+            Ok(Fetched {
+                bytes: data.records.as_ref().and_then(Records::to_bytes).unwrap_or_default(),
+                high_watermark: Offset::new(data.high_watermark),
+                last_stable: Offset::new(data.last_stable_offset),
+                aborted: aborted.collect(),
+                sifted,
+            })
+        })
+    }
+
+    /// Fetches the partition's high watermark from its leader.
+    pub async fn end(&self) -> Result<Offset, ClientError> {
+        self.offset(LATEST).await
+    }
+
+    /// Fetches the partition's log start offset.
+    pub async fn start(&self) -> Result<Offset, ClientError> {
+        self.offset(EARLIEST).await
+    }
+
+    /// Whether the record at `offset` exists only in tiered storage. If so, an empty Fetch response
+    /// does not mean that the log has a gap there. It means that the broker is still downloading
+    /// the records.
+    async fn is_remote(&self, offset: Offset) -> Result<bool, ClientError> {
+        match self.offset(EARLIEST_LOCAL).await {
+            Ok(local_start) => Ok(offset < local_start),
+            // The broker predates tiered storage.
+            Err(ClientError::Api { error, .. }) if error.code == ErrorCode::UNSUPPORTED_VERSION => {
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn offset(&self, place: i64) -> BoxFuture<'_, Result<Offset, ClientError>> {
+        Box::pin(async move {
+            let leader = self.leader(&self.writer).await?;
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                topics: vec![ListOffsetsTopic {
+                    name: Str::from(self.partition.topic.as_str()),
+                    partitions: vec![ListOffsetsPartition {
+                        partition_index: self.partition.partition.get(),
+                        timestamp: place,
+                        ..ListOffsetsPartition::default()
+                    }],
+                    ..ListOffsetsTopic::default()
+                }],
+                ..ListOffsetsRequest::default()
+            };
+            let timeout = self.writer.config().request_timeout;
+            let version_max = <ListOffsetsRequest as keld_wire::Message>::LATEST_STABLE_VERSION;
+            let answer = self.writer.call_broker(leader, request, version_max, timeout).await;
+            let response = self.noted(&self.writer, answer)?;
+            let data = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+            let data = data.ok_or_else(|| self.silent(leader))?;
+            self.checked(&self.writer, data.error_code)?;
+            Ok(Offset::new(data.offset))
+        })
+    }
+
+    pub(super) async fn leader(&self, client: &Client) -> Result<BrokerId, ClientError> {
+        let TopicPartition { topic, partition } = &self.partition;
+        if client.is_stale() {
+            client.refresh_topics([topic.clone()], false).await?;
+        }
+        client.topic(topic, false).await?;
+        client.partition(topic, *partition).and_then(|known| known.leader).ok_or_else(|| {
+            client.make_stale();
+            let error = ErrorCode::LEADER_NOT_AVAILABLE;
+            self.refusal(error)
+        })
+    }
+
+    /// Returns `answer` unchanged. If it is an error, marks the metadata of `client` as stale,
+    /// since the partition's leader may have changed.
+    pub(super) fn noted<T>(
+        &self,
+        client: &Client,
+        answer: Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        answer.inspect_err(|_| client.make_stale())
+    }
+
+    fn checked(&self, client: &Client, code: ErrorCode) -> Result<(), ClientError> {
+        if code.is_none() {
+            return Ok(());
+        }
+        client.make_stale();
+        Err(self.refusal(code))
+    }
+
+    fn refusal(&self, code: ErrorCode) -> ClientError {
+        let error = ApiError { code, message: None };
+        ClientError::Api { what: self.partition.to_string(), error }
+    }
+
+    pub(super) fn silent(&self, leader: BrokerId) -> ClientError {
+        ClientError::Disconnected {
+            broker: format!("broker {leader}"),
+            reason: format!("the response omits partition {}", self.partition),
+        }
+    }
+}
