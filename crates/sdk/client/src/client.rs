@@ -12,7 +12,7 @@ use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 use connection_pool::{Outage, Slot};
 pub(crate) use coordinators::CoordinatorKey;
 use futures_util::future::BoxFuture;
-use keld_env::{Address, Env, Monotonic};
+use keld_env::{Address, Env, Monotonic, Spawn};
 use keld_transport::{protected, protected_later, timer};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
@@ -36,6 +36,8 @@ pub struct Client {
     schema_registry: Option<Arc<dyn ExternalRegistry>>,
     /// The client whose connections carry this one's Heartbeat requests.
     heartbeat_client: Option<Arc<Client>>,
+    /// Runs the heartbeat tasks of classic consumer groups, instead of the client's environment.
+    heartbeat_spawner: Option<Arc<dyn Spawn>>,
 }
 
 #[derive(Debug)]
@@ -135,6 +137,7 @@ impl Client {
             handover: Arc::default(),
             schema_registry: None,
             heartbeat_client: None,
+            heartbeat_spawner: None,
         }
     }
 
@@ -155,6 +158,23 @@ impl Client {
     #[must_use]
     pub fn with_heartbeats_through(self, shared: &Self) -> Self {
         Self { heartbeat_client: Some(Arc::new(shared.clone())), ..self }
+    }
+
+    /// Runs the heartbeat tasks of this client's classic consumer groups on the first worker thread
+    /// of `env`, so that a consumer stays in its group while its own thread is busy. Each task ends
+    /// with its consumer. By default the tasks run in the client's environment.
+    #[must_use]
+    pub fn with_heartbeats_on(self, env: &Env) -> Self {
+        Self { heartbeat_spawner: Some(Arc::clone(&env.spawn)), ..self }
+    }
+
+    /// Starts the heartbeat task of a classic consumer group's member.
+    pub(crate) fn spawn_heartbeats(&self, task: BoxFuture<'static, ()>) {
+        let name = "group heartbeats";
+        match &self.heartbeat_spawner {
+            Some(spawner) => spawner.spawn_on(0, name, task),
+            None => self.env().spawn.spawn(name, task),
+        }
     }
 
     /// Sets the registry in which [`Schemas`](crate::Schemas) looks up schemas. By default it reads

@@ -267,7 +267,7 @@ impl ClassicMember {
             drop(membership);
             if is_first {
                 let task = heartbeats(Arc::clone(&shared));
-                shared.client.env().spawn.spawn("group heartbeats", Box::pin(task));
+                shared.client.spawn_heartbeats(Box::pin(task));
             }
             // The consumer may have been dropped.
             done.send(joined).ok();

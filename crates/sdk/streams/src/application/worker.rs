@@ -276,7 +276,8 @@ impl Worker {
         let (env, settings) = (&process.env, &process.settings);
         let mut client = Client::connect(env.clone(), settings.client.clone()).await?;
         if let Some(host) = &settings.host {
-            client = client.with_heartbeats_through(host.heartbeat_client());
+            let shared = host.heartbeat_client();
+            client = client.with_heartbeats_through(shared).with_heartbeats_on(shared.env());
         }
         let id = format!("{}-{}", settings.application, env.random.uuid());
         let mut transactions = TransactionConfig::new(TransactionalId::new(id));

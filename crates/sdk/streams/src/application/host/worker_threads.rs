@@ -12,10 +12,6 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 
-/// The name of the client's task that sends a classic group member's heartbeats. It runs on the
-/// host's thread, so that a busy processing thread stays in its group, and ends with its consumer.
-const HEARTBEAT_TASK: &str = "group heartbeats";
-
 thread_local! {
     /// This thread's index, if it is a processing thread.
     static WORKER: Cell<Option<usize>> = const { Cell::new(None) };
@@ -91,10 +87,7 @@ impl Spawn for WorkerSpawn {
     }
 
     fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
-        match name {
-            HEARTBEAT_TASK => self.host.spawn_on(0, name, task),
-            _ => self.spawn_on(WORKER.get().unwrap_or(0), name, task),
-        }
+        self.spawn_on(WORKER.get().unwrap_or(0), name, task);
     }
 
     fn spawn_on(&self, worker: usize, _name: &'static str, task: BoxFuture<()>) {
