@@ -13,6 +13,8 @@ mod memory_entries;
 mod resident_ranges;
 mod restore_buffer;
 mod state_db;
+mod watermarks;
+mod windows;
 
 pub(crate) use entry::{Entry, Kind, StoreOptions};
 pub(crate) use key_layout::{Raw, session_key, session_of, window_key, window_of};
@@ -372,150 +374,13 @@ impl Store {
         retention.map_or(i64::MIN, |retention| now - retention + 1)
     }
 
-    /// Records that the state store's operator has seen a record with the timestamp `time`. Returns
-    /// the largest timestamp seen so far, before and after this call. With a watermark, which
-    /// records do not advance, returns that twice.
-    pub(crate) fn see(&mut self, time: i64) -> (i64, i64) {
-        if let Some(watermark) = self.counters.watermark {
-            return (watermark, watermark);
-        }
-        let before = self.counters.seen;
-        self.counters.seen = before.max(time);
-        (before, self.counters.seen)
-    }
-
     /// Whether the store can hold `key`. The files on disk limit the length of keys.
     pub(crate) fn accepts_key(&self, key: &[u8]) -> bool {
         key.len() <= DISK_KEY_BYTES_MAX || self.keyspace.is_none()
     }
 
-    /// Makes a restored window store follow a watermark. Without a `persisted` one, the store is
-    /// new or has followed stream time so far, and continues from there.
-    pub(crate) fn load_watermark(&mut self, persisted: Option<i64>) {
-        self.counters.watermark = Some(persisted.unwrap_or(self.counters.seen));
-        self.counters_before = self.counters;
-    }
-
-    /// The watermark of a store that follows one.
-    pub(crate) fn watermark(&self) -> Option<i64> {
-        self.counters.watermark
-    }
-
-    /// Whether the watermark has closed the fixed window that begins at `start`.
-    pub(crate) fn is_behind_watermark(&self, start: i64) -> bool {
-        let closed = self.counters.watermark.zip(self.shape.kind.retention());
-        closed.is_some_and(|(watermark, retention)| start.saturating_add(retention) <= watermark)
-    }
-
-    /// Advances the watermark, which never decreases. Returns it before and after this call.
-    pub(crate) fn advance_watermark(&mut self, watermark: i64) -> (i64, i64) {
-        let before = self.counters.watermark.unwrap_or(self.counters.seen);
-        self.counters.watermark = Some(before.max(watermark));
-        (before, before.max(watermark))
-    }
-
-    /// The watermark at which the next `count` open windows of this store have closed. It is too low
-    /// if some of them have been rolled back.
-    pub(crate) fn watermark_to_close(&self, count: usize) -> Option<i64> {
-        // The retention of fixed windows is their size plus the grace period.
-        let Kind::Windows { retention } = self.shape.kind else { return None };
-        let closed_start = self.counters.watermark?.saturating_sub(retention);
-        let mut closed = 0;
-        let (start, _) =
-            self.by_time.range(closed_start.saturating_add(1)..).find(|(_, keys)| {
-                closed += keys.len();
-                closed >= count
-            })?;
-        Some(start.saturating_add(retention))
-    }
-
-    /// Returns a sequence number that distinguishes records with equal key and timestamp.
-    pub(crate) fn next_number(&mut self) -> u32 {
-        self.counters.number = self.counters.number.wrapping_add(1);
-        self.counters.number
-    }
-
-    /// Returns the windows of `key` that start in `from..=to`, ordered by start.
-    pub(crate) fn windows(
-        &self,
-        key: &[u8],
-        from: i64,
-        to: i64,
-    ) -> Result<Vec<(i64, Entry)>, DiskError> {
-        let found = self.numbered_windows(key, from, to)?.into_iter();
-        Ok(found.map(|(start, _, entry)| (start, entry)).collect())
-    }
-
-    /// Like [`windows`](Self::windows), with the sequence number of each entry after its start.
-    pub(crate) fn numbered_windows(
-        &self,
-        key: &[u8],
-        from: i64,
-        to: i64,
-    ) -> Result<Vec<(i64, u32, Entry)>, DiskError> {
-        let from = from.max(self.horizon()).max(0);
-        if from > to {
-            return Ok(Vec::new());
-        }
-        let (first, last) = (window_key(key, from, 0), window_key(key, to, u32::MAX));
-        let found = self.range(&first, &last, usize::MAX)?.into_iter();
-        // The range can include windows of longer or shorter keys.
-        let of_key = found.filter(|(found, _)| found.len() == first.len());
-        let numbered = |(at, entry): (Raw, Entry)| {
-            Some((window_of(&at)?.1, u32::from_be_bytes(*at.last_chunk()?), entry))
-        };
-        Ok(of_key.filter_map(numbered).collect())
-    }
-
-    /// Returns the state store's entries with timestamps in `from..=to`, ordered by timestamp and
-    /// then key. The store must have been created for scans by time (`StoreOptions::is_timed`).
-    pub(crate) fn between(&mut self, from: i64, to: i64) -> Vec<(Raw, Entry)> {
-        debug_assert!(self.shape.is_timed, "entries may have spilled to disk");
-        let mut found = Vec::new();
-        if from > to {
-            return found;
-        }
-        for (time, keys) in self.by_time.range_mut(from..=to) {
-            keys.sort_unstable();
-            keys.dedup();
-            // Remove stale index entries. A rollback adds them again.
-            keys.retain(|key| {
-                let slot = self.slots.get(key);
-                let entry = slot
-                    .and_then(|slot| slot.entry.as_ref())
-                    .filter(|entry| self.shape.kind.time_of(key, entry.time) == Some(*time));
-                found.extend(entry.map(|entry| (Raw::from_slice(key), entry.clone())));
-                entry.is_some()
-            });
-        }
-        self.by_time.retain(|time, keys| !keys.is_empty() || !(from..=to).contains(time));
-        found
-    }
-
-    /// Returns the earliest entry of a store that is scanned by time, if the store has more than
-    /// `len_max` entries.
-    pub(crate) fn earliest_beyond(&mut self, len_max: usize) -> Option<(Raw, Entry)> {
-        while self.len > len_max {
-            let time = *self.by_time.first_key_value()?.0;
-            // This also drops the index entries of `time` that are stale.
-            if let Some(earliest) = self.between(time, time).into_iter().next() {
-                return Some(earliest);
-            }
-        }
-        None
-    }
-
     pub(crate) fn is_changed(&self) -> bool {
         !self.changed.is_empty()
-    }
-
-    /// Whether `key` is a window with a final result that the watermark has closed, and that the
-    /// next commit drops.
-    fn is_closed_window(&self, key: &[u8]) -> bool {
-        matches!(self.shape.kind, Kind::Windows { .. })
-            && self.shape.is_timed
-            && self.counters.watermark.is_some()
-            && window_of(key).is_some_and(|(_, start)| start < self.horizon().saturating_sub(1))
     }
 
     /// Returns the changes since the last commit, in order of first change.
