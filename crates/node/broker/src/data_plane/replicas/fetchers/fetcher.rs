@@ -5,10 +5,12 @@
 //! corrupt response changes nothing. Adding a partition interrupts a pending long poll, so it need
 //! not wait for other partitions. Between requests, only partitions that changed are examined.
 
+mod fetch_plan;
 mod move_pacing;
 mod repair;
+mod truncation;
 
-use self::move_pacing::{MovePacing, Pace, Progress};
+use self::move_pacing::{MovePacing, Progress};
 use super::bootstrap::{BootstrapReason, Bootstraps};
 use super::request::{self, FetchLimits};
 use super::session::{self, Session, SessionUpdate};
@@ -17,10 +19,9 @@ use super::tiered_followers::TieredFollowers;
 use crate::common::node_context::NodeContext;
 use futures_util::future::join_all;
 use keld_env::{Address, Monotonic};
-use keld_log::EpochEndOffset;
-use keld_replication::{Allowance, FollowerPosition, Partition, PartitionError, Truncated};
+use keld_replication::{FollowerPosition, Partition, PartitionError};
 use keld_transport::{Peer, PeerError};
-use keld_types::{Backoff, BrokerId, ErrorCode, LeaderEpoch, Offset};
+use keld_types::{Backoff, BrokerId, ErrorCode, LeaderEpoch};
 use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,41 +119,6 @@ impl Tracked {
     /// sync, not backing off and not waiting for a flush.
     fn is_settled(&self, now: Monotonic) -> bool {
         self.until <= now && self.is_in_sync && !self.position.awaits_durability
-    }
-}
-
-/// The plan for a replica fetcher's next request: which partitions to fetch from which position,
-/// and which to omit or throttle.
-#[derive(Default)]
-struct FetchPlan {
-    /// The fetch position of each partition whose entry in the fetch session may have changed.
-    /// `None` removes the partition from the session.
-    positions: Vec<(Key, Option<FollowerPosition>)>,
-    /// The partitions that this fetch request omits because they are backing off or throttled.
-    left_out: BTreeSet<Key>,
-    /// The maximum bytes to fetch for each partition that is throttled or paced.
-    throttled: BTreeMap<Key, i32>,
-    /// How long until the throttle or the pacing lets the omitted partitions be fetched again.
-    /// `None` if they omit none.
-    pause: Option<Duration>,
-    /// Whether the request is the first for a moved replica, whose lag is therefore unknown.
-    asks_for_lag: bool,
-    /// The time until the first of the omitted partitions ends its backoff, if any is backing off.
-    backoff: Option<Duration>,
-    /// The largest follower lag in committed records, including the partitions that this fetch
-    /// omits.
-    lag_max: i64,
-}
-
-impl FetchPlan {
-    fn leave_out(&mut self, key: Key) {
-        self.positions.push((key, None));
-        self.left_out.insert(key);
-    }
-
-    fn pause_for(&mut self, key: Key, pause: Duration) {
-        self.pause = Some(self.pause.map_or(pause, |other| other.min(pause)));
-        self.leave_out(key);
     }
 }
 
@@ -302,86 +268,6 @@ impl Task {
             self.is_refused = true;
             self.shared.unreachable.note_refused(leader, broker.epoch, self.now());
         }
-    }
-
-    /// Plans the next replica fetch request. To keep the ISR intact, only out-of-sync partitions
-    /// are throttled. They share the bytes that the throttle allows, or are omitted if it allows
-    /// none.
-    fn wanted(&mut self, now: Monotonic) -> FetchPlan {
-        let mut wanted = FetchPlan::default();
-        let paced = self.paced(now);
-        let pace = self.pacing.pace(&paced, now);
-        let allowance = self.shared.throttles.follower.allowance(now);
-        for key in &self.unsettled {
-            let Some(tracked) = self.tracked.get(key) else {
-                wanted.positions.push((*key, None));
-                continue;
-            };
-            wanted.lag_max = wanted.lag_max.max(tracked.lag);
-            if tracked.until > now {
-                let left = tracked.until - now;
-                wanted.backoff = Some(wanted.backoff.map_or(left, |other| other.min(left)));
-                wanted.leave_out(*key);
-                continue;
-            }
-            let is_throttled = allowance != Allowance::Unlimited
-                && !tracked.is_in_sync
-                && tracked.partition.is_throttled_following()
-                && !self.is_in_isr(&tracked.partition);
-            if is_throttled && let Some(pause) = allowance.pause() {
-                wanted.pause_for(*key, pause);
-                continue;
-            }
-            let is_unasked = !tracked.has_caught_up && tracked.lag == 0;
-            wanted.asks_for_lag |= is_unasked && self.is_moved(&tracked.partition);
-            match pace.filter(|_| paced.binary_search(key).is_ok()) {
-                Some(Pace::Fetch(turn, _)) if turn != *key => {
-                    wanted.leave_out(*key);
-                    continue;
-                }
-                Some(Pace::Pause(pause)) => {
-                    wanted.pause_for(*key, pause);
-                    continue;
-                }
-                Some(Pace::Fetch(..)) | None => {}
-            }
-            wanted.positions.push((*key, Some(tracked.position)));
-            if is_throttled {
-                wanted.throttled.insert(*key, 0);
-            }
-        }
-        let share = allowance.bytes_max() / wanted.throttled.len().max(1);
-        let share = i32::try_from(share).unwrap_or(i32::MAX).max(1);
-        wanted.throttled.values_mut().for_each(|max| *max = share);
-        if let Some(Pace::Fetch(key, bytes_max)) = pace {
-            let max = wanted.throttled.entry(key).or_insert(bytes_max);
-            *max = bytes_max.min(*max);
-        }
-        wanted
-    }
-
-    /// The moved replicas that must give way to clients' writes now, in order.
-    fn paced(&self, now: Monotonic) -> Vec<Key> {
-        let is_paced = |tracked: &Tracked| {
-            let is_behind = tracked.lag > 0 && !tracked.has_caught_up && tracked.until <= now;
-            is_behind && self.pacing.is_active(now) && self.is_moved(&tracked.partition)
-        };
-        let keys = self.unsettled.iter().copied();
-        keys.filter(|key| self.tracked.get(key).is_some_and(is_paced)).collect()
-    }
-
-    fn is_moved(&self, partition: &Partition) -> bool {
-        let local = self.node_context.config().node_id;
-        let image = self.node_context.image_now();
-        image.partition(partition.id()).is_some_and(|known| move_pacing::is_moved(known, local))
-    }
-
-    /// Whether the cluster metadata lists this broker in the partition's ISR. Producers wait for
-    /// such a replica, so it is not throttled even before its first fetch from a new leader.
-    fn is_in_isr(&self, partition: &Partition) -> bool {
-        let local = self.node_context.config().node_id;
-        let image = self.node_context.image_now();
-        image.partition(partition.id()).is_some_and(|known| known.isr.contains(&local))
     }
 
     fn take_moves(&mut self) {
@@ -540,24 +426,6 @@ impl Task {
             self.session = Session::default();
         }
         self.peer.clone()
-    }
-
-    fn limits(&self, wanted: &FetchPlan) -> FetchLimits {
-        let config = self.node_context.config();
-        let replication = &config.replication;
-        // End the long poll when an omitted partition becomes eligible again.
-        let pause = wanted.pause.into_iter().chain(wanted.backoff).min();
-        let pause = pause.and_then(|pause| i32::try_from(pause.as_micros().div_ceil(1000)).ok());
-        let bytes_max = if wanted.asks_for_lag { move_pacing::FIRST_BYTES } else { i32::MAX };
-        FetchLimits {
-            replica: config.node_id,
-            broker_epoch: self.node_context.broker_epoch(),
-            max_wait_ms: replication.replica_fetch_wait_max_ms.min(pause.unwrap_or(i32::MAX)),
-            min_bytes: replication.replica_fetch_min_bytes,
-            max_bytes: replication.replica_fetch_response_max_bytes.min(bytes_max),
-            partition_max_bytes: replication.replica_fetch_max_bytes,
-            throttled: wanted.throttled.clone(),
-        }
     }
 
     async fn ask(
@@ -732,94 +600,6 @@ impl Task {
             "cannot apply the leader's fetch response"
         );
         self.delay(key);
-    }
-
-    async fn truncate(
-        &mut self,
-        key: &Key,
-        partition: Arc<Partition>,
-        asked: FollowerPosition,
-        data: &PartitionData,
-    ) {
-        let diverging = EpochEndOffset {
-            leader_epoch: LeaderEpoch::new(data.diverging_epoch.epoch),
-            end_offset: Offset::new(data.diverging_epoch.end_offset),
-        };
-        tracing::info!(
-            partition = %partition.topic_partition(),
-            fetch_offset = %asked.fetch_offset,
-            diverging_epoch = data.diverging_epoch.epoch,
-            diverging_end_offset = data.diverging_epoch.end_offset,
-            "the leader's log diverges"
-        );
-        let held = Arc::clone(&partition);
-        let work = move || held.truncate_diverging(&asked, diverging);
-        let cut = self.node_context.env.block("truncate", work).await;
-        self.after_truncation(key, &partition, cut);
-    }
-
-    /// Handles `OFFSET_OUT_OF_RANGE` in a replica fetch by moving the follower's log back into the
-    /// offset range of the leader's log.
-    async fn reset(
-        &mut self,
-        key: &Key,
-        peer: &Peer,
-        partition: Arc<Partition>,
-        asked: FollowerPosition,
-    ) {
-        let name = partition.topic_partition();
-        let replica = self.node_context.config().node_id;
-        let mut ends = [Offset::ZERO; 2];
-        for (end, timestamp) in ends.iter_mut().zip([request::EARLIEST, request::LATEST]) {
-            let request = request::list_offsets(replica, name, asked.leader_epoch, timestamp);
-            let answer = peer.call(request, self.answer_timeout()).await;
-            let found = answer.map_err(|error| error.to_string()).and_then(|response| {
-                request::listed_offset(&response).map_err(|code| format!("{code:?}"))
-            });
-            match found {
-                Ok(offset) => *end = offset,
-                Err(error) => {
-                    tracing::info!(partition = %name, %error, "cannot list the leader's offsets");
-                    self.delay(key);
-                    return;
-                }
-            }
-        }
-        let [leader_start, leader_end] = ends;
-        tracing::warn!(
-            partition = %name,
-            fetch_offset = %asked.fetch_offset,
-            %leader_start,
-            %leader_end,
-            "fetch offset is out of range on the leader"
-        );
-        let held = Arc::clone(&partition);
-        let work = move || held.reset_to_leader(&asked, leader_start, leader_end);
-        let cut = self.node_context.env.block("truncate", work).await;
-        let is_as_before = matches!(&cut, Some(Ok(Some(cut))) if cut.log_end == asked.fetch_offset);
-        self.after_truncation(key, &partition, cut);
-        if is_as_before {
-            // An immediate retry would be out of range again.
-            self.delay(key);
-        }
-    }
-
-    fn after_truncation(
-        &mut self,
-        key: &Key,
-        partition: &Partition,
-        cut: Option<Result<Option<Truncated>, PartitionError>>,
-    ) {
-        match cut {
-            Some(Ok(cut)) => {
-                if cut.is_some_and(|cut| cut.is_below_high_watermark) {
-                    self.shared.unclean_truncations.fetch_add(1, Ordering::Relaxed);
-                }
-                self.refresh(key, Duration::ZERO);
-            }
-            Some(Err(error)) => self.refused(key, partition, &error),
-            None => self.delay(key),
-        }
     }
 
     /// Stops fetching a partition after `FENCED_LEADER_EPOCH`, until a metadata update brings the
