@@ -50,7 +50,7 @@ pub(crate) type SourceFuture = BoxFuture<'static, Result<Infallible, PipeError>>
 pub(crate) struct SourceContext {
     /// The worker's environment, client and name. Tasks spawned through its environment are
     /// cancelled when the source stops.
-    pub(crate) place: WorkerContext,
+    pub(crate) worker: WorkerContext,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
     /// Writes the source's events to topics, each with the delivery guarantees of its event class.
@@ -61,7 +61,7 @@ pub(crate) struct SourceContext {
 impl SourceContext {
     /// The current time in nanoseconds since the epoch.
     pub(crate) fn now_ns(&self) -> i64 {
-        self.place.env.clock.wall_ms().saturating_mul(1_000_000)
+        self.worker.env.clock.wall_ms().saturating_mul(1_000_000)
     }
 }
 
@@ -79,7 +79,7 @@ pub(crate) type SinkFuture = BoxFuture<'static, Result<Box<dyn Sink>, PipeError>
 /// The configuration and services of a sink.
 #[derive(Clone, Debug)]
 pub(crate) struct SinkContext {
-    pub(crate) place: WorkerContext,
+    pub(crate) worker: WorkerContext,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
     pub(crate) origins: Arc<TopicOrigins>,

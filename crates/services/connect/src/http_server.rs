@@ -73,8 +73,8 @@ impl RequestGuard {
     fn new(ctx: SourceContext) -> Arc<Self> {
         let bytes_max = usize::try_from(ctx.options.number(BODY.name)).unwrap_or(usize::MAX);
         let origins = ctx.options.list(ORIGINS.name).map(str::to_owned).collect();
-        let security = ctx.place.http_security.clone();
-        let security = security.unwrap_or_else(|| HttpSecurity::unsecured(&ctx.place.env));
+        let security = ctx.worker.http_security.clone();
+        let security = security.unwrap_or_else(|| HttpSecurity::unsecured(&ctx.worker.env));
         let access = security.guard(Endpoint::Sources).with_origins(origins);
         Arc::new(Self { ctx, security, access, bytes_max, bodies: Semaphore::new(BODIES_MAX) })
     }
@@ -127,7 +127,7 @@ impl RequestGuard {
         self.ctx.writer.ready().await.map_err(|refused| later(&refused))?;
         // The semaphore is never closed.
         let reading = self.bodies.acquire().await;
-        let clock = &*self.ctx.place.env.clock;
+        let clock = &*self.ctx.worker.env.clock;
         let read = read_body(&head, body, self.bytes_max);
         let read = timer::until(clock, clock.monotonic() + BODY_TIMEOUT, read).await;
         drop(reading);
@@ -296,7 +296,7 @@ async fn listen(guard: &RequestGuard, routes: Router) -> Result<(), PipeError> {
         || (access.is_controlled() && !access.methods().anonymous);
     let mut listeners = Vec::new();
     for text in ctx.options.list("listen") {
-        let listener = listener(text, "https", ctx.place.https.as_ref())?;
+        let listener = listener(text, "https", ctx.worker.https.as_ref())?;
         if !listener.at.is_local() && listener.ssl.is_none() && !needs_credentials {
             tracing::warn!(
                 pipe = ctx.pipe.name,
@@ -308,7 +308,7 @@ async fn listen(guard: &RequestGuard, routes: Router) -> Result<(), PipeError> {
     }
     let config = HttpConfig { listeners, explicit: true };
     let site = Site { name: "a pipe's source", option: "source.listen", routes };
-    let at = keld_http::serve_on_node(&ctx.place.env, &config, site, &guard.security).await;
+    let at = keld_http::serve_on_node(&ctx.worker.env, &config, site, &guard.security).await;
     let at = at.map_err(PipeError::config)?;
     ctx.report.listens(at.iter().map(ToString::to_string).collect());
     Ok(())

@@ -30,15 +30,15 @@ pub(crate) async fn run_as_leader<'a>(
 ) -> Option<PipeError> {
     let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
     // A cluster whose pipes all run with `keld pipe run` lacks the topic.
-    if let Err(ClientError::Topic { .. }) = job.place.client.topic(&topics[0], false).await
-        && let Err(error) = make_topic(&job.place.client, TOPIC).await
+    if let Err(ClientError::Topic { .. }) = job.worker.client.topic(&topics[0], false).await
+        && let Err(error) = make_topic(&job.worker.client, TOPIC).await
     {
         return Some(
             PipeError::from(error)
                 .context(format!("cannot create {TOPIC}, which elects the pipe's node")),
         );
     }
-    let mut consumer = match join(&job.place.client, &job.pipe, topics, config) {
+    let mut consumer = match join(&job.worker.client, &job.pipe, topics, config) {
         Ok(consumer) => consumer,
         Err(error) => return Some(error.into()),
     };

@@ -97,7 +97,7 @@ pub(crate) async fn run(
                     // need not fit the table. That snapshot replaces them.
                     Err(RunError::Write(WriteError::Rejected { topic, reason })) => {
                         let table =
-                            captured_tables::table(&job.place.client, topic.as_str()).await?;
+                            captured_tables::table(&job.worker.client, topic.as_str()).await?;
                         let newest = table.map_or(0, |table| table.snapshot);
                         if skips_to.insert(topic, newest).unwrap_or(0) >= newest {
                             return Err(reason);
@@ -135,7 +135,7 @@ impl<'a> Runner<'a> {
         ctx: &SinkContext,
         commits: &'a watch::Sender<Offsets>,
     ) -> Result<Self, RunError> {
-        let client = &job.place.client;
+        let client = &job.worker.client;
         let mut sink = match job.pipe.kind().name {
             "table" => iceberg::open_ordered(ctx).await?,
             _ => postgres::open_ordered(ctx)?,
@@ -188,9 +188,9 @@ impl<'a> Runner<'a> {
     /// Copies until the input topics change or the destination is restored.
     async fn run(mut self) -> Result<(), RunError> {
         let job = self.job;
-        let clock = &*job.place.env.clock;
-        make_topic(&job.place.client, source_offsets::TOPIC).await?;
-        let mut positions = PositionReader::new(&job.place.client, "").await?;
+        let clock = &*job.worker.env.clock;
+        make_topic(&job.worker.client, source_offsets::TOPIC).await?;
+        let mut positions = PositionReader::new(&job.worker.client, "").await?;
         let mut applied = None;
         let mut review_at = clock.monotonic();
         loop {
@@ -306,7 +306,7 @@ async fn input_topics(
     job: &PipeContext,
 ) -> Result<(InputTopics, Vec<TopicPartition>), ClientError> {
     let names: Vec<TopicName> = job.pipe.consumed_topics().map(TopicName::new).collect();
-    let metadata = job.place.client.refresh_topics(names.clone(), false).await?;
+    let metadata = job.worker.client.refresh_topics(names.clone(), false).await?;
 
     let mut topics = InputTopics::new();
     let mut partitions = Vec::new();

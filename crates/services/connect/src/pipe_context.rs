@@ -29,7 +29,7 @@ pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The configuration, status and cancellation token of one pipe on this node.
 #[derive(Clone, Debug)]
 pub(crate) struct PipeContext {
-    pub(crate) place: WorkerContext,
+    pub(crate) worker: WorkerContext,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) classes: watch::Receiver<Arc<Classes>>,
     pub(crate) report: Arc<StatusReporter>,
@@ -122,7 +122,7 @@ pub(crate) fn consume(
         ..ConsumerConfig::default()
     };
     let from = from.iter().map(|topic| TopicName::new(topic.as_str()));
-    join(&job.place.client, &job.pipe, from, config)
+    join(&job.worker.client, &job.pipe, from, config)
 }
 
 pub(crate) fn consumed_item(record: ConsumerRecord) -> Item {

@@ -68,8 +68,8 @@ pub(crate) async fn drain(
         Ok(consumer) => consumer,
         Err(error) => return Some(error.into()),
     };
-    let topics = Topics::new(&job.place.client, &job.permissions);
-    let schemas = Schemas::new(&job.place.client);
+    let topics = Topics::new(&job.worker.client, &job.permissions);
+    let schemas = Schemas::new(&job.worker.client);
     let mut drain = SinkRunner {
         job,
         lookups,
@@ -89,7 +89,7 @@ pub(crate) async fn drain(
     };
     if ended.is_none() {
         // Records that are not flushed in time are redelivered to the next owner.
-        let clock = &*job.place.env.clock;
+        let clock = &*job.worker.env.clock;
         let settled = drain.sink.settle(true);
         if let Ok(Ok(safe)) = timer::until(clock, clock.monotonic() + LEAVE_TIMEOUT, settled).await
         {
@@ -104,7 +104,7 @@ pub(crate) async fn drain(
 impl SinkRunner<'_> {
     async fn run(&mut self) -> Result<Infallible, PipeError> {
         let mut group_wait = GroupWait::new(&self.job.report);
-        let clock = Arc::clone(&self.job.place.env.clock);
+        let clock = Arc::clone(&self.job.worker.env.clock);
         let mut skip_at = clock.monotonic();
         loop {
             self.resume_deferred();
@@ -180,7 +180,7 @@ impl SinkRunner<'_> {
     }
 
     fn resume_deferred(&mut self) {
-        let now = self.job.place.env.clock.monotonic();
+        let now = self.job.worker.env.clock.monotonic();
         for (partition, _) in self.deferred.iter().filter(|(_, until)| **until <= now) {
             // This fails only if the partition has just been revoked.
             self.consumer.resume(std::slice::from_ref(partition)).ok();
@@ -197,7 +197,7 @@ impl SinkRunner<'_> {
     ) -> Result<(), ClientError> {
         self.consumer.seek(partition, offset)?;
         self.consumer.pause(std::slice::from_ref(partition))?;
-        self.deferred.insert(partition.clone(), self.job.place.env.clock.monotonic() + DEFERRAL);
+        self.deferred.insert(partition.clone(), self.job.worker.env.clock.monotonic() + DEFERRAL);
         self.job.report.warn(&format!("{partition} is waiting at offset {offset}: {reason}"));
         Ok(())
     }
@@ -268,7 +268,7 @@ impl SinkRunner<'_> {
     /// Reads a partition again from `offset`, because the destination has lost the later records.
     /// Fails if the topic no longer has them.
     async fn rewind(&mut self, partition: TopicPartition, offset: Offset) -> Result<(), PipeError> {
-        let log = SharedLog::new(&self.job.place.client, partition.clone());
+        let log = SharedLog::new(&self.job.worker.client, partition.clone());
         let start = log.start().await?;
         if start > offset {
             return Err(PipeError::data(format!(
@@ -484,7 +484,7 @@ impl SinkRunner<'_> {
     /// Waits for `pause`, and keeps polling with all partitions paused so that the consumer stays
     /// in its group. Returns false if the group rebalances.
     async fn rest(&mut self, pause: Duration) -> Result<bool, PipeError> {
-        let clock = Arc::clone(&self.job.place.env.clock);
+        let clock = Arc::clone(&self.job.worker.env.clock);
         let until = clock.monotonic() + pause;
         while clock.monotonic() < until {
             let held = self.consumer.assignment();
@@ -526,7 +526,7 @@ impl SinkRunner<'_> {
                     request_bytes_max: RECORD_BYTES_MAX,
                     ..ProducerConfig::default()
                 };
-                self.dead_letters.insert(Producer::new(&self.job.place.client, config)?).clone()
+                self.dead_letters.insert(Producer::new(&self.job.worker.client, config)?).clone()
             }
         };
         let mut sent = Vec::with_capacity(records.len());

@@ -61,14 +61,14 @@ impl Positions {
         ctx: &SourceContext,
         scope: PositionScope,
     ) -> Result<(Self, BTreeMap<String, Value>), PipeError> {
-        let client = &ctx.place.client;
+        let client = &ctx.worker.client;
         make_topic(client, TOPIC).await?;
-        let place = match scope {
-            PositionScope::Worker => &ctx.place.name,
+        let worker = match scope {
+            PositionScope::Worker => &ctx.worker.name,
             PositionScope::Cluster => "*",
         };
-        let prefix = format!("{}/{place}/", ctx.pipe.name);
-        let id = (&*ctx.pipe.name, place);
+        let prefix = format!("{}/{worker}/", ctx.pipe.name);
+        let id = (&*ctx.pipe.name, worker);
         let transactions =
             PipeTransactions::init(client, &ctx.report, id, TRANSACTION_TIMEOUT).await?;
         // Another pipe's transaction may hold this up for its timeout, which is no fault of this one.

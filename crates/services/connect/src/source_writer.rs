@@ -150,8 +150,8 @@ impl Drop for MemoryLease<'_> {
 impl SourceWriter {
     /// A writer for a pipe that has a source.
     pub(crate) fn new(job: &PipeContext, lookups: &Arc<Lookups>) -> Self {
-        let PipeContext { place, pipe, classes, report, permissions, end } = job.clone();
-        let client = place.client;
+        let PipeContext { worker, pipe, classes, report, permissions, end } = job.clone();
+        let client = worker.client;
         let (class, memory_bytes) = match &pipe.way {
             PipeDirection::In { class, memory_bytes, .. } => (class.clone(), *memory_bytes),
             // Sink pipes do not use this writer.

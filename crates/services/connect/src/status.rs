@@ -332,18 +332,18 @@ pub(crate) struct StatusPublisher {
     client: Client,
     producer: Producer,
     /// The name of this worker, under which its pipe statuses are published.
-    place: String,
+    worker: String,
     told: BTreeMap<String, Status>,
 }
 
 impl StatusPublisher {
-    pub(crate) fn new(client: &Client, place: &str) -> Result<Self, ClientError> {
+    pub(crate) fn new(client: &Client, worker: &str) -> Result<Self, ClientError> {
         let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
         let producer = Producer::new(client, config)?;
         Ok(Self {
             client: client.clone(),
             producer,
-            place: place.to_owned(),
+            worker: worker.to_owned(),
             told: BTreeMap::new(),
         })
     }
@@ -355,13 +355,13 @@ impl StatusPublisher {
         for (pipe, report) in reports {
             let status = report.status();
             if self.told.get(pipe) != Some(&status) {
-                records.push(status.record(pipe, &self.place));
+                records.push(status.record(pipe, &self.worker));
                 self.told.insert(pipe.clone(), status);
             }
         }
         let gone = |pipe: &String| !reports.contains_key(pipe);
         for (pipe, _) in self.told.extract_if(.., |pipe, _| gone(pipe)) {
-            records.push((Status::default().record(&pipe, &self.place).0, None));
+            records.push((Status::default().record(&pipe, &self.worker).0, None));
         }
         for (key, value) in records {
             let record = ProducerRecord {

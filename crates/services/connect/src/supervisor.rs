@@ -37,7 +37,7 @@ const INPUT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs and restarts a pipe until it is cancelled.
 pub(crate) async fn supervise(job: PipeContext) {
-    let clock = Arc::clone(&job.place.env.clock);
+    let clock = Arc::clone(&job.worker.env.clock);
     let mut restarts = RestartBackoff::default();
     while job.end.run_until_cancelled(until_permitted(&job)).await.is_some() {
         let began = clock.monotonic();
@@ -70,7 +70,7 @@ async fn until_permitted(job: &PipeContext) {
             job.log_failure(&error, "pipe stopped: authorization denied");
             logged = Some(error);
         }
-        timer::sleep(&*job.place.env.clock, PERMISSION_INTERVAL).await;
+        timer::sleep(&*job.worker.env.clock, PERMISSION_INTERVAL).await;
     }
 }
 
@@ -78,8 +78,8 @@ async fn until_permitted(job: &PipeContext) {
 /// lost a permission, or its topics changed.
 async fn attempt(job: &PipeContext) -> Option<PipeError> {
     let scope = TaskScope::default();
-    let place = WorkerContext { env: scope.env(&job.place.env), ..job.place.clone() };
-    let job = PipeContext { place, end: job.end.child_token(), ..job.clone() };
+    let worker = WorkerContext { env: scope.env(&job.worker.env), ..job.worker.clone() };
+    let job = PipeContext { worker, end: job.end.child_token(), ..job.clone() };
     // This attempt may have other input topics than the last.
     job.report.warn_of_input("");
     // A source with listeners runs only once they are bound, so that clients can connect.
@@ -89,7 +89,7 @@ async fn attempt(job: &PipeContext) -> Option<PipeError> {
     }
     let stop_when_denied = async {
         while denial(&job).is_none() {
-            timer::sleep(&*job.place.env.clock, PERMISSION_INTERVAL).await;
+            timer::sleep(&*job.worker.env.clock, PERMISSION_INTERVAL).await;
         }
         job.end.cancel();
         std::future::pending().await
@@ -135,7 +135,7 @@ async fn once(job: &PipeContext) -> Option<PipeError> {
     let lookups = Arc::new(Lookups::new(&job.pipe, &job.report.matches));
     tokio::select! {
         biased;
-        Err(error) = lookups.keep(&job.place.client) => Some(error.into()),
+        Err(error) = lookups.keep(&job.worker.client) => Some(error.into()),
         never = warn_of_missing_inputs(job) => match never {},
         ended = carry(job, &lookups) => ended,
     }
@@ -151,20 +151,20 @@ async fn warn_of_missing_inputs(job: &PipeContext) -> Infallible {
     // An earlier attempt may have left a warning of its sink.
     job.report.warn("");
     loop {
-        if let Ok(metadata) = job.place.client.refresh_topics(topics.clone(), false).await {
+        if let Ok(metadata) = job.worker.client.refresh_topics(topics.clone(), false).await {
             let missing = topics.iter().find(|topic| !metadata.topics.contains_key(*topic));
             let warning = missing.map(|topic| {
                 format!("input topic {topic} does not exist: check `from`, or create it")
             });
             job.report.warn_of_input(&warning.unwrap_or_default());
         }
-        timer::sleep(&*job.place.env.clock, INPUT_CHECK_INTERVAL).await;
+        timer::sleep(&*job.worker.env.clock, INPUT_CHECK_INTERVAL).await;
     }
 }
 
 /// Reads which topics were mirrors. The user of `keld pipe run` need not have access to them.
 async fn topic_origins(job: &PipeContext) -> Result<TopicOrigins, ClientError> {
-    let mut store = PipeStore::without_statuses(&job.place.client);
+    let mut store = PipeStore::without_statuses(&job.worker.client);
     match Box::pin(store.catch_up(Duration::ZERO)).await {
         Err(error) if !error.is_topic_denied() => Err(error),
         _ => Ok(store.state().origins.clone()),
@@ -178,8 +178,8 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<PipeError> {
                 return Some(PipeError::config(format!("unknown connector type {}", kind.name)));
             };
             let writer = Arc::new(SourceWriter::new(job, lookups));
-            let PipeContext { place, pipe, report, .. } = job.clone();
-            let ctx = SourceContext { place, pipe, options: options.clone(), writer, report };
+            let PipeContext { worker, pipe, report, .. } = job.clone();
+            let ctx = SourceContext { worker, pipe, options: options.clone(), writer, report };
             if source.is_single_node {
                 let start = move || (source.run)(ctx.clone());
                 return run_as_leader(job, &start, None).await;
@@ -197,12 +197,12 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<PipeError> {
             let Some(sink) = sink(kind) else {
                 return Some(PipeError::config(format!("unknown connector type {}", kind.name)));
             };
-            let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
+            let (worker, pipe) = (job.worker.clone(), Arc::clone(&job.pipe));
             let origins = match job.end.run_until_cancelled(topic_origins(job)).await? {
                 Ok(origins) => Arc::new(origins),
                 Err(error) => return Some(error.into()),
             };
-            let ctx = SinkContext { place, pipe, options: options.clone(), origins };
+            let ctx = SinkContext { worker, pipe, options: options.clone(), origins };
             if options.is("transactions") {
                 return Box::pin(ordered_runner::run(job, lookups, ctx)).await;
             }

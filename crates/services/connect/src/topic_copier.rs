@@ -64,7 +64,7 @@ pub(crate) async fn run(
         Ok(consumer) => consumer,
         Err(error) => return Some(error.into()),
     };
-    let client = &job.place.client;
+    let client = &job.worker.client;
     let (topics, schemas) = (Topics::new(client, &job.permissions), Schemas::new(client));
     let mut copier = TopicCopier {
         job,
@@ -87,10 +87,10 @@ pub(crate) async fn run(
 
 impl TopicCopier<'_> {
     async fn copy(&mut self, consumer: &mut Consumer) -> Result<Infallible, PipeError> {
-        let PipeContext { place, pipe, report, permissions, .. } = self.job;
-        let id = (&*pipe.name, &*place.name);
+        let PipeContext { worker, pipe, report, permissions, .. } = self.job;
+        let id = (&*pipe.name, &*worker.name);
         let mut transactions =
-            PipeTransactions::init(&place.client, report, id, TRANSACTION_TIMEOUT).await?;
+            PipeTransactions::init(&worker.client, report, id, TRANSACTION_TIMEOUT).await?;
         self.lookups.ready().await;
         let mut group_wait = GroupWait::new(report);
         let mut committed = BTreeMap::new();
@@ -189,7 +189,7 @@ impl TopicCopier<'_> {
             }
             item.headers = headers;
             if self.job.pipe.reads_forms() {
-                let columns = self.columns.of(&self.job.place.client, &mut item).await?;
+                let columns = self.columns.of(&self.job.worker.client, &mut item).await?;
                 item.note_columns(columns);
             }
             let carried = self.lookups.carry(&mut item);
@@ -231,7 +231,7 @@ impl TopicCopier<'_> {
     /// partition count, which preserves the order of such records.
     fn output(&self, topic: TopicName, item: Item, input: PartitionIndex) -> ProducerRecord {
         let partition = item.key.is_none().then(|| {
-            let count = self.job.place.client.metadata().topics.get(&topic)?.partitions.len();
+            let count = self.job.worker.client.metadata().topics.get(&topic)?.partitions.len();
             input.get().checked_rem(i32::try_from(count).ok()?).map(PartitionIndex::new)
         });
         ProducerRecord {

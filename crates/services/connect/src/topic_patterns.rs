@@ -27,7 +27,7 @@ impl<'a> TopicMatcher<'a> {
     /// Returns `None` if the pipe has no pattern.
     pub(crate) fn of(job: &'a PipeContext) -> Option<Self> {
         job.pipe.topic_patterns().next()?;
-        let client = Client::lazy(job.place.env.clone(), job.place.client.config().clone());
+        let client = Client::lazy(job.worker.env.clone(), job.worker.client.config().clone());
         Some(Self { job, admin: Admin::new(client) })
     }
 
@@ -51,7 +51,7 @@ impl<'a> TopicMatcher<'a> {
                 return Ok(pipe);
             }
             self.job.report.warn("`from` matches no topic that the pipe's owner may read");
-            timer::sleep(&*self.job.place.env.clock, INTERVAL).await;
+            timer::sleep(&*self.job.worker.env.clock, INTERVAL).await;
         }
     }
 
@@ -59,7 +59,7 @@ impl<'a> TopicMatcher<'a> {
     /// at once.
     pub(crate) async fn restart_on_change(&self, resolved: &Pipe) -> Infallible {
         loop {
-            timer::sleep(&*self.job.place.env.clock, INTERVAL).await;
+            timer::sleep(&*self.job.worker.env.clock, INTERVAL).await;
             let current = self.current().await;
             if current.is_ok_and(|it| it.consumed_topics().ne(resolved.consumed_topics())) {
                 tracing::info!(pipe = resolved.name, "the topics that match `from` have changed");

@@ -56,10 +56,10 @@ struct RunningPipe {
 impl PipeWorker {
     /// Stops all pipes on this node and leaves their consumer groups, so that other nodes take over
     /// immediately.
-    pub async fn stop(&self, place: &WorkerContext) {
+    pub async fn stop(&self, worker: &WorkerContext) {
         self.end.cancel();
         self.tasks.close();
-        let clock = &*place.env.clock;
+        let clock = &*worker.env.clock;
         let stopped =
             timer::until(clock, clock.monotonic() + STOP_TIMEOUT, self.tasks.wait()).await;
         if stopped.is_err() {
@@ -71,9 +71,9 @@ impl PipeWorker {
 
     /// Returns the statuses of the standalone pipes, which run only in this process and are not
     /// stored in the cluster.
-    pub fn state(&self, place: &WorkerContext) -> State {
+    pub fn state(&self, worker: &WorkerContext) -> State {
         let status = |(pipe, report): (&String, &Arc<StatusReporter>)| {
-            ((pipe.clone(), place.name.clone()), report.status())
+            ((pipe.clone(), worker.name.clone()), report.status())
         };
         State { statuses: self.own.iter().map(status).collect(), ..State::default() }
     }
@@ -109,23 +109,23 @@ impl PipeWorker {
     /// Spawns a task that `stop` waits for.
     fn spawn(
         &self,
-        place: &WorkerContext,
-        worker: usize,
+        worker: &WorkerContext,
+        thread: usize,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
-        place.env.spawn.spawn_on(worker, "pipe", Box::pin(self.tasks.track_future(task)));
+        worker.env.spawn.spawn_on(thread, "pipe", Box::pin(self.tasks.track_future(task)));
     }
 }
 
 /// Starts the worker for the cluster's pipes. It stays idle until `wanted` completes, which signals
 /// that a pipe has been created. `authorizer` decides which topics the owner of a pipe may use.
 pub fn start(
-    place: WorkerContext,
+    worker: WorkerContext,
     authorizer: Arc<dyn PipeAuthorizer>,
     wanted: BoxFuture<()>,
 ) -> PipeWorker {
     let running = PipeWorker::default();
-    let (own, at) = (running.clone(), place.clone());
+    let (own, at) = (running.clone(), worker.clone());
     let follow = async move {
         tokio::select! {
             () = own.end.cancelled() => return,
@@ -133,21 +133,21 @@ pub fn start(
         }
         follow(at, authorizer, own).await;
     };
-    running.spawn(&place, 0, follow);
+    running.spawn(&worker, 0, follow);
     running
 }
 
 /// Starts standalone pipes, which are not stored in the cluster.
-pub fn start_standalone(place: &WorkerContext, pipes: Vec<Pipe>, classes: Classes) -> PipeWorker {
+pub fn start_standalone(worker: &WorkerContext, pipes: Vec<Pipe>, classes: Classes) -> PipeWorker {
     let mut running = PipeWorker::default();
     let (_, classes) = watch::channel(Arc::new(classes));
     let news = Arc::new(Notify::new());
-    for (worker, pipe) in pipes.into_iter().enumerate() {
+    for (thread, pipe) in pipes.into_iter().enumerate() {
         let pipe = Arc::new(pipe);
-        let report = StatusReporter::new(&place.env.clock, &news, Some(Arc::clone(&pipe)));
+        let report = StatusReporter::new(&worker.env.clock, &news, Some(Arc::clone(&pipe)));
         running.own.insert(pipe.name.clone(), Arc::clone(&report));
         let job = PipeContext {
-            place: place.clone(),
+            worker: worker.clone(),
             pipe,
             classes: classes.clone(),
             report,
@@ -155,21 +155,21 @@ pub fn start_standalone(place: &WorkerContext, pipes: Vec<Pipe>, classes: Classe
             permissions: Arc::default(),
             end: running.end.child_token(),
         };
-        running.spawn(place, worker, supervise(job));
+        running.spawn(worker, thread, supervise(job));
     }
     running
 }
 
-async fn follow(place: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, running: PipeWorker) {
-    let clock = Arc::clone(&place.env.clock);
-    let mut store = PipeStore::new(&place.client);
+async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, running: PipeWorker) {
+    let clock = Arc::clone(&worker.env.clock);
+    let mut store = PipeStore::new(&worker.client);
     let (classes_are, classes) = watch::channel(Arc::new(Classes::default()));
     let news = Arc::new(Notify::new());
     let told = running.reports.subscribe();
     running.spawn(
-        &place,
+        &worker,
         0,
-        publish_statuses(place.clone(), told, Arc::clone(&news), running.end.clone()),
+        publish_statuses(worker.clone(), told, Arc::clone(&news), running.end.clone()),
     );
     let mut pipes: BTreeMap<String, RunningPipe> = BTreeMap::new();
     let mut started = 0;
@@ -191,7 +191,7 @@ async fn follow(place: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runni
         if **classes_are.borrow() != state.classes {
             classes_are.send_replace(Arc::new(state.classes.clone()));
         }
-        let wanted = wanted(state, &place.name);
+        let wanted = wanted(state, &worker.name);
         let mut is_changed = false;
         pipes.retain(|name, one| {
             let stays = wanted.get(name).is_some_and(|declared| **declared == one.declared)
@@ -214,13 +214,13 @@ async fn follow(place: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runni
                 Ok(pipe) => {
                     started += 1;
                     let charged = ownership.as_ref().filter(|_| authorizer.has_owner_quotas());
-                    let place = charged.map_or_else(|| place.clone(), |it| of_owner(&place, it));
+                    let worker = charged.map_or_else(|| worker.clone(), |it| of_owner(&worker, it));
                     let classes = classes.clone();
                     let (report, end) = (Arc::clone(&report), end.clone());
                     let permissions =
                         Arc::new(OwnerPermissions::new(&authorizer, ownership.as_ref()));
-                    let job = PipeContext { place, pipe, classes, report, permissions, end };
-                    running.spawn(&job.place.clone(), started, supervise(job));
+                    let job = PipeContext { worker, pipe, classes, report, permissions, end };
+                    running.spawn(&job.worker.clone(), started, supervise(job));
                 }
                 // The pipe was created by a newer release.
                 Err(error) => report.is(PipeState::Failed, &error.to_string()),
@@ -239,11 +239,11 @@ async fn follow(place: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runni
     }
 }
 
-/// `place` with connections of its own, whose requests count against the owner's quotas.
-fn of_owner(place: &WorkerContext, ownership: &Ownership) -> WorkerContext {
-    let mut config = place.client.config().clone();
+/// `worker` with connections of its own, whose requests count against the owner's quotas.
+fn of_owner(worker: &WorkerContext, ownership: &Ownership) -> WorkerContext {
+    let mut config = worker.client.config().clone();
     config.client_id = ownership.owner.client_id(&config.client_id);
-    WorkerContext { client: Client::lazy(place.client.env().clone(), config), ..place.clone() }
+    WorkerContext { client: Client::lazy(worker.client.env().clone(), config), ..worker.clone() }
 }
 
 /// The pipes that should run on `node`.
@@ -257,12 +257,12 @@ fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a PipeDefi
 }
 
 async fn publish_statuses(
-    place: WorkerContext,
+    worker: WorkerContext,
     reports: watch::Receiver<BTreeMap<String, Arc<StatusReporter>>>,
     news: Arc<Notify>,
     end: CancellationToken,
 ) {
-    let mut publisher = match StatusPublisher::new(&place.client, &place.name) {
+    let mut publisher = match StatusPublisher::new(&worker.client, &worker.name) {
         Ok(publisher) => publisher,
         Err(error) => {
             tracing::error!(%error, "cannot create the producer that publishes pipe status");

@@ -32,7 +32,7 @@ const KIND: Kind = Kind {
 };
 
 struct FileSink {
-    place: WorkerContext,
+    worker: WorkerContext,
     folder: PathBuf,
     open: BTreeMap<TopicPartition, OutputFile>,
 }
@@ -48,8 +48,9 @@ struct OutputFile {
 fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let folder = PathBuf::from(ctx.options.text("folder"));
-        ctx.place.folders.check(&folder)?;
-        Ok(Box::new(FileSink { place: ctx.place, folder, open: BTreeMap::new() }) as Box<dyn Sink>)
+        ctx.worker.folders.check(&folder)?;
+        Ok(Box::new(FileSink { worker: ctx.worker, folder, open: BTreeMap::new() })
+            as Box<dyn Sink>)
     })
 }
 
@@ -63,11 +64,11 @@ impl Sink for FileSink {
             let name = format!("{}-{}.jsonl", partition.topic, partition.partition);
             let path = self.folder.join(name);
             // A length committed by another node refers to that node's file.
-            let own = note.rsplit_once(' ').filter(|(place, _)| *place == self.place.name);
+            let own = note.rsplit_once(' ').filter(|(worker, _)| *worker == self.worker.name);
             let length = own.and_then(|(_, length)| length.parse::<u64>().ok());
-            let disk = Arc::clone(&self.place.env.disk);
+            let disk = Arc::clone(&self.worker.env.disk);
             let opened =
-                self.place.env.block("open a sink's file", move || cut(&*disk, path, length));
+                self.worker.env.block("open a sink's file", move || cut(&*disk, path, length));
             let opened = opened
                 .await
                 .unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
@@ -91,13 +92,13 @@ impl Sink for FileSink {
                 text.extend_from_slice(line(item).as_bytes());
                 text.push(b'\n');
             }
-            let disk = Arc::clone(&self.place.env.disk);
+            let disk = Arc::clone(&self.worker.env.disk);
             let write = move || append(&*disk, held, &text);
-            let written = self.place.env.block("write a sink's file", write).await;
+            let written = self.worker.env.block("write a sink's file", write).await;
             let written =
                 written.unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
             let written = written?;
-            let note = format!("{} {}", self.place.name, written.length);
+            let note = format!("{} {}", self.worker.name, written.length);
             self.open.insert(batch.partition.clone(), written);
             Ok(WriteOutcome { note, ..WriteOutcome::default() })
         })

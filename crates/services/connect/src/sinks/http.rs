@@ -105,9 +105,9 @@ fn open(ctx: SinkContext) -> SinkFuture {
         };
         let head = head(options, kind)?;
         let url = options.text("url").to_owned();
-        let endpoint = endpoint(&ctx.place, options, "sink.url", url.clone()).await?;
+        let endpoint = endpoint(&ctx.worker, options, "sink.url", url.clone()).await?;
         Ok(Box::new(HttpSink {
-            clock: Arc::clone(&ctx.place.env.clock),
+            clock: Arc::clone(&ctx.worker.env.clock),
             endpoint,
             shown: url.split('?').next().unwrap_or_default().to_owned(),
             pipe: ctx.pipe.name.clone(),
@@ -140,15 +140,15 @@ pub(super) fn head(options: &Options, kind: &str) -> Result<String, PipeError> {
 /// Creates the HTTP endpoint to which a sink sends its requests. `setting` is the name of the pipe
 /// setting that holds the URL, for error messages.
 pub(super) async fn endpoint(
-    place: &WorkerContext,
+    worker: &WorkerContext,
     options: &Options,
     setting: &str,
     url: String,
 ) -> Result<Endpoint, PipeError> {
-    let (env, tls) = (place.env.clone(), place.outbound_tls(options)?);
+    let (env, tls) = (worker.env.clone(), worker.outbound_tls(options)?);
     // This blocks while it reads certificates.
     let open = move || Endpoint::new(&env, &url, &tls);
-    let endpoint = place.env.block("open a URL", open).await;
+    let endpoint = worker.env.block("open a URL", open).await;
     let endpoint = endpoint
         .ok_or_else(|| PipeError::unavailable(format!("internal error while opening {setting}")))?;
     endpoint.map_err(|error| PipeError::config(format!("{setting}: {error}")))

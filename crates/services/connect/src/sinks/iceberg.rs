@@ -143,10 +143,10 @@ fn open(ctx: SinkContext) -> SinkFuture {
 
 impl TableSink {
     async fn open(ctx: &SinkContext) -> Result<Self, PipeError> {
-        let tls = ctx.place.outbound_tls(&ctx.options)?;
-        let settings = Settings::new(&ctx.place.env, &ctx.place.folders, tls, &ctx.pipe).await?;
+        let tls = ctx.worker.outbound_tls(&ctx.options)?;
+        let settings = Settings::new(&ctx.worker.env, &ctx.worker.folders, tls, &ctx.pipe).await?;
         let origins = Arc::clone(&ctx.origins);
-        Ok(Self { origins, ..Self::new(ctx.place.client.clone(), Arc::new(settings)) })
+        Ok(Self { origins, ..Self::new(ctx.worker.client.clone(), Arc::new(settings)) })
     }
 
     fn new(client: Client, settings: Arc<Settings>) -> Self {

@@ -113,8 +113,8 @@ struct PartitionBuffer {
 fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let layout = Arc::new(FileLayout::new(&ctx.options)?);
-        let tls = ctx.place.outbound_tls(&ctx.options)?;
-        let storage = Storage::new(&ctx.place.env, &ctx.place.folders, tls, &ctx.options).await?;
+        let tls = ctx.worker.outbound_tls(&ctx.options)?;
+        let storage = Storage::new(&ctx.worker.env, &ctx.worker.folders, tls, &ctx.options).await?;
         let store = storage.open(ctx.options.text("location")).await?.objects;
         // Report wrong credentials before the first record arrives.
         store.list(commit_log::ROOT, "").await?;
@@ -138,7 +138,7 @@ impl ObjectSink {
 
     /// Starts an empty buffer, and publishes the files of an interrupted commit.
     async fn assign(&mut self, partition: &TopicPartition) -> Result<(), PipeError> {
-        let topic = self.ctx.place.client.topic(&partition.topic, false).await;
+        let topic = self.ctx.worker.client.topic(&partition.topic, false).await;
         let topic_id = topic?.id.to_string();
         self.log(partition).recover().await?;
 
@@ -178,7 +178,7 @@ impl ObjectSink {
         }
 
         buffer.next = batch.next.get();
-        buffer.since.get_or_insert(self.ctx.place.env.clock.monotonic());
+        buffer.since.get_or_insert(self.ctx.worker.env.clock.monotonic());
         self.has_open_batch = true;
         Ok(WriteOutcome { refused, is_buffered: true, ..WriteOutcome::default() })
     }
@@ -187,7 +187,7 @@ impl ObjectSink {
     /// error the buffer is unchanged, and the call can be repeated.
     async fn commit(&mut self, partition: &TopicPartition) -> Result<(), PipeError> {
         let log = self.log(partition);
-        let env = &self.ctx.place.env;
+        let env = &self.ctx.worker.env;
         let Some(buffer) = self.buffers.get_mut(partition) else { return Ok(()) };
 
         for attempt in 0.. {
@@ -232,7 +232,7 @@ impl ObjectSink {
             // A commit would move the offsets past records that are in neither destination.
             return Ok(Vec::new());
         }
-        let now = self.ctx.place.env.clock.monotonic();
+        let now = self.ctx.worker.env.clock.monotonic();
         let interval = Duration::from_millis(self.ctx.options.number("interval.ms"));
         let is_full = self.buffers.values().map(|it| it.bytes).sum::<usize>() >= BUFFER_BYTES_MAX;
         let is_due = |since: Monotonic| is_last || is_full || now >= since + interval;

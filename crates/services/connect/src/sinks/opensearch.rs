@@ -106,9 +106,9 @@ fn open(ctx: SinkContext) -> SinkFuture {
         let (url, query) = url.split_at(url.find('?').unwrap_or(url.len()));
         let url = url.trim_end_matches('/');
         let endpoint =
-            endpoint(&ctx.place, options, "sink.url", format!("{url}/_bulk{query}")).await?;
+            endpoint(&ctx.worker, options, "sink.url", format!("{url}/_bulk{query}")).await?;
         Ok(Box::new(OpenSearchSink {
-            clock: Arc::clone(&ctx.place.env.clock),
+            clock: Arc::clone(&ctx.worker.env.clock),
             endpoint,
             url: url.to_owned(),
             head: head(options, "application/x-ndjson")?,

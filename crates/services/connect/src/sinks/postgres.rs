@@ -190,11 +190,11 @@ impl PostgresSink {
             return Err(PipeError::config(format!("sink.auto.alter=true needs {needed}")));
         }
         Ok(Self {
-            env: ctx.place.env.clone(),
-            client: ctx.place.client.clone(),
+            env: ctx.worker.env.clone(),
+            client: ctx.worker.client.clone(),
             pipe: ctx.pipe.name.clone(),
             group: group_id(&ctx.pipe),
-            config: PgConfig::new(&ctx.place.folders, &ctx.options)?,
+            config: PgConfig::new(&ctx.worker.folders, &ctx.options)?,
             table: ctx.options.text("table").to_owned(),
             from: match &ctx.pipe.way {
                 PipeDirection::Out { from, .. } => from.clone(),

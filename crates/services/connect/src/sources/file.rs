@@ -186,7 +186,7 @@ fn run(ctx: SourceContext) -> SourceFuture {
             })
             .collect();
         let mut files: BTreeMap<FileId, TailedFile> = BTreeMap::new();
-        let env = &ctx.place.env;
+        let env = &ctx.worker.env;
         let mut look_at = env.clock.monotonic();
         let mut turn = 0;
         loop {
@@ -196,7 +196,7 @@ fn run(ctx: SourceContext) -> SourceFuture {
                 look_at = now + SCAN_INTERVAL;
                 let lost = known.iter().map(|(id, at)| (*id, at.path.clone())).collect();
                 let there = files.iter().map(|(id, file)| (*id, file.path.clone())).collect();
-                let (disk, folders) = (Arc::clone(&env.disk), ctx.place.folders.clone());
+                let (disk, folders) = (Arc::clone(&env.disk), ctx.worker.folders.clone());
                 let globs = Arc::clone(&globs);
                 let work = move || scan(&*disk, &globs, &folders, there, lost);
                 let wait = ctx.report.wait_for("the file system");

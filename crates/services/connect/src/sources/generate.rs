@@ -53,7 +53,7 @@ fn sample(_options: &Options, _body: &[u8], now_ns: i64) -> Result<Vec<Item>, Pi
 
 fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
-        let clock = &*ctx.place.env.clock;
+        let clock = &*ctx.worker.env.clock;
         let (rate, count) = (ctx.options.number("rate"), ctx.options.number("count"));
         let (mut positions, known) = Positions::begin(&ctx, PositionScope::Cluster).await?;
         let mut made = known.get("made").and_then(Value::as_u64).unwrap_or_default();

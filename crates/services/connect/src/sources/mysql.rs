@@ -146,8 +146,8 @@ struct Session<'a> {
 
 impl<'a> Session<'a> {
     async fn open(ctx: &'a SourceContext) -> Result<Self, MySqlError> {
-        let env = &ctx.place.env;
-        let config = PgConfig::new(&ctx.place.folders, &ctx.options)?;
+        let env = &ctx.worker.env;
+        let config = PgConfig::new(&ctx.worker.folders, &ctx.options)?;
         let scope = TableScope::new(&ctx.options);
         let mut control = MySqlConnection::open(env, &config).await?;
         let server_id = control.server_id().await?;
@@ -173,7 +173,7 @@ impl<'a> Session<'a> {
             server_id,
             replica_id: u32::try_from(replica_id).unwrap_or(u32::MAX),
             checkpoint,
-            requests: PipeStore::without_statuses(&ctx.place.client),
+            requests: PipeStore::without_statuses(&ctx.worker.client),
             refresh_at: env.clock.monotonic(),
             snapshot_at: env.clock.monotonic(),
             snapshot_backoff: SNAPSHOT_BACKOFF,
@@ -215,7 +215,7 @@ impl<'a> Session<'a> {
         let ctx = self.checkpoint.ctx;
         let warning = format!("{reason}, so all tables are read again; some changes have no event");
         if self.reset_warning.replace(warning).is_some() {
-            timer::sleep(&*ctx.place.env.clock, SNAPSHOT_BACKOFF).await;
+            timer::sleep(&*ctx.worker.env.clock, SNAPSHOT_BACKOFF).await;
         }
 
         let executed = self.control.executed().await?;
@@ -226,7 +226,7 @@ impl<'a> Session<'a> {
 
     /// Opens another connection, which a load balancer must not take to another server.
     async fn connect(&mut self) -> Result<MySqlConnection, MySqlError> {
-        let env = &self.checkpoint.ctx.place.env;
+        let env = &self.checkpoint.ctx.worker.env;
         let mut connection = MySqlConnection::open(env, &self.config).await?;
         if connection.server_id().await? != self.server_id {
             return Err(MySqlError::Connection(
@@ -238,7 +238,7 @@ impl<'a> Session<'a> {
 
     /// Reads the server's settings and tables again, if that is due.
     async fn refresh(&mut self) -> Result<(), MySqlError> {
-        let now = self.checkpoint.ctx.place.env.clock.monotonic();
+        let now = self.checkpoint.ctx.worker.env.clock.monotonic();
         if !std::mem::take(&mut self.checkpoint.capture.is_catalog_stale) && now < self.refresh_at {
             return Ok(());
         }

@@ -181,10 +181,10 @@ struct Session<'a> {
 impl<'a> Session<'a> {
     /// Finds the pipe's replication slot, and creates or repairs its PostgreSQL publications.
     async fn open(ctx: &'a SourceContext) -> Result<Self, PipeError> {
-        let (env, options) = (&ctx.place.env, &ctx.options);
-        let config = PgConfig::new(&ctx.place.folders, options)?;
+        let (env, options) = (&ctx.worker.env, &ctx.options);
+        let config = PgConfig::new(&ctx.worker.folders, options)?;
         let mut checkpoint = Checkpoint::load(ctx).await?;
-        let cluster = ctx.place.client.metadata().cluster_id.clone();
+        let cluster = ctx.worker.client.metadata().cluster_id.clone();
         let owner = OwnerLabel {
             pipe: ctx.pipe.name.clone(),
             cluster: cluster
@@ -227,7 +227,7 @@ impl<'a> Session<'a> {
         let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
         let changes =
             PgOutputDecoder::new(prefix.unwrap_or(&ctx.pipe.name), options.text("database"));
-        let requests = PipeStore::without_statuses(&ctx.place.client);
+        let requests = PipeStore::without_statuses(&ctx.worker.client);
         let generated = GeneratedColumns::new();
         let mut session =
             Self { config, control, checkpoint, slot, publications, changes, generated, requests };
@@ -240,7 +240,7 @@ impl<'a> Session<'a> {
         if self.checkpoint.position.is_none() {
             self.initial_snapshot().await?;
         }
-        let clock = &*self.checkpoint.ctx.place.env.clock;
+        let clock = &*self.checkpoint.ctx.worker.env.clock;
         loop {
             let split_lsn = self.checkpoint.split_lsn;
             let end = if self.checkpoint.position.is_some_and(|it| it.end < split_lsn) {
@@ -258,7 +258,7 @@ impl<'a> Session<'a> {
 
     /// Creates the replication slot and writes the existing rows of all published tables to topics.
     async fn initial_snapshot(&mut self) -> Result<(), PipeError> {
-        let env = &self.checkpoint.ctx.place.env;
+        let env = &self.checkpoint.ctx.worker.env;
         self.slot.remove(env, &mut self.control).await?;
         let snapshot = match self.slot.create(self.checkpoint.ctx, &self.config).await {
             Err(error) if error.sqlstate() == "42710" => {

@@ -84,9 +84,9 @@ fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
         let (mut at, mut tasks) = (Vec::new(), Vec::new());
         for text in ctx.options.list("listen") {
-            let found = listener(text, "tls", ctx.place.https.as_ref())?;
+            let found = listener(text, "tls", ctx.worker.https.as_ref())?;
             let address = Address { host: found.at.host, port: found.at.port };
-            let network = &ctx.place.env.network;
+            let network = &ctx.worker.env.network;
             let told = |error: std::io::Error| PipeError::from(error).context("source.listen");
             let scheme = text.split_once("://").map_or("", |(scheme, _)| scheme);
             let task: BoxFuture<'_, Result<Infallible, PipeError>> = match scheme {
@@ -96,7 +96,7 @@ fn run(ctx: SourceContext) -> SourceFuture {
                     Box::pin(receive(&ctx, socket))
                 }
                 "tcp" | "tls" => {
-                    let tls = found.ssl.map(|ssl| TlsAcceptor::new(&ctx.place.env, &ssl));
+                    let tls = found.ssl.map(|ssl| TlsAcceptor::new(&ctx.worker.env, &ssl));
                     let tls = tls
                         .transpose()
                         .map_err(|error| PipeError::config(format!("source.listen: {error}")))?;
@@ -129,7 +129,7 @@ async fn write(ctx: &SourceContext, items: Vec<Item>) {
     // Events that may be shed do not fail the write, so only events that must be kept cause a
     // retry.
     while ctx.writer.write(items.clone()).await.is_err() {
-        timer::sleep(&*ctx.place.env.clock, RETRY_BACKOFF).await;
+        timer::sleep(&*ctx.worker.env.clock, RETRY_BACKOFF).await;
     }
     ctx.report.is(PipeState::Running, "");
 }
@@ -174,8 +174,8 @@ async fn accept(
     mut listener: Box<dyn keld_env::Listener>,
     tls: Option<Arc<TlsAcceptor>>,
 ) -> Result<Infallible, PipeError> {
-    let env = &ctx.place.env;
-    let admission = match &ctx.place.http_security {
+    let env = &ctx.worker.env;
+    let admission = match &ctx.worker.http_security {
         Some(security) => ConnectionAdmission::new(env, security.clone(), CONNECTION_BYTES),
         // Outside a node, there is no memory budget to share.
         None => ConnectionAdmission::new(env, HttpSecurity::unsecured(env), 0),
@@ -188,7 +188,7 @@ async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a syslog connection");
-                timer::sleep(&*ctx.place.env.clock, RETRY_BACKOFF).await;
+                timer::sleep(&*ctx.worker.env.clock, RETRY_BACKOFF).await;
                 continue;
             }
         };
@@ -222,7 +222,7 @@ async fn serve(
     tls: Option<Arc<TlsAcceptor>>,
     admitted: &AdmittedConnection,
 ) -> Result<(), PipeError> {
-    let clock = &*ctx.place.env.clock;
+    let clock = &*ctx.worker.env.clock;
     let mut stream: Box<dyn Stream> = match tls {
         None => stream,
         Some(tls) => {

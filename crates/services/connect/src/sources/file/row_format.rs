@@ -92,7 +92,7 @@ pub(crate) async fn with_topic_schema(job: &PipeContext) -> Result<Option<Pipe>,
         return Ok(None);
     }
     let subject = format!("{to}-value");
-    let id = Schemas::new(&job.place.client).latest(&subject).await;
+    let id = Schemas::new(&job.worker.client).latest(&subject).await;
     let context = format!("cannot look up schema {subject}");
     if id.map_err(|error| PipeError::from(error).context(context))?.is_none() {
         return Ok(None);

@@ -74,7 +74,7 @@ impl<'a> Checkpoint<'a> {
             }
         }
         let counter = stored.get(COUNTER_KEY).and_then(|it| OrderCounter::deserialize(it).ok());
-        let order = counter.unwrap_or_else(|| OrderCounter::new(ctx.place.env.clock.wall_ms()));
+        let order = counter.unwrap_or_else(|| OrderCounter::new(ctx.worker.env.clock.wall_ms()));
         let order = ctx.options.is("transactions").then_some(order);
         Ok(Self { ctx, capture, positions, stored, order, descriptions, unsaved: Vec::new() })
     }
@@ -176,7 +176,7 @@ impl<'a> Checkpoint<'a> {
             return;
         }
         let name = (self.capture.envelope.database.clone(), table.to_owned());
-        let now_ms = self.ctx.place.env.clock.wall_ms();
+        let now_ms = self.ctx.worker.env.clock.wall_ms();
         let mut description = CapturedTable::new(name, columns, now_ms, known);
         description.end_earlier_at(first_ms);
         self.unsaved.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&description))));

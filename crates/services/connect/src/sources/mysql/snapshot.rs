@@ -54,7 +54,7 @@ impl Session<'_> {
             self.snapshot_backoff = SNAPSHOT_BACKOFF;
         } else {
             self.snapshot_at =
-                self.checkpoint.ctx.place.env.clock.monotonic() + self.snapshot_backoff;
+                self.checkpoint.ctx.worker.env.clock.monotonic() + self.snapshot_backoff;
             self.snapshot_backoff = SNAPSHOT_BACKOFF_MAX.min(self.snapshot_backoff * 2);
         }
         self.report_warnings();
@@ -136,7 +136,7 @@ impl Session<'_> {
         let checkpoint = &mut self.checkpoint;
         let topic = checkpoint.topic(table);
         let names = (table, topic.as_str());
-        let now_ms = checkpoint.capture.later_time_ms(checkpoint.ctx.place.env.clock.wall_ms());
+        let now_ms = checkpoint.capture.later_time_ms(checkpoint.ctx.worker.env.clock.wall_ms());
         let portable = columns.iter().map(ColumnDefinition::portable).collect();
         let is_repeated = match range.is_continued {
             true => checkpoint.is_snapshot_open(&topic),

@@ -28,7 +28,7 @@ impl Session<'_> {
             return self.checkpoint.save().await;
         }
         let ctx = self.checkpoint.ctx;
-        let clock = &*ctx.place.env.clock;
+        let clock = &*ctx.worker.env.clock;
         let mut connection = self.connect().await?;
         let executed = connection.executed().await?;
         let start = self.checkpoint.capture.connect(&executed)?;
@@ -78,7 +78,7 @@ impl Session<'_> {
 
     async fn accept_resyncs(&mut self) {
         let ctx = self.checkpoint.ctx;
-        let clock = &*ctx.place.env.clock;
+        let clock = &*ctx.worker.env.clock;
         let read = Box::pin(self.requests.catch_up(Duration::ZERO));
         // The user of `keld pipe run` need not have access to the topic.
         if let Ok(Err(error)) =

@@ -140,7 +140,7 @@ impl<'a> Checkpoint<'a> {
             Some((key.strip_prefix(SHAPE_PREFIX)?.to_owned(), TableShape::deserialize(shape).ok()?))
         };
         let counter = stored.get(COUNTER_KEY).and_then(|it| OrderCounter::deserialize(it).ok());
-        let order = counter.unwrap_or_else(|| OrderCounter::new(ctx.place.env.clock.wall_ms()));
+        let order = counter.unwrap_or_else(|| OrderCounter::new(ctx.worker.env.clock.wall_ms()));
         let order = ctx.options.is("transactions").then_some(order);
         let changed =
             (order != counter).then(|| (COUNTER_KEY.to_owned(), order.as_ref().map(to_value)));
@@ -197,7 +197,7 @@ impl<'a> Checkpoint<'a> {
 
         let is_known = known.is_some();
         let name = (table.schema.clone(), table.name.clone());
-        let now_ms = self.ctx.place.env.clock.wall_ms();
+        let now_ms = self.ctx.worker.env.clock.wall_ms();
         let captured = CapturedTable::new(name, columns.clone(), now_ms, known);
         self.store_table(topic, captured);
         is_known
@@ -207,7 +207,7 @@ impl<'a> Checkpoint<'a> {
     pub(super) fn begin_repeated_snapshot(&mut self, topic: &str) {
         self.positions.defects.clear(topic);
         if let Some(mut table) = self.tables.remove(topic) {
-            table.snapshot = self.ctx.place.env.clock.wall_ms().max(table.snapshot + 1);
+            table.snapshot = self.ctx.worker.env.clock.wall_ms().max(table.snapshot + 1);
             table.is_snapshot_open = true;
             self.store_table(topic, table);
         }

@@ -38,9 +38,9 @@ impl Session<'_> {
             literal(name)
         );
         if self.control.value(&query).await? == "f" {
-            self.slot.await_release(&ctx.place.env, &mut self.control).await?;
+            self.slot.await_release(&ctx.worker.env, &mut self.control).await?;
             let alter = format!("ALTER_REPLICATION_SLOT {} (FAILOVER true)", quoted(name));
-            let mut replication = PgConnection::open(&ctx.place.env, &self.config, true).await?;
+            let mut replication = PgConnection::open(&ctx.worker.env, &self.config, true).await?;
             replication.rows(&alter).await?;
         }
         Ok(())

@@ -32,7 +32,7 @@ pub(super) async fn explain(ctx: &SourceContext, error: PipeError) -> PipeError 
         return error;
     }
     let missing = async {
-        let (env, config) = (&ctx.place.env, PgConfig::new(&ctx.place.folders, &ctx.options)?);
+        let (env, config) = (&ctx.worker.env, PgConfig::new(&ctx.worker.folders, &ctx.options)?);
         let mut connection = PgConnection::open(env, &config, false).await?;
         missing(env, &config, &mut connection, &ctx.pipe.name, &ctx.options).await
     };

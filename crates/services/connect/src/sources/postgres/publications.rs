@@ -177,7 +177,7 @@ impl Publications {
                     "waiting for transactions older than {xid} to end before updating publication {}",
                     self.full
                 ));
-                timer::sleep(&*ctx.place.env.clock, TRANSACTION_POLL).await;
+                timer::sleep(&*ctx.worker.env.clock, TRANSACTION_POLL).await;
             }
             checkpoint.split_lsn =
                 parse_lsn(&control.value("SELECT pg_current_wal_insert_lsn()").await?)?;

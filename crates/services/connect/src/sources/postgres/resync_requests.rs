@@ -14,7 +14,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 impl Session<'_> {
     pub(super) async fn accept_resyncs(&mut self) -> Result<(), PipeError> {
         let ctx = self.checkpoint.ctx;
-        let clock = &*ctx.place.env.clock;
+        let clock = &*ctx.worker.env.clock;
         let read = Box::pin(self.requests.catch_up(Duration::ZERO));
         // The user of `keld pipe run` need not have access to the topic.
         if let Ok(Err(error)) = timer::until(clock, clock.monotonic() + READ_TIMEOUT, read).await {

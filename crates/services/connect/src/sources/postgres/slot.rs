@@ -312,14 +312,14 @@ impl SlotSnapshot {
         ctx: &SourceContext,
         config: &PgConfig,
     ) -> Result<Self, PipeError> {
-        let slot = format!("keld_snapshot_{:016x} TEMPORARY", ctx.place.env.random.next_u64());
+        let slot = format!("keld_snapshot_{:016x} TEMPORARY", ctx.worker.env.random.next_u64());
         Self::export(ctx, config, &slot).await
     }
 
     /// Creates the replication slot `slot` and exports its snapshot. This waits for the
     /// transactions that are open, but blocks none.
     async fn export(ctx: &SourceContext, config: &PgConfig, slot: &str) -> Result<Self, PipeError> {
-        let mut exporter = PgConnection::open(&ctx.place.env, config, true).await?;
+        let mut exporter = PgConnection::open(&ctx.worker.env, config, true).await?;
         exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;
         exporter.timeout = None;
         let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");
@@ -338,7 +338,7 @@ impl SlotSnapshot {
 /// Runs while PostgreSQL creates a replication slot. It periodically reports in the pipe's status
 /// that the slot is waiting for open transactions to end. Fails if the server stops responding.
 async fn watch_creation(ctx: &SourceContext, config: &PgConfig) -> Result<Infallible, PipeError> {
-    let env = &ctx.place.env;
+    let env = &ctx.worker.env;
     timer::sleep(&*env.clock, CREATION_POLL).await;
     let mut connection = PgConnection::open(env, config, false).await?;
     let oldest = "SELECT pid FROM pg_stat_activity WHERE backend_xid IS NOT NULL \

@@ -42,7 +42,7 @@ impl SnapshotReader<'_> {
     /// Writes the existing rows of the pending tables to topics. Those that need a later snapshot
     /// stay pending. Returns true if it stopped at `source.snapshot.rows`.
     pub(super) async fn read(&self, checkpoint: &mut Checkpoint<'_>) -> Result<bool, PipeError> {
-        let env = &checkpoint.ctx.place.env;
+        let env = &checkpoint.ctx.worker.env;
         let mut reader = PgConnection::open(env, self.config, false).await?;
         let mut tables = system_catalogs::tables(&mut reader, self.publications.scope()).await?;
         tables.retain(|table| table.is_logged && checkpoint.pending.contains(&table.oid));
@@ -192,12 +192,12 @@ impl SnapshotReader<'_> {
                         range.next.is_none() && checkpoint.is_snapshot_open(&table.topic);
                 }
                 Row::Oversized(values, size) => {
-                    let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
+                    let now_ms = checkpoint.ctx.worker.env.clock.wall_ms();
                     items.push(self.changes.oversized_row(&table, values, size, now_ms));
                 }
                 Row::Values(row) => {
                     bytes += row.iter().flatten().map(String::len).sum::<usize>();
-                    let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
+                    let now_ms = checkpoint.ctx.worker.env.clock.wall_ms();
                     items.extend(newest.replace(self.changes.row(&table, row, now_ms)));
                 }
                 Row::End => break,
@@ -220,7 +220,7 @@ impl SnapshotReader<'_> {
         if !ends_repeated {
             return Ok(());
         }
-        let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
+        let now_ms = checkpoint.ctx.worker.env.clock.wall_ms();
         let last = newest.unwrap_or_else(|| self.changes.empty_snapshot(&table, now_ms));
         checkpoint.end_repeated_snapshot(last).await
     }

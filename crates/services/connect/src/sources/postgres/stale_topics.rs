@@ -33,11 +33,11 @@ pub(super) async fn find(
     }
 
     if !gone.is_empty() {
-        let place = &checkpoint.ctx.place;
+        let worker = &checkpoint.ctx.worker;
         let topics: Vec<TopicName> = gone.values().map(|it| TopicName::new(it.as_str())).collect();
-        let refresh = Box::pin(place.client.refresh_topics(topics, false));
-        let deadline = place.env.clock.monotonic() + METADATA_TIMEOUT;
-        if let Ok(Ok(metadata)) = timer::until(&*place.env.clock, deadline, refresh).await {
+        let refresh = Box::pin(worker.client.refresh_topics(topics, false));
+        let deadline = worker.env.clock.monotonic() + METADATA_TIMEOUT;
+        if let Ok(Ok(metadata)) = timer::until(&*worker.env.clock, deadline, refresh).await {
             gone.retain(|_, topic| metadata.topics.contains_key(&TopicName::new(topic.as_str())));
         }
     }

@@ -42,7 +42,7 @@ pub(super) enum StreamEnd {
 
 impl Session<'_> {
     async fn start_replication(&mut self, lsn: u64) -> Result<PgConnection, PipeError> {
-        let env = &self.checkpoint.ctx.place.env;
+        let env = &self.checkpoint.ctx.worker.env;
         let mut connection = PgConnection::open(env, &self.config, true).await?;
         let start = format!(
             "START_REPLICATION SLOT {} LOGICAL {:X}/{:X} (proto_version '1', publication_names {})",
@@ -135,7 +135,7 @@ impl Session<'_> {
     /// reached its end LSN.
     async fn receive(&mut self, reader: &mut WalReader, data: CopyData) -> Result<bool, PipeError> {
         let checkpoint = &self.checkpoint;
-        let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
+        let now_ms = checkpoint.ctx.worker.env.clock.wall_ms();
         let message =
             WalMessage { content: &data.content, oversized_bytes: data.oversized_bytes, now_ms };
         let effect = reader.receive(&mut self.changes, message, &|oid| checkpoint.unread_rows(oid));
@@ -167,11 +167,11 @@ impl Session<'_> {
     /// Streams PostgreSQL changes to topics, starting at the stored WAL position. Returns false if
     /// it stopped before `end` because a table snapshot was requested.
     pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, PipeError> {
-        let clock = &*self.checkpoint.ctx.place.env.clock;
+        let clock = &*self.checkpoint.ctx.worker.env.clock;
         let position = self.checkpoint.position.unwrap_or_default();
         let end_lsn = if let StreamEnd::Lsn(lsn) = end { lsn } else { u64::MAX };
         let requests = self.checkpoint.snapshot_requests;
-        self.slot.await_release(&self.checkpoint.ctx.place.env, &mut self.control).await?;
+        self.slot.await_release(&self.checkpoint.ctx.worker.env, &mut self.control).await?;
         let expected = self.unconfirmed_commit(position).await?;
         let mut reader = WalReader::new(position, expected, end_lsn);
         let mut connection = self.start_replication(reader.start_lsn()).await?;
