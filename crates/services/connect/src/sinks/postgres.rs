@@ -9,9 +9,11 @@
 //! `sink.transactions=true`, `ordered_runner` writes in commit order instead, and nothing waits.
 
 mod bisection;
+mod bookkeeping;
 mod copy_state;
 mod defects;
 mod ordered;
+mod privileges;
 mod rebuild;
 mod review;
 mod tables;
@@ -26,8 +28,8 @@ use futures_util::future::BoxFuture;
 use keld_client::AbsentFields;
 use keld_env::{Env, Monotonic};
 use keld_pipes::change_event::SnapshotMark;
-use keld_pipes::postgres::{literal, quoted};
-use keld_pipes::postgres_upsert::{CREATE_MOVED_ROWS, CREATE_STALE_ROWS, TargetTable, new_table};
+use keld_pipes::postgres::literal;
+use keld_pipes::postgres_upsert::{TargetTable, new_table};
 use keld_pipes::{Item, Kind, PipeDirection, Setting, SettingType};
 use keld_types::{GroupId, Offset, TopicName, TopicPartition};
 use serde_json::{Value, json};
@@ -125,11 +127,6 @@ const KIND: Kind = Kind {
 
 /// The timeout for a statement, below the consumer's maximum poll interval.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(240);
-
-/// The SQL that creates the table in which the sink stores its offsets. The column `refused` lists
-/// the records of the last batch that the database rejected. The partition −1 is for `copy_state`.
-const OFFSETS: &str = "CREATE TABLE IF NOT EXISTS keld_offsets (pipe text, topic text, part int, \
-                       topic_id text, next bigint, refused text, PRIMARY KEY (pipe, topic, part))";
 
 struct PostgresSink {
     env: Env,
@@ -236,29 +233,8 @@ impl PostgresSink {
             set.map_err(|error| self.config.suggest_grant(error, privilege))?;
         }
         connection.timeout = Some(STATEMENT_TIMEOUT);
-        tables::create(&mut connection, &self.config, "keld_offsets", OFFSETS).await?;
-        self.inherit_offsets(&mut connection).await?;
+        self.prepare_offsets(&mut connection).await?;
         Ok(connection)
-    }
-
-    /// Converts the offsets that the pipe stored in another cluster to those of the former mirrors.
-    async fn inherit_offsets(&mut self, connection: &mut PgConnection) -> Result<(), PipeError> {
-        for topic in &self.from {
-            let Some(origin) = self.origins.get(topic) else { continue };
-            for (source_id, ends) in &origin.shared {
-                let update = format!(
-                    "UPDATE keld_offsets SET topic_id = {}, refused = '[]', \
-                     next = least(next, coalesce((ARRAY{ends:?}::bigint[])[part + 1], 0)) \
-                     WHERE pipe = {} AND topic = {} AND topic_id = {}",
-                    literal(&origin.id),
-                    literal(&self.pipe),
-                    literal(topic),
-                    literal(source_id)
-                );
-                connection.rows(&update).await?;
-            }
-        }
-        Ok(())
     }
 
     fn table_of(&self, topic: &TopicName) -> String {
@@ -290,52 +266,6 @@ impl PostgresSink {
 
     fn deletes_stale_rows(&self, topic: &TopicName) -> bool {
         self.applies_snapshots && !self.shares_table(topic)
-    }
-
-    async fn create_moved_rows(
-        &mut self,
-        connection: &mut PgConnection,
-        target: &TargetTable,
-        items: &[Item],
-    ) -> Result<(), PipeError> {
-        if !self.has_moved_rows && target.needs_moved_rows(items) {
-            tables::create(connection, &self.config, "keld_moved_rows", CREATE_MOVED_ROWS).await?;
-            self.has_moved_rows = true;
-        }
-        Ok(())
-    }
-
-    async fn create_stale_rows(&mut self, connection: &mut PgConnection) -> Result<(), PipeError> {
-        if !self.has_stale_rows {
-            tables::create(connection, &self.config, "keld_stale_rows", CREATE_STALE_ROWS).await?;
-            self.has_stale_rows = true;
-        }
-        Ok(())
-    }
-
-    /// If `error` is a PostgreSQL permission error from writing the records of `topic`, adds the
-    /// missing `GRANT` statement to its text.
-    fn explain(&self, topic: &TopicName, error: PipeError) -> PipeError {
-        // PostgreSQL names the object of a permission error only in its message.
-        let message = error.to_string();
-        let table = self.table_of(topic);
-        let privilege = match table.split_once('.') {
-            Some((schema, _)) if message.contains("for schema") => {
-                format!("USAGE ON SCHEMA {}", quoted(schema))
-            }
-            _ if message.contains("for sequence") => {
-                let schema = table.split_once('.').map_or("public", |(schema, _)| schema);
-                format!("USAGE ON ALL SEQUENCES IN SCHEMA {}", quoted(schema))
-            }
-            _ if message.contains("row-level security") => return error,
-            _ if message.contains("keld_moved_rows") => "ALL ON keld_moved_rows".into(),
-            _ if message.contains("keld_stale_rows") => "ALL ON keld_stale_rows".into(),
-            _ if message.contains("keld_offsets") => {
-                "SELECT, INSERT, UPDATE ON keld_offsets".into()
-            }
-            _ => format!("SELECT, INSERT, UPDATE, DELETE ON {}", quoted(&table)),
-        };
-        self.config.suggest_grant(error, &privilege)
     }
 
     fn may_defer(&self, partition: &TopicPartition) -> bool {
