@@ -184,6 +184,17 @@ pub enum ValidateError {
         /// The error message, worded as in Kafka.
         message: String,
     },
+    /// A record of a compressed batch is larger than `max.decompressed.message.bytes`. The client
+    /// receives `INVALID_RECORD`.
+    #[error(
+        "Invalid record size: {length} exceeds the configured maximum record size of {bytes_max}."
+    )]
+    RecordTooLarge {
+        /// The size that the record declares, in bytes.
+        length: i32,
+        /// The topic's limit, in bytes.
+        bytes_max: u32,
+    },
     /// The batch has records without a key, but the topic is compacted. The client receives
     /// `INVALID_RECORD` with an error for each such record.
     #[error("{}", records_text(.errors))]
@@ -455,11 +466,7 @@ fn read_metadata_within(
 
 #[cold]
 fn record_too_large(length: i32, bytes_max: u32) -> ValidateError {
-    ValidateError::InvalidBatch {
-        message: format!(
-            "Invalid record size: {length} exceeds the configured maximum record size of {bytes_max}."
-        ),
-    }
+    ValidateError::RecordTooLarge { length, bytes_max }
 }
 
 /// The key and timestamp rules that each record of a produced batch must satisfy, prepared for fast

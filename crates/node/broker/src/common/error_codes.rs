@@ -45,9 +45,9 @@ pub(crate) fn error_code(error: &PartitionError) -> ErrorCode {
 pub(crate) fn validate_code(error: &ValidateError) -> ErrorCode {
     match error {
         ValidateError::Corrupt { .. } => ErrorCode::CORRUPT_MESSAGE,
-        ValidateError::InvalidBatch { .. } | ValidateError::InvalidRecords { .. } => {
-            ErrorCode::INVALID_RECORD
-        }
+        ValidateError::InvalidBatch { .. }
+        | ValidateError::RecordTooLarge { .. }
+        | ValidateError::InvalidRecords { .. } => ErrorCode::INVALID_RECORD,
         ValidateError::UnsupportedCompression { .. } => ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
         ValidateError::TooLarge { .. } => ErrorCode::MESSAGE_TOO_LARGE,
         ValidateError::InvalidTimestamps { .. } => ErrorCode::INVALID_TIMESTAMP,

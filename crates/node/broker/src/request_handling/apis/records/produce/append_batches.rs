@@ -346,10 +346,8 @@ impl ProduceError {
                 .collect();
         }
         // Kafka only logs this cause, which leaves the producer unable to tell which limit it hit.
-        if let PartitionError::Invalid(ValidateError::InvalidBatch { message }) = &error
-            && message.contains("maximum record size")
-        {
-            refused.message = Some(message.clone());
+        if let PartitionError::Invalid(invalid @ ValidateError::RecordTooLarge { .. }) = &error {
+            refused.message = Some(invalid.to_string());
         }
         if matches!(error, PartitionError::Mirror { .. } | PartitionError::WriteFenced { .. }) {
             refused.message = Some(error.to_string());
