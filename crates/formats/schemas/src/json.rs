@@ -238,7 +238,7 @@ pub fn write_string(text: &str, out: &mut String) {
     out.push('"');
     let mut rest = text;
     loop {
-        let (plain, escaped) = rest.split_at(plain_length(rest));
+        let (plain, escaped) = rest.split_at(string_end(rest.as_bytes()).unwrap_or(rest.len()));
         out.push_str(plain);
         let Some(byte) = escaped.bytes().next() else { break };
         match byte {
@@ -259,9 +259,23 @@ pub fn write_string(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// The number of bytes at the start of `text` that a JSON string holds without an escape.
-fn plain_length(text: &str) -> usize {
-    text.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' ')).unwrap_or(text.len())
+/// The position of the first quote, backslash or control character. It tests eight bytes at a time.
+#[inline]
+pub fn string_end(text: &[u8]) -> Option<usize> {
+    const ONES: u64 = u64::MAX / 255;
+    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word & (ONES * 0x80);
+    let (words, rest) = text.as_chunks::<8>();
+    for (index, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+        let found = equal(b'"') | equal(b'\\') | below(word, 0x20);
+        if found != 0 {
+            return Some(index * 8 + found.trailing_zeros() as usize / 8);
+        }
+    }
+    rest.iter()
+        .position(|byte| matches!(byte, b'"' | b'\\' | ..0x20))
+        .map(|it| words.len() * 8 + it)
 }
 
 /// Formats a double as Java does: plain from 10^-3 up to 10^7, otherwise with an exponent, and
@@ -419,7 +433,7 @@ impl Reader<'_> {
         let mut text = String::new();
         loop {
             let rest = self.text.get(self.at..).unwrap_or_default();
-            let (plain, _) = rest.split_at(plain_length(rest));
+            let (plain, _) = rest.split_at(string_end(rest.as_bytes()).unwrap_or(rest.len()));
             text.push_str(plain);
             self.at += plain.len();
 

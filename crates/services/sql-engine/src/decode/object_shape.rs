@@ -3,6 +3,8 @@
 //! Parsing keys takes almost half the time of a scan. With a known shape, the text between two
 //! values is only compared.
 
+use keld_schemas::json::string_end;
+
 /// The most objects that are decoded without a shape after a series of misses.
 const PAUSE_MAX: u32 = 256;
 
@@ -91,22 +93,4 @@ pub(super) fn simple_integer(json: &[u8]) -> Option<(i64, usize)> {
     let is_valid = end == start + 1 || (end > start && json[start] != b'0');
     let is_whole = !matches!(json.get(end), Some(b'0'..=b'9' | b'.' | b'e' | b'E'));
     (is_valid && is_whole).then_some((if start == 0 { value } else { -value }, end))
-}
-
-/// The position of the first quote, backslash or control character. It tests eight bytes at a time.
-fn string_end(text: &[u8]) -> Option<usize> {
-    const ONES: u64 = u64::MAX / 255;
-    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word & (ONES * 0x80);
-    let (words, rest) = text.as_chunks::<8>();
-    for (index, word) in words.iter().enumerate() {
-        let word = u64::from_le_bytes(*word);
-        let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
-        let found = equal(b'"') | equal(b'\\') | below(word, 0x20);
-        if found != 0 {
-            return Some(index * 8 + found.trailing_zeros() as usize / 8);
-        }
-    }
-    rest.iter()
-        .position(|byte| matches!(byte, b'"' | b'\\' | ..0x20))
-        .map(|it| words.len() * 8 + it)
 }
