@@ -10,6 +10,7 @@ use crate::event::Event;
 use crate::handle::QuorumHandle;
 use keld_env::Env;
 use keld_log::{ScrubStep, SegmentScrub};
+use keld_transport::timer;
 use keld_types::Offset;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -133,12 +134,8 @@ impl Scrub<'_> {
             self.handle.events.send(Event::ReplaceFiles(sender)).await.ok()?;
             done.await.ok()
         };
-        let clock = &self.env.clock;
-        tokio::select! {
-            biased;
-            _ = replace => {}
-            () = clock.sleep_until(clock.monotonic() + SNAPSHOT_TIMEOUT) => {}
-        }
+        let clock = &*self.env.clock;
+        timer::until(clock, clock.monotonic() + SNAPSHOT_TIMEOUT, replace).await.ok();
     }
 
     async fn throttle(&self, bytes: u64) {

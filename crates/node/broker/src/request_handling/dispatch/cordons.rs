@@ -5,6 +5,7 @@
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::admin::AdminApi;
+use keld_transport::timer;
 use keld_types::DirectoryId;
 use keld_wire::ApiKey;
 use std::sync::Arc;
@@ -34,14 +35,14 @@ pub(super) fn hold(api: &Arc<AdminApi>, before: Option<Vec<DirectoryId>>, reply:
 }
 
 async fn wait_until_registered(api: &AdminApi) {
-    let clock = &api.node_context.env.clock;
+    let clock = &*api.node_context.env.clock;
     let mut published = api.node_context.watch_published();
     let registered = async { while !is_registered(api) && published.changed().await.is_ok() {} };
+    let deadline = clock.monotonic() + HEARTBEAT_TIMEOUT;
     tokio::select! {
         biased;
-        () = registered => {}
+        _ = timer::until(clock, deadline, registered) => {}
         () = api.node_context.stopped() => {}
-        () = clock.sleep_until(clock.monotonic() + HEARTBEAT_TIMEOUT) => {}
     }
 }
 
