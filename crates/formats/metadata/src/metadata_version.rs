@@ -174,11 +174,6 @@ impl MetadataVersion {
         self.0 >= 30
     }
 
-    /// Whether an ACL's host may be a CIDR range.
-    pub fn has_address_ranges_in_acls(self) -> bool {
-        self.0 >= 32
-    }
-
     /// Whether controllers can be unregistered.
     pub fn has_controller_unregistration(self) -> bool {
         self.0 >= 33
@@ -195,15 +190,6 @@ impl MetadataVersion {
             30.. => 4,
             17.. => 3,
             8.. => 2,
-            _ => 1,
-        }
-    }
-
-    /// Version of `BrokerRegistrationChangeRecord` to write.
-    pub fn broker_registration_change_version(self) -> i16 {
-        match self.0 {
-            30.. => 3,
-            17.. => 2,
             _ => 1,
         }
     }

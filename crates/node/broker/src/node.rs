@@ -42,7 +42,7 @@ use crate::tiering::status::StatusSource;
 use keld_config::{BrokerLayers, ConfigError, NodeConfig, Properties};
 use keld_env::{BoxFuture, Env};
 use keld_metadata::{ClusterImage, LoadedDelta};
-use keld_net::{BoundListener, ServerStats};
+use keld_net::BoundListener;
 use keld_object_store::ObjectStore;
 use keld_quorum::{QuorumError, QuorumHandle};
 use keld_security::acl::Action;
@@ -398,11 +398,6 @@ impl Node {
     /// The bound listeners, with the actual port where the configuration specified port 0.
     pub fn bound(&self) -> Vec<BoundListener> {
         self.listeners.bound()
-    }
-
-    /// Counters of connections and bytes.
-    pub fn network_stats(&self) -> Option<Arc<ServerStats>> {
-        self.listeners.stats()
     }
 
     /// Returns the node's current configuration, including dynamic configs.

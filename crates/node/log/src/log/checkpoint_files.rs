@@ -8,7 +8,7 @@ use crate::file_names::{self, SegmentFile};
 use crate::metadata_files;
 use crate::producers::{self, Producers};
 use keld_env::{File, OpenMode};
-use keld_types::{LeaderEpoch, Offset, TopicId};
+use keld_types::{LeaderEpoch, Offset};
 use smallvec::SmallVec;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -151,22 +151,6 @@ impl PartitionLog {
         }
         let names = [file_names::PARTITION_METADATA, file_names::LEADER_EPOCHS];
         names.into_iter().map(|name| self.dir.join(name)).collect()
-    }
-
-    /// Sets the topic ID. Fails if the log already has a different one.
-    pub fn assign_topic_id(&mut self, topic_id: TopicId) -> Result<(), LogError> {
-        match self.topic_id {
-            Some(found) if found != topic_id => Err(LogError::InconsistentTopicId {
-                partition: self.partition.clone(),
-                expected: topic_id,
-                found,
-            }),
-            Some(_) => Ok(()),
-            None => {
-                self.topic_id = Some(topic_id);
-                self.write_partition_metadata()
-            }
-        }
     }
 
     /// Writes `partition.metadata` unless it is already written. Called before the log's first
