@@ -136,7 +136,10 @@ mod tests {
                 }
                 volume.sync().unwrap();
             }
-            Err(error) => assert_eq!(error.kind(), io::ErrorKind::Unsupported),
+            Err(error) => {
+                assert_eq!(error.kind(), io::ErrorKind::Unsupported);
+                eprintln!("NOT RUN: cannot sync a whole file system: {error}");
+            }
         }
     }
 }
