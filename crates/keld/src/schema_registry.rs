@@ -66,7 +66,7 @@ impl SchemaProvider for LazyRegistry {
     fn validator<'a>(&'a self, expected: ExpectedSchema<'a>) -> Validator<'a> {
         let ExpectedSchema { topic, is_key, naming, is_decoded } = expected;
         let expected = ValidationSettings { topic, is_key, naming, is_decoded };
-        let mut validate = self.get().judge(expected);
+        let mut validate = self.get().validator(expected);
         Box::new(move |data, header| {
             validate(data, header).map_err(|error| match error {
                 ValidationError::Unknown(reason) => SchemaError::Unknown(reason),

@@ -205,9 +205,9 @@ impl Server {
     }
 
     /// Sets the handshake that new connections of `listener` must pass before they are served.
-    pub fn set_gate(&self, listener: &str, gate: Arc<dyn ConnectionHandshake>) {
+    pub fn set_authenticator(&self, listener: &str, authenticator: Arc<dyn ConnectionHandshake>) {
         if let Some(own) = self.shared.by_listener.get(listener) {
-            *own.gate.write().unwrap_or_else(PoisonError::into_inner) = Some(gate);
+            *own.gate.write().unwrap_or_else(PoisonError::into_inner) = Some(authenticator);
         }
     }
 

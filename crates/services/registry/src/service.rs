@@ -188,7 +188,7 @@ impl Registry {
 
     /// Returns a closure that validates a record's key or value against its registered schema. The
     /// closure takes the key or value bytes, and the record's schema ID header if there is one.
-    pub fn judge<'a>(&'a self, expected: ValidationSettings<'a>) -> RecordValidator<'a> {
+    pub fn validator<'a>(&'a self, expected: ValidationSettings<'a>) -> RecordValidator<'a> {
         // Boxed, so that this crate compiles it, with full optimization.
         Box::new(validator(expected, move |framed| {
             let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);

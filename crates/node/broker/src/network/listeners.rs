@@ -55,7 +55,7 @@ impl Listeners {
         let limits = self.limits(&config);
         let server = Server::bind(&self.node_context.env, &specs, limits, handler).await?;
         for (listener, authenticator) in authenticators {
-            server.set_gate(&listener, authenticator);
+            server.set_authenticator(&listener, authenticator);
         }
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(server));
         Ok(())
@@ -98,7 +98,7 @@ impl Listeners {
         match authenticators(&self.node_context, &config, self.audit.as_ref()) {
             Ok(authenticators) => authenticators
                 .into_iter()
-                .for_each(|(name, authenticator)| server.set_gate(&name, authenticator)),
+                .for_each(|(name, authenticator)| server.set_authenticator(&name, authenticator)),
             Err(error) => {
                 tracing::error!(
                     %error,

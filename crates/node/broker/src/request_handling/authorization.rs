@@ -135,6 +135,12 @@ impl Permissions<'_> {
         }
     }
 
+    /// Whether the principal has the permission that the request's API requires on the cluster.
+    /// It is false for an API that requires none on the cluster.
+    fn has_required_cluster_acl(&self) -> bool {
+        matches!(self.access.required_acl(), RequiredAcl::Cluster(operation) if self.cluster(operation))
+    }
+
     fn topic(&self, operation: AclOperation, name: &str) -> bool {
         self.context.authorize(operation, ResourceType::Topic, name)
     }

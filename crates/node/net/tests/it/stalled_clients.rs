@@ -155,7 +155,7 @@ impl ConnectionHandshake for OneByteHandshake {
 
 fn guarded(limits: Limits) -> World {
     let world = world(limits);
-    world.server.set_gate("PLAINTEXT", Arc::new(OneByteHandshake));
+    world.server.set_authenticator("PLAINTEXT", Arc::new(OneByteHandshake));
     world
 }
 

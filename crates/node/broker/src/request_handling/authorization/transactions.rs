@@ -34,7 +34,9 @@ impl Authorize for InitProducerIdRequest {
             }
             Some(_) => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
             // WRITE on any topic allows idempotent writes.
-            None if permissions.writes_anywhere() || permissions.has("") => return Decision::Allow,
+            None if permissions.writes_anywhere() || permissions.has_required_cluster_acl() => {
+                return Decision::Allow;
+            }
             None => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         };
         let response = InitProducerIdResponse {
@@ -189,7 +191,9 @@ fn not_committed(
 impl Authorize for WriteTxnMarkersRequest {
     fn authorize(&mut self, permissions: &Permissions<'_>) -> Decision {
         // ALTER on the cluster allows aborting a hanging transaction.
-        if permissions.permits_cluster(AclOperation::Alter) || permissions.has("") {
+        if permissions.permits_cluster(AclOperation::Alter)
+            || permissions.has_required_cluster_acl()
+        {
             return Decision::Allow;
         }
         let error_code = permissions.code();
