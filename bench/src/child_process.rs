@@ -8,8 +8,8 @@ use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::clock::wait_until;
 use crate::metric::Metrics;
-use crate::server_process::wait_until;
 
 /// Timeout for a process to exit after SIGTERM.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);

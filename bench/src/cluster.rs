@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 
+use crate::clock::{now, pause, wait_until};
 use crate::external_programs::Tools;
 use crate::machine_noise::idle_share_max;
 use crate::node_properties::NodeIdentity;
 use crate::procfs::{self, Cpu};
 use crate::raw_driver::{Client, NodeReplicas, Placement};
-use crate::server_process::{Server, now, pause, wait_until};
+use crate::server_process::Server;
 use crate::system_under_test::Program;
 
 /// Timeout for any change of the cluster's state.

@@ -50,8 +50,8 @@ impl EarlierRuns {
 mod tests {
     use super::*;
     use crate::metric::Metrics;
-    use crate::scenario::Plan;
     use crate::schedule::Selection;
+    use crate::setup::Plan;
 
     #[test]
     fn only_runs_without_a_valid_attempt_of_the_same_binary_are_repeated() {

@@ -5,6 +5,7 @@
 //! together.
 
 mod child_process;
+mod clock;
 mod cluster;
 mod earlier_runs;
 mod external_programs;
@@ -24,6 +25,7 @@ mod scenarios;
 mod schedule;
 mod secure_listener;
 mod server_process;
+mod setup;
 mod stats;
 mod system_under_test;
 mod testbed;
@@ -40,8 +42,9 @@ use clap::{Args, Parser, Subcommand};
 use crate::earlier_runs::EarlierRuns;
 use crate::external_programs::Tools;
 use crate::runner::Runner;
-use crate::scenario::{Plan, ROUNDS};
+use crate::scenario::ROUNDS;
 use crate::schedule::Selection;
+use crate::setup::Plan;
 use crate::system_under_test::Subject;
 
 /// The default duration of the soak test.

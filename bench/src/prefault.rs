@@ -13,7 +13,7 @@ use std::path::Path;
 use anyhow::Context;
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 
-use crate::server_process::now;
+use crate::clock::now;
 
 const PAGE: u64 = 4096;
 

@@ -10,15 +10,16 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
+use crate::clock::now;
 use crate::earlier_runs::EarlierRuns;
 use crate::external_programs::Tools;
 use crate::machine_noise::{self, NoiseMonitor};
 use crate::measurement::Measurement;
 use crate::metric::{LOST, Metric, Metrics};
 use crate::report;
-use crate::scenario::{Case, Plan};
+use crate::scenario::Case;
 use crate::schedule::{Job, minutes};
-use crate::server_process::now;
+use crate::setup::Plan;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 

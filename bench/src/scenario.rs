@@ -14,35 +14,13 @@
 //! }
 //! ```
 
-use crate::cluster::Cluster;
-use crate::external_programs::Tools;
 use crate::metric::{Metric, Metrics};
-use crate::system_under_test::{Program, Subject};
+use crate::setup::Setup;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
 /// The default number of rounds. A table cell with fewer valid runs shows their number.
 pub(crate) const ROUNDS: u32 = 5;
-
-/// How thoroughly the benchmarks measure.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Plan {
-    /// Smoke test mode: small volumes, a short warm-up and no second attempts.
-    pub(crate) quick: bool,
-    pub(crate) rounds: u32,
-    pub(crate) soak_minutes: u32,
-}
-
-impl Plan {
-    /// Scales a number of records: `full` normally, and a quarter of it in quick mode.
-    pub(crate) fn amount(self, full: u64) -> u64 {
-        if self.quick { full / 4 } else { full }
-    }
-
-    /// Scales a duration in seconds: `full` normally, and a third of it in quick mode.
-    pub(crate) fn seconds(self, full: u64) -> u64 {
-        if self.quick { full.div_ceil(3) } else { full }
-    }
-}
 
 /// The cases of one result table in `docs/benchmarks/README.md`.
 #[derive(Debug)]
@@ -52,18 +30,8 @@ pub(crate) struct Scenario {
     /// In the order of the first round.
     pub(crate) subjects: &'static [Subject],
     pub(crate) cases: &'static [Case],
-    /// A soak test lasts [`Plan::soak_minutes`], and has one round with one attempt.
+    /// A soak test lasts `Plan::soak_minutes`, and has one round with one attempt.
     pub(crate) is_soak: bool,
-}
-
-/// The servers of a case. Consecutive cases with the same setup share them.
-#[derive(Debug)]
-pub(crate) struct Setup {
-    pub(crate) name: &'static str,
-    /// The estimated time to start the servers of all programs, on two 2 GHz cores.
-    pub(crate) seconds: f64,
-    /// Starts and warms up the servers of one program.
-    pub(crate) start: fn(Program, &Tools, Plan) -> anyhow::Result<Cluster>,
 }
 
 /// Measures one subject once.

@@ -2,8 +2,9 @@
 
 use anyhow::ensure;
 
-use crate::scenario::{Case, Plan, Scenario};
+use crate::scenario::{Case, Scenario};
 use crate::scenarios;
+use crate::setup::Plan;
 use crate::system_under_test::Subject;
 
 /// The cases and subjects that the command line asks for.

@@ -11,6 +11,7 @@ use anyhow::{Context, ensure};
 use tempfile::TempDir;
 
 use crate::child_process::Background;
+use crate::clock::{now, wait_until};
 use crate::external_programs::{Tools, with_descriptor_limit};
 use crate::node_properties::NodeIdentity;
 use crate::system_under_test::Program;
@@ -20,9 +21,6 @@ const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff
 
 /// Timeout for a server's first response.
 const TIMEOUT: Duration = Duration::from_secs(180);
-
-/// The shortest interval between two polls of [`wait_until`].
-const POLL_MIN: Duration = Duration::from_micros(500);
 
 /// How much of the end of a server's output an error message shows.
 const OUTPUT_TAIL_BYTES: usize = 2000;
@@ -183,29 +181,4 @@ fn probe(address: SocketAddr) -> anyhow::Result<()> {
     stream.read_exact(&mut head)?;
     ensure!(head[4..] == [0, 0, 0, 7], "wrong correlation ID");
     Ok(())
-}
-
-/// Polls `is_done` until it is true. The interval is 1 % of the time waited, so that a measured
-/// wait is accurate to 1 % and a long one does not load the server.
-pub(crate) fn wait_until(
-    what: &str,
-    timeout: Duration,
-    mut is_done: impl FnMut() -> anyhow::Result<bool>,
-) -> anyhow::Result<()> {
-    let began = now();
-    while !is_done().with_context(|| format!("waiting for {what}"))? {
-        ensure!(began.elapsed() < timeout, "waited {timeout:?} for {what}");
-        pause((began.elapsed() / 100).max(POLL_MIN));
-    }
-    Ok(())
-}
-
-#[expect(clippy::disallowed_methods, reason = "a measurement takes the real time")]
-pub(crate) fn now() -> Instant {
-    Instant::now()
-}
-
-#[expect(clippy::disallowed_methods, reason = "a measurement waits in real time")]
-pub(crate) fn pause(duration: Duration) {
-    std::thread::sleep(duration);
 }

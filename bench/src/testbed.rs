@@ -8,6 +8,7 @@ use std::time::Instant;
 use anyhow::Context;
 
 use crate::child_process::run_client;
+use crate::clock::now;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
 use crate::machine_noise::ServerUsage;
@@ -15,8 +16,7 @@ use crate::metric::{Metrics, derive};
 use crate::prefault::{MemoryReserve, Probe};
 use crate::procfs::Cpu;
 use crate::raw_driver::Placement;
-use crate::scenario::{Plan, Setup};
-use crate::server_process::now;
+use crate::setup::{Plan, Setup};
 use crate::system_under_test::{Program, Subject};
 
 /// The servers that cases share: one node or cluster per program, started on demand.

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use crate::child_process::run_client;
+use crate::clock::now;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
-use crate::scenario::{Plan, Setup};
 use crate::secure_listener;
-use crate::server_process::now;
+use crate::setup::{Plan, Setup};
 use crate::system_under_test::Program;
 
 /// Every broker but the floor also has the [`secure_listener`].

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use anyhow::{Context, ensure};
@@ -18,6 +18,9 @@ use regex::Regex;
 /// The crates in which the import check rejects even a dependency cycle between a module and its
 /// own submodules.
 const STRICT: [&str; 4] = ["broker", "config", "quorum", "transport"];
+
+/// The directories of the checked packages that are outside `crates/`.
+const OTHER_PACKAGES: [&str; 2] = ["bench", "bench/client"];
 
 /// Accepted import cycles: the crate, the modules and the reason.
 const KNOWN: [(&str, &[&str], &str); 0] = [];
@@ -80,7 +83,8 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 
 pub(crate) fn run() -> anyhow::Result<()> {
     let mut problems = Vec::new();
-    for directory in crate::layers::crate_directories()? {
+    let others = OTHER_PACKAGES.map(PathBuf::from);
+    for directory in crate::layers::crate_directories()?.into_iter().chain(others) {
         let name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let files = read(&directory.join("src"))?;
         problems.extend(check_cycles(&name, &files));

@@ -11,7 +11,7 @@ use keld_wire::{Response, Rpc, parse_response};
 
 use super::requests::{self, Placement};
 use super::responses;
-use crate::server_process::wait_until;
+use crate::clock::wait_until;
 
 /// Timeout for a response, and for a group coordinator to load.
 const TIMEOUT: Duration = Duration::from_mins(2);

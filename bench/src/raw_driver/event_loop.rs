@@ -16,7 +16,7 @@ use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 
 use super::latency_histogram::Latencies;
 use super::requests::HEAD_LENGTH;
-use crate::server_process::now;
+use crate::clock::now;
 
 /// The load generator busy-waits for this long before a request is due, because a sleep can
 /// overshoot by this much.

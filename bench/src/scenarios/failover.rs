@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 
+use crate::clock::pause;
 use crate::fixed_rate_producer::FixedRateProducer;
 use crate::metric::{ACK_GAP, IN_SYNC, LOST, Metrics};
 use crate::raw_driver::Placement;
 use crate::scenario::{Case, ROUNDS, Scenario};
-use crate::server_process::{Server, pause};
+use crate::server_process::Server;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 use crate::warm_up::THREE_NODES;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 
+use crate::clock::{now, pause};
 use crate::metric::{IDLE_CPU, IDLE_RSS, Metrics, STARTUP};
 use crate::node_properties::NodeIdentity;
 use crate::procfs::{Memory, ThreadCounters};
 use crate::scenario::{Case, Scenario};
-use crate::server_process::{Server, now, pause};
+use crate::server_process::Server;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 

@@ -8,7 +8,8 @@ use anyhow::Context;
 use crate::child_process::run_client;
 use crate::cluster::Cluster;
 use crate::metric::{CPU_TIME, ELAPSED, Metrics};
-use crate::scenario::{Case, Run, Scenario, Setup};
+use crate::scenario::{Case, Run, Scenario};
+use crate::setup::Setup;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 

@@ -17,12 +17,14 @@ use serde_json::Value;
 
 use self::orders::{Format, Order};
 use crate::child_process::{Background, output_of};
+use crate::clock::now;
 use crate::cluster::Cluster;
 use crate::external_programs::{Tools, keld_command};
 use crate::metric::{Metrics, PIPE_CPU, RECORDS_S};
 use crate::procfs::Cpu;
-use crate::scenario::{Case, Plan, Run, Scenario, Setup};
-use crate::server_process::{Server, now};
+use crate::scenario::{Case, Run, Scenario};
+use crate::server_process::Server;
+use crate::setup::{Plan, Setup};
 use crate::system_under_test::{Program, Subject};
 use crate::testbed::Testbed;
 

@@ -6,14 +6,15 @@ use std::time::Duration;
 use anyhow::Context;
 
 use crate::child_process::Background;
+use crate::clock::{now, pause};
 use crate::cluster::Cluster;
 use crate::metric::{
     CPU_PER_GB, EARLY_RSS, LATE_RSS, MB_S, MINUTES, Metrics, P50, P99, P999, PEAK_RSS,
     RSS_SAMPLE_PREFIX, derive,
 };
 use crate::procfs::Memory;
-use crate::scenario::{Case, Scenario, Setup};
-use crate::server_process::{now, pause};
+use crate::scenario::{Case, Scenario};
+use crate::setup::Setup;
 use crate::stats::Spread;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;

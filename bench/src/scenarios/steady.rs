@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 
 use crate::child_process::{Background, run_client};
+use crate::clock::{now, pause};
 use crate::cluster::Cluster;
 use crate::fixed_rate_producer::FixedRateProducer;
 use crate::metric::{
@@ -13,8 +14,9 @@ use crate::metric::{
 };
 use crate::procfs::ThreadCounters;
 use crate::raw_driver::Placement;
-use crate::scenario::{Case, Run, Scenario, Setup};
-use crate::server_process::{Server, now, pause};
+use crate::scenario::{Case, Run, Scenario};
+use crate::server_process::Server;
+use crate::setup::Setup;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 use crate::warm_up::THREE_NODES;

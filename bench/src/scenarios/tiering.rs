@@ -13,8 +13,9 @@ use crate::child_process::run_client;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
 use crate::metric::{CPU_PER_GB, MB_S, Metrics};
-use crate::scenario::{Case, Plan, Scenario, Setup};
+use crate::scenario::{Case, Scenario};
 use crate::server_process::Server;
+use crate::setup::{Plan, Setup};
 use crate::system_under_test::{Program, Subject};
 use crate::testbed::Testbed;
 
