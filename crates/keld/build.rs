@@ -4,6 +4,8 @@
 //!
 //! Debug builds on Linux are linked at a fixed address. Otherwise the loader would apply half a
 //! million relocations for each command that a test runs.
+//!
+//! It also tells the binary its optimization level.
 
 use std::env;
 use std::process::Command;
@@ -12,6 +14,8 @@ const FOLD: &str = "-Wl,--icf=all";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rustc-env=KELD_OPT_LEVEL={}", env::var("OPT_LEVEL").unwrap_or_default());
+
     // Traces of tests are to name the very function.
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") && links_with(FOLD).is_some() {
         println!("cargo::rustc-link-arg-bins={FOLD}");

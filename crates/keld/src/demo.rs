@@ -38,7 +38,7 @@ use producers::{Line, Publisher};
 use crate::command_output::print_status;
 use crate::embedded_node::LocalNode;
 use crate::logging::{self, Captured};
-use crate::start;
+use crate::{start, unoptimized_build};
 
 /// Partitions per topic: enough for both consumers to get a part of each topic.
 const PARTITIONS: i32 = 4;
@@ -104,6 +104,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
         }
         false => input(arguments.file.as_deref(), &screen)?,
     };
+    unoptimized_build::print_notice();
     let local = LocalNode {
         directory: directory.path.clone(),
         port: free_port()?,

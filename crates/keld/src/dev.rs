@@ -14,7 +14,7 @@ use crate::embedded_node::{LocalNode, data_directory};
 use crate::local_cluster::fixture::Fixture;
 use crate::local_cluster::{LocalCluster, NODES_MAX, holds_cluster};
 use crate::node_services::{self, Roles};
-use crate::{logging, sql_server, start};
+use crate::{logging, sql_server, start, unoptimized_build};
 
 const DEFAULT_PORT: u16 = 9092;
 
@@ -115,6 +115,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
             .with_context(|| format!("--override {text}: expected NAME=VALUE"))?;
         options.push((name.to_owned(), value.to_owned()));
     }
+    unoptimized_build::print_notice();
     if arguments.fixture || !arguments.command.is_empty() {
         // First, so that --override wins.
         options.insert(0, ("keld.log.level".to_owned(), arguments.log_level));

@@ -29,6 +29,7 @@ mod sql_server;
 mod start;
 mod storage;
 mod systemd_notify;
+mod unoptimized_build;
 mod zookeeper_data;
 
 use std::ffi::{OsStr, OsString};
@@ -163,6 +164,9 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         "man" => man_pages::run(&arguments, &command_tree::all()),
         other if keld_cli::is_command(other) || keld_cli::is_kafka_script(other) => {
             logging::start_for_commands();
+            if other == "bench" && !arguments.iter().any(|word| word == "--help" || word == "-h") {
+                unoptimized_build::print_notice();
+            }
             Ok(keld_cli::run(words))
         }
         other => {

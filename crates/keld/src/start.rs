@@ -19,7 +19,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 
 use crate::node_services::{self, Roles};
-use crate::{daemon, jaas_file, logging, systemd_notify, zookeeper_data};
+use crate::{daemon, jaas_file, logging, systemd_notify, unoptimized_build, zookeeper_data};
 
 /// Threads for blocking work: fsync, recovery, deletion.
 const BLOCKING_THREADS_MAX: usize = 8;
@@ -170,6 +170,7 @@ async fn serve(
     let clock = Arc::clone(&env.clock);
     let Roles { node, health, registry, pipes } =
         node_services::start(properties, &config, &env, &config.registry).await?;
+    unoptimized_build::log_notice();
     let listeners: Vec<String> =
         node.bound().iter().map(|bound| format!("{}://{}", bound.name, bound.address)).collect();
     tracing::info!(

@@ -32,6 +32,7 @@ mod topic_erase;
 mod topic_rename;
 mod topic_repartition;
 mod topics;
+mod unoptimized_build;
 mod user_errors;
 
 use std::io::{BufRead, BufReader, Read, Write};
