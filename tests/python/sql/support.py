@@ -33,10 +33,12 @@ def seeded():
 
 def eventually(what, look):
     """Polls until `look` returns a true value, and returns that."""
-    deadline = time.monotonic() + TIMEOUT_S
+    start = time.monotonic()
     while not (found := look()):
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.05)
+        waited = time.monotonic() - start
+        assert waited < TIMEOUT_S, f"timed out waiting for {what}"
+        # Most attempts run a query, which would otherwise keep a core busy for the whole wait.
+        time.sleep(min(max(waited / 4, 0.05), 1))
     return found
 
 

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 /// The timeout of [`eventually`].
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Polling interval.
-const INTERVAL: Duration = Duration::from_millis(10);
+/// The bounds of the pause between two attempts.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Calls `look` until it succeeds. Panics with the last error after one minute.
 #[track_caller]
@@ -20,31 +21,34 @@ pub fn eventually<T, E: Display>(what: &str, look: impl FnMut() -> Result<T, E>)
 pub fn eventually_within<T, E: Display>(
     what: &str,
     deadline: Duration,
-    mut look: impl FnMut() -> Result<T, E>,
+    look: impl FnMut() -> Result<T, E>,
 ) -> T {
-    let start = Instant::now();
-    loop {
-        match look() {
-            Ok(value) => return value,
-            Err(reason) if start.elapsed() > deadline => {
-                panic!("{what}: not within {deadline:?}: {reason}")
-            }
-            Err(_) => std::thread::sleep(INTERVAL),
-        }
+    match poll(deadline, look) {
+        Ok(value) => value,
+        Err(reason) => panic!("{what}: not within {deadline:?}: {reason}"),
     }
 }
 
 /// Calls `look` until it returns a value. Returns `None` after `deadline`.
 pub fn try_within<T>(deadline: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    poll(deadline, || look().ok_or(())).ok()
+}
+
+/// Calls `look` until it succeeds. Returns its last error after `deadline`.
+fn poll<T, E>(deadline: Duration, mut look: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let start = Instant::now();
     loop {
-        if let Some(value) = look() {
-            return Some(value);
+        let attempt_start = Instant::now();
+        let result = look();
+        let waited = start.elapsed();
+        if result.is_ok() || waited > deadline {
+            return result;
         }
-        if start.elapsed() > deadline {
-            return None;
-        }
-        std::thread::sleep(INTERVAL);
+
+        // An attempt that starts a process would otherwise keep a core busy for the whole wait.
+        // The pause lengthens the wait by at most a quarter, and never extends the deadline.
+        let pause = (attempt_start.elapsed() * 4).min(waited / 4).min(deadline - waited);
+        std::thread::sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }
 
