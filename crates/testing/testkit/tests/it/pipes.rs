@@ -5,6 +5,7 @@ mod connect_offsets;
 mod csv_json_input;
 mod debezium;
 mod doc_examples;
+mod file_to_file;
 mod grpc;
 mod iceberg_engines;
 mod iceberg_sink;
