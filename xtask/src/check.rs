@@ -3,6 +3,7 @@
 use anyhow::{bail, ensure};
 
 use crate::cargo::{self, cargo};
+use crate::profile::Profile;
 use crate::{codegen, docs, features, imports, layers, licenses, lint, tidy};
 
 /// The steps that compile and install nothing. The default test tier begins with them.
@@ -11,6 +12,9 @@ pub(crate) const QUICK: [&str; 8] =
 
 /// The steps of the extended test tier.
 pub(crate) const SLOW: [&str; 3] = ["clippy", "rustdoc", "lint"];
+
+/// The crates with a public API. Only these have doc tests.
+pub(crate) const SDK: [&str; 3] = ["keld-client", "keld-streams", "keld-events"];
 
 /// Runs the named steps, or all. It continues after a failed step, so that one run reports every
 /// problem.
@@ -36,6 +40,8 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
 
 fn step(name: &str) -> anyhow::Result<()> {
     let flag = ["--check".to_owned()];
+    // In the tests' profile, the checks reuse their macros and compiled C libraries.
+    let profile = Profile::from_environment_or(Profile::Dev)?.flag();
     match name {
         "tidy" => tidy::run(),
         "layers" => layers::run(),
@@ -46,21 +52,22 @@ fn step(name: &str) -> anyhow::Result<()> {
         "docs" => docs::run(&flag),
         "rustfmt" => cargo(&["fmt", "--all", "--check"]),
         "clippy" => {
-            cargo(&["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"])
+            let flags = ["--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
+            cargo::finish(cargo::command().args(["clippy", &profile]).args(flags))
         }
-        "rustdoc" => document_public_crates(),
+        "rustdoc" => document_public_crates(&profile),
         "lint" => lint::run(),
         _ => bail!("unknown step; the steps are {}, {}", QUICK.join(", "), SLOW.join(", ")),
     }
 }
 
 /// Builds the documentation of the SDK, and fails on warnings.
-fn document_public_crates() -> anyhow::Result<()> {
+fn document_public_crates(profile_flag: &str) -> anyhow::Result<()> {
     let mut command = cargo::command();
-    command.args(["doc", "--no-deps", "--quiet"]).env("RUSTDOCFLAGS", "-D warnings");
+    command.args(["doc", profile_flag, "--no-deps", "--quiet"]).env("RUSTDOCFLAGS", "-D warnings");
     // Selecting `keld` gives the dependencies the features with which Clippy has checked them.
     command.args(["--lib", "--package", "keld"]);
-    for name in ["keld-client", "keld-streams", "keld-events"] {
+    for name in SDK {
         command.args(["--package", name]);
     }
     let status = command.status()?;

@@ -111,8 +111,6 @@ fn cargo(prefix: &Path, verb: &str, target: &str) -> anyhow::Result<Command> {
 
     let mut cargo = Command::new(programs.join("cargo"));
     cargo.env("PATH", std::env::join_paths(path)?).env("RUSTC", programs.join("rustc"));
-    cargo.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "0");
-    cargo.env("CARGO_PROFILE_DEV_SPLIT_DEBUGINFO", "off");
     // These come last on the compilers' command lines, so they override the profile's exceptions.
     cargo.env("RUSTFLAGS", "-Copt-level=0").env("TARGET_CFLAGS", "-O0 -DZSTD_NO_INLINE");
 

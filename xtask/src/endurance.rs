@@ -6,11 +6,15 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::cargo;
+use crate::profile::Profile;
 
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    // One build of all three gives their dependencies the same features as in the tests.
-    cargo::cargo(&["build", "--package=keld", "--package=keld-sql", "--package=keld-endurance"])?;
+    let profile = Profile::from_environment_or(Profile::Ci)?;
 
-    let program = std::env::current_exe()?.with_file_name("keld-endurance");
+    // One build of all three gives their dependencies the same features as in the tests.
+    let packages = ["--package=keld", "--package=keld-sql", "--package=keld-endurance"];
+    cargo::finish(cargo::command().args(["build", &profile.flag()]).args(packages))?;
+
+    let program = profile.directory().join("keld-endurance");
     cargo::finish(Command::new(program).args(arguments))
 }

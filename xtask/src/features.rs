@@ -1,4 +1,4 @@
-//! Checks that `keld`, `keld-sql` and the tests compile each library with the same features.
+//! Checks that `keld`, `keld-sql` and both test tiers compile each library with the same features.
 //!
 //! Cargo compiles a library, and every crate above it, once per feature set. One difference in
 //! Tokio doubles most of the build.
@@ -9,6 +9,11 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cargo;
 
+/// The crates that the default test tier does not compile. The SQL crates need DataFusion, and the
+/// others test only their own harness.
+pub(crate) const EXTENDED_CRATES: [&str; 5] =
+    ["keld-sql", "keld-sql-engine", "keld-sql-views", "keld-bench", "keld-endurance"];
+
 pub(crate) fn run() -> Result<()> {
     let workspace = feature_sets(&["--workspace", "--edges=normal,build,dev"])?;
     let mut problems = Vec::new();
@@ -16,6 +21,10 @@ pub(crate) fn run() -> Result<()> {
         let own = feature_sets(&["--package", binary, "--edges=normal,build"])?;
         problems.extend(differences(binary, &own, &workspace));
     }
+
+    let mut flags = vec!["--workspace", "--edges=normal,build,dev"];
+    flags.extend(EXTENDED_CRATES.into_iter().flat_map(|name| ["--exclude", name]));
+    problems.extend(differences("the default tier", &feature_sets(&flags)?, &workspace));
 
     ensure!(
         problems.is_empty(),

@@ -4,10 +4,9 @@
 //! and a new seed for each pass. It stops at the first failure and prints the seed and case. The
 //! last line reports the passes, the seeds and the CPU time excluding compilation.
 
-use crate::cargo;
 use crate::test::print_line;
+use crate::{cargo, processes};
 use anyhow::{Context, Result, bail, ensure};
-use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -17,11 +16,8 @@ const CASES: &str = "100000";
 /// The fuzz tests to run, as pairs of a Cargo package and a test name filter.
 const TESTS: [[&str; 2]; 2] = [["keld-wire", "malformed_input::"], ["keld-testkit", "fuzz::"]];
 
-/// Packages to optimize for fuzzing. The normal test build leaves them unoptimized.
-const OPTIMIZED: [&str; 4] = ["keld-config", "keld-coordinator", "keld-pipes", "keld-testkit"];
-
-/// The unit of CPU times in `/proc` (`USER_HZ`).
-const TICKS_PER_SECOND: u64 = 100;
+/// Packages to optimize for fuzzing. The `ci` profile leaves them unoptimized.
+const OPTIMIZED: [&str; 3] = ["keld-coordinator", "keld-pipes", "keld-testkit"];
 
 /// Runs the fuzz tests at least once, and repeats them with new seeds until the requested time is
 /// up.
@@ -57,9 +53,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 
 fn tests_of(package: &str) -> Command {
     let mut command = cargo::command();
-    command.args(["test", "--quiet", "--package", package, "--test", "it"]);
+    command.args(["test", "--quiet", "--profile=ci", "--package", package, "--test", "it"]);
     for name in OPTIMIZED {
-        command.args(["--config", &format!("profile.dev.package.{name}.opt-level=1")]);
+        command.args(["--config", &format!("profile.ci.package.{name}.opt-level=1")]);
     }
     command
 }
@@ -79,18 +75,9 @@ fn pass(seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// The CPU time of all finished child processes, if the system reports it.
+/// The CPU time of this process and its finished children, if the system reports it.
 fn cpu_seconds() -> Option<u64> {
-    seconds_of_children(&fs::read_to_string("/proc/self/stat").ok()?)
-}
-
-/// Returns the CPU seconds of finished child processes from the text of `/proc/self/stat`, by
-/// adding fields 16 and 17 (`cutime` and `cstime`). Field 2, the process name, may contain any
-/// character.
-fn seconds_of_children(stat: &str) -> Option<u64> {
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(13);
-    let mut ticks = || fields.next()?.parse::<u64>().ok();
-    Some((ticks()? + ticks()?) / TICKS_PER_SECOND)
+    Some(processes::cpu_time(std::process::id())?.as_secs())
 }
 
 /// Parses the arguments of `cargo xtask fuzz` into the duration in minutes and the first random
@@ -112,14 +99,7 @@ fn parsed(arguments: &[String]) -> Result<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{parsed, seconds_of_children};
-
-    #[test]
-    fn cpu_time_is_the_user_and_system_time_of_child_processes() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 4194304 90 800 0 0 11100 22200 6000 300 20 0 1 0 5";
-        assert_eq!(seconds_of_children(stat), Some(63));
-        assert_eq!(seconds_of_children("7 (a) S 1"), None);
-    }
+    use super::parsed;
 
     #[test]
     fn time_and_seed_are_read() {

@@ -17,6 +17,8 @@ mod licenses;
 mod lint;
 mod message_schema_format;
 mod package;
+mod processes;
+mod profile;
 #[path = "../../crates/testing/testkit/src/setup.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the suites use more of it")]
 mod setup;

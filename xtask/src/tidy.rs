@@ -2,6 +2,7 @@
 //!
 //! - Each Rust file begins with `//!` and has no marker of unfinished work.
 //! - Sans-IO crates use no I/O, clock, randomness or hash map.
+//! - Only the SDK has doc tests, because CI runs no others.
 //! - A document has one top-level heading, and its paths, tests, links and anchors exist.
 //! - Each clause of `docs/reference/guarantees.md` names a test.
 //! - Only generated files are large.
@@ -77,6 +78,10 @@ pub(crate) fn run() -> anyhow::Result<()> {
         }
         let Ok(text) = fs::read_to_string(path) else { continue };
         problems.extend(check_text(file, &text));
+        if extension == "rs" && file.starts_with("crates/") && !file.starts_with("crates/sdk/") {
+            let advice = "CI runs doc tests only in crates/sdk: write a unit test, or use ```text";
+            problems.extend(doc_test_lines(&text).map(|line| format!("{file}:{line}: {advice}")));
+        }
         if extension == "md" {
             problems.extend(check_document(file, &text, &|path| Path::new(path).exists()));
             let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
@@ -135,6 +140,17 @@ fn check_text(file: &str, text: &str) -> Vec<String> {
         }
     }
     problems
+}
+
+/// The numbers of the lines at which a Rust code block of a doc comment begins.
+fn doc_test_lines(text: &str) -> impl Iterator<Item = usize> {
+    let fences = text.lines().zip(1..).filter_map(|(line, number)| {
+        let line = line.trim_start();
+        let language = line.strip_prefix("/// ```").or_else(|| line.strip_prefix("//! ```"))?;
+        Some((language, number))
+    });
+    let is_rust = |language: &str| !matches!(language, "text" | "sh" | "json" | "sql");
+    fences.step_by(2).filter_map(move |(language, number)| is_rust(language).then_some(number))
 }
 
 /// Whether the line contains `word` as a whole identifier.
@@ -229,6 +245,12 @@ fn check_dependencies(manifest: &str, document: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rust_blocks_in_doc_comments_are_found() {
+        let text = "//! ```text\n//! ```\n  /// ```\n  /// ```\n/// ```no_run\n/// ```\n";
+        assert_eq!(Vec::from_iter(doc_test_lines(text)), [3, 5]);
+    }
 
     #[test]
     fn source_files_need_a_module_doc_and_no_banned_markers_or_trailing_spaces() {

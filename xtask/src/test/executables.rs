@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::cargo;
+use crate::profile::Profile;
 
 /// Selecting the two binaries beside a crate gives its dependencies the workspace's features, so
 /// nothing is compiled again. They have no library and no test named `it`, so no target flag of
@@ -22,9 +23,10 @@ const KELD_USERS: [&str; 5] =
 pub(super) struct Built {
     executables: Vec<Executable>,
     binaries: BTreeMap<String, String>,
-    /// The flags that select the same packages in another Cargo command.
-    pub(super) package_flags: Vec<String>,
-    pub(super) has_library: bool,
+    /// The Cargo flags that select the profile and the packages.
+    flags: Vec<String>,
+    /// The crate of [`build_package`], if it has a library.
+    pub(super) library: Option<String>,
 }
 
 #[derive(Default, Debug)]
@@ -42,44 +44,51 @@ pub(super) struct Test<'a> {
     pub(super) name: String,
 }
 
-pub(super) fn build(package: Option<&str>) -> Result<Built> {
-    let packages = cargo::packages(&["--no-deps"])?;
-    let mut built = Built::default();
-    let Some(name) = package else {
-        built.package_flags = vec!["--workspace".to_owned()];
-        built.has_library = true;
-        built.compile(&[], &packages)?;
-        return Ok(built);
-    };
+/// Builds the tests and binaries of all crates but the `excluded` ones.
+pub(super) fn build_workspace(profile: Profile, excluded: &[&str]) -> Result<Built> {
+    let mut flags = vec![profile.flag(), "--workspace".to_owned()];
+    flags.extend(excluded.iter().map(|name| format!("--exclude={name}")));
 
+    let mut built = Built { flags, ..Built::default() };
+    built.compile(&[], &cargo::packages(&["--no-deps"])?)?;
+    Ok(built)
+}
+
+/// Builds the tests of one crate, which is named with or without its `keld-` prefix.
+pub(super) fn build_package(profile: Profile, name: &str) -> Result<Built> {
+    let packages = cargo::packages(&["--no-deps"])?;
     let is_named = |package: &&Value| {
         package["name"] == name || package["name"] == format!("keld-{name}").as_str()
     };
     let package = packages.iter().find(is_named);
     let package = package.with_context(|| format!("no crate `{name}`; see ARCHITECTURE.md"))?;
     let name = package["name"].as_str().unwrap_or_default();
-    let selected = FEATURE_ANCHORS.into_iter().chain([name]);
-    built.package_flags = selected.map(|name| format!("--package={name}")).collect();
+    let mut built = Built { flags: anchored_flags(profile, &[name]), ..Built::default() };
 
     if KELD_USERS.contains(&name) {
-        cargo::cargo(&["build", "--package=keld"])?;
+        cargo::cargo(&["build", &profile.flag(), "--package=keld"])?;
     }
 
     let flags = target_flags(package);
-    built.has_library = flags.iter().any(|flag| flag == "--lib");
+    built.library = flags.iter().any(|flag| flag == "--lib").then(|| name.to_owned());
     built.compile(&flags, &packages)?;
     built.executables.retain(|executable| executable.package == name);
     Ok(built)
 }
 
 /// Builds only the tests that Cargo's `flags` select, and no binary.
-pub(super) fn build_targets(flags: &[&str]) -> Result<Built> {
-    let package_flags = FEATURE_ANCHORS.map(|name| format!("--package={name}")).to_vec();
+pub(super) fn build_targets(profile: Profile, flags: &[&str]) -> Result<Built> {
     let flags: Vec<String> = flags.iter().map(ToString::to_string).collect();
 
-    let mut built = Built { package_flags, ..Built::default() };
+    let mut built = Built { flags: anchored_flags(profile, &[]), ..Built::default() };
     built.compile(&flags, &cargo::packages(&["--no-deps"])?)?;
     Ok(built)
+}
+
+/// The Cargo flags that select `packages` with the workspace's features.
+pub(super) fn anchored_flags(profile: Profile, packages: &[&str]) -> Vec<String> {
+    let packages = FEATURE_ANCHORS.iter().chain(packages).map(|name| format!("--package={name}"));
+    packages.chain([profile.flag()]).collect()
 }
 
 /// The flags that select a package's tests, and the examples that tests may start.
@@ -102,12 +111,12 @@ impl Built {
         let (examples, tests): (Vec<_>, Vec<_>) =
             target_flags.iter().partition(|flag| flag.starts_with("--example"));
         if !examples.is_empty() {
-            cargo::finish(cargo::command().arg("build").args(&self.package_flags).args(examples))?;
+            cargo::finish(cargo::command().arg("build").args(&self.flags).args(examples))?;
         }
 
         let mut command = cargo::command();
         command.args(["test", "--no-run", "--message-format=json-render-diagnostics"]);
-        command.args(&self.package_flags).args(tests).stderr(Stdio::inherit());
+        command.args(&self.flags).args(tests).stderr(Stdio::inherit());
         let output = command.output().context("start cargo test")?;
         ensure!(output.status.success(), "the tests do not compile");
 

@@ -78,6 +78,8 @@ fn command(program: &OsStr, schedule: Schedule) -> Command {
         if schedule == Schedule::Background { cargo::nice(program) } else { Command::new(program) };
     // Container images often set this. Each Python client would then compile its libraries anew.
     command.env_remove("PYTHONDONTWRITEBYTECODE");
+    // With `RUST_BACKTRACE=1`, each error of a polling loop would capture a backtrace.
+    command.env("RUST_LIB_BACKTRACE", "0");
     command
 }
 

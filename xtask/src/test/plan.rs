@@ -1,16 +1,26 @@
-//! Reads `xtask/test-plan.txt`, which assigns tests to the extended tier and limits what runs
-//! beside them.
+//! Reads `xtask/test-plan.txt`, which assigns tests to tiers and limits what runs beside them.
 
 use anyhow::{Context, Result, bail, ensure};
 
 use super::executables::Test;
+use crate::features::EXTENDED_CRATES;
 
 const FILE: &str = "xtask/test-plan.txt";
+
+/// The commands that run a test. The file's header explains each tier.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub(super) enum Tier {
+    #[default]
+    Default,
+    Slow,
+    Extended,
+    Scenario,
+}
 
 /// What the plan says about one test. The file's header explains each mark.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Marks {
-    pub(super) is_extended: bool,
+    pub(super) tier: Tier,
     pub(super) is_simulation: bool,
     pub(super) is_serial: bool,
     pub(super) is_alone: bool,
@@ -38,9 +48,16 @@ impl Plan {
             let [mark, package, prefix] = line.split_whitespace().collect::<Vec<_>>()[..] else {
                 bail!("{FILE}: `{line}` is not a mark, a crate and the start of a test name");
             };
+            ensure!(
+                mark != "scenario" || package == "keld-testkit",
+                "{FILE}: `{line}`: only tests of keld-testkit can be scenarios"
+            );
+
             let mark: fn(&mut Marks) = match mark {
-                "extended" => |marks| marks.is_extended = true,
-                "default" => |marks| marks.is_extended = false,
+                "default" => |marks| marks.tier = Tier::Default,
+                "slow" => |marks| marks.tier = Tier::Slow,
+                "extended" => |marks| marks.tier = Tier::Extended,
+                "scenario" => |marks| marks.tier = Tier::Scenario,
                 "simulation" => |marks| marks.is_simulation = true,
                 "serial" => |marks| marks.is_serial = true,
                 "alone" => |marks| marks.is_alone = true,
@@ -57,12 +74,19 @@ impl Plan {
         for rule in self.0.iter().filter(|rule| rule.matches(test)) {
             (rule.mark)(&mut marks);
         }
+
+        // No rule can put a test in the default tier that this tier does not compile.
+        if marks.starts_sql || EXTENDED_CRATES.contains(&test.executable.package.as_str()) {
+            marks.tier = marks.tier.max(Tier::Slow);
+        }
         marks
     }
 
-    /// Fails if a rule matches none of `tests`, as after a rename.
-    pub(super) fn check_against(&self, tests: &[Test<'_>]) -> Result<()> {
-        let unused = self.0.iter().filter(|rule| !tests.iter().any(|test| rule.matches(test)));
+    /// Fails if a rule matches none of `tests`, as after a rename. The crates in `excluded` were
+    /// not compiled.
+    pub(super) fn check_against(&self, tests: &[Test<'_>], excluded: &[&str]) -> Result<()> {
+        let rules = self.0.iter().filter(|rule| !excluded.contains(&rule.package.as_str()));
+        let unused = rules.filter(|rule| !tests.iter().any(|test| rule.matches(test)));
         let unused: Vec<_> =
             unused.map(|rule| format!("{} {}", rule.package, rule.prefix)).collect();
         ensure!(unused.is_empty(), "{FILE}: no test matches {}", unused.join(", "));
@@ -72,7 +96,8 @@ impl Plan {
 
 impl Rule {
     fn matches(&self, test: &Test<'_>) -> bool {
-        test.executable.package == self.package && test.name.starts_with(&self.prefix)
+        test.executable.package == self.package
+            && (self.prefix == "*" || test.name.starts_with(&self.prefix))
     }
 }
 
@@ -88,18 +113,30 @@ mod tests {
         let text = "# x\n\nextended a b::\nserial a b::c\nalone z b::\ndefault a b::d\n";
         let plan = Plan::parse(text).unwrap();
 
-        let both = Marks { is_extended: true, is_serial: true, ..Marks::default() };
+        let both = Marks { tier: Tier::Extended, is_serial: true, ..Marks::default() };
         assert_eq!(plan.marks(&test("b::c")), both);
         assert_eq!(plan.marks(&test("b::d")), Marks::default());
         assert_eq!(plan.marks(&test("x::b::c")), Marks::default());
 
-        let error = plan.check_against(&[test("b::c"), test("b::d")]).unwrap_err();
+        let error = plan.check_against(&[test("b::c"), test("b::d")], &[]).unwrap_err();
         assert_eq!(error.to_string(), "xtask/test-plan.txt: no test matches z b::");
     }
 
     #[test]
+    fn the_default_tier_has_no_test_that_needs_sql() {
+        let plan = Plan::parse("sql a x\ndefault a *\ndefault keld-sql *\n").unwrap();
+        for (package, name, tier) in
+            [("a", "x", Tier::Slow), ("a", "y", Tier::Default), ("keld-sql", "y", Tier::Slow)]
+        {
+            let executable = Executable { package: package.to_owned(), ..Executable::default() };
+            let test = Test { executable: &executable, name: name.to_owned() };
+            assert_eq!(plan.marks(&test).tier, tier, "{package} {name}");
+        }
+    }
+
+    #[test]
     fn malformed_rules_are_refused() {
-        for text in ["extended a", "extended a b c", "slow a b"] {
+        for text in ["extended a", "extended a b c", "quick a b", "scenario a b"] {
             assert!(Plan::parse(text).is_err(), "{text}");
         }
     }

@@ -1,4 +1,4 @@
-//! The results of a test run: progress lines, a summary, and a JSON file with every duration.
+//! The results of a test run: progress lines, a summary, and a JSON file with each job's cost.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,24 +11,34 @@ use serde_json::{Value, json};
 use super::job::Outcome;
 use super::panic_excerpts::PanicExcerpts;
 use super::print_line;
-use crate::setup;
+use crate::{processes, setup};
 
 /// Passed tests that are quicker than this get no progress line.
 const QUIET_BELOW: Duration = Duration::from_secs(1);
 
-/// The length of the summary's list of the slowest tests.
-const SLOWEST: usize = 15;
+/// The length of the summary's list of the most expensive jobs.
+const MOST_EXPENSIVE: usize = 20;
+
+/// The time that a job or a step took.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Cost {
+    pub(super) duration: Duration,
+    /// With that of the processes that it started and waited for. `None` if it is unknown.
+    pub(super) cpu_time: Option<Duration>,
+}
 
 pub(super) struct Report {
     started: Instant,
-    steps: Vec<(&'static str, Duration)>,
+    /// The CPU time of this process before the run. It includes compiling this program.
+    cpu_time_before: Option<Duration>,
+    steps: Vec<(&'static str, Cost)>,
     results: Vec<JobResult>,
     panics: PanicExcerpts,
 }
 
 struct JobResult {
     name: String,
-    duration: Duration,
+    cost: Cost,
     outcome: Outcome,
     /// The longest time without an acknowledgement, if the test measured it.
     silence_ms: Option<u64>,
@@ -45,7 +55,14 @@ impl Default for Report {
     #[expect(clippy::disallowed_methods, reason = "a person reads how long the run took")]
     fn default() -> Self {
         let panics = PanicExcerpts::default();
-        Self { started: Instant::now(), steps: Vec::new(), results: Vec::new(), panics }
+        let cpu_time_before = processes::cpu_time(std::process::id());
+        Self {
+            started: Instant::now(),
+            cpu_time_before,
+            steps: Vec::new(),
+            results: Vec::new(),
+            panics,
+        }
     }
 }
 
@@ -57,25 +74,32 @@ impl Report {
         work: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         print_line(&format!("\n== {name}"));
-        let before = self.started.elapsed();
+        let before = self.cost();
         let value = work().with_context(|| format!("step failed: {name}"))?;
-        self.steps.push((name, self.started.elapsed() - before));
+        self.steps.push((name, self.cost().since(before)));
         Ok(value)
+    }
+
+    /// The cost of the run so far.
+    fn cost(&self) -> Cost {
+        let cpu_time = processes::cpu_time(std::process::id());
+        let start = Cost { duration: Duration::ZERO, cpu_time: self.cpu_time_before };
+        Cost { duration: self.started.elapsed(), cpu_time }.since(start)
     }
 
     pub(super) fn add(
         &mut self,
         progress: &str,
         name: String,
-        duration: Duration,
+        cost: Cost,
         outcome: Outcome,
         output: &str,
     ) {
         let silences = output.split("longest silence ").skip(1);
         let silence_ms = silences.filter_map(|rest| rest.split(' ').next()?.parse().ok()).max();
 
-        let result = JobResult { name, duration, outcome, silence_ms };
-        if duration >= QUIET_BELOW || !matches!(result.outcome, Outcome::Passed(_)) {
+        let result = JobResult { name, cost, outcome, silence_ms };
+        if cost.duration >= QUIET_BELOW || !matches!(result.outcome, Outcome::Passed(_)) {
             print_line(&format!("{progress:>9}  {result}"));
         }
         if result.outcome == Outcome::Failed {
@@ -116,20 +140,20 @@ impl Report {
 
     /// Prints the summary, writes the JSON file, and fails if the run has.
     pub(super) fn finish(mut self, file_name: &str) -> Result<()> {
-        self.results.sort_by_key(|result| Reverse(result.duration));
+        self.results.sort_by_key(|result| Reverse((result.cost.cpu_time, result.cost.duration)));
         let path = setup::target_directory().join(file_name);
         let results: Value = self.results.iter().map(JobResult::to_json).collect();
         std::fs::write(&path, format!("{results:#}\n"))
             .with_context(|| format!("write {}", path.display()))?;
 
-        print_line(&format!("\n== slowest tests; all are in {}", path.display()));
-        for result in self.results.iter().take(SLOWEST) {
+        print_line(&format!("\n== most expensive jobs; all are in {}", path.display()));
+        for result in self.results.iter().take(MOST_EXPENSIVE) {
             print_line(&result.to_string());
         }
 
         print_line("\n== summary");
-        for (name, duration) in self.steps.iter().chain([&("total", self.started.elapsed())]) {
-            print_line(&format!("{:>6} s  {name}", duration.as_secs()));
+        for (name, cost) in self.steps.iter().chain([&("total", self.cost())]) {
+            print_line(&format!("{cost}  {name}"));
         }
         self.panics.lines.iter().for_each(|line| print_line(line));
         for result in self.results.iter().filter(|it| !matches!(it.outcome, Outcome::Passed(_))) {
@@ -139,6 +163,16 @@ impl Report {
 
         let is_ci = std::env::var("CI").is_ok_and(|value| !matches!(&*value, "" | "0" | "false"));
         self.totals().check(is_ci)
+    }
+}
+
+impl Cost {
+    fn since(self, earlier: Self) -> Self {
+        let cpu_time = self.cpu_time.zip(earlier.cpu_time);
+        Self {
+            duration: self.duration.saturating_sub(earlier.duration),
+            cpu_time: cpu_time.map(|(now, before)| now.saturating_sub(before)),
+        }
     }
 }
 
@@ -166,7 +200,8 @@ impl JobResult {
         let mut result = json!({
             "name": self.name,
             "status": self.status().to_lowercase(),
-            "seconds": self.duration.as_secs_f64(),
+            "seconds": self.cost.duration.as_secs_f64(),
+            "cpu_seconds": self.cost.cpu_time.map(|time| time.as_secs_f64()),
         });
         if let Outcome::Skipped(reason) = &self.outcome {
             result["reason"] = json!(reason);
@@ -175,9 +210,19 @@ impl JobResult {
     }
 }
 
+impl fmt::Display for Cost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:>6.1} s  ", self.duration.as_secs_f64())?;
+        match self.cpu_time {
+            Some(time) => write!(f, "{:>6.1} s CPU", time.as_secs_f64()),
+            None => write!(f, "{:>8} CPU", "unknown"),
+        }
+    }
+}
+
 impl fmt::Display for JobResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:>6.1} s  {:<7}  {}", self.duration.as_secs_f64(), self.status(), self.name)?;
+        write!(f, "{}  {:<7}  {}", self.cost, self.status(), self.name)?;
         if let Outcome::Skipped(reason) = &self.outcome {
             write!(f, ": {reason}")?;
         }
@@ -203,7 +248,7 @@ mod tests {
             ("two", Outcome::Failed, ""),
             ("one", Outcome::Passed(1), "900 records, longest silence 80 ms of java-0"),
         ] {
-            report.add("", name.to_owned(), Duration::ZERO, outcome, output);
+            report.add("", name.to_owned(), Cost::default(), outcome, output);
         }
 
         let expected = ["   2    0     120 ms  one", "   0    1          -  two"];

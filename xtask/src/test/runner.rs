@@ -5,15 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read, Seek};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{self, Sender};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
 use super::job::{Job, Outcome, Schedule};
-use super::report::Report;
+use super::report::{Cost, Report};
 use super::{print_line, spawn};
+use crate::processes;
 
 /// How long the run may print nothing before it lists the running jobs.
 const PROGRESS_INTERVAL: Duration = Duration::from_mins(1);
@@ -30,6 +31,7 @@ struct Running {
 struct Ended {
     pid: u32,
     is_success: bool,
+    cpu_time: Option<Duration>,
     output: String,
 }
 
@@ -43,8 +45,9 @@ pub(super) fn run(mut jobs: Vec<Job>, timeout: Duration, report: &mut Report) ->
     let mut running: BTreeMap<u32, Running> = BTreeMap::new();
     let total = jobs.len();
 
-    // A chain of serial jobs that started last would run on with idle cores.
-    jobs.sort_by_key(|job| job.schedule != Schedule::Serial);
+    // A job that runs alone, or a chain of serial jobs, would leave cores idle if it came after the
+    // background jobs had ended.
+    jobs.sort_by_key(|job| (job.schedule != Schedule::Alone, job.schedule != Schedule::Serial));
 
     while !jobs.is_empty() || !running.is_empty() {
         let schedules: Vec<_> = running.values().map(|job| job.schedule).collect();
@@ -55,16 +58,19 @@ pub(super) fn run(mut jobs: Vec<Job>, timeout: Duration, report: &mut Report) ->
             continue;
         }
 
-        if let Ok(Ended { pid, is_success, output }) = ended.recv_timeout(PROGRESS_INTERVAL) {
+        if let Ok(Ended { pid, is_success, cpu_time, output }) =
+            ended.recv_timeout(PROGRESS_INTERVAL)
+        {
             let job = running.remove(&pid).context("an unknown job ended")?;
             let progress = format!("{}/{total}", total - jobs.len() - running.len());
             let outcome = Outcome::of(is_success, &output);
-            report.add(&progress, job.name, job.started.elapsed(), outcome, &output);
+            let cost = Cost { duration: job.started.elapsed(), cpu_time };
+            report.add(&progress, job.name, cost, outcome, &output);
         } else {
             let names: Vec<_> = running.values().map(|job| job.name.as_str()).collect();
             print_line(&format!("still running: {}", names.join(", ")));
         }
-        kill_hung(&running, timeout)?;
+        kill_hung(&running, timeout);
     }
     Ok(())
 }
@@ -88,15 +94,15 @@ fn start(mut job: Job, sender: Sender<Ended>) -> Result<(u32, Running)> {
     let pid = child.id();
 
     spawn(move || {
-        let status = child.wait();
+        let status = processes::wait(&mut child);
         let mut bytes = Vec::new();
         let read = file.rewind().and_then(|()| file.read_to_end(&mut bytes));
-        let (is_success, ending) = match read.and(status) {
-            Ok(status) => (status.success(), status.to_string()),
-            Err(error) => (false, error.to_string()),
+        let (is_success, cpu_time, ending) = match read.and(status) {
+            Ok((status, cpu_time)) => (status.success(), cpu_time, status.to_string()),
+            Err(error) => (false, None, error.to_string()),
         };
         let output = format!("{}{ending}", String::from_utf8_lossy(&bytes));
-        Ok(sender.send(Ended { pid, is_success, output })?)
+        Ok(sender.send(Ended { pid, is_success, cpu_time, output })?)
     });
 
     #[expect(clippy::disallowed_methods, reason = "a person reads how long a test took")]
@@ -104,18 +110,19 @@ fn start(mut job: Job, sender: Sender<Ended>) -> Result<(u32, Running)> {
     Ok((pid, Running { name: job.name, schedule: job.schedule, started }))
 }
 
-fn kill_hung(running: &BTreeMap<u32, Running>, timeout: Duration) -> Result<()> {
+fn kill_hung(running: &BTreeMap<u32, Running>, timeout: Duration) {
     for (pid, job) in running {
         if job.schedule != Schedule::Background && job.started.elapsed() > timeout {
             print_line(&format!("{} has not ended after {timeout:?}, and is killed", job.name));
-            Command::new("sh").args(["-c", &format!("kill -KILL {pid}")]).status()?;
+            processes::kill_tree(*pid);
         }
     }
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::Schedule::{Alone, Background, Serial, Shared};
     use super::*;
 

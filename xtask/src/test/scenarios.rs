@@ -3,7 +3,8 @@
 //!
 //! Without a filter it runs the tests in `DEFAULT`, some of them for longer than the normal suite
 //! does, and those in `IN_BOTH_LAYOUTS` with combined and with dedicated controllers. The
-//! simulations run once beside them, with many seeds. `xtask/test-plan.txt` applies as in any run.
+//! simulations run once beside them, with many seeds. `xtask/test-plan.txt` applies as in any run,
+//! and adds the tests that it marks `scenario`.
 
 use std::time::Duration;
 
@@ -11,10 +12,11 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::executables::{self, Test};
 use super::job::Job;
-use super::plan::Plan;
+use super::plan::{Plan, Tier};
 use super::report::Report;
-use super::{print_line, runner};
+use super::{print_line, runner, toolchains};
 use crate::cargo::cargo;
+use crate::profile::Profile;
 
 /// The test name filters that select the multi-node tests if the command line gives none. The
 /// longest tests come first, so that the run does not end with idle cores.
@@ -62,16 +64,24 @@ const TIMEOUT: Duration = Duration::from_mins(120);
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let (passes, filters) = parsed(arguments)?;
     let plan = Plan::read()?;
+    let profile = Profile::from_environment_or(Profile::Ci)?;
     let mut report = Report::default();
+    toolchains::check(true)?;
 
     let built = report.step("compile", || {
-        cargo(&["build", "--package=keld", "--package=keld-sql"])?;
-        executables::build_targets(&MULTI_NODE_TARGETS)
+        cargo(&["build", &profile.flag(), "--package=keld", "--package=keld-sql"])?;
+        executables::build_targets(profile, &MULTI_NODE_TARGETS)
     })?;
     let tests = built.tests()?;
+    let mut selected = filters.clone();
+    if filters == DEFAULT {
+        let marked = tests.iter().filter(|test| plan.marks(test).tier == Tier::Scenario);
+        selected.extend(marked.map(|test| test.name.as_str()));
+    }
+
     let mut jobs = Vec::new();
     for _ in 0..passes {
-        jobs.extend(jobs_of(&tests, &filters, &LONG_WORKLOADS, &plan)?);
+        jobs.extend(jobs_of(&tests, &selected, &LONG_WORKLOADS, &plan)?);
         if filters == DEFAULT {
             jobs.extend(layout_jobs(&tests, "combined", &plan)?);
             let dedicated = layout_jobs(&tests, "dedicated", &plan)?;
@@ -80,7 +90,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     }
 
     if filters == DEFAULT {
-        let build = || executables::build_targets(&SIMULATION_TARGETS);
+        let build = || executables::build_targets(profile, &SIMULATION_TARGETS);
         let built = report.step("compile the simulations", build)?;
         jobs.extend(jobs_of(&built.tests()?, &["simulation::"], &SEEDS, &plan)?);
     }

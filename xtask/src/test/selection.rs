@@ -2,7 +2,11 @@
 
 use anyhow::{Context, Result, bail};
 
-use super::plan::Marks;
+use super::plan::Tier;
+use crate::features::EXTENDED_CRATES;
+use crate::profile::Profile;
+
+const USAGE: &str = "cargo xtask test [--extended] [--profile dev|ci] [-p CRATE] [FILTER]...";
 
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Selection {
@@ -11,6 +15,7 @@ pub(super) struct Selection {
     pub(super) package: Option<String>,
     /// Parts of test names. A test that contains one runs, whatever its tier.
     pub(super) filters: Vec<String>,
+    profile: Option<Profile>,
 }
 
 impl Selection {
@@ -24,9 +29,11 @@ impl Selection {
                     let package = words.next().context("-p needs a crate, such as keld-log")?;
                     selection.package = Some(package.clone());
                 }
-                option if option.starts_with('-') => bail!(
-                    "unexpected `{option}`; usage: cargo xtask test [--extended] [-p CRATE] [FILTER]..."
-                ),
+                "--profile" if selection.profile.is_none() => {
+                    let name = words.next().context("--profile needs dev or ci")?;
+                    selection.profile = Some(Profile::parse(name)?);
+                }
+                option if option.starts_with('-') => bail!("unexpected `{option}`; usage: {USAGE}"),
                 _ => selection.filters.push(word.clone()),
             }
         }
@@ -38,15 +45,31 @@ impl Selection {
         self.package.is_none() && self.filters.is_empty()
     }
 
-    pub(super) fn includes(&self, name: &str, marks: Marks) -> bool {
+    pub(super) fn is_default_tier(&self) -> bool {
+        self.is_whole_tier() && !self.is_extended
+    }
+
+    /// The profile of `--profile`, or else of the environment, or else of the tier.
+    pub(super) fn profile(&self) -> Result<Profile> {
+        let of_tier = if self.is_extended { Profile::Ci } else { Profile::Dev };
+        self.profile.map_or_else(|| Profile::from_environment_or(of_tier), Ok)
+    }
+
+    /// The crates of the workspace that the run does not compile.
+    pub(super) fn excluded_crates(&self) -> &'static [&'static str] {
+        if self.is_default_tier() { &EXTENDED_CRATES } else { &[] }
+    }
+
+    pub(super) fn includes(&self, name: &str, tier: Tier) -> bool {
         if !self.filters.is_empty() {
             return self.filters.iter().any(|filter| name.contains(filter));
         }
-        if marks.is_simulation {
-            // Both tiers run it, with different seeds. It is too slow for the loop after an edit.
-            return self.is_extended || self.package.is_none() && !marks.is_extended;
+        match tier {
+            Tier::Default => !self.is_extended,
+            Tier::Slow => self.is_extended || self.package.is_some(),
+            Tier::Extended => self.is_extended,
+            Tier::Scenario => false,
         }
-        marks.is_extended == self.is_extended
     }
 }
 
@@ -60,26 +83,24 @@ mod tests {
 
     #[test]
     fn every_test_is_in_a_tier_and_a_filter_ignores_tiers() {
-        let extended = Marks { is_extended: true, ..Marks::default() };
-        let simulation = Marks { is_simulation: true, ..Marks::default() };
         for (line, expected) in [
-            ("", [true, false, true]),
-            ("--extended", [false, true, true]),
-            ("-p log", [true, false, false]),
-            ("-p log --extended", [false, true, true]),
-            ("-p log other b::c", [true, true, true]),
-            ("other", [false, false, false]),
+            ("", [true, false, false, false]),
+            ("--extended", [false, true, true, false]),
+            ("-p log", [true, true, false, false]),
+            ("-p log --extended", [false, true, true, false]),
+            ("-p log other b::c", [true, true, true, true]),
+            ("other", [false, false, false, false]),
         ] {
             let selection = parse(line).unwrap();
-            let found = [Marks::default(), extended, simulation]
-                .map(|marks| selection.includes("a::b::c", marks));
+            let found = [Tier::Default, Tier::Slow, Tier::Extended, Tier::Scenario]
+                .map(|tier| selection.includes("a::b::c", tier));
             assert_eq!(found, expected, "{line}");
         }
     }
 
     #[test]
     fn no_argument_is_ignored() {
-        for line in ["-p", "-p a -p b", "--extend", "--release"] {
+        for line in ["-p", "-p a -p b", "--extend", "--release", "--profile", "--profile release"] {
             assert!(parse(line).is_err(), "{line}");
         }
     }

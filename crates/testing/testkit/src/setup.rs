@@ -23,8 +23,8 @@ pub const SHORT_LIVED: [&str; 6] = [
     "-Xlog:disable",
 ];
 
-/// `cargo xtask test` sets this variable for the default tier, in which asking for a system package
-/// is an error.
+/// `cargo xtask test` sets this variable for the default tier, in which asking for a system
+/// package, or for a client that needs Go, Node.js or Make, is an error.
 pub const DEFAULT_TIER_VARIABLE: &str = "KELD_TEST_DEFAULT_TIER";
 
 /// Chromium without its own user interface, which the full browser runs even in headless mode.
@@ -49,23 +49,12 @@ pub fn all() -> Result<()> {
     extended_tier()
 }
 
-/// Installs what the default test tier needs. It uses only the languages' package managers.
+/// Installs what the default test tier needs. It uses only Maven and pip.
 pub fn default_tier() -> Result<()> {
+    python()?;
     kafka_classes()?;
-    older_server_jars()?;
     java_driver()?;
     java_share_driver()?;
-    java_keystores()?;
-    older_java_driver()?;
-    avro_oracle()?;
-    java_schemas_driver()?;
-    programs()?;
-    topologies()?;
-    python()?;
-    sql_python()?;
-    node_modules()?;
-    go_drivers()?;
-    rust_driver()?;
     Ok(())
 }
 
@@ -81,16 +70,25 @@ pub fn extended_tier() -> Result<()> {
     helm()?;
     mysql()?;
     mariadb()?;
+    conda("postgresql-17")?;
 
     default_tier()?;
+    java_keystores()?;
+    older_java_driver()?;
+    avro_oracle()?;
+    java_schemas_driver()?;
+    programs()?;
+    topologies()?;
+    sql_python()?;
+    node_modules()?;
+    go_drivers()?;
+    rust_driver()?;
     aiven_plugin()?;
-    connector_jars()?;
-    debezium_mysql_jars()?;
-    flink_sql()?;
     iceberg_catalog_jars()?;
     fixture_class_path()?;
     java_events()?;
     sql_jdbc()?;
+    sqlalchemy_python()?;
     dataframes_python()?;
     events_python()?;
     duckdb_python()?;
@@ -426,6 +424,7 @@ pub fn oidc_provider() -> Result<PathBuf> {
 
 /// Installs the locked packages of the directory `name` in `tests/`.
 fn npm(name: &str) -> Result<PathBuf> {
+    require_extended_tier("Node.js")?;
     let source = tests_directory().join(name);
     let (package, lock) = (source.join("package.json"), source.join("package-lock.json"));
     installed(name, &[&package, &lock], |target| {
@@ -456,6 +455,7 @@ pub fn shellcheck() -> Result<PathBuf> {
 /// Returns the directory of the compiled Go test programs `franz`, `sarama`, `schemas` and
 /// `postgres`, which wrap Go client libraries.
 pub fn go_drivers() -> Result<PathBuf> {
+    require_extended_tier("Go")?;
     let source = tests_directory().join("go");
     let mut inputs = vec![source.join("go.mod"), source.join("go.sum")];
     for folder in ["wire", "franz", "sarama", "schemas", "postgres"] {
@@ -477,6 +477,7 @@ pub fn go_drivers() -> Result<PathBuf> {
 /// Returns the path of the compiled test program that wraps the `rdkafka` crate. It is built
 /// outside the workspace, because librdkafka is C code.
 pub fn rust_driver() -> Result<PathBuf> {
+    require_extended_tier("the rdkafka crate")?;
     let source = tests_directory().join("rust");
     let inputs = [source.join("Cargo.toml"), source.join("Cargo.lock"), source.join("src/main.rs")];
     let inputs: Vec<&Path> = inputs.iter().map(PathBuf::as_path).collect();
@@ -645,10 +646,10 @@ fn update_debian() -> Result<()> {
     Ok(())
 }
 
-/// Fails in the default tier, which must run without system packages.
+/// Fails in the default tier, which must run with only Rust, Java and Python.
 fn require_extended_tier(program: &str) -> Result<()> {
     if std::env::var_os(DEFAULT_TIER_VARIABLE).is_some() {
-        bail!("{program} is a system package: mark this test `extended` in xtask/test-plan.txt");
+        bail!("the default tier lacks {program}: move this test in xtask/test-plan.txt");
     }
     Ok(())
 }
@@ -721,7 +722,12 @@ fn installed(
         fs::remove_dir_all(&target)?;
     }
     fs::create_dir_all(&target)?;
-    install(&target).with_context(|| format!("test setup of {name} failed"))?;
+    install(&target).with_context(|| {
+        format!(
+            "cannot install {name}: check the package manager's network access and the cause \
+             below, and run the command again; finished installations are kept"
+        )
+    })?;
     fs::write(&stamp, wanted)?;
     Ok(target)
 }

@@ -109,9 +109,9 @@ fn check_seeds(scenario: Scenario, count: u64) {
     let base = variable("KELD_SIM_BASE").unwrap_or(BASE);
     let seeds = match alone {
         Some(seed) => seed..seed + 1,
-        None => base + variable("KELD_SIM_SKIP").unwrap_or(0)..base + count,
+        None => base..base + count,
     };
-    assert!(!seeds.is_empty(), "no seed is left to run");
+    assert!(!seeds.is_empty(), "the number of seeds is 0");
     println!("seeds {} to {}", seeds.start, seeds.end - 1);
     let (reports, failures) = run_seeds(scenario, seeds);
     let simulated: Duration = reports.iter().map(|report| report.simulated).sum();

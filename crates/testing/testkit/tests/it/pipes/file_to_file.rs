@@ -40,7 +40,7 @@ fn each_line_arrives_once_and_in_order_across_a_node_kill() {
             anyhow::ensure!(events.len() >= expected.len(), "{} lines", events.len());
             Ok(events)
         });
-        let messages = events.iter().map(|event| event["message"].as_str().expect("a message"));
+        let messages = events.iter().map(|event| event["msg"].as_str().expect("a message"));
         assert_eq!(Vec::from_iter(messages), expected);
     }
 }
