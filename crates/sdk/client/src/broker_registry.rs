@@ -27,16 +27,28 @@ impl Client {
     pub fn broker_schema_registry(&self) -> Arc<dyn ExternalRegistry> {
         Arc::new(BrokerRegistry(self.clone()))
     }
+
+    /// Whether a broker answers a lookup of `subject` in
+    /// [`broker_schema_registry`](Self::broker_schema_registry), if only with a denial. Apache Kafka
+    /// and Keld before 0.4 do not.
+    pub async fn broker_looks_up(&self, subject: &str) -> Result<bool, RegistryCallError> {
+        let key = query_key(&["subjects", subject, "versions"]);
+        Ok(query(self, key).await?.is_some())
+    }
 }
 
 impl ExternalRegistry for BrokerRegistry {
     fn send(&self, request: RegistryRequest<'_>) -> BoxFuture<Result<Value, RegistryCallError>> {
-        let key = format!("{SCHEMA_QUERY}{}", Value::from(request.path.to_vec()));
-        Box::pin(look_up(self.0.clone(), key))
+        Box::pin(look_up(self.0.clone(), query_key(request.path)))
     }
 }
 
-async fn look_up(client: Client, key: String) -> Result<Value, RegistryCallError> {
+fn query_key(path: &[&str]) -> String {
+    format!("{SCHEMA_QUERY}{}", Value::from(path.to_vec()))
+}
+
+/// Returns the HTTP status and the body of a lookup, or `None` if the broker has no registry.
+async fn query(client: &Client, key: String) -> Result<Option<(u16, String)>, RegistryCallError> {
     let resource = DescribeConfigsResource {
         resource_type: TOPIC_RESOURCE,
         resource_name: Str::from_static("_schemas"),
@@ -51,7 +63,12 @@ async fn look_up(client: Client, key: String) -> Result<Value, RegistryCallError
     // The entries are the HTTP status, and then the body in parts.
     let entries = response.results.iter().flat_map(|result| &result.configs);
     let mut values = entries.filter_map(|entry| entry.value.as_deref());
-    let Some(status) = values.next().and_then(|status| status.parse::<u16>().ok()) else {
+    let status = values.next().and_then(|status| status.parse().ok());
+    Ok(status.map(|status| (status, values.collect())))
+}
+
+async fn look_up(client: Client, key: String) -> Result<Value, RegistryCallError> {
+    let Some((status, body)) = query(&client, key).await? else {
         let message = "not authorized to read the topic _schemas, which stores the schemas: grant \
                        the user READ on it, set schema.registry.url, or use raw values";
         return Err(RegistryCallError::Rejected {
@@ -60,7 +77,6 @@ async fn look_up(client: Client, key: String) -> Result<Value, RegistryCallError
             message: message.to_owned(),
         });
     };
-    let body: String = values.collect();
     match status {
         200 => serde_json::from_str(&body)
             .map_err(|error| RegistryCallError::Unavailable(error.to_string())),

@@ -1,6 +1,7 @@
 //! Stock clients on a node with an authorizer, and `keld acl`.
 
 use crate::support::{numbered, produce, read, start};
+use crate::transactions::commands::keld;
 use keld_testkit::{Broker, Client, Driver, NodeOptions, TestNode, eventually, setup};
 use serde_json::json;
 use std::process::Command;
@@ -63,6 +64,33 @@ fn acls_allow_and_deny_stock_clients() {
     acl(&node, &["remove", "ANONYMOUS", "-t", "clo*"]);
     let left = acl(&node, &["list", "--json"]);
     assert!(left.contains("User:eve") && !left.contains("ANONYMOUS"), "{left}");
+}
+
+#[test]
+fn a_tenant_of_kafka_loads_rows_without_access_to_schemas() {
+    let options = NodeOptions::default()
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("allow.everyone.if.no.acl.found", "true");
+    let node = TestNode::started(Broker::Kafka, options).expect("Kafka");
+    keld(&node, &["topic", "create", "stock"], "").expect("created");
+    keld(&node, &["acl", "add", "admin", "read", "-t", "_schemas"], "").expect("added");
+    eventually("the ACL takes effect", || {
+        match keld(&node, &["topic", "describe", "_schemas"], "") {
+            Err(error) if error.to_lowercase().contains("authoriz") => Ok(()),
+            Ok(output) | Err(output) => Err(output),
+        }
+    });
+
+    for (format, input) in [("csv", "item\nlamp\n"), ("json", r#"[{"item":"desk"}]"#)] {
+        let produce = ["produce", "stock", "--format", format];
+        let refusal = |flag| keld(&node, &[&produce[..], &[flag]].concat(), "").expect_err(flag);
+        assert!(refusal("--strict").contains("warning: the rows are written as JSON"));
+        assert!(refusal("--value-format=avro").contains("not authorized"));
+        keld(&node, &produce, input).expect("written");
+    }
+
+    let stored = keld(&node, &["consume", "stock", "-o", "beginning", "-e"], "").expect("read");
+    assert_eq!(stored, "{\"item\":\"lamp\"}\n{\"item\":\"desk\"}\n");
 }
 
 /// Tests that a regex subscription skips a topic that the consumer may not describe. If a KIP-848

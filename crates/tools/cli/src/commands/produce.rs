@@ -172,10 +172,12 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
     let mut destination =
         Destination::new(admin, topic.clone(), partitioner, config.create_topics, verb.strict);
     let subject = format!("{topic}-value");
+    let mut warnings = Vec::new();
     let row_schema = match row_options {
-        Some(_) => rows::schema(&client, &subject, verb.value_format).await?,
+        Some(_) => rows::schema(&client, &subject, verb.value_format, &mut warnings).await?,
         None => None,
     };
+    verb.strict.report(terminal, &warnings)?;
     let id = verb.transactional_id.as_deref().or(settings.get("transactional.id"));
     let mut sending = match id {
         None => DeliveryTracker::start(&client, config, verb.sync)?,

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, ErrorKind};
 
 use clap::{Args, ValueEnum};
-use keld_client::{Client, ProducerRecord, Schemas};
+use keld_client::{Client, ProducerRecord, SchemaFault, SchemaLookupError, Schemas};
 use keld_config::{InvalidText, Text};
 use keld_env::Env;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::schema_serde::ValueFormat;
+use keld_ops::shared_reports::Note;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::text_formatting::{plural, shell_quote};
 use keld_pipes::csv_conversion::{DateColumn, infer_types};
@@ -154,12 +155,29 @@ pub(super) async fn schema(
     client: &Client,
     subject: &str,
     format: Option<ValueFormat>,
+    warnings: &mut Vec<Note>,
 ) -> Result<Option<RegisteredSchema>, Failure> {
     if format == Some(ValueFormat::Raw) {
         return Ok(None);
     }
     let mut schemas = Schemas::new(client);
-    let Some(id) = schemas.latest(subject).await?.and_then(|id| i32::try_from(id).ok()) else {
+    let latest = schemas.try_latest(subject).await;
+
+    // Apache Kafka denies `_schemas` even if that topic does not exist, so its denial says nothing
+    // about a schema. That of a registry does.
+    if matches!(latest, Err(SchemaLookupError::Denied(_)))
+        && format.is_none()
+        && client.schema_registry().is_none()
+        && !client.broker_looks_up(subject).await.map_err(SchemaFault::from)?
+    {
+        warnings.push(Note::Warning(format!(
+            "the rows are written as JSON, but {subject} may have a schema, and you may not read \
+             _schemas: set schema.registry.url, or pass --value-format raw if JSON is right"
+        )));
+        return Ok(None);
+    }
+
+    let Some(id) = latest.map_err(SchemaFault::from)?.and_then(|id| i32::try_from(id).ok()) else {
         let hint = format!("register one: keld schema register {} FILE", shell_quote(subject));
         let missing = Failure::failed(format!("{subject} has no schema")).with_hint(hint);
         return if format.is_some() { Err(missing) } else { Ok(None) };
