@@ -17,12 +17,8 @@ use crate::setup::target_directory;
 const MACOS: &str = "aarch64-apple-darwin";
 const ARM: &str = "aarch64-unknown-linux-gnu";
 
-/// The packages of each check for macOS. The client also gets one of its own, because the other
-/// packages turn its features on.
-const MACOS_SELECTIONS: [&[&str]; 2] = [
-    &["-p", "keld", "-p", "keld-client", "-p", "keld-streams", "-p", "keld-events"],
-    &["-p", "keld-client", "--no-default-features"],
-];
+/// The packages that are checked for macOS.
+const MACOS_PACKAGES: [&str; 4] = ["keld", "keld-client", "keld-streams", "keld-events"];
 
 /// The page sizes of Arm kernels, in bytes. The allocator must work with each.
 const PAGE_SIZES: [&str; 3] = ["4096", "16384", "65536"];
@@ -63,12 +59,9 @@ fn check_macos() -> anyhow::Result<()> {
         fs::write(headers.join(name), text)?;
     }
 
-    for selection in MACOS_SELECTIONS {
-        let mut check = cargo(&prefix, "check", MACOS)?;
-        check.env("CC_aarch64_apple_darwin", &compiler).env("AR_aarch64_apple_darwin", "zig ar");
-        finish(check.args(selection))?;
-    }
-    Ok(())
+    let mut check = cargo(&prefix, "check", MACOS)?;
+    check.env("CC_aarch64_apple_darwin", &compiler).env("AR_aarch64_apple_darwin", "zig ar");
+    finish(check.args(MACOS_PACKAGES.map(|name| format!("--package={name}"))))
 }
 
 fn run_arm() -> anyhow::Result<()> {

@@ -45,7 +45,6 @@ pub enum RegistryCallError {
 
 /// Sends a GET request for `path` to the external Schema Registry and returns the JSON response.
 /// Returns `None` if the registry responds with 404.
-#[cfg(feature = "schemas")]
 pub(crate) async fn fetch(
     registry: &dyn ExternalRegistry,
     path: &[&str],

@@ -48,7 +48,6 @@
 
 mod admin;
 mod assignor;
-#[cfg(feature = "schemas")]
 mod broker_registry;
 mod builder;
 mod client;
@@ -62,7 +61,6 @@ mod listener_probe;
 mod metadata;
 mod producer;
 pub mod runtime;
-#[cfg(feature = "schemas")]
 mod schemas;
 mod share;
 mod streams;
@@ -94,7 +92,6 @@ pub use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMeta
 pub use producer::{
     Delivery, Producer, ProducerConfig, ProducerRecord, RecordMetadata, partition_for_key,
 };
-#[cfg(feature = "schemas")]
 pub use schemas::{AbsentFields, SchemaFault, SchemaLookupError, Schemas};
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerConfig, ShareRecord};
 pub use streams::{StreamsMember, StreamsMemberConfig, SubtopologySpec};
@@ -107,7 +104,6 @@ pub use keld_env::{Address, Env};
 pub use keld_record::{
     Compression, CompressionLevel, CompressionWithLevel, Header, RecordBatch, TimestampType,
 };
-#[cfg(feature = "schemas")]
 pub use keld_schemas::{Format as SchemaFormat, Schema, SchemaId};
 pub use keld_types::{
     BrokerId, DirectoryId, ErrorCode, GroupId, InvalidTopicName, IsolationLevel, LeaderEpoch,
