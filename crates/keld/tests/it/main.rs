@@ -32,6 +32,7 @@ mod topic_erase;
 mod topic_rename;
 mod topic_repartition;
 mod topics;
+mod typed_commands;
 mod unoptimized_build;
 mod user_errors;
 

@@ -62,6 +62,9 @@ pub struct Terminal {
     input: Option<Box<dyn BufRead + Send + Sync>>,
     /// Whether standard input is a terminal, so that prompts are possible.
     pub is_interactive: bool,
+    /// Whether a person typed this command. A script that was started from a terminal passes that
+    /// terminal on, but nobody may be watching it.
+    pub is_typed: bool,
     /// Whether a write to standard output has failed. Later writes are discarded.
     pub is_closed: bool,
     /// Whether standard error is a terminal.
@@ -93,6 +96,9 @@ impl Terminal {
         let input = io::BufReader::with_capacity(64 * 1024, io::stdin());
         Self {
             is_interactive: io::stdin().is_terminal(),
+            // An interactive shell gives each command its own process group. A script does not.
+            is_typed: io::stdin().is_terminal()
+                && rustix::process::getpgrp() == rustix::process::getpid(),
             is_watched: io::stderr().is_terminal(),
             is_displayed: io::stdout().is_terminal(),
             columns: terminal_size::terminal_size_of(io::stdout())
@@ -120,6 +126,7 @@ impl Terminal {
             err: Box::new(err),
             input: Some(Box::new(input)),
             is_interactive: false,
+            is_typed: false,
             is_closed: false,
             is_watched: false,
             columns: None,

@@ -214,7 +214,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
             let new = NewPipe { name, settings, replace };
             warnings.extend(pipes::new_pipe_warnings(&admin, &new).await);
             strict.report(terminal, &warnings)?;
-            if terminal.is_interactive && has_warning(&warnings) {
+            if terminal.is_typed && has_warning(&warnings) {
                 connect.confirm_on_any_cluster(terminal, &format!("create pipe {}", new.name))?;
             }
             let created = pipes::create(&admin, new).await?;

@@ -1,4 +1,4 @@
-//! `--strict`, and the question on a terminal: both let a warning stop a command before its change.
+//! `--strict`, and the question of a typed command: both let a warning stop a command before its change.
 
 use clap::Args;
 use keld_ops::command_error::{Failure, Outcome};
@@ -26,14 +26,14 @@ impl StrictArgs {
     }
 }
 
-/// Like [`Connect::confirm`], but after a warning in `notes` it asks on any terminal.
+/// Like [`Connect::confirm`], but after a warning in `notes` a typed command asks on any cluster.
 pub(super) fn confirm(
     terminal: &mut Terminal,
     connect: &Connect,
     notes: &[Note],
     what: &str,
 ) -> Outcome {
-    if has_warning(notes) {
+    if terminal.is_typed && has_warning(notes) {
         connect.confirm_on_any_cluster(terminal, what)
     } else {
         connect.confirm(terminal, what)

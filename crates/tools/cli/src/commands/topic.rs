@@ -282,7 +282,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             let topic = topic_name(&name)?;
             if let Some(warning) = topics::internal_growth_warning(&topic) {
                 terminal.error(warning);
-                if terminal.is_interactive && !force {
+                if terminal.is_typed && !force {
                     connect.confirm_on_any_cluster(terminal, &format!("grow {topic}"))?;
                 }
             }
