@@ -109,6 +109,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
         directory: directory.path.clone(),
         port: free_port()?,
         controller_port: free_port()?,
+        has_fallback_ports: false,
         // Lets the group detect the killed consumer quickly.
         options: vec![
             ("group.min.session.timeout.ms".to_owned(), "1000".to_owned()),

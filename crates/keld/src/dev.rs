@@ -26,10 +26,6 @@ const TIERING_OPTIONS: [(&str, &str); 3] = [
     ("rlmm.config.remote.log.metadata.topic.num.partitions", "4"),
 ];
 
-/// The HTTP listeners of a single node with `--port 0`.
-const FREE_LISTENERS: [(&str, &str); 2] =
-    [("keld.http.listeners", "127.0.0.1:0"), ("keld.registry.listeners", "http://127.0.0.1:0")];
-
 /// Runs a broker or a cluster for development, without configuration and with its data in one
 /// directory.
 #[derive(Debug, Parser)]
@@ -40,7 +36,8 @@ const FREE_LISTENERS: [(&str, &str); 2] =
     group = ArgGroup::new("throwaway").conflicts_with_all(["port", "data", "sql_port"])
 )]
 struct Arguments {
-    /// The client port of the first node; 0 picks free ports, also for the console and the registry.
+    /// The client port of the first node; 0 picks free ports, also for the console and the registry
+    /// if theirs are in use.
     #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
     /// Number of nodes. Each is a process with both roles, on the next port.
@@ -150,13 +147,14 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
              with --data",
             directory.display()
         );
-        if arguments.port == 0 {
-            // First, so that --override wins.
-            let listeners = FREE_LISTENERS.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            options.splice(..0, listeners);
-        }
         let port = if arguments.port == 0 { free_port()? } else { arguments.port };
-        let node = LocalNode { directory, port, controller_port: free_port()?, options };
+        let node = LocalNode {
+            directory,
+            port,
+            controller_port: free_port()?,
+            has_fallback_ports: arguments.port == 0,
+            options,
+        };
         runtime.block_on(serve(node, env, sql_port))
     } else {
         let name = format!("dev-{}", arguments.nodes);

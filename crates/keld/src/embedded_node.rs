@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use keld_config::{NodeConfig, Properties};
+use keld_config::{NodeConfig, PortInUse, Properties};
 use keld_env::{Address, Env};
 
 use crate::node_services::{self, Roles};
@@ -21,6 +21,8 @@ pub(crate) struct LocalNode {
     pub(crate) directory: PathBuf,
     pub(crate) port: u16,
     pub(crate) controller_port: u16,
+    /// Whether the console and the registry take free ports if their default ports are in use.
+    pub(crate) has_fallback_ports: bool,
     /// Broker options, as name and value, that override the in-process node's built-in
     /// configuration.
     pub(crate) options: Vec<(String, String)>,
@@ -34,14 +36,21 @@ impl LocalNode {
     /// Formats the node's data directory if it is new, and starts the node in this process.
     pub(crate) async fn start(&self, env: &Env) -> anyhow::Result<Roles> {
         let properties = self.properties();
-        let config = NodeConfig::from_properties(&properties).context("invalid --override")?;
+        let mut config = NodeConfig::from_properties(&properties).context("invalid --override")?;
         warn_of_ignored_options(&config, &self.options);
         fs::create_dir_all(&self.directory)
             .with_context(|| format!("cannot create {}", self.directory.display()))?;
         if !self.directory.join("meta.properties").exists() {
             storage::format_new(env, &config)?;
         }
-        node_services::start(properties, &config, env, &schema_registry::for_development(&config))
+
+        config.registry = schema_registry::for_development(&config);
+        for service in [&mut config.http, &mut config.registry] {
+            if self.has_fallback_ports && service.on_port_in_use == PortInUse::Skip {
+                service.on_port_in_use = PortInUse::UseFreePort;
+            }
+        }
+        node_services::start(properties, &config, env)
             .await
             .with_context(|| format!("cannot start on {}", self.address()))
     }

@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use keld_broker::{MetricsFormat, Node};
+use keld_config::HttpConfig;
 use keld_env::{Clock, Env};
 use keld_http::access::{Endpoint, Guard, HttpSecurity, Route};
 use keld_http::{
@@ -48,6 +49,7 @@ pub(crate) async fn serve(
     node: &Arc<Node>,
     env: &Env,
     security: &HttpSecurity,
+    config: &HttpConfig,
     pipes: &NodePipes,
     balancer: NodeBalancer,
     exporter: Exporter,
@@ -71,7 +73,7 @@ pub(crate) async fn serve(
         option: "keld.http.listeners",
         routes: routes.merge(console(node, security).unwrap_or_default()),
     };
-    keld_http::serve_on_node(env, &node.config().http, site, security).await
+    keld_http::serve_on_node(env, config, site, security).await
 }
 
 impl Monitoring {

@@ -23,13 +23,12 @@ pub(crate) struct Roles {
     pub(crate) pipes: NodePipes,
 }
 
-/// Starts the node, then the services that depend on it. `registry` configures the Schema
-/// Registry's HTTP listeners.
+/// Starts the node, then the services that depend on it. The console and the Schema Registry get
+/// their listeners from `config`, in which `keld dev` has other defaults than in `properties`.
 pub(crate) async fn start(
     mut properties: Properties,
     config: &NodeConfig,
     env: &Env,
-    registry: &HttpConfig,
 ) -> anyhow::Result<Roles> {
     audit::check(config)?;
     anyhow::ensure!(
@@ -42,12 +41,13 @@ pub(crate) async fn start(
     }
     let node = Node::start(properties, env.clone()).await?;
     audit::start(&node, env);
-    let security = http_security(&node, env, registry);
+    let security = http_security(&node, env, &config.registry);
     let pipes = pipes::start(&node, env, &security);
     let balancer = balancer::start(&node, env);
     let exporter = otlp::start(&node, env, &pipes, &balancer).await?;
-    let health = health::serve(&node, env, &security, &pipes, balancer, exporter).await?;
-    let registry = schema_registry::serve(&node, env, &security, registry).await?;
+    let health =
+        health::serve(&node, env, &security, &config.http, &pipes, balancer, exporter).await?;
+    let registry = schema_registry::serve(&node, env, &security, &config.registry).await?;
     pipes::serve(&node, env, &security).await?;
     Ok(Roles { node, health, registry, pipes })
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use anyhow::Context;
 use keld_broker::{ExpectedSchema, Node, SchemaError, SchemaProvider, Validator};
 use keld_client::Client;
-use keld_config::{HostPort, HttpConfig, HttpListener, NodeConfig};
+use keld_config::{HostPort, HttpConfig, HttpListener, NodeConfig, PortInUse};
 use keld_env::{BoxFuture, Env};
 use keld_http::Site;
 use keld_http::access::{Endpoint, HttpSecurity};
@@ -23,8 +23,11 @@ use crate::internal_client::own_client;
 pub(crate) fn for_development(config: &NodeConfig) -> HttpConfig {
     let at = HostPort { host: "127.0.0.1".to_owned(), port: 8081 };
     match &config.registry {
-        given if given.explicit => given.clone(),
-        _ => HttpConfig { listeners: vec![HttpListener { at, ssl: None }], explicit: false },
+        given if given.on_port_in_use == PortInUse::Fail => given.clone(),
+        _ => HttpConfig {
+            listeners: vec![HttpListener { at, ssl: None }],
+            on_port_in_use: PortInUse::Skip,
+        },
     }
 }
 

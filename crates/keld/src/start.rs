@@ -169,7 +169,7 @@ async fn serve(
     let mut signals = StopSignals::catch()?;
     let clock = Arc::clone(&env.clock);
     let Roles { node, health, registry, pipes } =
-        node_services::start(properties, &config, &env, &config.registry).await?;
+        node_services::start(properties, &config, &env).await?;
     unoptimized_build::log_notice();
     let listeners: Vec<String> =
         node.bound().iter().map(|bound| format!("{}://{}", bound.name, bound.address)).collect();

@@ -5,7 +5,9 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow};
 use clap::{CommandFactory as _, Parser};
 use keld_cli::{StopSignals, profiles};
-use keld_config::{ConnectionProtection, HostPort, HttpConfig, HttpListener, Properties};
+use keld_config::{
+    ConnectionProtection, HostPort, HttpConfig, HttpListener, PortInUse, Properties,
+};
 use keld_console::{
     ClusterConnection, ClusterDefinition, ConsoleUsers, StandaloneConfig, StandaloneConsole,
 };
@@ -90,7 +92,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let serving = async move {
         let mut stop = StopSignals::catch()?;
         let scheme = if listener.ssl.is_some() { "https" } else { "http" };
-        let http = HttpConfig { listeners: vec![listener], explicit: true };
+        let http = HttpConfig { listeners: vec![listener], on_port_in_use: PortInUse::Fail };
         let site = Site { name: "the console", option: "--listen", routes: console.routes() };
         for address in keld_http::serve(&env, &http, site).await? {
             print_status(format!("Console: {scheme}://{address}/"));

@@ -223,6 +223,24 @@ fn a_purge_leaves_no_record_in_the_journal() {
 
 #[test]
 fn with_port_0_each_development_broker_has_its_own_console_and_registry() {
+    start_two_brokers_with_port_0();
+}
+
+#[test]
+fn with_port_0_the_default_http_ports_are_tried_first() {
+    // Only in a new network are these ports known to be free.
+    keld_testkit::in_own_network(|| {
+        let loopback = Command::new("ip").args(["link", "set", "lo", "up"]).status();
+        assert!(loopback.expect("ip runs").success());
+
+        let addresses = start_two_brokers_with_port_0();
+        assert_has(&addresses, "Console on http://127.0.0.1:9464/");
+        assert_has(&addresses, "Schema registry on http://127.0.0.1:8081");
+    });
+}
+
+/// Returns the lines with their HTTP addresses, which must all differ.
+fn start_two_brokers_with_port_0() -> String {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut brokers = ["one", "two"].map(|name| {
         Command::new(KELD)
@@ -244,4 +262,5 @@ fn with_port_0_each_development_broker_has_its_own_console_and_registry() {
         broker.wait().expect("its end");
     }
     assert_eq!(addresses.len(), 4, "{addresses:?}");
+    Vec::from_iter(addresses).join("\n")
 }

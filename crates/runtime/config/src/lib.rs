@@ -61,7 +61,7 @@ pub use node::{
     ConsoleConfig, ConsumerGroupDefaults, DelegationConfig, GroupDefaults, GroupRange,
     HttpAccessConfig, HttpConfig, HttpListener, IncomingReplica, ListenerConnections,
     LogManagerConfig, MetadataLogConfig, NodeConfig, NodeSecurityConfig, OffsetsConfig, OidcConfig,
-    OtlpConfig, PipesConfig, ProcessRoles, QuorumConfig, QuotaConfig, QuotaWindow,
+    OtlpConfig, PipesConfig, PortInUse, ProcessRoles, QuorumConfig, QuotaConfig, QuotaWindow,
     RemoteMetadataTopic, RemoteQuota, ReplicationConfig, RequestLimits, ShareConfig, SocketConfig,
     StateTopicConfig, StreamsGroupDefaults, ThrottleConfig, TieringOptions, TopicCreationConfig,
     TransactionConfig,

@@ -41,7 +41,7 @@ pub use delegation_tokens::DelegationConfig;
 pub use groups::{ConsumerGroupDefaults, GroupDefaults, GroupRange, StreamsGroupDefaults};
 pub(crate) use groups::{GROUP_RANGES, STREAMS_ASSIGNOR, bound_names};
 pub use http_access::HttpAccessConfig;
-pub use http_services::{ConsoleConfig, HttpConfig, HttpListener};
+pub use http_services::{ConsoleConfig, HttpConfig, HttpListener, PortInUse};
 pub use otlp::OtlpConfig;
 pub use pipes::PipesConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig};

@@ -9,7 +9,7 @@ use axum::http::uri::Scheme;
 use axum::middleware::from_fn_with_state;
 use axum::{Extension, Router};
 use futures_util::future::BoxFuture;
-use keld_config::{HttpConfig, HttpListener};
+use keld_config::{HttpConfig, HttpListener, PortInUse};
 use keld_env::{Address, Env};
 use keld_transport::tls::TlsAcceptor;
 use std::io;
@@ -42,9 +42,7 @@ pub struct ListenError {
 
 /// Serves `site` on every configured address and returns the bound addresses.
 ///
-/// A port in use is an error only if the option was set explicitly, so that a second node on the
-/// same machine does not fail on a default port. Each request carries its listener's [`Scheme`] as
-/// an extension, and its client as a [`Peer`].
+/// Each request carries its listener's [`Scheme`] as an extension, and its client as a [`Peer`].
 pub async fn serve(
     env: &Env,
     config: &HttpConfig,
@@ -67,10 +65,17 @@ pub fn serve_on_node<'a>(
             let tls = ssl.as_ref().map(|ssl| TlsAcceptor::for_http(env, ssl)).transpose();
             let tls =
                 tls.map_err(|error| ListenError { option, error: io::Error::other(error) })?;
-            let address = Address { host: at.host.clone(), port: at.port };
-            let listener = match env.network.listen(address, BACKLOG).await {
+            let listen =
+                |port| env.network.listen(Address { host: at.host.clone(), port }, BACKLOG);
+            let bound = match listen(at.port).await {
+                Err(_) if config.on_port_in_use == PortInUse::UseFreePort => listen(0).await,
+                bound => bound,
+            };
+            let listener = match bound {
                 Ok(listener) => listener,
-                Err(error) if config.explicit => return Err(ListenError { option, error }),
+                Err(error) if config.on_port_in_use != PortInUse::Skip => {
+                    return Err(ListenError { option, error });
+                }
                 Err(error) => {
                     tracing::warn!(%error, "not serving {name}: set {option} to a free address");
                     continue;
@@ -123,17 +128,18 @@ mod tests {
         Site { name: "greeting", option: "greeting.listeners", routes }
     }
 
-    fn at(port: u16, explicit: bool) -> HttpConfig {
+    fn at(port: u16, on_port_in_use: PortInUse) -> HttpConfig {
         let host = "127.0.0.1".to_owned();
         let listener = HttpListener { at: HostPort { host, port }, ssl: None };
-        HttpConfig { listeners: vec![listener], explicit }
+        HttpConfig { listeners: vec![listener], on_port_in_use }
     }
 
     #[test]
     fn a_site_responds_on_the_returned_address() {
         let runtime = OsRuntime::start(1, 1).expect("threads");
         let env = runtime.env();
-        let served = runtime.block_on(async move { serve(&env, &at(0, true), site()).await });
+        let served =
+            runtime.block_on(async move { serve(&env, &at(0, PortInUse::Fail), site()).await });
         let addresses = served.expect("no panic").expect("listens");
 
         let mut stream = TcpStream::connect(addresses[0]).expect("connect");
@@ -173,7 +179,7 @@ mod tests {
         let client = SslOptions { truststore, protocols, checks_host_names: true, ..ssl.clone() };
         let host = "127.0.0.1".to_owned();
         let listener = HttpListener { at: HostPort { host, port: 0 }, ssl: Some(ssl) };
-        let config = HttpConfig { listeners: vec![listener], explicit: true };
+        let config = HttpConfig { listeners: vec![listener], on_port_in_use: PortInUse::Fail };
         let runtime = OsRuntime::start(1, 1).expect("threads");
         let env = runtime.env();
         let asked = runtime.block_on(async move {
@@ -204,8 +210,8 @@ mod tests {
         let runtime = OsRuntime::start(1, 1).expect("threads");
         let env = runtime.env();
         let outcomes = runtime.block_on(async move {
-            let explicit = serve(&env, &at(port, true), site()).await;
-            (explicit, serve(&env, &at(port, false), site()).await)
+            let explicit = serve(&env, &at(port, PortInUse::Fail), site()).await;
+            (explicit, serve(&env, &at(port, PortInUse::Skip), site()).await)
         });
         let (explicit, by_default) = outcomes.expect("no panic");
         let message = explicit.expect_err("refused").to_string();

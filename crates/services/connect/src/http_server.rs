@@ -15,7 +15,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use flate2::read::MultiGzDecoder;
-use keld_config::{HostPort, HttpConfig, HttpListener, SslOptions};
+use keld_config::{HostPort, HttpConfig, HttpListener, PortInUse, SslOptions};
 use keld_http::access::{
     AclOperation, AuthenticationError, Endpoint, Guard, HttpSecurity, Rejection, Rule, on_topic,
 };
@@ -306,7 +306,7 @@ async fn listen(guard: &RequestGuard, routes: Router) -> Result<(), PipeError> {
         }
         listeners.push(listener);
     }
-    let config = HttpConfig { listeners, explicit: true };
+    let config = HttpConfig { listeners, on_port_in_use: PortInUse::Fail };
     let site = Site { name: "a pipe's source", option: "source.listen", routes };
     let at = keld_http::serve_on_node(&ctx.worker.env, &config, site, &guard.security).await;
     let at = at.map_err(PipeError::config)?;

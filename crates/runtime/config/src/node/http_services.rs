@@ -44,9 +44,19 @@ pub struct HttpConfig {
     /// The listeners on which the HTTP service is served. The service is disabled if there are
     /// none.
     pub listeners: Vec<HttpListener>,
-    /// Whether the HTTP service's listeners were set explicitly in the configuration. If they were,
-    /// a port that is already in use is an error. For the default listeners it is only a warning.
-    pub explicit: bool,
+    /// What the service does if it cannot bind a listener.
+    pub on_port_in_use: PortInUse,
+}
+
+/// What an HTTP service does if its port is in use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PortInUse {
+    /// It fails. This applies to every listener that the user has set.
+    Fail,
+    /// It logs a warning, so that a second node on one machine does not fail on a default port.
+    Skip,
+    /// It listens on a free port instead.
+    UseFreePort,
 }
 
 impl HttpConfig {
@@ -70,7 +80,8 @@ impl HttpConfig {
             };
             listeners.push(HttpListener { at, ssl });
         }
-        Ok(Self { listeners, explicit: given.contains(name) })
+        let on_port_in_use = if given.contains(name) { PortInUse::Fail } else { PortInUse::Skip };
+        Ok(Self { listeners, on_port_in_use })
     }
 
     /// Warns about non-loopback listeners that do not require a client certificate.

@@ -253,9 +253,9 @@ fn a_controllers_wildcard_address_is_advertised_as_its_voter_entry() {
 fn http_listens_on_loopback_by_default() {
     let config = read("").expect("valid").http;
     assert_eq!(config.listeners[0].at.host, "127.0.0.1");
-    assert!(!config.explicit);
+    assert_eq!(config.on_port_in_use, PortInUse::Skip);
     let config = read("keld.http.listeners=").expect("valid").http;
-    assert_eq!((config.listeners.len(), config.explicit), (0, true));
+    assert_eq!((config.listeners.len(), config.on_port_in_use), (0, PortInUse::Fail));
     assert!(refusal("keld.http.listeners=x").contains("`host:port`"));
 }
 

@@ -22,7 +22,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
-use keld_config::{HostPort, HttpConfig, HttpListener};
+use keld_config::{HostPort, HttpConfig, HttpListener, PortInUse};
 use keld_env::Address;
 use keld_http::{OPEN_METRICS_TYPE, Site, serve};
 use serde_json::{Value, json};
@@ -47,7 +47,7 @@ pub(super) async fn open(router: QueryRouter, at: &Address) -> Result<String, Ap
         .with_state(router);
     let host_port = HostPort { host: at.host.clone(), port: at.port };
     let listeners = vec![HttpListener { at: host_port, ssl: None }];
-    let config = HttpConfig { listeners, explicit: true };
+    let config = HttpConfig { listeners, on_port_in_use: PortInUse::Fail };
     let site = Site { name: "interactive queries", option: "serve_at", routes };
     let listening = serve(&env, &config, site).await;
     let listening = listening.map_err(|error| ApplicationError::Listen(error.to_string()))?;
