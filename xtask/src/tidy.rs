@@ -4,10 +4,12 @@
 //! - Sans-IO crates use no I/O, clock, randomness or hash map.
 //! - Only the SDK has doc tests, because CI runs no others.
 //! - A document has one top-level heading, and its paths, tests, links and anchors exist.
+//! - The index of the manual links to each of its pages.
 //! - Each clause of `docs/reference/guarantees.md` names a test.
 //! - Only generated files are large.
 //! - `docs/design/dependencies.md` lists every dependency.
 
+mod index;
 mod links;
 
 use std::fs;
@@ -64,6 +66,8 @@ const ALLOWED_IMPORT: &str = "use ring::rand::SecureRandom;";
 
 pub(crate) fn run() -> anyhow::Result<()> {
     let files = tracked_files()?;
+    let index_text = fs::read_to_string(index::PATH).context("read the manual's index")?;
+    let indexed_paths = links::linked_paths(index::PATH, &index_text);
     let mut problems = Vec::new();
     for file in &files {
         let path = Path::new(file);
@@ -83,6 +87,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
             problems.extend(doc_test_lines(&text).map(|line| format!("{file}:{line}: {advice}")));
         }
         if extension == "md" {
+            problems.extend(index::check(file, &indexed_paths));
             problems.extend(check_document(file, &text, &|path| Path::new(path).exists()));
             let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
             problems.extend(check_tests(file, &text, &read));

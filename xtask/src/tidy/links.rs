@@ -30,16 +30,31 @@ pub(super) fn check(
     read: &dyn Fn(&str) -> String,
 ) -> Vec<String> {
     let mut problems = Vec::new();
+    for (number, target) in relative_targets(text) {
+        if let Err(reason) = check_target(file, &target, exists, read) {
+            problems.push(format!("{file}:{number}: broken link `{target}`: {reason}"));
+        }
+    }
+    problems
+}
+
+/// The paths, relative to the repository root, that `text`, the content of `file`, links to.
+pub(super) fn linked_paths(file: &str, text: &str) -> BTreeSet<String> {
+    let targets = relative_targets(text).into_iter();
+    targets.filter_map(|(_, target)| resolve(file, target.split('#').next()?)).collect()
+}
+
+/// The line number and the target of each link without a scheme.
+fn relative_targets(text: &str) -> Vec<(usize, String)> {
+    let mut targets = Vec::new();
     for (number, line) in prose_lines(text) {
         let line = CODE_SPAN.replace_all(line, "code");
         let links = LINK.captures_iter(&line).filter_map(|link| link.get(1).or(link.get(2)));
         for target in links.map(|link| link.as_str()).filter(|link| !URL_SCHEME.is_match(link)) {
-            if let Err(reason) = check_target(file, target, exists, read) {
-                problems.push(format!("{file}:{number}: broken link `{target}`: {reason}"));
-            }
+            targets.push((number, target.to_owned()));
         }
     }
-    problems
+    targets
 }
 
 fn check_target(
