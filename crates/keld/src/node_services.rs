@@ -23,8 +23,8 @@ pub(crate) struct Roles {
     pub(crate) pipes: NodePipes,
 }
 
-/// Starts the node, then the services that depend on it. The console and the Schema Registry get
-/// their listeners from `config`, in which `keld dev` has other defaults than in `properties`.
+/// Starts the node, then the services that depend on it. `config` decides the Schema Registry's
+/// listeners and what a port in use means, for which `keld dev` has its own defaults.
 pub(crate) async fn start(
     mut properties: Properties,
     config: &NodeConfig,
@@ -45,8 +45,9 @@ pub(crate) async fn start(
     let pipes = pipes::start(&node, env, &security);
     let balancer = balancer::start(&node, env);
     let exporter = otlp::start(&node, env, &pipes, &balancer).await?;
-    let health =
-        health::serve(&node, env, &security, &config.http, &pipes, balancer, exporter).await?;
+    let on_port_in_use = config.http.on_port_in_use;
+    let http = HttpConfig { on_port_in_use, ..node.config().http.clone() };
+    let health = health::serve(&node, env, &security, &http, &pipes, balancer, exporter).await?;
     let registry = schema_registry::serve(&node, env, &security, &config.registry).await?;
     pipes::serve(&node, env, &security).await?;
     Ok(Roles { node, health, registry, pipes })
