@@ -1,5 +1,6 @@
-//! Runs the shell blocks of the quick start, the tutorial and the secure-cluster recipe, changing
-//! only the ports, and checks that they print the output that the pages show.
+//! Runs the shell blocks of the quick start, the tutorial and the secure-cluster recipe, and the
+//! first examples of other guides, changing only the ports. Checks that they print the output that
+//! the pages show.
 //!
 //! With `UPDATE_EXPECT=1`, a stale `text` block is replaced by all that its commands printed.
 
@@ -34,11 +35,21 @@ impl Page {
     const FENCE: &str = "\n```";
 
     fn read(name: &str) -> Self {
+        Self::read_until(name, None)
+    }
+
+    /// Reads the page `name`, with only the examples above the heading `end` if there is one.
+    fn read_until(name: &str, end: Option<&str>) -> Self {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
         let text = std::fs::read_to_string(&path).expect("the page");
         let parts: Vec<String> = text.split(Self::FENCE).map(str::to_owned).collect();
+        let part_count = end.map_or(parts.len(), |heading| {
+            let has_heading = |part: &String| part.lines().any(|line| line == heading);
+            parts.iter().position(has_heading).expect("the heading")
+        });
+
         let mut examples: Vec<Example> = Vec::new();
-        for (index, block) in parts.iter().enumerate().skip(1).step_by(2) {
+        for (index, block) in parts.iter().enumerate().take(part_count).skip(1).step_by(2) {
             match block.split_once('\n').expect("a language") {
                 ("sh", script) => {
                     examples.push(Example { script: script.to_owned(), output: None })
@@ -46,6 +57,8 @@ impl Page {
                 ("text", _) => {
                     examples.last_mut().expect("a command before it").output = Some(index)
                 }
+                // An excerpt of a file, which no command reads.
+                ("properties", _) if end.is_some() => {}
                 (language, _) => panic!("no runner for a `{language}` block"),
             }
         }
@@ -98,6 +111,49 @@ fn run_with_dev_broker(name: &str, start: &str) -> String {
     let printed = page.run(&setup, ("localhost:9092", &dev.address));
     dev.stop();
     printed
+}
+
+/// Runs the examples of each page above the given heading, all on one broker from `start`.
+fn run_first_examples(start: fn(&Path) -> Dev, pages: &[(&str, &str)]) {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let dev = start(directory.path());
+    let setup = format!("export KELD_BOOTSTRAP_SERVERS={}", dev.address);
+
+    for &(name, end) in pages {
+        let page = Page::read_until(name, Some(end));
+        assert!(page.examples.iter().any(|it| it.output.is_some()), "{name} shows no output");
+        page.run(&setup, ("localhost:9092", &dev.address));
+    }
+    dev.stop();
+}
+
+#[test]
+fn first_examples_print_what_the_guides_show() {
+    let pages = [
+        ("applications/topics.md", "## Retention"),
+        ("applications/conditional-append.md", "## Producer settings"),
+        ("applications/erase-personal-data.md", "## Select the records"),
+        ("applications/queues.md", "## Dead-letter topic"),
+        ("pipes/transforms.md", "## Convert to a schema"),
+        ("security/quotas.md", "## Topic quotas"),
+    ];
+    run_first_examples(Dev::start, &pages);
+}
+
+/// This page needs its own broker, because it also creates the topic `orders`.
+#[test]
+fn schema_registry_output_matches_the_docs() {
+    let page = ("applications/schema-registry.md", "## Use the registry from applications");
+    run_first_examples(Dev::start, &[page]);
+}
+
+#[test]
+fn sql_output_matches_the_docs() {
+    let pages = [
+        ("applications/sql.md", "## Common commands"),
+        ("applications/streams-and-views.md", "## Choose a stream or a materialized view"),
+    ];
+    run_first_examples(Dev::start_with_sql, &pages);
 }
 
 #[test]
