@@ -69,7 +69,7 @@ def main() -> int:
         del os.environ[name]
     os.environ["XDG_CONFIG_HOME"] = str(options.work_directory.resolve())
     is_complete = options.scale == 1 and not options.queries and not options.is_keld_only
-    is_published = is_complete and options.binaries.resolve() == RELEASE.resolve()
+    is_published = is_complete and not options.baseline and options.binaries.resolve() == RELEASE.resolve()
 
     tables, lines, verdicts, failed = [], [], [], []
     for name in measures:
@@ -90,7 +90,9 @@ def main() -> int:
         verdicts += [f"{name:8}{verdict}" for figure in result.figures if (verdict := figure.verdict())]
 
     print(*tables, *lines, "", *verdicts, *(f"{name:8}FAILED" for name in failed), sep="\n")
-    if not is_published:
+    if options.baseline:
+        progress("the documentation is unchanged, because it shows no baseline")
+    elif not is_published:
         progress("the documentation is unchanged, because this was not a complete run of the release build")
     return 1 if failed else 0
 

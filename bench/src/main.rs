@@ -105,7 +105,7 @@ struct RunArguments {
     /// The release binary
     #[arg(long, default_value = "target/release/keld")]
     keld: PathBuf,
-    /// An earlier `keld` binary, to compare with
+    /// An earlier `keld` binary, to compare with. The results are not published
     #[arg(long, value_name = "PATH")]
     baseline: Option<PathBuf>,
     /// Directory of Apache Kafka's jars, beside the directory `aiven-plugin`
@@ -117,7 +117,8 @@ struct RunArguments {
     /// Directory for the servers' data
     #[arg(long, default_value = "target/bench")]
     scratch: PathBuf,
-    /// Directory for the results [default: docs/benchmarks/data, with --quick target/bench/quick]
+    /// Directory for the results [default: docs/benchmarks/data, with --quick target/bench/quick,
+    /// with --baseline target/bench/comparison]
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -165,8 +166,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
         scratch: absolute(arguments.scratch)?,
     };
     tools.check()?;
-    let default_out = if quick { "target/bench/quick" } else { report::PUBLISHED };
-    let out = absolute(arguments.out.unwrap_or_else(|| default_out.into()))?;
+    let out = report::directory(arguments.out, plan, selection.has_baseline)?;
     std::fs::create_dir_all(&tools.scratch)?;
     std::fs::create_dir_all(&out)?;
 

@@ -12,7 +12,18 @@ pub(crate) struct Metric {
     pub(crate) key: &'static str,
     /// The heading, with the unit.
     pub(crate) title: &'static str,
-    pub(crate) is_higher_better: bool,
+    pub(crate) quantity: Quantity,
+}
+
+/// Decides which direction is better, and the words of a comparison.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Quantity {
+    /// Faster is better.
+    Rate,
+    /// Shorter is better.
+    Time,
+    /// Less is better.
+    Cost,
 }
 
 impl Metric {
@@ -21,42 +32,46 @@ impl Metric {
     }
 }
 
-const fn higher(key: &'static str, title: &'static str) -> Metric {
-    Metric { key, title, is_higher_better: true }
+const fn rate(key: &'static str, title: &'static str) -> Metric {
+    Metric { key, title, quantity: Quantity::Rate }
 }
 
-const fn lower(key: &'static str, title: &'static str) -> Metric {
-    Metric { key, title, is_higher_better: false }
+const fn time(key: &'static str, title: &'static str) -> Metric {
+    Metric { key, title, quantity: Quantity::Time }
 }
 
-pub(crate) const MB_S: Metric = higher("mb_s", "MB/s");
-pub(crate) const RECORDS_S: Metric = higher("records_s", "records/s");
-pub(crate) const REQUESTS_S: Metric = higher("requests_s", "requests/s");
-pub(crate) const CPU_PER_GB: Metric = lower("cpu_s_gb", "broker CPU, s/GB");
-pub(crate) const CPU_PER_RECORD: Metric = lower("cpu_us_record", "broker CPU, µs/record");
-pub(crate) const CPU_PER_REQUEST: Metric = lower("cpu_us_request", "broker CPU, µs/request");
-pub(crate) const CPU_CORES: Metric = lower("cpu_cores", "broker CPU, cores");
-pub(crate) const CPU_TIME: Metric = lower("cpu_ms", "broker CPU, ms");
-pub(crate) const SWITCHES_S: Metric = lower("switches_s", "context switches/s");
-pub(crate) const ELAPSED: Metric = lower("elapsed_ms", "time, ms");
-pub(crate) const PIPE_CPU: Metric = lower("pipe_cpu_us_record", "pipe CPU, µs/record");
-pub(crate) const P50: Metric = lower("p50_ms", "p50, ms");
-pub(crate) const P99: Metric = lower("p99_ms", "p99, ms");
-pub(crate) const P999: Metric = lower("p999_ms", "p99.9, ms");
-pub(crate) const P99_BEFORE: Metric = lower("p99_before_ms", "ack p99 before, ms");
-pub(crate) const P99_DURING: Metric = lower("p99_after_ms", "ack p99 during the moves, ms");
-pub(crate) const P99_GROWTH: Metric = lower("p99_growth", "p99 during ÷ before");
-pub(crate) const COPY_RATE: Metric = higher("copy_mb_s", "copied MB/s");
-pub(crate) const ACK_GAP: Metric = lower("gap_s", "longest gap between acks, s");
-pub(crate) const IN_SYNC: Metric = lower("isr_s", "restart to in sync, s");
-pub(crate) const LOST: Metric = lower("lost", "acknowledged records lost");
-pub(crate) const STARTUP: Metric = lower("start_ms", "start to first response, ms");
-pub(crate) const IDLE_RSS: Metric = lower("rss_mb", "idle memory (RSS), MB");
-pub(crate) const IDLE_CPU: Metric = lower("cpu_percent", "idle CPU, % of a core");
-pub(crate) const MINUTES: Metric = higher("minutes", "duration, minutes");
-pub(crate) const EARLY_RSS: Metric = lower("early_rss_mb", "median RSS in the first third, MB");
-pub(crate) const LATE_RSS: Metric = lower("late_rss_mb", "median RSS in the last third, MB");
-pub(crate) const PEAK_RSS: Metric = lower("peak_rss_mb", "peak RSS, MB");
+const fn cost(key: &'static str, title: &'static str) -> Metric {
+    Metric { key, title, quantity: Quantity::Cost }
+}
+
+pub(crate) const MB_S: Metric = rate("mb_s", "MB/s");
+pub(crate) const RECORDS_S: Metric = rate("records_s", "records/s");
+pub(crate) const REQUESTS_S: Metric = rate("requests_s", "requests/s");
+pub(crate) const CPU_PER_GB: Metric = cost("cpu_s_gb", "broker CPU, s/GB");
+pub(crate) const CPU_PER_RECORD: Metric = cost("cpu_us_record", "broker CPU, µs/record");
+pub(crate) const CPU_PER_REQUEST: Metric = cost("cpu_us_request", "broker CPU, µs/request");
+pub(crate) const CPU_CORES: Metric = cost("cpu_cores", "broker CPU, cores");
+pub(crate) const CPU_TIME: Metric = cost("cpu_ms", "broker CPU, ms");
+pub(crate) const SWITCHES_S: Metric = cost("switches_s", "context switches/s");
+pub(crate) const ELAPSED: Metric = time("elapsed_ms", "time, ms");
+pub(crate) const PIPE_CPU: Metric = cost("pipe_cpu_us_record", "pipe CPU, µs/record");
+pub(crate) const P50: Metric = time("p50_ms", "p50, ms");
+pub(crate) const P99: Metric = time("p99_ms", "p99, ms");
+pub(crate) const P999: Metric = time("p999_ms", "p99.9, ms");
+pub(crate) const P99_BEFORE: Metric = time("p99_before_ms", "ack p99 before, ms");
+pub(crate) const P99_DURING: Metric = time("p99_after_ms", "ack p99 during the moves, ms");
+pub(crate) const P99_GROWTH: Metric = cost("p99_growth", "p99 during ÷ before");
+pub(crate) const COPY_RATE: Metric = rate("copy_mb_s", "copied MB/s");
+pub(crate) const ACK_GAP: Metric = time("gap_s", "longest gap between acks, s");
+pub(crate) const IN_SYNC: Metric = time("isr_s", "restart to in sync, s");
+pub(crate) const LOST: Metric = cost("lost", "acknowledged records lost");
+pub(crate) const STARTUP: Metric = time("start_ms", "start to first response, ms");
+pub(crate) const IDLE_RSS: Metric = cost("rss_mb", "idle memory (RSS), MB");
+pub(crate) const IDLE_CPU: Metric = cost("cpu_percent", "idle CPU, % of a core");
+pub(crate) const MINUTES: Metric = time("minutes", "duration, minutes");
+pub(crate) const EARLY_RSS: Metric = cost("early_rss_mb", "median RSS in the first third, MB");
+pub(crate) const LATE_RSS: Metric = cost("late_rss_mb", "median RSS in the last third, MB");
+pub(crate) const PEAK_RSS: Metric = cost("peak_rss_mb", "peak RSS, MB");
 
 /// The key of an RSS sample of the soak test is this prefix and the seconds since the start, padded
 /// with zeros so that the keys sort by time.

@@ -3,8 +3,10 @@
 //! The project's README and `docs/benchmarks/README.md` are written by hand. A line
 //! `<!-- bench: NAME -->` in them starts a generated block, and `<!-- /bench -->` ends it. Results
 //! in any other directory than [`PUBLISHED`] go to one page, `results.md`, in that directory.
+//! Only that page compares Keld with a baseline.
 //!
 //! The output is deterministic. It uses each case's latest session and each round's last attempt.
+//! No figure comes from an invalid run.
 
 mod case_result;
 mod charts;
@@ -12,15 +14,16 @@ mod table;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf, absolute};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 use self::case_result::CaseResult;
 pub(crate) use self::case_result::shown;
 use self::charts::Chart;
 use crate::measurement::Measurement;
 use crate::scenarios;
+use crate::setup::Plan;
 use crate::system_under_test::Subject;
 
 /// The directory of the published raw results, relative to the repository.
@@ -53,14 +56,35 @@ impl Block {
     }
 }
 
+/// The directory for a session's results. `out` is the value of `--out`.
+pub(crate) fn directory(
+    out: Option<PathBuf>,
+    plan: Plan,
+    has_baseline: bool,
+) -> anyhow::Result<PathBuf> {
+    let default = match (plan.quick, has_baseline) {
+        (true, _) => "target/bench/quick",
+        (false, true) => "target/bench/comparison",
+        (false, false) => PUBLISHED,
+    };
+    let directory = absolute(out.unwrap_or_else(|| default.into()))?;
+    ensure!(
+        !(has_baseline && directory.ends_with(PUBLISHED)),
+        "the tables of {PUBLISHED} show no baseline; choose another --out"
+    );
+    Ok(directory)
+}
+
 /// Writes the charts of the raw results in `directory`, and updates the pages that show them.
 pub(crate) fn write(directory: &Path) -> anyhow::Result<()> {
-    let blocks = blocks(&read_runs(directory)?);
+    let runs = read_runs(directory)?;
+    let is_published = directory.ends_with(PUBLISHED);
+    let blocks = if is_published { published_blocks(runs) } else { blocks(&runs) };
     for chart in blocks.iter().filter_map(|block| block.chart.as_ref()) {
         put(&directory.join(chart.file), &chart.svg)?;
     }
 
-    if !directory.ends_with(PUBLISHED) {
+    if !is_published {
         let measured = blocks.iter().filter(|block| !block.table.is_empty());
         let sections: String =
             measured.map(|block| format!("## {}\n{}", block.name, block.text("."))).collect();
@@ -72,6 +96,12 @@ pub(crate) fn write(directory: &Path) -> anyhow::Result<()> {
         put(&path, &fill(&text, &blocks, chart_directory).context(page)?)?;
     }
     Ok(())
+}
+
+/// The blocks of [`PAGES`], which show Keld beside a peer or alone.
+fn published_blocks(mut runs: Vec<Measurement>) -> Vec<Block> {
+    runs.retain(|run| !run.subject.is_baseline());
+    blocks(&runs)
 }
 
 /// The README's block, and one for each scenario. A scenario that has both Kafka and the baseline
@@ -87,7 +117,8 @@ fn blocks(runs: &[Measurement]) -> Vec<Block> {
         if [Subject::Kafka, Subject::BaselineFsync].iter().all(|it| scenario.subjects.contains(it))
         {
             let name = format!("{}-baseline", scenario.id);
-            baseline = Some(Block { name, table: table::of_baseline(&cases), chart: None });
+            let table = table::of_baseline(&cases);
+            baseline = (!table.is_empty()).then_some(Block { name, table, chart: None });
 
             let compared = cases
                 .into_iter()

@@ -19,7 +19,7 @@ use crate::setup::Setup;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
-/// The default number of rounds. A table cell with fewer valid runs shows their number.
+/// The default number of rounds. A table cell with another number of valid runs shows it.
 pub(crate) const ROUNDS: u32 = 5;
 
 /// The cases of one result table in `docs/benchmarks/README.md`.

@@ -5,10 +5,14 @@
 use std::fmt;
 
 use crate::measurement::{Measurement, last_attempts};
-use crate::metric::Metric;
+use crate::metric::{Metric, Quantity};
 use crate::scenario::{Case, ROUNDS, Scenario};
 use crate::stats::Spread;
 use crate::system_under_test::Subject;
+
+/// Medians with overlapping ranges are "about equal" up to this factor. Beyond it, the runs vary
+/// too much to show either equality or a difference.
+const EQUAL_FACTOR_MAX: f64 = 1.1;
 
 /// The latest session of a case.
 #[derive(Clone)]
@@ -23,14 +27,13 @@ pub(super) struct CaseResult<'a> {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Cell {
     spread: Spread,
-    /// No run was valid, so the cell shows the disturbed ones.
-    pub(super) is_disturbed: bool,
 }
 
 /// The quotient of two printed medians.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Ratio {
     quotient: f64,
+    quantity: Quantity,
     /// The quotient or its inverse, so that Keld is better if it is above 1.
     pub(super) advantage: f64,
     pub(super) ranges_overlap: bool,
@@ -65,20 +68,14 @@ impl<'a> CaseResult<'a> {
         metrics.map(move |metric| (format!("{}: {}", case.name, metric.title), *metric))
     }
 
-    /// Summarizes the valid runs, or the disturbed ones if none is valid.
+    /// Summarizes the valid runs. `None` if there is none.
     pub(super) fn cell(&self, subject: Subject, metric: Metric) -> Option<Cell> {
-        [false, true].into_iter().find_map(|is_disturbed| {
-            let runs = self.runs.iter().filter(|run| {
-                run.subject == subject
-                    && run.failed().is_none()
-                    && run.void.is_some() == is_disturbed
-            });
-            let values: Vec<f64> =
-                runs.filter_map(|run| run.figures.get(metric.key).copied()).collect();
-            let Spread { median, least, most, count } = Spread::of(&values)?;
-            let [median, least, most] = [median, least, most].map(rounded);
-            Some(Cell { spread: Spread { median, least, most, count }, is_disturbed })
-        })
+        let runs = self.runs.iter().filter(|run| run.subject == subject && run.void.is_none());
+        let values: Vec<f64> =
+            runs.filter_map(|run| run.figures.get(metric.key).copied()).collect();
+        let Spread { median, least, most, count } = Spread::of(&values)?;
+        let [median, least, most] = [median, least, most].map(rounded);
+        Some(Cell { spread: Spread { median, least, most, count } })
     }
 
     /// Compares `subject` with `reference`. `None` if either median is missing or zero.
@@ -93,17 +90,25 @@ impl<'a> CaseResult<'a> {
         let quotient = ours.median / theirs.median;
         quotient.is_normal().then_some(Ratio {
             quotient,
-            advantage: if metric.is_higher_better { quotient } else { quotient.recip() },
+            quantity: metric.quantity,
+            advantage: if metric.quantity == Quantity::Rate { quotient } else { quotient.recip() },
             ranges_overlap: ours.least <= theirs.most && theirs.least <= ours.most,
         })
     }
 }
 
 impl Cell {
-    /// The cell without its range, unless it has too few valid runs.
-    pub(super) fn median_only(self) -> String {
-        let is_complete = self.spread.count >= ROUNDS as usize && !self.is_disturbed;
-        if is_complete { shown(self.spread.median) } else { self.to_string() }
+    pub(super) fn median(self) -> String {
+        shown(self.spread.median)
+    }
+
+    pub(super) fn run_count(self) -> usize {
+        self.spread.count
+    }
+
+    /// The median alone, or the whole cell if it must give its number of runs.
+    pub(super) fn abbreviated(self) -> String {
+        if self.spread.count == ROUNDS as usize { self.median() } else { self.to_string() }
     }
 }
 
@@ -123,29 +128,38 @@ impl Ratio {
 }
 
 impl fmt::Display for Cell {
-    /// Formats as `127 (120–131)`, or with too few runs as `127 (120–131, 3 runs)`.
+    /// Formats as `127 (120–131)`, or unless it has [`ROUNDS`] runs as `127 (120–131, 3 runs)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Spread { median, least, most, count } = self.spread;
         let range = format!("{}–{}", shown(least), shown(most));
         let details = match count {
             1 => "1 run".to_owned(),
-            count if count < ROUNDS as usize => format!("{range}, {count} runs"),
+            count if count != ROUNDS as usize => format!("{range}, {count} runs"),
             _ => range,
         };
-        write!(f, "{} ({details}){}", shown(median), if self.is_disturbed { " †" } else { "" })
+        write!(f, "{} ({details})", shown(median))
     }
 }
 
 impl fmt::Display for Ratio {
-    /// Formats as `0.63× **worse**`, or if the ranges overlap as `0.63× worse?`.
+    /// Formats as `65 times shorter`, with the larger median divided by the smaller. Names no
+    /// winner if the ranges overlap.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let factor = self.factor();
-        let verdict = if self.advantage > 1.0 { "better" } else { "worse" };
-        match (factor.as_str(), self.ranges_overlap) {
-            ("1.00×", _) => write!(f, "{factor}"),
-            (_, true) => write!(f, "{factor} {verdict}?"),
-            (_, false) => write!(f, "{factor} **{verdict}**"),
+        let factor = self.quotient.max(self.quotient.recip());
+        let times = if factor < 9.95 { format!("{factor:.1}") } else { shown(factor.round()) };
+        if times == "1.0" || (self.ranges_overlap && factor <= EQUAL_FACTOR_MAX) {
+            return f.write_str("about equal");
         }
+        if self.ranges_overlap {
+            return f.write_str("no clear difference");
+        }
+
+        let (better, worse) = match self.quantity {
+            Quantity::Rate => ("faster", "slower"),
+            Quantity::Time => ("shorter", "longer"),
+            Quantity::Cost => ("less", "more"),
+        };
+        write!(f, "{times} times {}", if self.advantage > 1.0 { better } else { worse })
     }
 }
 

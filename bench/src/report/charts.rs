@@ -12,8 +12,8 @@ const WIDTH: f64 = 860.0;
 
 /// The bars of each row of the ratio chart, with their colours and legends.
 const SERIES: [(Subject, &str, &str); 2] = [
-    (Subject::KeldFsync, BLUE, "Keld default"),
     (Subject::KeldReplicated, ORANGE, "Keld with Kafka's guarantee"),
+    (Subject::KeldFsync, BLUE, "Keld default"),
 ];
 
 /// The factors that get a grid line on both sides of 1, if the axis reaches them.
@@ -52,11 +52,11 @@ pub(super) fn ratios(cases: &[CaseResult<'_>]) -> Option<Chart> {
     let axis = x(1.0);
 
     let mut body = String::new();
-    for ((_, colour, legend), at) in SERIES.into_iter().zip([left - 110.0, left]) {
+    for ((_, colour, legend), at) in SERIES.into_iter().zip([left - 210.0, left]) {
         body += &rectangle(at, 8.0, BAR_HEIGHT, colour, false);
         body += &text(at + 16.0, 18.0, "start", legend);
     }
-    body += &text(right, 18.0, "end", "pale: the ranges overlap");
+    body += &text(right, 18.0, "end", "pale: may be noise");
     body += &text(axis - 8.0, top - 8.0, "end", "← worse than Kafka");
     body += &text(axis + 8.0, top - 8.0, "start", "better than Kafka →");
     for factor in FACTORS {
@@ -87,9 +87,10 @@ pub(super) fn ratios(cases: &[CaseResult<'_>]) -> Option<Chart> {
     })
 }
 
-/// The broker's memory over time, if the case has sampled it.
+/// The broker's memory over time, if a valid run has sampled it.
 pub(super) fn memory(result: &CaseResult<'_>) -> Option<Chart> {
-    let samples = result.runs.first()?.figures.iter().filter_map(|(key, megabytes)| {
+    let run = result.runs.iter().find(|run| run.void.is_none())?;
+    let samples = run.figures.iter().filter_map(|(key, megabytes)| {
         let seconds: f64 = key.strip_prefix(RSS_SAMPLE_PREFIX)?.parse().ok()?;
         Some((seconds / 60.0, *megabytes))
     });

@@ -1,28 +1,44 @@
-//! Renders result tables, each with a note on the command and the machine that produced it.
+//! Renders result tables, each with a note on its runs, its command and its machine.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::case_result::CaseResult;
+use super::case_result::{CaseResult, Cell};
 use crate::measurement::Measurement;
 use crate::metric::Metric;
 use crate::system_under_test::Subject;
+
+/// The text of a cell without a valid run.
+const NOT_MEASURED: &str = "not measured";
+
+/// The text of a row's leading columns, and the source of its figures.
+type Row<'a> = (String, &'a CaseResult<'a>, Metric);
 
 #[derive(Clone, Copy)]
 enum Column {
     /// The median and the range.
     Spread(Subject),
     Median(Subject),
-    /// The first subject divided by the second, with a verdict.
+    /// The median and its comparison with Kafka's, under the given heading.
+    Headline(Subject, &'static str),
+    /// The first subject compared with the second, in words.
     Comparison(Subject, Subject),
-    /// The same without a verdict, because the second subject is a bound and not a rival.
+    /// The quotient and the words, because a change of a few percent from a baseline matters.
+    Change(Subject, Subject),
+    /// The quotient alone, because the second subject is a bound and not a rival.
     Share(Subject, Subject, &'static str),
 }
 
-/// A table has those of these columns whose subjects all have results.
+const HEADLINE_COLUMNS: [Column; 3] = [
+    Column::Headline(Subject::Kafka, "Kafka"),
+    Column::Headline(Subject::KeldReplicated, "Keld with Kafka's guarantee"),
+    Column::Headline(Subject::KeldFsync, "Keld default"),
+];
+
+/// A scenario's table has those of these columns whose subjects all have results.
 const COLUMNS: [Column; 15] = {
-    use Column::{Comparison, Median, Share, Spread};
+    use Column::{Change, Comparison, Median, Share, Spread};
     use Subject::{
         BaselineFsync, BaselinePipe, BaselineReplicated, Floor, FloorUnsynced, Kafka, KeldFsync,
         KeldReplicated,
@@ -33,12 +49,12 @@ const COLUMNS: [Column; 15] = {
         Spread(BaselineFsync),
         Spread(KeldFsync),
         Comparison(KeldFsync, Kafka),
-        Comparison(KeldFsync, BaselinePipe),
-        Comparison(KeldFsync, BaselineFsync),
+        Change(KeldFsync, BaselinePipe),
+        Change(KeldFsync, BaselineFsync),
         Spread(BaselineReplicated),
         Spread(KeldReplicated),
         Comparison(KeldReplicated, Kafka),
-        Comparison(KeldReplicated, BaselineReplicated),
+        Change(KeldReplicated, BaselineReplicated),
         Median(Floor),
         Share(KeldFsync, Floor, "Default ÷ floor"),
         Median(FloorUnsynced),
@@ -49,23 +65,44 @@ const COLUMNS: [Column; 15] = {
 impl Column {
     fn subjects(self) -> [Subject; 2] {
         match self {
-            Self::Spread(subject) | Self::Median(subject) => [subject; 2],
-            Self::Comparison(ours, theirs) | Self::Share(ours, theirs, _) => [ours, theirs],
+            Self::Spread(subject) | Self::Median(subject) | Self::Headline(subject, _) => {
+                [subject; 2]
+            }
+            Self::Comparison(ours, theirs)
+            | Self::Change(ours, theirs)
+            | Self::Share(ours, theirs, _) => [ours, theirs],
         }
     }
 
     fn heading(self) -> String {
         match self {
             Self::Spread(subject) | Self::Median(subject) => subject.label().to_owned(),
-            Self::Comparison(_, theirs) => format!("Keld ÷ {}", theirs.label()),
-            Self::Share(_, _, heading) => heading.to_owned(),
+            Self::Comparison(_, theirs) => format!("Compared with {}", theirs.label()),
+            Self::Change(_, theirs) => format!("Keld ÷ {}", theirs.label()),
+            Self::Headline(_, heading) | Self::Share(_, _, heading) => heading.to_owned(),
         }
     }
 
+    /// `None` for an empty cell: a comparison that lacks a median, or a subject of other cases.
     fn text(self, result: &CaseResult<'_>, metric: Metric) -> Option<String> {
+        let figure = |subject, format: fn(Cell) -> String| {
+            result.cell(subject, metric).map_or_else(|| NOT_MEASURED.to_owned(), format)
+        };
         Some(match self {
-            Self::Spread(subject) => result.cell(subject, metric)?.to_string(),
-            Self::Median(subject) => result.cell(subject, metric)?.median_only(),
+            Self::Spread(subject) | Self::Median(subject) if !result.has(subject) => return None,
+            Self::Spread(subject) => figure(subject, |cell| cell.to_string()),
+            Self::Median(subject) => figure(subject, Cell::abbreviated),
+            Self::Headline(subject, _) => {
+                let median = figure(subject, Cell::median);
+                match result.ratio(subject, Subject::Kafka, metric) {
+                    Some(ratio) if subject != Subject::Kafka => format!("{median} ({ratio})"),
+                    _ => median,
+                }
+            }
+            Self::Change(ours, theirs) => {
+                let ratio = result.ratio(ours, theirs, metric)?;
+                format!("{} ({ratio})", ratio.factor())
+            }
             Self::Comparison(ours, theirs) => result.ratio(ours, theirs, metric)?.to_string(),
             Self::Share(ours, theirs, _) => result.ratio(ours, theirs, metric)?.factor(),
         })
@@ -86,15 +123,15 @@ pub(super) fn of_baseline(cases: &[CaseResult<'_>]) -> String {
     by_case(&cases, |metrics| metrics.first().into_iter().chain(metrics.last()).copied().collect())
 }
 
-/// The README's table. Its cells are those of the scenarios' tables.
+/// The README's table. Its medians and comparisons are those of the scenarios' tables.
 pub(super) fn headlines(cases: &[CaseResult<'_>]) -> String {
-    let is_shown = |subject| matches!(subject, Subject::Kafka | Subject::KeldFsync);
+    let is_shown = |subject| HEADLINE_COLUMNS.iter().any(|it| it.subjects().contains(&subject));
     let cases: Vec<_> = cases.iter().filter_map(|result| result.only(is_shown)).collect();
     let mut rows = Vec::new();
     for result in &cases {
         rows.extend(result.headlines().map(|(label, metric)| (label, result, metric)));
     }
-    render(&["Workload"], &rows) + &footer(&cases)
+    render(&["Workload"], &HEADLINE_COLUMNS, &rows) + &footer(&cases)
 }
 
 fn by_case(cases: &[CaseResult<'_>], select: fn(&[Metric]) -> Vec<Metric>) -> String {
@@ -105,35 +142,42 @@ fn by_case(cases: &[CaseResult<'_>], select: fn(&[Metric]) -> Vec<Metric>) -> St
             rows.push((format!("{name} | {}", metric.title), result, metric));
         }
     }
-    render(&["Case", "Metric"], &rows) + &footer(cases)
+
+    let is_measured = |subject| cases.iter().any(|result| result.has(subject));
+    let mut columns = COLUMNS.to_vec();
+    columns.retain(|column| column.subjects().into_iter().all(is_measured));
+    render(&["Case", "Metric"], &columns, &rows) + &footer(cases)
 }
 
-/// Each row starts with the text for the columns `headings`, which [`COLUMNS`] follow.
-fn render(headings: &[&str], rows: &[(String, &CaseResult<'_>, Metric)]) -> String {
+/// Each row starts with the text for the columns `headings`, which `columns` follow.
+fn render(headings: &[&str], columns: &[Column], rows: &[Row<'_>]) -> String {
     if rows.is_empty() {
         return String::new();
     }
-    let is_measured = |subject| rows.iter().any(|(_, result, _)| result.has(subject));
-    let mut columns = COLUMNS.to_vec();
-    columns.retain(|column| column.subjects().into_iter().all(is_measured));
 
     let mut head: Vec<String> = headings.iter().map(|heading| (*heading).to_owned()).collect();
     head.extend(columns.iter().map(|column| column.heading()));
     let mut text = format!("| {} |\n|{}\n", head.join(" | "), "---|".repeat(head.len()));
 
-    let mut has_disturbed = false;
+    let mut run_counts = BTreeSet::new();
     for (label, result, metric) in rows {
-        let mut cells = Subject::ALL.iter().filter_map(|subject| result.cell(*subject, *metric));
-        has_disturbed |= cells.any(|cell| cell.is_disturbed);
+        let subjects = columns.iter().flat_map(|column| column.subjects());
+        run_counts.extend(subjects.filter_map(|it| result.cell(it, *metric)).map(Cell::run_count));
         let texts = columns.iter().map(|column| column.text(result, *metric).unwrap_or_default());
         text += &format!("| {label} | {} |\n", Vec::from_iter(texts).join(" | "));
     }
 
-    text.push('\n');
-    if has_disturbed {
-        text += "† No run was valid, because other load disturbed each. The value is only indicative.\n";
+    format!("{text}\n{}", runs_note(&run_counts))
+}
+
+/// States how many valid runs the cells of a table have. Empty if no cell has one.
+fn runs_note(counts: &BTreeSet<usize>) -> String {
+    match counts.first().zip(counts.last()) {
+        None => String::new(),
+        Some((_, 1)) => "Each figure is from one valid run.\n".to_owned(),
+        Some((least, most)) if least == most => format!("Medians of {most} valid runs.\n"),
+        Some((least, most)) => format!("Medians of {least} to {most} valid runs.\n"),
     }
-    text
 }
 
 /// The command, the date, the machine and the versions, then any failures.

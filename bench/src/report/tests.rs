@@ -77,22 +77,39 @@ fn both(kafka: &[f64], keld: &[f64]) -> Vec<Measurement> {
 
 #[test]
 fn a_ratio_divides_the_rounded_medians() {
-    // The quotient of the exact medians is 1.014.
-    let cells = startup_cells(&both(&[100.49; 5], &[101.9; 5]));
-    assert_eq!(cells, "100 (100–100) | 102 (102–102) | 1.02× **worse**");
+    // The quotient of the exact medians is 100.45.
+    let cells = startup_cells(&both(&[1.0049; 5], &[100.94; 5]));
+    assert_eq!(cells, "1 (1–1) | 101 (101–101) | 101 times longer");
 }
 
 #[test]
 fn every_ratio_is_the_quotient_of_the_two_printed_medians() {
     let median = |cell: &str| cell.split(' ').next().unwrap().replace(',', "").parse::<f64>();
+    // The ranges of single runs do not overlap, so their comparisons have a factor.
+    let mut single_runs = full_session();
+    single_runs.retain(|run| run.round == 1);
     let mut checked = 0;
-    for block in blocks(&full_session()) {
+    let mut checked_in_words = 0;
+    let all_blocks = blocks(&full_session()).into_iter().chain(blocks(&single_runs));
+    for block in all_blocks.filter(|block| block.name != "headlines") {
         let headings = headings(&block.table);
         for cells in rows(&block.table) {
             let cell_of = |heading: &str| {
                 cells[headings.iter().position(|it| it.eq_ignore_ascii_case(heading)).unwrap()]
             };
             for (column, cell) in cells.iter().enumerate() {
+                if let Some(peer) = headings[column].strip_prefix("Compared with ")
+                    && let Some((times, word)) = cell.split_once(" times ")
+                {
+                    let quotient =
+                        median(cells[column - 1]).unwrap() / median(cell_of(peer)).unwrap();
+                    let is_larger = ["faster", "longer", "more"].contains(&word);
+                    let factor = if is_larger { quotient } else { quotient.recip() };
+                    let decimals = usize::from(times.contains('.'));
+                    assert_eq!(times.replace(',', ""), format!("{factor:.decimals$}"), "{cells:?}");
+                    checked_in_words += 1;
+                }
+
                 let Some((ratio, _)) = cell.split_once('×') else { continue };
                 let (dividend, divisor) = headings[column].split_once(" ÷ ").unwrap();
                 let dividend = match dividend {
@@ -107,19 +124,54 @@ fn every_ratio_is_the_quotient_of_the_two_printed_medians() {
         }
     }
     assert!(checked > 50, "only {checked} ratios");
+    assert!(checked_in_words > 50, "only {checked_in_words} comparisons");
 }
 
 #[test]
-fn the_readme_repeats_the_cells_of_the_scenarios() {
-    let runs = full_session();
-    let tables: String = blocks(&runs).iter().skip(1).map(|block| block.table.as_str()).collect();
-    let headlines = block(&runs, "headlines").table;
-    assert!(!rows(&headlines).is_empty());
-    for cells in rows(&headlines) {
-        let (_, metric) = cells[0].split_once(": ").unwrap();
-        let expected = format!("| {metric} | {} |", cells[1..].join(" | "));
-        assert!(tables.contains(&expected), "{expected}");
+fn the_readme_repeats_the_medians_and_comparisons_of_the_scenarios() {
+    let blocks = blocks(&full_session());
+    let headlines = &blocks[0].table;
+    assert_eq!(headings(headlines)[1..], ["Kafka", "Keld with Kafka's guarantee", "Keld default"]);
+    assert!((6..=8).contains(&rows(headlines).len()));
+
+    let details: Vec<_> = blocks[1..].iter().flat_map(|block| rows(&block.table)).collect();
+    for cells in rows(headlines) {
+        let (case, metric) = cells[0].split_once(": ").unwrap();
+        let row =
+            details.iter().skip_while(|row| row[0] != case).find(|row| row[1] == metric).unwrap();
+        let median = |column: usize| row[column].split(' ').next().unwrap().to_owned();
+        let compared = |column: usize| match row.get(column + 1) {
+            Some(comparison) => format!("{} ({comparison})", median(column)),
+            None => "not measured".to_owned(),
+        };
+        assert_eq!(cells[1..], [median(2), compared(5), compared(3)]);
     }
+}
+
+#[test]
+fn only_unpublished_results_show_the_baseline() {
+    let runs = full_session();
+    let directory = tempfile::tempdir().unwrap();
+    let lines: Vec<String> = runs.iter().map(Measurement::to_line).collect();
+    fs::write(directory.path().join("defaults.jsonl"), lines.join("\n")).unwrap();
+
+    write(directory.path()).unwrap();
+
+    let page = fs::read_to_string(directory.path().join("results.md")).unwrap();
+    assert_eq!(page.matches("| Keld ÷ Baseline |").count(), 4, "{page}");
+    for Block { name, table, .. } in published_blocks(runs) {
+        assert!(table.contains("Keld default") && !table.contains("aseline"), "{name}: {table}");
+    }
+}
+
+#[test]
+fn a_session_with_a_baseline_is_not_published() {
+    let plan = Plan { quick: false, rounds: 5, soak_minutes: 30 };
+    assert!(directory(None, plan, false).unwrap().ends_with(PUBLISHED));
+    assert!(directory(None, plan, true).unwrap().ends_with("target/bench/comparison"));
+    assert!(directory(None, Plan { quick: true, ..plan }, true).unwrap().ends_with("quick"));
+    assert!(directory(Some("other".into()), plan, true).unwrap().ends_with("other"));
+    assert!(directory(Some(PUBLISHED.into()), plan, true).is_err());
 }
 
 #[test]
@@ -139,7 +191,7 @@ fn the_floors_share_the_main_table_and_the_baseline_has_its_own() {
     assert_eq!(headings(&baseline)[2..], ["Baseline", "Keld default", "Keld ÷ Baseline"]);
     assert!(baseline.contains("| p50, ms |") && !baseline.contains("p99"), "{baseline}");
     runs.retain(|run| !run.subject.is_baseline());
-    assert_eq!(block(&runs, "defaults-baseline").table, "");
+    assert!(blocks(&runs).iter().all(|block| block.name != "defaults-baseline"));
     assert_eq!(block(&runs, "defaults").table, main);
 }
 
@@ -162,9 +214,12 @@ fn a_later_session_without_kafka_replaces_only_the_baseline_table() {
 fn wins_losses_and_overlapping_ranges_are_marked() {
     let kafka = [1900.0, 2000.0, 2000.0, 2000.0, 2100.0];
     let cells = |keld: &[f64]| startup_cells(&both(&kafka, keld));
-    assert_eq!(cells(&[20.5; 5]), "2,000 (1,900–2,100) | 20.5 (20.5–20.5) | 0.010× **better**");
-    assert!(cells(&[3000.0; 5]).ends_with("| 1.50× **worse**"));
-    assert!(cells(&[2050.0, 3000.0, 3000.0, 3000.0, 3000.0]).ends_with("| 1.50× worse?"));
+    assert_eq!(cells(&[20.5; 5]), "2,000 (1,900–2,100) | 20.5 (20.5–20.5) | 98 times shorter");
+    assert!(cells(&[3000.0; 5]).ends_with("| 1.5 times longer"));
+    assert!(cells(&[2050.0, 3000.0, 3000.0, 3000.0, 3000.0]).ends_with("| no clear difference"));
+    assert!(cells(&[2050.0, 2160.0, 2160.0, 2160.0, 2160.0]).ends_with("| about equal"));
+    assert!(cells(&[2160.0; 5]).ends_with("| 1.1 times longer"));
+    assert!(startup_cells(&both(&[100.0; 5], &[101.0; 5])).ends_with("| about equal"));
     assert!(cells(&[0.0; 5]).ends_with("| 0 (0–0) | "));
 }
 
@@ -189,8 +244,34 @@ fn a_cell_with_fewer_than_five_valid_runs_says_so() {
     };
     assert_eq!(startup_cells(&with_disturbed(2)), "4 (3–5, 3 runs)");
     assert_eq!(startup_cells(&with_disturbed(4)), "5 (1 run)");
-    assert_eq!(startup_cells(&with_disturbed(5)), "3 (1–5) †");
-    assert!(block(&with_disturbed(5), "node").table.contains("† No run was valid"));
+    assert_eq!(startup_cells(&with_disturbed(5)), "not measured");
+}
+
+#[test]
+fn invalid_runs_give_no_figure_comparison_or_bar() {
+    let mut runs = both(&[100.0], &[50.0]);
+    runs[1].void = Some("the hypervisor took 9 %".to_owned());
+    assert_eq!(startup_cells(&runs), "100 (1 run) | not measured | ");
+
+    let headlines = block(&runs, "headlines");
+    assert_eq!(rows(&headlines.table)[0][1..], ["100", "not measured", "not measured"]);
+    assert!(headlines.chart.is_none());
+}
+
+#[test]
+fn each_table_counts_its_valid_runs() {
+    let mut disturbed = both(&[1.0; 5], &[1.0; 3]);
+    disturbed[5].void = Some("the hypervisor took 9 %".to_owned());
+    for (runs, note) in [
+        (disturbed, "Medians of 2 to 5 valid runs."),
+        (both(&[1.0; 8], &[1.0; 8]), "Medians of 8 valid runs."),
+        (both(&[1.0], &[1.0]), "Each figure is from one valid run."),
+    ] {
+        for name in ["headlines", "node"] {
+            assert!(block(&runs, name).table.contains(note), "{name}: {note}");
+        }
+    }
+    assert_eq!(startup_cells(&startups(Subject::Kafka, &[1.0; 8])), "1 (1–1, 8 runs)");
 }
 
 #[test]
@@ -222,6 +303,9 @@ fn memory_samples_are_drawn_over_time() {
     runs[0].figures.extend(samples.map(|(key, value)| (key.to_owned(), value)));
     let svg = block(&runs, "soak").chart.unwrap().svg;
     assert!(svg.contains("points=\"56.0,132.0 840.0,57.0\""), "{svg}");
+
+    runs[0].void = Some("the hypervisor took 9 %".to_owned());
+    assert!(block(&runs, "soak").chart.is_none());
 }
 
 #[test]
@@ -245,7 +329,7 @@ fn fill_replaces_only_the_marked_blocks_of_a_page() {
 fn the_pages_show_each_published_result_once() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let data = repository.join(PUBLISHED);
-    let blocks = blocks(&read_runs(&data).unwrap());
+    let blocks = published_blocks(read_runs(&data).unwrap());
     let mut all_pages = String::new();
     for (name, chart_directory) in PAGES {
         let page = fs::read_to_string(repository.join(name)).unwrap();

@@ -35,7 +35,6 @@ const CASES: &[Case] = &[
     })),
     small("offset commits, 16 groups", commit_offsets),
     Case {
-        headlines: 1,
         extra_subjects: &[Subject::Floor],
         ..case("idempotent librdkafka, 1 partition", THROUGHPUT, 3.9, |testbed, subject| {
             produce(testbed, subject, 1, IDEMPOTENT)
@@ -59,11 +58,11 @@ const CASES: &[Case] = &[
     },
     headline(case("Java producer, 1 partition", THROUGHPUT, 8.8, produce_with_java)),
     Case {
-        headlines: 2,
+        headlines: 1,
         jit_seconds: 45,
         ..case("end-to-end latency", &[P50, P99, CPU_PER_RECORD], 5.4, latency)
     },
-    headline(case("backlog read", THROUGHPUT, 4.1, read_backlog)),
+    case("backlog read", THROUGHPUT, 4.1, read_backlog),
     Case {
         headlines: 1,
         jit_seconds: 210,
