@@ -40,7 +40,8 @@ Options:
   --resume         continue the latest session: run only what is missing or invalid
   --case TEXT      run only the cases whose name contains TEXT
   --subject NAME   run only this subject, such as keld-fsync or floor (repeatable; needs --out)
-  --baseline PATH  an earlier keld binary, for `defaults`, `steady`, `partitions` and `pipes`
+  --baseline PATH  an earlier keld binary, for `defaults`, `steady`, `partitions` and `pipes`;
+                   these results are not published, and go to target/bench/comparison
   --minutes N      duration of the soak test [default: 30]
   --out DIR        directory for the raw results [default: docs/benchmarks/data]
 

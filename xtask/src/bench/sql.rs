@@ -33,7 +33,8 @@ Measures:
 
 Options:
   --scale FACTOR  multiply data sizes and idle times, such as 0.1 for a smoke test [default: 1]
-  --baseline DIR  also run scan with the earlier keld-sql in DIR, against the same broker
+  --baseline DIR  also run scan with the earlier keld-sql in DIR, against the same broker;
+                  these results are not published
   --query NAME    run only this Nexmark query, such as q17 (repeatable)
   --keld-only     run only Keld's side of nexmark, and print its rate and CPU time
   --resume        continue an interrupted run of nexmark with the same binaries
