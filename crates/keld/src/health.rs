@@ -2,7 +2,6 @@
 //! metrics that clients push (KIP-714) at `/client-metrics` and `/client-metrics/<instance id>`.
 //! The console is served on the same port.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -12,12 +11,9 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use keld_broker::{MetricsFormat, Node};
-use keld_config::HttpConfig;
 use keld_env::{Clock, Env};
 use keld_http::access::{Endpoint, Guard, HttpSecurity, Route};
-use keld_http::{
-    ListenError, NODE_ROUTES, NodeRoute, OPEN_METRICS_TYPE, Site, readiness, unescaped,
-};
+use keld_http::{NODE_ROUTES, NodeRoute, OPEN_METRICS_TYPE, Site, readiness, unescaped};
 use keld_types::TopicPartition;
 
 use crate::balancer::NodeBalancer;
@@ -43,17 +39,15 @@ struct Monitoring {
     clock: Arc<dyn Clock>,
 }
 
-/// Starts the HTTP endpoint for health checks and metrics on every configured address, and returns
-/// the bound addresses.
-pub(crate) async fn serve(
+/// Builds the HTTP endpoint for health checks, metrics and the console.
+pub(crate) fn site(
     node: &Arc<Node>,
     env: &Env,
     security: &HttpSecurity,
-    config: &HttpConfig,
     pipes: &NodePipes,
     balancer: NodeBalancer,
     exporter: Exporter,
-) -> Result<Vec<SocketAddr>, ListenError> {
+) -> Site {
     let monitoring = Arc::new(Monitoring {
         node: Arc::clone(node),
         guard: security.guard(Endpoint::Metrics),
@@ -68,12 +62,11 @@ pub(crate) async fn serve(
         let handler = move |request: Request| monitoring.respond(route, request.into_parts().0);
         router.route(route.path, get(handler))
     });
-    let site = Site {
+    Site {
         name: "health and metrics endpoint",
         option: "keld.http.listeners",
         routes: routes.merge(console(node, security).unwrap_or_default()),
-    };
-    keld_http::serve_on_node(env, config, site, security).await
+    }
 }
 
 impl Monitoring {

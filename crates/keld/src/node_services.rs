@@ -47,7 +47,8 @@ pub(crate) async fn start(
     let exporter = otlp::start(&node, env, &pipes, &balancer).await?;
     let on_port_in_use = config.http.on_port_in_use;
     let http = HttpConfig { on_port_in_use, ..node.config().http.clone() };
-    let health = health::serve(&node, env, &security, &http, &pipes, balancer, exporter).await?;
+    let site = health::site(&node, env, &security, &pipes, balancer, exporter);
+    let health = keld_http::serve_on_node(env, &http, site, &security).await?;
     let registry = schema_registry::serve(&node, env, &security, &config.registry).await?;
     pipes::serve(&node, env, &security).await?;
     Ok(Roles { node, health, registry, pipes })
