@@ -10,6 +10,10 @@ use keld_config::Text;
 /// The maximum number of bytes of log files that the demo reads.
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
 
+/// A longer line becomes several events. With a key from the same text, an event still fits in
+/// the default `max.request.size`.
+pub(crate) const EVENT_BYTES_MAX: usize = 500_000;
+
 /// The text of one log file that the demo uses as input.
 #[derive(Debug)]
 pub(crate) struct Source {
@@ -30,6 +34,17 @@ impl Source {
     /// Returns the log file's lines that are not blank.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &str> {
         self.text.lines().filter(|line| !line.trim().is_empty())
+    }
+
+    /// Returns the text of each event: a line, or a part of a long one.
+    pub(crate) fn events(&self) -> impl Iterator<Item = &str> {
+        self.lines().flat_map(|mut rest| {
+            std::iter::from_fn(move || {
+                let (part, after) = rest.split_at(rest.floor_char_boundary(EVENT_BYTES_MAX));
+                rest = after;
+                (!part.is_empty()).then_some(part)
+            })
+        })
     }
 }
 
@@ -99,9 +114,21 @@ fn read(path: &Path, bytes_max: u64) -> std::io::Result<Source> {
         let wide = usize::from(matches!(bytes.first(), Some(0xfe | 0xff)));
         bytes.truncate(whole - whole % (1 + wide));
     }
-    let Text { text, guessed_lines } = Text::decode(bytes).map_err(std::io::Error::other)?;
+
+    // After logrotate's `copytruncate`, a writer that does not append leaves a hole at the start.
+    // Fewer than four zeros can be part of a UTF-16 or UTF-32 character.
+    let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+    if zeros >= 4 {
+        bytes.drain(..zeros);
+    }
+
+    let Text { mut text, guessed_lines } = Text::decode(bytes).map_err(std::io::Error::other)?;
     if text.contains('\0') {
         return Err(std::io::Error::other("it is a binary file"));
+    }
+    // Where lines end with LF, a lone CR redraws a progress line and ends none.
+    if !text.contains('\n') {
+        text = text.replace('\r', "\n");
     }
     Ok(Source { path: path.to_owned(), text, cut, guessed: guessed_lines.len() })
 }
@@ -164,6 +191,16 @@ mod tests {
             fs::write(&path, wide(unit)).expect("write");
             let source = read(&path, bytes_max).expect("a log");
             assert_eq!((&*source.text, source.cut), ("web sshd[33]: für José", true));
+        }
+    }
+
+    #[test]
+    fn holes_and_other_line_endings_give_the_same_events() {
+        let file = tempfile::NamedTempFile::new().expect("temporary file");
+        for text in ["one\r\ntwo\r\n", "one\rtwo\r", "\0\0\0\0\0one\ntwo\n"] {
+            fs::write(&file, text).expect("write");
+            let sources = named(file.path()).expect("a log");
+            assert_eq!(Vec::from_iter(sources[0].events()), ["one", "two"], "{text:?}");
         }
     }
 

@@ -7,11 +7,12 @@ use std::time::Duration;
 use comfy_table::{Cell, CellAlignment, ContentArrangement, Table};
 use indicatif::{HumanBytes, HumanCount};
 use keld_env::Env;
+use keld_ops::text_formatting::grouped_plural;
 use tokio::task::JoinHandle;
 
 use super::event::Criticality;
 use super::event_counts::{Counts, EventCounts, RecentEvent};
-use super::input_logs::Source;
+use super::input_logs::{EVENT_BYTES_MAX, Source};
 use super::terminal_redraw::{Painter, WIDTH, bar, column};
 use crate::command_output::print_status;
 
@@ -97,16 +98,16 @@ impl Screen {
             [one] => one.path.display().to_string(),
             several => format!("{} files in /var/log", several.len()),
         };
-        self.update(|view| view.source = format!("{} lines of {from}", HumanCount(lines)));
+        self.update(|view| view.source = format!("{} of {from}", grouped_plural(lines, "line")));
         if self.is_live() {
             return;
         }
         for source in sources.iter().take(8) {
             let (lines, bytes) = (source.lines().count() as u64, source.text.len() as u64);
             print_status(format_args!(
-                "  {} ({} lines, {})",
+                "  {} ({}, {})",
                 source.path.display(),
-                HumanCount(lines),
+                grouped_plural(lines, "line"),
                 HumanBytes(bytes)
             ));
             if source.guessed > 0 {
@@ -114,6 +115,10 @@ impl Screen {
                 print_status(format_args!(
                     "    lines that are not UTF-8, read as Windows-1252: {guessed}"
                 ));
+            }
+            let long_lines = source.lines().filter(|line| line.len() > EVENT_BYTES_MAX).count();
+            if long_lines > 0 {
+                print_status(format_args!("    long lines, each sent in parts: {long_lines}"));
             }
             if source.cut {
                 print_status("    the rest of the file is skipped");

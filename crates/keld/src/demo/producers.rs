@@ -38,8 +38,8 @@ pub(crate) fn lines(sources: &[Source]) -> Vec<Line> {
     let mut lines = Vec::new();
     for (source, input) in sources.iter().enumerate() {
         let start = input.text.as_ptr() as usize;
-        for line in input.lines() {
-            // `lines` gives slices of the text, so the difference is the position in it.
+        for line in input.events() {
+            // `events` gives slices of the text, so the difference is the position in it.
             let at = line.as_ptr() as usize - start;
             lines.push(Line { source, range: at..at + line.len(), number: lines.len() });
         }
