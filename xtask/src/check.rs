@@ -24,9 +24,11 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
         names.extend(QUICK.into_iter().chain(SLOW));
     }
 
+    // In the tests' profile, the checks reuse their macros and compiled C libraries.
+    let profile = Profile::from_environment_or(Profile::Dev)?;
     let mut failed = Vec::new();
     for name in names {
-        match step(name) {
+        match step(name, profile) {
             Ok(()) => println!("ok      {name}"),
             Err(error) => {
                 println!("FAILED  {name}\n{error:#}");
@@ -38,10 +40,8 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn step(name: &str) -> anyhow::Result<()> {
+fn step(name: &str, profile: Profile) -> anyhow::Result<()> {
     let flag = ["--check".to_owned()];
-    // In the tests' profile, the checks reuse their macros and compiled C libraries.
-    let profile = Profile::from_environment_or(Profile::Dev)?.flag();
     match name {
         "tidy" => tidy::run(),
         "layers" => layers::run(),
@@ -53,18 +53,20 @@ fn step(name: &str) -> anyhow::Result<()> {
         "rustfmt" => cargo(&["fmt", "--all", "--check"]),
         "clippy" => {
             let flags = ["--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
-            cargo::finish(cargo::command().args(["clippy", &profile]).args(flags))
+            cargo::finish(cargo::command().args(["clippy", &profile.flag()]).args(flags))
         }
-        "rustdoc" => document_public_crates(&profile),
+        "rustdoc" => document_public_crates(profile),
         "lint" => lint::run(),
         _ => bail!("unknown step; the steps are {}, {}", QUICK.join(", "), SLOW.join(", ")),
     }
 }
 
 /// Builds the documentation of the SDK, and fails on warnings.
-fn document_public_crates(profile_flag: &str) -> anyhow::Result<()> {
+fn document_public_crates(profile: Profile) -> anyhow::Result<()> {
     let mut command = cargo::command();
-    command.args(["doc", profile_flag, "--no-deps", "--quiet"]).env("RUSTDOCFLAGS", "-D warnings");
+    command
+        .args(["doc", &profile.flag(), "--no-deps", "--quiet"])
+        .env("RUSTDOCFLAGS", "-D warnings");
     // Selecting `keld` gives the dependencies the features with which Clippy has checked them.
     command.args(["--lib", "--package", "keld"]);
     for name in SDK {

@@ -21,20 +21,21 @@ pub(super) struct Selection {
 impl Selection {
     pub(super) fn parse(arguments: &[String]) -> Result<Self> {
         let mut selection = Self::default();
-        let mut words = arguments.iter();
+        // Cargo also accepts `--profile=ci`.
+        let mut words = arguments.iter().flat_map(|word| word.splitn(2, '='));
         while let Some(word) = words.next() {
-            match word.as_str() {
+            match word {
                 "--extended" => selection.is_extended = true,
                 "-p" | "--package" if selection.package.is_none() => {
                     let package = words.next().context("-p needs a crate, such as keld-log")?;
-                    selection.package = Some(package.clone());
+                    selection.package = Some(package.to_owned());
                 }
                 "--profile" if selection.profile.is_none() => {
                     let name = words.next().context("--profile needs dev or ci")?;
                     selection.profile = Some(Profile::parse(name)?);
                 }
                 option if option.starts_with('-') => bail!("unexpected `{option}`; usage: {USAGE}"),
-                _ => selection.filters.push(word.clone()),
+                _ => selection.filters.push(word.to_owned()),
             }
         }
         Ok(selection)
@@ -96,6 +97,12 @@ mod tests {
                 .map(|tier| selection.includes("a::b::c", tier));
             assert_eq!(found, expected, "{line}");
         }
+    }
+
+    #[test]
+    fn the_profile_flag_wins_over_the_tier() {
+        assert_eq!(parse("--profile=ci").unwrap().profile().unwrap(), Profile::Ci);
+        assert_eq!(parse("--extended --profile dev").unwrap().profile().unwrap(), Profile::Dev);
     }
 
     #[test]

@@ -30,7 +30,7 @@ const DEFAULT_TIER: [Toolchain; 7] = [
     Toolchain {
         probe: &["mvn", "--version"],
         version_min: &[],
-        remedy: "install Maven (Debian: maven), and check JAVA_HOME if it is set",
+        remedy: "Maven (Debian: maven) must be installed, and must find Java",
     },
     Toolchain {
         probe: &["python3", "--version"],
@@ -84,7 +84,10 @@ impl Toolchain {
 
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
-            let cause = errors.lines().last().map_or(output.status.to_string(), str::to_owned);
+            let cause = match errors.trim() {
+                "" => output.status.to_string(),
+                errors => Vec::from_iter(errors.split_whitespace()).join(" "),
+            };
             return Some(format!("`{}` failed ({cause})", self.probe.join(" ")));
         }
 
