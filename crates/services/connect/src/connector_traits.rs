@@ -121,6 +121,15 @@ pub(crate) trait Sink: Send {
         Box::pin(std::future::ready(Ok(Review::default())))
     }
 
+    /// The metadata that must be committed before the next write to `partition`, if
+    /// [`Self::begin`] needs it to undo that write after a crash.
+    fn undo_note<'a>(
+        &'a mut self,
+        _partition: &'a TopicPartition,
+    ) -> BoxFuture<'a, Result<Option<String>, PipeError>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// The metadata to commit with the offset that [`Self::settle`] returned for `partition`.
     fn settled_note(&self, _partition: &TopicPartition) -> String {
         String::new()

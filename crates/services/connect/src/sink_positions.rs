@@ -71,6 +71,11 @@ impl SinkPositions {
         }
     }
 
+    /// The metadata of the last offset that is known to be committed for `partition`.
+    pub(crate) fn committed_note(&self, partition: &TopicPartition) -> Option<&str> {
+        self.committed.get(partition).map(|committed| committed.metadata.as_str())
+    }
+
     fn record_received(&mut self, partition: &TopicPartition, next: Offset) {
         let received = self.received.entry(partition.clone()).or_insert(next);
         *received = next.max(*received);

@@ -385,6 +385,7 @@ impl SinkRunner<'_> {
     /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.
     /// Returns false if the consumer group rebalanced meanwhile.
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, PipeError> {
+        let start = batch.items.first().map_or(batch.next, |item| Offset::new(item.offset));
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
         for mut item in std::mem::take(&mut batch.items) {
             let transformed = self.transform(&mut item).await?;
@@ -408,7 +409,7 @@ impl SinkRunner<'_> {
         let WriteOutcome { note, refused, deferred, is_buffered, rewind } = loop {
             self.job.permissions.check_inputs(&self.job.pipe)?;
             let wait = self.wait_for_sink();
-            let written = self.sink.write(&batch).await;
+            let written = self.write(&batch, start).await;
             drop(wait);
             match written {
                 Ok(written) => break written,
@@ -458,6 +459,20 @@ impl SinkRunner<'_> {
         }
         self.job.report.count([(topic, counts)].into());
         Ok(true)
+    }
+
+    /// Writes `batch`, whose first consumed record is at `start`, once the sink could undo that.
+    async fn write(&mut self, batch: &Batch, start: Offset) -> Result<WriteOutcome, PipeError> {
+        // The previous batch has usually committed this note already.
+        if let Some(metadata) = self.sink.undo_note(&batch.partition).await?
+            && self.positions.committed_note(&batch.partition) != Some(metadata.as_str())
+        {
+            let offset = OffsetAndMetadata { offset: start, metadata };
+            let offsets = Offsets::from([(batch.partition.clone(), offset)]);
+            self.consumer.commit_offsets(&offsets).await?;
+            self.positions.record_commit(offsets);
+        }
+        self.sink.write(batch).await
     }
 
     /// Reports a sink failure and backs off. Returns false if the group rebalanced meanwhile.

@@ -1,7 +1,8 @@
 //! The `file` sink: writes each record exactly once as a line, with one file per partition.
 //!
-//! The file's length is committed with each offset. After a restart the file is truncated to that
-//! length. A file that was renamed by log rotation is recreated.
+//! The file's length is committed with each offset, and before the first write to a file. After a
+//! restart the file is truncated to that length. A file that was renamed by log rotation is
+//! recreated.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -54,6 +55,26 @@ fn open(ctx: SinkContext) -> SinkFuture {
     })
 }
 
+impl FileSink {
+    /// Applies `change` to the file of `partition`, and returns the note with its new length.
+    async fn update(
+        &mut self,
+        partition: &TopicPartition,
+        change: impl FnOnce(OutputFile) -> io::Result<OutputFile> + Send + 'static,
+    ) -> Result<String, PipeError> {
+        let file = self.open.get(partition).cloned().ok_or_else(|| {
+            PipeError::unavailable(format!("partition {partition} is not assigned to this sink"))
+        })?;
+        let file = self.worker.env.block("write a sink's file", move || change(file)).await;
+        let file =
+            file.unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")))?;
+
+        let note = format!("{} {}", self.worker.name, file.length);
+        self.open.insert(partition.clone(), file);
+        Ok(note)
+    }
+}
+
 impl Sink for FileSink {
     fn begin<'a>(
         &'a mut self,
@@ -78,28 +99,23 @@ impl Sink for FileSink {
         })
     }
 
+    fn undo_note<'a>(
+        &'a mut self,
+        partition: &'a TopicPartition,
+    ) -> BoxFuture<'a, Result<Option<String>, PipeError>> {
+        let disk = Arc::clone(&self.worker.env.disk);
+        let reopen = move |file| follow_rotation(&*disk, file);
+        Box::pin(async move { self.update(partition, reopen).await.map(Some) })
+    }
+
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(async move {
-            let held = self.open.get(&batch.partition).cloned();
-            let held = held.ok_or_else(|| {
-                PipeError::unavailable(format!(
-                    "partition {} is not assigned to this sink",
-                    batch.partition
-                ))
-            })?;
             let mut text = Vec::new();
             for item in &batch.items {
                 text.extend_from_slice(line(item).as_bytes());
                 text.push(b'\n');
             }
-            let disk = Arc::clone(&self.worker.env.disk);
-            let write = move || append(&*disk, held, &text);
-            let written = self.worker.env.block("write a sink's file", write).await;
-            let written =
-                written.unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
-            let written = written?;
-            let note = format!("{} {}", self.worker.name, written.length);
-            self.open.insert(batch.partition.clone(), written);
+            let note = self.update(&batch.partition, move |file| append(file, &text)).await?;
             Ok(WriteOutcome { note, ..WriteOutcome::default() })
         })
     }
@@ -134,11 +150,15 @@ fn cut(disk: &dyn Disk, path: PathBuf, length: Option<u64>) -> io::Result<Output
     Ok(OutputFile { path, file, length: length.min(found) })
 }
 
-fn append(disk: &dyn Disk, mut held: OutputFile, text: &[u8]) -> io::Result<OutputFile> {
+fn follow_rotation(disk: &dyn Disk, mut held: OutputFile) -> io::Result<OutputFile> {
     if !is_at(&*held.file, &held.path) {
         held.file = disk.open(&held.path, OpenMode::Create)?;
         held.length = held.file.len()?;
     }
+    Ok(held)
+}
+
+fn append(mut held: OutputFile, text: &[u8]) -> io::Result<OutputFile> {
     let written = held.file.write_all_at(&mut [IoSlice::new(text)], held.length);
     if let Err(error) = written.and_then(|()| held.file.sync_data()) {
         // Remove the partial write, which a shorter retry would not overwrite.
@@ -170,15 +190,16 @@ mod tests {
         let path = folder.path().join("a-0.jsonl");
         let read = |path: &Path| std::fs::read_to_string(path).expect("there");
         let held = cut(&OsDisk, path.clone(), None).expect("made");
-        let held = append(&OsDisk, held, b"one\n").expect("written");
-        append(&OsDisk, held.clone(), b"two\n").expect("written");
+        let held = append(held, b"one\n").expect("written");
+        append(held.clone(), b"two\n").expect("written");
         // Simulate a crash before the second line was committed.
         let held = cut(&OsDisk, path.clone(), Some(held.length)).expect("opened");
         assert_eq!(read(&path), "one\n");
-        let held = append(&OsDisk, held, b"two\n").expect("written");
+        let held = append(held, b"two\n").expect("written");
         let old = folder.path().join("a-0.jsonl.1");
         std::fs::rename(&path, &old).expect("renamed");
-        let held = append(&OsDisk, held, b"three\n").expect("written");
+        let held = follow_rotation(&OsDisk, held).expect("recreated");
+        let held = append(held, b"three\n").expect("written");
         assert_eq!(
             (read(&old), read(&path), held.length),
             ("one\ntwo\n".into(), "three\n".into(), 6)
