@@ -44,11 +44,11 @@ pub struct HttpConfig {
     /// The listeners on which the HTTP service is served. The service is disabled if there are
     /// none.
     pub listeners: Vec<HttpListener>,
-    /// What the service does if it cannot bind a listener.
+    /// The service's behaviour when it cannot bind a listener.
     pub on_port_in_use: PortInUse,
 }
 
-/// What an HTTP service does if its port is in use.
+/// The behaviour of an HTTP service whose port is in use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PortInUse {
     /// It fails. This applies to every listener that the user has set.
