@@ -23,7 +23,7 @@ pub fn eventually_within<T, E: Display>(
     deadline: Duration,
     look: impl FnMut() -> Result<T, E>,
 ) -> T {
-    match poll(deadline, look) {
+    match poll(deadline, PAUSE_MAX, look) {
         Ok(value) => value,
         Err(reason) => panic!("{what}: not within {deadline:?}: {reason}"),
     }
@@ -31,11 +31,16 @@ pub fn eventually_within<T, E: Display>(
 
 /// Calls `look` until it returns a value. Returns `None` after `deadline`.
 pub fn try_within<T>(deadline: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
-    poll(deadline, || look().ok_or(())).ok()
+    // Tests also use this to watch for a state that must never occur, so it does not back off.
+    poll(deadline, PAUSE_MIN, || look().ok_or(())).ok()
 }
 
 /// Calls `look` until it succeeds. Returns its last error after `deadline`.
-fn poll<T, E>(deadline: Duration, mut look: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+fn poll<T, E>(
+    deadline: Duration,
+    pause_max: Duration,
+    mut look: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
     let start = Instant::now();
     loop {
         let attempt_start = Instant::now();
@@ -48,7 +53,7 @@ fn poll<T, E>(deadline: Duration, mut look: impl FnMut() -> Result<T, E>) -> Res
         // An attempt that starts a process would otherwise keep a core busy for the whole wait.
         // The pause lengthens the wait by at most a quarter, and never extends the deadline.
         let pause = (attempt_start.elapsed() * 4).min(waited / 4).min(deadline - waited);
-        std::thread::sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX));
+        std::thread::sleep(pause.clamp(PAUSE_MIN, pause_max));
     }
 }
 
