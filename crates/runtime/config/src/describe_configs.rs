@@ -7,6 +7,7 @@ use crate::definition::{Definition, Scope, UpdateMode};
 use crate::definitions_parser::{definition, definitions_of};
 use crate::layered_broker_config::BrokerLayers;
 use crate::node::{NodeConfig, STREAMS_ASSIGNOR};
+use crate::state_options::{REMOTE_ORIGIN, is_state_option};
 use crate::synonyms::{broker_synonyms, group_synonym, listener_base_name, topic_synonyms};
 use crate::value::Value;
 
@@ -82,6 +83,18 @@ pub struct ConfigEntry {
     pub documentation: Option<&'static str>,
 }
 
+impl ConfigEntry {
+    /// Turns a topic override that holds Keld's state into a read-only default with the same value,
+    /// because topic managers delete every override that they did not set.
+    pub fn hide_topic_state(&mut self) {
+        if self.source == ConfigSource::Topic && is_state_option(&self.name) {
+            self.source = ConfigSource::Default;
+            self.is_read_only = true;
+            self.synonyms.clear();
+        }
+    }
+}
+
 /// Builds the DescribeConfigs entries of a topic, for the options that `is_wanted` selects. The
 /// topic's `overrides` take precedence over the broker's defaults.
 pub fn topic(
@@ -101,7 +114,12 @@ pub fn topic(
             if let Some((strongest, _)) = topic_synonyms(row.name).first() {
                 synonyms.extend(broker_sources(layers, strongest));
             }
-            entry(row, value, false, synonyms)
+
+            let mut described = entry(row, value, false, synonyms);
+            if row.name == REMOTE_ORIGIN || node.operations.hides_topic_state {
+                described.hide_topic_state();
+            }
+            described
         })
         .collect()
 }
@@ -163,6 +181,7 @@ pub fn broker_defaults(layers: &BrokerLayers) -> Vec<ConfigEntry> {
     layers
         .dynamic_default
         .iter()
+        .filter(|(name, _)| *name != crate::node::SHUTDOWN_QUEUE)
         .map(|(name, value)| broker_entry(layers, name, Some(value), false))
         .collect()
 }

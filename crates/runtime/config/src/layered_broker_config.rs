@@ -7,7 +7,7 @@ use crate::config_providers::{is_provider_option, refers_to_provider};
 use crate::definition::{Definition, Scope, UpdateMode};
 use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
-use crate::node::{NodeConfig, with_node_id};
+use crate::node::{NodeConfig, with_edition, with_node_id};
 use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 use crate::synonyms::{broker_synonyms, listener_base_name};
@@ -27,6 +27,8 @@ pub struct BrokerLayers {
 impl BrokerLayers {
     /// Creates a broker configuration that has only static options and no dynamic ones.
     pub fn new(static_properties: Properties) -> Self {
+        // `node_config` reports an unknown edition.
+        let static_properties = with_edition(&static_properties).unwrap_or(static_properties);
         Self { static_properties: with_node_id(static_properties), ..Self::default() }
     }
 

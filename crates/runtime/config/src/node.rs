@@ -14,6 +14,7 @@ mod http_access;
 mod http_authentication;
 mod http_services;
 mod listeners;
+mod operations;
 mod otlp;
 mod pipes;
 mod quorum;
@@ -42,6 +43,7 @@ pub use groups::{ConsumerGroupDefaults, GroupDefaults, GroupRange, StreamsGroupD
 pub(crate) use groups::{GROUP_RANGES, STREAMS_ASSIGNOR, bound_names};
 pub use http_access::HttpAccessConfig;
 pub use http_services::{ConsoleConfig, HttpConfig, HttpListener, PortInUse};
+pub use operations::{OperationsConfig, SHUTDOWN_QUEUE};
 pub use otlp::OtlpConfig;
 pub use pipes::PipesConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig};
@@ -58,6 +60,7 @@ pub use subsystem_settings::{
 pub use tiering::{RemoteMetadataTopic, RemoteQuota, TieringOptions};
 
 use crate::definition::Scope;
+use crate::edition::{NODE_OPTION, UserSettings};
 use crate::error::ConfigError;
 use crate::listener::{Listener, ListenerName};
 use crate::parsed_values::Parsed;
@@ -154,6 +157,8 @@ pub struct NodeConfig {
     /// The settings of the balancer, which moves replicas and leaders between brokers to even out
     /// their load.
     pub balancer: BalancerConfig,
+    /// The settings for orchestrators, monitoring systems and cloud identities.
+    pub operations: OperationsConfig,
     /// OpenTelemetry export settings.
     pub otlp: OtlpConfig,
     /// Web console settings.
@@ -181,7 +186,7 @@ impl NodeConfig {
         for name in ["node.id", "broker.id"] {
             given.get(name).map(|id| Value::parse(name, id, Kind::Int)).transpose()?;
         }
-        let given = with_node_id(given.clone());
+        let given = with_node_id(with_edition(given)?);
         check_zookeeper(&given)?;
         let mut parsed = Parsed::new(Scope::Broker, given.as_map())?;
         let mut warnings = cross_option_validation::check_support(&given)?;
@@ -204,6 +209,7 @@ impl NodeConfig {
         listeners.check(&parsed, roles, &quorum)?;
         let protection = NodeSecurityConfig::new(&parsed, &given, &listeners)?;
         warnings.extend(protection.advice(&listeners.all));
+        warnings.extend(protection.unused_client_auth(&given));
         warnings.extend(crate::kerberos::advice(&given, protection.uses_kerberos()));
         warnings.extend(cross_option_validation::advice(&parsed, &given, roles));
         warnings.extend(authorization::advice(&given));
@@ -261,6 +267,7 @@ impl NodeConfig {
             http_access: HttpAccessConfig::new(&parsed, &given)?,
             pipes: PipesConfig::new(&parsed, &given)?,
             balancer: BalancerConfig::new(&parsed)?,
+            operations: OperationsConfig::new(&parsed),
             otlp: OtlpConfig::new(&parsed, &given),
             console: ConsoleConfig::new(&parsed),
             console_oidc: OidcConfig::new(&parsed, &given)?,
@@ -289,6 +296,13 @@ impl NodeConfig {
     pub fn is_controller_listener(&self, name: &ListenerName) -> bool {
         self.controller_listener_names.contains(name)
     }
+}
+
+/// Adds the options that the node's edition sets.
+pub(crate) fn with_edition(given: &Properties) -> Result<Properties, ConfigError> {
+    let settings = UserSettings::of_node(given.as_map())
+        .map_err(|error| ConfigError::Invalid(format!("{NODE_OPTION}: {error}")))?;
+    Ok(settings.completed().into())
 }
 
 /// Copies `broker.id` to `node.id`, or the reverse, if only one is set.

@@ -41,8 +41,8 @@ pub enum RemoteCredentials {
     InstanceRole,
     /// The node gets its S3 credentials from the agent of Amazon ECS or of EKS Pod Identity.
     Container,
-    /// The node uses the first S3 credentials that its environment offers: access keys, a web
-    /// identity, a container's role or the instance's role.
+    /// The node uses the first credentials that its environment offers: keys, or else the identity
+    /// of its workload or machine.
     DefaultChain,
     /// The node uses its workload identity on Google Cloud or Azure.
     WorkloadIdentity,
@@ -57,7 +57,8 @@ impl RemoteCredentials {
     fn suits(self, backend: &RemoteBackend) -> bool {
         match self {
             Self::Static => true,
-            Self::WebIdentity | Self::InstanceRole | Self::Container | Self::DefaultChain => {
+            Self::DefaultChain => !matches!(backend, RemoteBackend::Directory(_)),
+            Self::WebIdentity | Self::InstanceRole | Self::Container => {
                 matches!(backend, RemoteBackend::S3(_))
             }
             Self::WorkloadIdentity => {

@@ -50,7 +50,6 @@ fn reason(key: &str) -> Option<&'static str> {
         "interbroker" => "brokers reach __remote_log_metadata through the inter-broker listener",
         "endings" => "Keld resumes the request when the transaction completes, without polling",
         "warmups" => "warm-up tasks are not assigned, as in Kafka 4.4",
-        "joins" => "add controllers with `kafka-metadata-quorum add-controller`",
         "pulls" => "KRaft controllers send no requests to brokers",
         "reports" => "Keld reports a failed log directory in every heartbeat, without a timeout",
         "connects" => "the request timeout also covers connecting to another node",
@@ -73,4 +72,15 @@ fn reason(key: &str) -> Option<&'static str> {
         "clients" => "it is a client option",
         _ => return None,
     })
+}
+
+/// Detects quotes or a trailing comment, which a properties file treats as part of `value`.
+pub fn stray_syntax(value: &str) -> Option<&'static str> {
+    let value = value.trim();
+    let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
+    if is_quoted('"') || is_quoted('\'') {
+        return Some("has quotes, which become part of the value: remove them");
+    }
+    (value.contains(" #") || value.contains("\t#"))
+        .then_some("has a # comment, which becomes part of the value: put it on its own line")
 }

@@ -10,6 +10,7 @@
 //!   Never retry it. Reads may still return those writes from the page cache, even in a later
 //!   process, until [`File::evict`] drops them.
 
+use crate::device::Device;
 use crate::spawn::BoxFuture;
 use bytes::Bytes;
 use std::fmt::Debug;
@@ -180,6 +181,11 @@ pub trait Volume: Send + Sync + Debug {
     /// Syncs all data and metadata on the volume, including other processes' writes. As with
     /// [`File::sync_data`], a failure must not be retried.
     fn sync(&self) -> io::Result<()>;
+
+    /// The device of the directory that was opened. `None` in the simulator.
+    fn device(&self) -> Option<&Arc<Device>> {
+        None
+    }
 }
 
 /// An open file with positional I/O, shared by readers and a single writer.
@@ -230,6 +236,10 @@ pub trait File: Send + Sync + Debug {
     /// Preallocates disk space for a range of the file, without changing the file's length. Does
     /// nothing if the system does not support it.
     fn reserve(&self, position: u64, length: u64) -> io::Result<()>;
+
+    /// Starts writing the file's dirty pages, so that the syncs of several files overlap and share
+    /// a commit of the file system's metadata. Makes nothing durable.
+    fn start_write_back(&self) {}
 
     /// Syncs the file's content and length to disk.
     fn sync_data(&self) -> io::Result<()>;

@@ -5,8 +5,11 @@
 //! generates randomness, opens files or sockets, or starts threads.
 
 mod clock;
+mod device;
+mod dialer;
 mod disk;
 mod memory_limit;
+mod name_cache;
 mod network;
 pub mod os;
 mod page_cache_loader;
@@ -16,6 +19,7 @@ mod spawn;
 mod time_limited_disk;
 
 pub use clock::{Clock, Monotonic};
+pub use device::{Device, DeviceCounters};
 pub use disk::{
     DIRECT_BLOCK_BYTES, DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
@@ -24,14 +28,15 @@ pub use memory_limit::memory_bytes;
 pub use network::{Address, Datagrams, Listener, Network, Stream, Tuning};
 pub use page_cache_loader::ColdReads;
 pub use random::Random;
-pub use spawn::{BoxFuture, Spawn, Wakeup};
+pub use spawn::{BoxFuture, Spawn, ThreadPool, Wakeup};
 pub use time_limited_disk::TimeLimitedDisk;
 
 /// The former name of [`Wakeup`].
 #[deprecated(note = "renamed to `Wakeup`")]
 pub use spawn::Wakeup as Bell;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use spawn::result_of;
+use std::sync::Arc;
 
 /// Handles to the clock, randomness, disk, network and spawner. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -55,13 +60,15 @@ impl Env {
         name: &'static str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let slot = Arc::new(Mutex::new(None));
-        let filled = Arc::clone(&slot);
-        let run = move || {
-            let value = work();
-            *filled.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
-        };
-        self.spawn.blocking(name, Box::new(run)).await;
-        slot.lock().unwrap_or_else(PoisonError::into_inner).take()
+        result_of(work, |run| self.spawn.blocking(name, run)).await
+    }
+
+    /// Like [`block`](Self::block), but on the threads of `pool`.
+    pub async fn block_in<T: Send + 'static>(
+        &self,
+        pool: ThreadPool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        result_of(work, |run| self.spawn.blocking_in(pool, run)).await
     }
 }

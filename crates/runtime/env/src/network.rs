@@ -44,8 +44,13 @@ pub trait Network: Send + Sync + Debug {
     /// Opens a TCP listener on `address`. The error message includes the address.
     fn listen(&self, address: Address, backlog: u32) -> BoxFuture<io::Result<Box<dyn Listener>>>;
 
-    /// Opens a TCP connection to `address`.
+    /// Opens a TCP connection to `address`. Dropping the future does not cancel the look-up of the
+    /// name, whose result the next attempt uses.
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>>;
+
+    /// Reports that the last connection to `address` reached the wrong server, or one that does not
+    /// respond. The next attempt tries the name's other addresses first.
+    fn avoid_last_address(&self, _address: &Address) {}
 
     /// Binds a UDP socket. The error includes the address. The simulator does not support UDP.
     fn datagrams(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Datagrams>>> {

@@ -9,14 +9,18 @@ mod disk;
 mod executor;
 mod network;
 mod random;
+mod resolver;
 mod slow_reads;
+mod worker;
 
 pub use clock::{SimClock, WALL_START_MS};
 pub use disk::{Crash, DiskFault, DiskOperation, FaultEffect, SECTOR_BYTES, SimDisk};
 pub use executor::Stalled;
 pub use network::SimNet;
 pub use random::{SimRandom, SplitMix};
+pub use resolver::SimResolver;
 pub use slow_reads::SlowReads;
+pub use worker::off_worker;
 
 use crate::Env;
 use crate::clock::Clock;
@@ -32,6 +36,7 @@ pub struct Simulation {
     clock: SimClock,
     random: SimRandom,
     net: SimNet,
+    resolver: SimResolver,
     next_process: ProcessId,
 }
 
@@ -57,6 +62,7 @@ impl Simulation {
             random: SimRandom::new(seeds.next_u64()),
             net: SimNet::new(seeds.next_u64(), clock.clone()),
             clock,
+            resolver: SimResolver::default(),
             next_process: 0,
         }
     }
@@ -72,12 +78,14 @@ impl Simulation {
         let id = self.next_process;
         self.next_process += 1;
         let executor = self.executor.clone();
+        let spawn = Arc::new(SimSpawn { executor: executor.clone(), process: id });
+        let network = SimNetwork { net: self.net.clone(), host: host.to_owned() };
         let env = Env {
             clock: Arc::new(self.clock.clone()),
             random: Arc::new(self.random.clone()),
             disk: Arc::new(disk.clone()),
-            network: Arc::new(SimNetwork { net: self.net.clone(), host: host.to_owned() }),
-            spawn: Arc::new(SimSpawn { executor: executor.clone(), process: id }),
+            network: self.resolver.network(network, &self.clock, spawn.clone()),
+            spawn,
         };
         Process { id, host: host.to_owned(), disk, env, executor, net: self.net.clone() }
     }
@@ -90,6 +98,11 @@ impl Simulation {
     /// The network between the hosts.
     pub fn net(&self) -> &SimNet {
         &self.net
+    }
+
+    /// The name server of all hosts.
+    pub fn resolver(&self) -> &SimResolver {
+        &self.resolver
     }
 
     /// The number of times that the simulation has polled a task so far. Two identical runs give

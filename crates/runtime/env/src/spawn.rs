@@ -3,11 +3,23 @@
 use std::fmt::Debug;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// A pinned, boxed future that can be sent to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
+
+/// Threads for one kind of blocking work, which then neither waits for other kinds nor delays them.
+/// Equal values name the same pool. Its threads are started on demand.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ThreadPool {
+    /// The name prefix of the threads.
+    pub name: &'static str,
+    /// Separates the pools of different disks. 0 for a pool that the process has once.
+    pub disk: u64,
+    /// The most jobs that run at a time.
+    pub threads_max: usize,
+}
 
 /// Starts tasks and blocking work. In the simulator both run on its one thread.
 pub trait Spawn: Send + Sync + Debug {
@@ -28,6 +40,14 @@ pub trait Spawn: Send + Sync + Debug {
     /// Runs blocking work (fsync, recovery, deletion) on the blocking pool. The future completes
     /// when the work has run, and dropping it does not cancel the work.
     fn blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()>;
+
+    /// Like [`blocking`](Self::blocking), but on the threads of `pool`.
+    fn blocking_in(&self, pool: ThreadPool, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
+        self.blocking(pool.name, work)
+    }
+
+    /// Lets at least `threads` calls of [`urgent`](Self::urgent) run at a time.
+    fn reserve_urgent(&self, _threads: usize) {}
 
     /// Runs latency-critical blocking work, such as a group commit's sync, on a dedicated pool.
     fn urgent(&self, name: &'static str, work: Box<dyn FnOnce() + Send>);
@@ -58,4 +78,22 @@ pub trait Wakeup: Send + Sync + Debug {
     /// Wakes the thread that is waiting on this signal. If none is waiting, the next wait returns
     /// immediately.
     fn ring(&self);
+}
+
+/// Hands `work` to a thread pool with `start`. Completes with its result, or `None` if it panicked.
+pub(crate) fn result_of<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+    start: impl FnOnce(Box<dyn FnOnce() + Send>) -> BoxFuture<()>,
+) -> BoxFuture<Option<T>> {
+    let slot = Arc::new(Mutex::new(None));
+    let filled = Arc::clone(&slot);
+    let finished = start(Box::new(move || {
+        let value = work();
+        *filled.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
+    }));
+
+    Box::pin(async move {
+        finished.await;
+        slot.lock().unwrap_or_else(PoisonError::into_inner).take()
+    })
 }

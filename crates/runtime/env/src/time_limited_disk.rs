@@ -220,6 +220,10 @@ impl File for LimitedFile {
         self.file.reserve(position, length)
     }
 
+    fn start_write_back(&self) {
+        self.file.start_write_back();
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }

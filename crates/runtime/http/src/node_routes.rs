@@ -10,6 +10,8 @@ pub enum NodeRoute {
     Live,
     /// The readiness probe.
     Ready,
+    /// Whether the cluster can spare the node now.
+    MayStop,
     /// The node's metrics.
     Metrics,
     /// The node's metrics under Apache Kafka's names.
@@ -28,6 +30,7 @@ pub const METRICS_RULE: Rule = Rule::Cluster(AclOperation::Describe);
 pub const NODE_ROUTES: &[Route<NodeRoute>] = &[
     Route::new("GET", "/health/live", Rule::Public, NodeRoute::Live),
     Route::new("GET", "/health/ready", Rule::Public, NodeRoute::Ready),
+    Route::new("GET", "/health/may-stop", METRICS_RULE, NodeRoute::MayStop),
     Route::new("GET", "/metrics", METRICS_RULE, NodeRoute::Metrics),
     Route::new("GET", "/metrics/kafka", METRICS_RULE, NodeRoute::KafkaMetrics),
     Route::new("GET", "/client-metrics", METRICS_RULE, NodeRoute::ClientInstances),

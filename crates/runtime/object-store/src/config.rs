@@ -168,6 +168,14 @@ pub(crate) fn open_with(
     config: &StoreConfig,
     requests: &S3RequestOptions,
 ) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    Ok(Arc::new(adapter(env, config, requests)?))
+}
+
+pub(crate) fn adapter(
+    env: &Env,
+    config: &StoreConfig,
+    requests: &S3RequestOptions,
+) -> Result<Adapter, StoreError> {
     let root = config.backend.location();
     let invalid = |reason: String| StoreError::Config(format!("{root}: {reason}"));
     let unusable = |error: object_store::Error| invalid(reason(&error));
@@ -179,7 +187,13 @@ pub(crate) fn open_with(
         let client = HttpClient::new(env, Some(&config.tls)).map_err(|error| invalid(error.0))?;
         let limits = RequestLimits { timeout: config.timeout, body_bytes_max: RESPONSE_BYTES_MAX };
         let (clock, paused_until) = (Arc::clone(&env.clock), Arc::default());
-        Ok::<_, StoreError>(StoreHttp { client, clock, limits, paused_until })
+        Ok::<_, StoreError>(StoreHttp {
+            client,
+            clock,
+            random: Arc::clone(&env.random),
+            limits,
+            paused_until,
+        })
     };
     // The library panics on a request URL that is invalid.
     let check = |endpoint: &str, bucket: &str| {
@@ -339,5 +353,5 @@ pub(crate) fn open_with(
             azure(builder, account, container, endpoint.as_deref())?
         }
     };
-    Ok(Arc::new(adapter))
+    Ok(adapter)
 }

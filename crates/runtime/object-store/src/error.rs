@@ -1,6 +1,7 @@
 //! Errors of object stores, without the request URLs and XML that the library's errors contain.
 
 use std::error::Error;
+use std::io::{self, ErrorKind};
 
 /// The maximum number of characters of an object store's error response that an error message
 /// shows.
@@ -9,22 +10,61 @@ const DETAIL_CHARS_MAX: usize = 300;
 /// The prefix of the `object_store` crate's error message for an HTTP error response.
 pub(crate) const RESPONSE_PREFIX: &str = "Server returned non-2xx status code: ";
 
-/// Substrings of an object store's error message that indicate rejected credentials. Token errors
-/// are listed by name, because S3 reports them with HTTP 400.
-const DENIED_REASONS: [&str; 6] = [
-    "HTTP 401",
-    "HTTP 403",
-    ": ExpiredToken",
-    ": InvalidToken",
-    ": TokenRefreshRequired",
-    "Permission denied (os error",
+/// How S3-compatible servers word a full disk or an exhausted quota, for which S3 has no code.
+const FULL_WORDS: [&str; 3] = ["quotaexceeded", "quota exceeded", "no space left"];
+
+/// The error codes after which a request is repeated, whatever the HTTP status.
+pub(crate) const TRANSIENT_CODES: [&str; 7] = [
+    "ConditionalRequestConflict",
+    // STS cannot reach the issuer of a web identity token.
+    "IDPCommunicationError",
+    "InternalError",
+    "OperationAborted",
+    "OperationTimedOut",
+    "PriorRequestNotComplete",
+    "RequestTimeout",
 ];
 
-/// Substrings of an object store's error message that indicate a full disk or an exhausted quota.
-const FULL_REASONS: [&str; 4] = ["HTTP 507", "QuotaExceeded", "No space left", "uota exceeded"];
+/// The error number with which a file system refuses hard links.
+const EPERM: i32 = 1;
 
-/// The error codes of S3 and Azure for an object in an archive tier. S3's comes with HTTP 403.
-const ARCHIVED_REASONS: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
+/// The cause of a failed request, for callers that treat causes differently.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FailureKind {
+    /// The object is in an archive tier, from which it cannot be read.
+    Archived,
+    /// The bucket or container does not exist.
+    NoBucket,
+    /// The requested range starts after the end of the object.
+    PastEnd,
+    /// The store asks for fewer requests.
+    Throttled,
+    /// The store may lack the operation. S3-compatible servers refuse conditional writes with
+    /// several statuses, and some file systems lack the hard links that those need.
+    Unsupported,
+    /// Any other cause, such as a network error.
+    Other,
+}
+
+impl FailureKind {
+    /// Classifies an HTTP error response by its status and body.
+    pub(crate) fn of_response(status: u16, body: &str) -> Self {
+        match (status, xml_element(body, "Code").unwrap_or_default()) {
+            (_, "InvalidObjectState" | "BlobArchived") => Self::Archived,
+            (_, "NoSuchBucket" | "ContainerNotFound") => Self::NoBucket,
+            (429, _)
+            | (_, "SlowDown" | "ServerBusy" | "RequestLimitExceeded" | "BandwidthLimitExceeded") => {
+                Self::Throttled
+            }
+            // STS and KMS report throttling with HTTP 400.
+            (_, code) if code.contains("Throttl") => Self::Throttled,
+            (416, _) => Self::PastEnd,
+            (_, code) if TRANSIENT_CODES.contains(&code) => Self::Other,
+            (400 | 405 | 501, _) => Self::Unsupported,
+            _ => Self::Other,
+        }
+    }
+}
 
 /// The reason why an object store cannot be opened, or why an operation on it failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -42,6 +82,8 @@ pub enum StoreError {
         location: String,
         /// The HTTP status and error message that the object store returned.
         reason: String,
+        /// Whether the credentials have expired.
+        is_expired: bool,
     },
     /// The object store has no space left, or its quota is exhausted.
     #[error("{location}: the store is full ({reason}): free space or raise the quota")]
@@ -66,6 +108,8 @@ pub enum StoreError {
         location: String,
         /// The network or disk error, or the store's status and error message.
         reason: String,
+        /// The cause.
+        kind: FailureKind,
     },
 }
 
@@ -76,59 +120,81 @@ impl From<StoreError> for String {
 }
 
 impl StoreError {
-    /// Whether this error of `put_if_absent` can mean that the store has no conditional writes.
-    /// S3-compatible servers refuse them with several statuses, and some file systems lack the hard
-    /// links that they need.
-    pub fn is_unsupported(&self) -> bool {
-        let signs = [
-            "HTTP 400",
-            "HTTP 405",
-            "HTTP 501",
-            "not supported",
-            "not permitted",
-            "not implemented",
-        ];
-        matches!(self, Self::Failed { reason, .. } if signs.iter().any(|sign| reason.contains(sign)))
+    /// A failure whose cause no caller treats specially.
+    pub fn failed(location: String, reason: String) -> Self {
+        Self::Failed { location, reason, kind: FailureKind::Other }
     }
 
-    /// Whether the object exists, but is in an archive tier from which it cannot be read.
-    pub fn is_archived(&self) -> bool {
-        let is_sign = |reason: &str| ARCHIVED_REASONS.iter().any(|sign| reason.contains(sign));
-        matches!(self, Self::Failed { reason, .. } if is_sign(reason))
+    /// Whether this is a failure with the cause `wanted`.
+    pub fn is(&self, wanted: FailureKind) -> bool {
+        matches!(self, Self::Failed { kind, .. } if *kind == wanted)
     }
 
     pub(crate) fn no_version_listing(location: String) -> Self {
-        Self::Failed { location, reason: "Keld lists object versions only on S3".to_owned() }
+        Self::failed(location, "Keld lists object versions only on S3".to_owned())
     }
 
+    /// Classifies an error of the library, which exposes a response only as text.
     pub(crate) fn new(location: String, error: &object_store::Error) -> Self {
+        let cause = innermost(error);
+        let text = cause.to_string();
         let reason = reason(error);
-        // Failed listings have no variant of their own, so the status decides.
-        if FULL_REASONS.iter().any(|part| reason.contains(part)) {
-            Self::Full { location, reason }
-        } else if ARCHIVED_REASONS.iter().any(|part| reason.contains(part)) {
-            let advice = "the object is archived: restore it, and remove the lifecycle rule";
-            Self::Failed { location, reason: format!("{reason} ({advice})") }
-        } else if DENIED_REASONS.iter().any(|part| reason.contains(part)) {
-            Self::Denied { location, reason }
-        } else {
-            Self::Failed { location, reason }
+        if let Some(response) = text.strip_prefix(RESPONSE_PREFIX) {
+            return Self::of_response(location, reason, response);
         }
+
+        let of_disk = cause.downcast_ref::<io::Error>();
+        let kind = match of_disk.map(|error| (error.kind(), error.raw_os_error())) {
+            Some((ErrorKind::StorageFull | ErrorKind::QuotaExceeded, _)) => {
+                return Self::Full { location, reason };
+            }
+            Some((ErrorKind::Unsupported, _) | (_, Some(EPERM))) => FailureKind::Unsupported,
+            Some((ErrorKind::PermissionDenied, Some(_))) => {
+                return Self::Denied { location, reason, is_expired: false };
+            }
+            _ if text.contains("not supported") => FailureKind::Unsupported,
+            _ if text.contains("Wanted range starting at") => FailureKind::PastEnd,
+            _ => FailureKind::Other,
+        };
+        Self::Failed { location, reason, kind }
+    }
+
+    fn of_response(location: String, mut reason: String, response: &str) -> Self {
+        let status = response.get(..3).and_then(|digits| digits.parse().ok()).unwrap_or(0);
+        let code = xml_element(response, "Code").unwrap_or_default();
+        let words = reason.to_lowercase();
+        if status == 507 || FULL_WORDS.iter().any(|sign| words.contains(sign)) {
+            return Self::Full { location, reason };
+        }
+
+        // S3 reports an archived object with HTTP 403, and a bad token with 400.
+        let kind = FailureKind::of_response(status, response);
+        let is_old_token = code.starts_with("ExpiredToken") || code == "TokenRefreshRequired";
+        if kind == FailureKind::Archived {
+            reason += " (the object is archived: restore it, and remove the lifecycle rule)";
+        } else if matches!(status, 401 | 403) || is_old_token || code.starts_with("InvalidToken") {
+            let is_expired = is_old_token || words.contains("expired");
+            return Self::Denied { location, reason, is_expired };
+        }
+        Self::Failed { location, reason, kind }
     }
 }
 
 /// Whether `error` means that the requested object does not exist, as opposed to its whole bucket.
 pub(crate) fn is_missing_object(error: &object_store::Error) -> bool {
     matches!(error, object_store::Error::NotFound { .. })
-        && !["NoSuchBucket", "ContainerNotFound"].iter().any(|code| reason(error).contains(code))
+        && !StoreError::new(String::new(), error).is(FailureKind::NoBucket)
+}
+
+fn innermost(error: &object_store::Error) -> &(dyn Error + 'static) {
+    let first: &(dyn Error + 'static) = error;
+    std::iter::successors(Some(first), |&error| error.source()).last().unwrap_or(first)
 }
 
 /// Describes the innermost cause of an object store error. An HTTP error response is shown as its
 /// status, error code and message.
 pub(crate) fn reason(error: &object_store::Error) -> String {
-    let first: &(dyn Error + 'static) = error;
-    let causes = std::iter::successors(Some(first), |&error| error.source());
-    let text = causes.last().unwrap_or(first).to_string();
+    let text = innermost(error).to_string();
     let Some(response) = text.strip_prefix(RESPONSE_PREFIX) else {
         return text;
     };

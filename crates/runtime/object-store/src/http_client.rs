@@ -8,20 +8,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt as _;
-use keld_env::Clock;
+use keld_env::{Clock, Random};
 use keld_transport::https::{HttpClient, RequestLimits};
 use keld_transport::timer;
-use keld_types::Backoff;
 use object_store::ClientOptions;
 use object_store::client::{
     self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 
-/// The maximum number of attempts for a request while the object store reports overload or an
-/// internal error, or the connection of a read fails.
-const ATTEMPTS_MAX: u32 = 3;
-
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+use crate::retry_policy::RetryPolicy;
 
 /// The longest `Retry-After` delay from the object store that an operation waits out. If the delay
 /// is longer, operations fail immediately without sending a request, so that the caller can report
@@ -36,6 +31,7 @@ const RETRY_AFTER_SECONDS_MAX: u64 = 3600;
 pub(crate) struct StoreHttp {
     pub(crate) client: HttpClient,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) random: Arc<dyn Random>,
     pub(crate) limits: RequestLimits,
     /// The time until which requests are paused because the object store sent `Retry-After`, in
     /// seconds on the monotonic clock.
@@ -66,35 +62,37 @@ impl HttpService for StoreHttp {
         }
         let (head, body) = request.into_parts();
         let request = http::Request::from_parts(head, body.collect().await?.to_bytes());
-        let (mut backoff, mut attempts) = (BACKOFF, 0);
-        loop {
-            let response = self.client.send(request.clone(), self.limits).await;
-            attempts += 1;
-            let response = match response {
-                Ok(response) => response,
-                // A write may have taken effect, so its caller decides.
-                Err(_) if request.method() == http::Method::GET && attempts < ATTEMPTS_MAX => {
-                    timer::sleep(&*self.clock, backoff.next_delay()).await;
-                    continue;
-                }
-                Err(error) => return Err(HttpError::new(HttpErrorKind::Unknown, error)),
+
+        // The operation should end with the store's error, not with its own timeout.
+        let last_start = self.clock.monotonic() + self.limits.timeout / 2;
+        let mut attempt = 0;
+        let result = loop {
+            let result = self.client.send(request.clone(), self.limits).await;
+            attempt += 1;
+            let policy = match &result {
+                Ok(response) => RetryPolicy::after_response(response),
+                Err(_) => RetryPolicy::after_network_error(&request),
             };
-            let is_transient = matches!(response.status().as_u16(), 429 | 500 | 502..=504);
-            if !is_transient {
-                return Ok(response.map(Into::into));
-            }
-            let pause = retry_after(&response).unwrap_or_default();
+            let Some(policy) = policy else { break result };
+
+            let now = self.clock.monotonic();
+            let pause = result.as_ref().ok().and_then(retry_after).unwrap_or_default();
             if pause > WAIT_MAX {
-                let until = (self.clock.monotonic() + pause).as_secs() + 1;
-                self.paused_until.fetch_max(until, Ordering::Relaxed);
-                return Ok(response.map(Into::into));
+                self.paused_until.fetch_max((now + pause).as_secs() + 1, Ordering::Relaxed);
+                break result;
             }
-            if attempts == ATTEMPTS_MAX {
+
+            let delay = policy.delay(attempt, self.random.next_u64());
+            if attempt >= policy.attempts_max || now + delay > last_start {
                 // The caller may retry at once.
                 timer::sleep(&*self.clock, pause).await;
-                return Ok(response.map(Into::into));
+                break result;
             }
-            timer::sleep(&*self.clock, backoff.next_delay().max(pause)).await;
+            timer::sleep(&*self.clock, delay.max(pause)).await;
+        };
+        match result {
+            Ok(response) => Ok(response.map(Into::into)),
+            Err(error) => Err(HttpError::new(HttpErrorKind::Unknown, error)),
         }
     }
 }

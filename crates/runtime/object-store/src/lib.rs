@@ -2,6 +2,7 @@
 //!
 //! [`open`] returns an [`ObjectStore`]. `docs/design/object-store.md` lists its guarantees.
 
+mod aws_identity;
 mod cloud_identities;
 mod config;
 mod error;
@@ -13,16 +14,18 @@ mod object_versions;
 mod open_uploads;
 mod remote_storage_setup;
 mod retried_reads;
+mod retry_policy;
 mod sigv4_signer;
 pub mod sim;
 mod store;
 
+pub use aws_identity::allow_msk_identity;
 pub use cloud_identities::AzureIdentity;
 pub use config::{AwsRole, Backend, StoreConfig, open};
-pub use error::StoreError;
+pub use error::{FailureKind, StoreError};
 pub use hedged_reads::HedgedStore;
 pub use metered_store::{MeteredStore, RequestCounts};
-pub use remote_storage_setup::open_remote;
+pub use remote_storage_setup::{open_remote, open_remote_with_tls};
 pub use retried_reads::RetryingStore;
 pub use sigv4_signer::AwsSigner;
 pub use store::{ObjectInfo, ObjectStore, Upload, VersionCount};

@@ -122,6 +122,12 @@ impl Adapter {
         self
     }
 
+    /// The source of the credentials, if this store is S3.
+    pub(crate) fn aws_credentials(&self) -> Option<object_store::aws::AwsCredentialProvider> {
+        let OpenUploads::S3 { store, .. } = &self.open_uploads else { return None };
+        Some(Arc::clone(store.credentials()))
+    }
+
     fn put_options(&self, mode: PutMode) -> PutOptions {
         PutOptions { mode, attributes: self.attributes.clone(), ..PutOptions::default() }
     }
@@ -155,7 +161,7 @@ impl Adapter {
             }
             if page_token == previous_token {
                 let reason = "the store repeats a page of the listing".to_owned();
-                return Err(StoreError::Failed { location: self.location(directory), reason });
+                return Err(StoreError::failed(self.location(directory), reason));
             }
         }
     }

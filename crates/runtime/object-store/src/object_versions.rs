@@ -49,7 +49,11 @@ impl VersionListing<'_> {
 
         for version in body.split("<Version>").skip(1) {
             // Without versioning an object has the version `null`, which a deletion removes.
-            if xml_element(version, "VersionId").is_some_and(|id| !matches!(id, "" | "null")) {
+            let has_id =
+                xml_element(version, "VersionId").is_some_and(|id| !matches!(id, "" | "null"));
+            let is_noncurrent = xml_element(version, "IsLatest").map_or(has_id, |it| it != "true");
+            count.noncurrent += u64::from(is_noncurrent);
+            if has_id {
                 let size = xml_element(version, "Size").and_then(|size| size.parse::<u64>().ok());
                 count.versions += 1;
                 count.bytes = count.bytes.saturating_add(size.unwrap_or(0));

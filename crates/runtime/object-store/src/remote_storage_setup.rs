@@ -32,6 +32,22 @@ pub fn open_remote(
     env: &Env,
     options: &RemoteStoreOptions,
 ) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    open_with(env, &store_config(env, options)?, &options.s3)
+}
+
+/// Like [`open_remote`], with the TLS options of a pipe instead of a node's truststore.
+pub fn open_remote_with_tls(
+    env: &Env,
+    options: &RemoteStoreOptions,
+    tls: SslOptions,
+) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    open_with(env, &StoreConfig { tls, ..store_config(env, options)? }, &options.s3)
+}
+
+pub(crate) fn store_config(
+    env: &Env,
+    options: &RemoteStoreOptions,
+) -> Result<StoreConfig, StoreError> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let read = |path: &Path| {
         let bytes = env.disk.read_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
@@ -45,7 +61,7 @@ pub fn open_remote(
     let tls =
         SslOptions { truststore, protocols, checks_host_names: true, ..SslOptions::default() };
     let prefix = options.prefix.clone();
-    open_with(env, &StoreConfig { backend, prefix, tls, timeout: options.timeout }, &options.s3)
+    Ok(StoreConfig { backend, prefix, tls, timeout: options.timeout })
 }
 
 /// The sources of object store credentials: broker options, environment variables and files. The
@@ -66,9 +82,7 @@ impl CredentialSources<'_> {
         Ok(match &options.backend {
             RemoteBackend::Directory(path) => Backend::Directory(path.clone()),
             RemoteBackend::S3(bucket) => self.s3(bucket.clone())?,
-            RemoteBackend::Gcs(bucket)
-                if options.credentials == RemoteCredentials::WorkloadIdentity =>
-            {
+            RemoteBackend::Gcs(bucket) if self.source()? == RemoteCredentials::WorkloadIdentity => {
                 let metadata_endpoint = options.credentials_endpoint.clone();
                 Backend::GcsIdentity { bucket: bucket.clone(), endpoint, metadata_endpoint }
             }
@@ -107,12 +121,8 @@ impl CredentialSources<'_> {
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let endpoint = options.endpoint.clone();
         let service = options.credentials_endpoint.clone();
-        let source = match options.credentials {
-            RemoteCredentials::DefaultChain => self.first_aws_source()?,
-            chosen => chosen,
-        };
 
-        let role = match source {
+        let role = match self.source()? {
             RemoteCredentials::WebIdentity => AwsRole::WebIdentity {
                 token_file: self.required("web-identity", "AWS_WEB_IDENTITY_TOKEN_FILE")?,
                 role_arn: self.required("web-identity", "AWS_ROLE_ARN")?,
@@ -134,6 +144,28 @@ impl CredentialSources<'_> {
             }
         };
         Ok(Backend::S3Role { bucket, region, endpoint, role })
+    }
+
+    /// The configured source of credentials, or the one that `default-chain` selects.
+    fn source(&self) -> Result<RemoteCredentials, String> {
+        if self.options.credentials != RemoteCredentials::DefaultChain {
+            return Ok(self.options.credentials);
+        }
+
+        let has = |name: &str| (self.variable)(name).is_some();
+        Ok(match self.options.backend {
+            RemoteBackend::S3(_) => self.first_aws_source()?,
+            RemoteBackend::Gcs(_) if !has("GOOGLE_APPLICATION_CREDENTIALS") => {
+                RemoteCredentials::WorkloadIdentity
+            }
+            RemoteBackend::Azure(_) if !has("AZURE_STORAGE_KEY") => {
+                match has("AZURE_FEDERATED_TOKEN_FILE") {
+                    true => RemoteCredentials::WorkloadIdentity,
+                    false => RemoteCredentials::ManagedIdentity,
+                }
+            }
+            _ => RemoteCredentials::Static,
+        })
     }
 
     /// The first source of AWS's default chain that the environment offers. A source that is only
@@ -201,7 +233,7 @@ impl CredentialSources<'_> {
     fn azure_identity(&self) -> Result<Option<AzureIdentity>, String> {
         let variable = self.variable;
         let service = self.options.credentials_endpoint.clone();
-        Ok(Some(match self.options.credentials {
+        Ok(Some(match self.source()? {
             RemoteCredentials::Sas => AzureIdentity::Sas(match self.secret(None)? {
                 Some(token) => token,
                 None => {

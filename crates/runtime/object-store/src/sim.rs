@@ -15,7 +15,7 @@ use keld_env::sim::SplitMix;
 use keld_env::{Clock, Monotonic};
 use keld_transport::timer;
 
-use crate::error::StoreError;
+use crate::error::{FailureKind, StoreError};
 use crate::store::{ObjectInfo, ObjectStore, Upload};
 
 /// The time after which a request to the simulated store fails if it has no response.
@@ -24,8 +24,11 @@ pub const TIMEOUT: Duration = Duration::from_secs(1);
 /// has seen a timeout.
 pub const LATE_MAX: Duration = Duration::from_secs(1);
 
-/// The faults of a [`SimBucket`]. The default has none.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// The mean latency of a request by default, which is usual for a cloud store.
+const LATENCY: Duration = Duration::from_millis(100);
+
+/// The faults of a [`SimBucket`]. The default has only a mean latency of 100 ms.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SimFaults {
     /// The maximum simulated delay. It applies separately to each request and to its response.
     pub delay_max: Duration,
@@ -42,6 +45,24 @@ pub struct SimFaults {
     pub damage_percent: u64,
     /// An outage that affects every request to the simulated bucket, if any.
     pub outage: Option<Outage>,
+}
+
+impl SimFaults {
+    /// No faults and no latency, for a test that measures the caller's own delays.
+    pub const INSTANT: Self = Self {
+        delay_max: Duration::ZERO,
+        error_percent: 0,
+        lost_response_percent: 0,
+        late_percent: 0,
+        damage_percent: 0,
+        outage: None,
+    };
+}
+
+impl Default for SimFaults {
+    fn default() -> Self {
+        Self { delay_max: LATENCY, ..Self::INSTANT }
+    }
 }
 
 /// A fault that affects every request to a [`SimBucket`].
@@ -113,7 +134,7 @@ enum Delivery {
 }
 
 impl SimBucket {
-    /// Creates an empty bucket without faults.
+    /// Creates an empty bucket with the default latency.
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             random: SplitMix::new(seed),
@@ -259,7 +280,11 @@ impl SimStore {
     }
 
     fn failed(&self, key: &str, reason: &str) -> StoreError {
-        StoreError::Failed { location: self.location(key), reason: reason.to_owned() }
+        self.failed_as(FailureKind::Other, key, reason)
+    }
+
+    fn failed_as(&self, kind: FailureKind, key: &str, reason: &str) -> StoreError {
+        StoreError::Failed { location: self.location(key), reason: reason.to_owned(), kind }
     }
 
     /// Simulates sending a request for `key`: applies the delay and the injected faults. Returns an
@@ -272,7 +297,11 @@ impl SimStore {
             Some(Outage::Down) => return Err(self.failed(key, "connection refused")),
             Some(Outage::Hang) => return self.time_out(key).await,
             Some(Outage::Denied) => {
-                return Err(StoreError::Denied { location, reason: "HTTP 403 Forbidden".into() });
+                return Err(StoreError::Denied {
+                    location,
+                    reason: "HTTP 403 Forbidden".into(),
+                    is_expired: false,
+                });
             }
             Some(Outage::Full) if needs_space => {
                 let reason = "HTTP 507 Insufficient Storage".to_owned();
@@ -358,12 +387,20 @@ impl ObjectStore for SimStore {
         let read = |state: &mut State| {
             let Some(mut bytes) = state.objects.get(key).cloned() else { return Ok(None) };
             if state.archived.contains(key) {
-                return Err(self.failed(key, "HTTP 403 Forbidden: InvalidObjectState"));
+                return Err(self.failed_as(
+                    FailureKind::Archived,
+                    key,
+                    "HTTP 403 Forbidden: InvalidObjectState",
+                ));
             }
             if let Some(range) = range {
                 let end = range.end.min(bytes.len() as u64);
                 if range.start >= end {
-                    return Err(self.failed(key, "HTTP 416 Range Not Satisfiable"));
+                    return Err(self.failed_as(
+                        FailureKind::PastEnd,
+                        key,
+                        "HTTP 416 Range Not Satisfiable",
+                    ));
                 }
                 bytes = bytes.slice(range.start as usize..end as usize);
             }

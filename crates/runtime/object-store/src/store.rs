@@ -82,4 +82,6 @@ pub struct VersionCount {
     pub versions: u64,
     /// Their size in bytes.
     pub bytes: u64,
+    /// The number of versions that are already replaced or deleted.
+    pub noncurrent: u64,
 }

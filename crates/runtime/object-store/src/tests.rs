@@ -139,6 +139,7 @@ fn a_directory_supports_every_operation() {
             store.put(key, "hello".into()).await.expect("written");
         }
         assert_eq!(store.get("a/v1", Some(1..9)).await, Ok(Some("ello".into())));
+        assert!(store.get("a/v1", Some(7..9)).await.unwrap_err().is(FailureKind::PastEnd));
         let mut upload = store.start_upload("a/v2").await.expect("started");
         for part in ["ab", "c"] {
             upload.put_part(part.into()).await.expect("written");
@@ -175,7 +176,8 @@ fn s3_failures_are_retried_or_reported_by_kind() {
         assert_eq!(store.get("a", None).await, Ok(Some("hello".into())));
         assert_eq!(store.get("a", None).await, Ok(None));
         let reason = "HTTP 404 Not Found: NoSuchBucket: No.".to_owned();
-        let failed = StoreError::Failed { location: location.clone(), reason };
+        let failed =
+            StoreError::Failed { location: location.clone(), reason, kind: FailureKind::NoBucket };
         assert_eq!(store.get("a", None).await, Err(failed));
         assert!(matches!(store.list("a", "").await, Err(StoreError::Denied { .. })));
         assert_eq!(store.delete("a").await, Err(StoreError::Timeout { location }));

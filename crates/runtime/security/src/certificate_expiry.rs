@@ -12,8 +12,11 @@ pub const EXPIRY_QUERY: &str = "keld.certificates";
 
 const DAY_MS: i64 = 86_400_000;
 
-/// How long before its expiry a certificate is reported.
+/// How long before its expiry a certificate is reported, unless it is short-lived.
 const NOTICE_MS: i64 = 30 * DAY_MS;
+
+/// A certificate that is valid for less than this is short-lived.
+const SHORT_LIFETIME_MS: i64 = 89 * DAY_MS;
 
 /// How a node uses a certificate or revocation list whose expiry is monitored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -53,6 +56,21 @@ pub struct CertificateExpiry {
     /// The name of the option that configures this certificate or revocation list, with the file's
     /// path if there is one.
     pub source: String,
+    /// The start of a certificate's validity in Unix milliseconds. Release 0.4 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_ms: Option<i64>,
+}
+
+impl CertificateExpiry {
+    /// How long before its expiry this is reported. For a short-lived certificate that is a quarter
+    /// of its lifetime, because issuers such as cert-manager renew it when a third is left.
+    pub fn notice_ms(&self) -> i64 {
+        match self.from_ms.map(|from_ms| self.until_ms.saturating_sub(from_ms)) {
+            _ if self.role == CertificateRole::Crl => 0,
+            Some(lifetime_ms @ 0..SHORT_LIFETIME_MS) => lifetime_ms / 4,
+            _ => NOTICE_MS,
+        }
+    }
 }
 
 /// One entry in a node's certificate expiry report: a certificate, a revocation list, or a keystore
@@ -93,7 +111,7 @@ impl StoreEntry {
     /// approaching expiry. Revocation lists get no advance warning and are reported only once
     /// expired, because most are valid for less than the 30-day warning period.
     pub fn problem(&self, now_ms: i64) -> Option<ExpiryProblem> {
-        let CertificateExpiry { until_ms, role, subject, source, .. } = match self {
+        let certificate = match self {
             Self::Certificate(certificate) => certificate,
             Self::Unreadable(error) => {
                 return Some(ExpiryProblem {
@@ -103,27 +121,25 @@ impl StoreEntry {
                 });
             }
         };
-        let (kind, notice_ms, remedy) = match role {
+        let CertificateExpiry { until_ms, role, subject, source, .. } = certificate;
+        let (kind, remedy) = match role {
             CertificateRole::Own => (
                 "certificate",
-                NOTICE_MS,
                 "renew the certificate and replace the keystore; no restart is needed",
             ),
             CertificateRole::Trusted => (
                 "trusted certificate",
-                NOTICE_MS,
                 "add its successor to the truststore, and remove it once no peer depends on it",
             ),
             CertificateRole::Crl => (
                 "revocation list of",
-                0,
                 "replace it with the CA's current list: newer revocations are not enforced",
             ),
         };
         let left_ms = until_ms.saturating_sub(now_ms);
         let (year, month, day) = date_of(*until_ms);
         let tense = if left_ms < 0 { "expired" } else { "expires" };
-        (left_ms < notice_ms).then(|| ExpiryProblem {
+        (left_ms < certificate.notice_ms()).then(|| ExpiryProblem {
             is_critical: left_ms < 0 && *role == CertificateRole::Own,
             description: format!(
                 "{kind} {subject} {tense} on {year}-{month:02}-{day:02} ({source})"
@@ -141,6 +157,7 @@ mod tests {
         let [subject, serial, source] = ["CN=a", "01", "store"].map(str::to_owned);
         StoreEntry::Certificate(CertificateExpiry {
             until_ms: 40 * DAY_MS,
+            from_ms: None,
             role,
             subject,
             serial,
@@ -163,6 +180,14 @@ mod tests {
         assert_eq!(at(CertificateRole::Crl, 39), None);
         let overdue = "revocation list of CN=a expired on 1970-02-10 (store)";
         assert_eq!(at(CertificateRole::Crl, 41), reported(false, overdue));
+    }
+
+    #[test]
+    fn a_short_lived_certificate_is_reported_only_when_its_renewal_is_overdue() {
+        let StoreEntry::Certificate(own) = entry(CertificateRole::Own) else { panic!() };
+        let week = StoreEntry::Certificate(CertificateExpiry { from_ms: Some(33 * DAY_MS), ..own });
+        let reported = [33, 38, 39].map(|day| week.problem(day * DAY_MS).is_some());
+        assert_eq!(reported, [false, false, true]);
     }
 
     #[test]

@@ -22,6 +22,8 @@ pub enum LoginModule {
     OAuthBearer,
     /// Java's `Krb5LoginModule`, for SASL/GSSAPI.
     Kerberos,
+    /// Amazon's `IAMLoginModule`, for clients of Amazon MSK.
+    AwsIam,
 }
 
 impl LoginModule {
@@ -31,6 +33,7 @@ impl LoginModule {
             "PLAIN" => Self::Plain,
             "OAUTHBEARER" => Self::OAuthBearer,
             "GSSAPI" => Self::Kerberos,
+            crate::msk_iam::MECHANISM => Self::AwsIam,
             _scram => Self::Scram,
         }
     }
@@ -128,6 +131,7 @@ fn module(class: &str) -> Result<LoginModule, InvalidJaasConfig> {
         "ScramLoginModule" => LoginModule::Scram,
         "OAuthBearerLoginModule" => LoginModule::OAuthBearer,
         "Krb5LoginModule" => LoginModule::Kerberos,
+        "IAMLoginModule" => LoginModule::AwsIam,
         _other => {
             return Err(InvalidJaasConfig(format!(
                 "login module {class} is not supported; PlainLoginModule, \

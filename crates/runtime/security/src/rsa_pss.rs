@@ -34,7 +34,7 @@ impl PssParameters {
         };
         let (masked, signed_hash) = rest.split_at(block_bytes);
 
-        let mut block = self.unmask(masked, signed_hash);
+        let mut block = with_mask(self.hash, masked, signed_hash);
         if let Some(first) = block.first_mut() {
             *first &= u8::MAX >> (8 * encoded.len() - bits);
         }
@@ -46,25 +46,29 @@ impl PssParameters {
         let salted = [[0_u8; 8].as_slice(), message_hash.as_ref(), salt].concat();
         salt.len() == self.salt_bytes && digest::digest(self.hash, &salted).as_ref() == signed_hash
     }
+}
 
-    /// Combines `masked` with the MGF1 mask of `seed`.
-    fn unmask(self, masked: &[u8], seed: &[u8]) -> Vec<u8> {
-        let mut block = Vec::with_capacity(masked.len());
-        for (chunk, counter) in masked.chunks(self.hash.output_len()).zip(0_u32..) {
-            let input = [seed, counter.to_be_bytes().as_slice()].concat();
-            let mask = digest::digest(self.hash, &input);
-            block.extend(chunk.iter().zip(mask.as_ref()).map(|(byte, mask)| byte ^ mask));
-        }
-        block
+/// Combines `bytes` with the MGF1 mask of `seed`, which applies or removes that mask.
+pub(crate) fn with_mask(hash: &'static Algorithm, bytes: &[u8], seed: &[u8]) -> Vec<u8> {
+    let mut block = Vec::with_capacity(bytes.len());
+    for (chunk, counter) in bytes.chunks(hash.output_len()).zip(0_u32..) {
+        let input = [seed, counter.to_be_bytes().as_slice()].concat();
+        let mask = digest::digest(hash, &input);
+        block.extend(chunk.iter().zip(mask.as_ref()).map(|(byte, mask)| byte ^ mask));
     }
+    block
+}
+
+/// The modulus and the exponent of an `RSAPublicKey` in DER.
+pub(crate) fn key_numbers(public_key: &[u8]) -> Option<(BigUint, BigUint)> {
+    let [first, second] = *fields(public_key)? else { return None };
+    odd_integer(first, MODULUS_BITS).zip(odd_integer(second, EXPONENT_BITS))
 }
 
 /// Applies the public key to `signature`. Returns the encoded message and its length in bits, which
 /// is one less than that of the modulus.
 fn encoded_message(public_key: &[u8], signature: &[u8]) -> Option<(Vec<u8>, usize)> {
-    let [modulus, exponent] = *fields(public_key)? else { return None };
-    let modulus = odd_integer(modulus, MODULUS_BITS)?;
-    let exponent = odd_integer(exponent, EXPONENT_BITS)?;
+    let (modulus, exponent) = key_numbers(public_key)?;
     let modulus_bits = usize::try_from(modulus.bits()).ok()?;
     let number = BigUint::from_bytes_be(signature);
     if signature.len() != modulus_bits.div_ceil(8) || number >= modulus {

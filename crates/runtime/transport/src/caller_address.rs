@@ -108,6 +108,10 @@ impl Network for CallerNetwork {
         self.inner.listen(address, backlog)
     }
 
+    fn avoid_last_address(&self, address: &Address) {
+        self.inner.avoid_last_address(address);
+    }
+
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         let connecting = self.inner.connect(address.clone());
         let request = self.request.clone();

@@ -8,6 +8,7 @@
 
 use crate::boxed_future::BoxFuture;
 use crate::io_task::{CloseState, Outgoing, Task};
+use crate::node_identity::NodeIdentity;
 use bytes::Bytes;
 use keld_env::{Address, Clock, Env, Monotonic, Stream};
 use keld_types::ErrorCode;
@@ -87,6 +88,7 @@ struct Shared {
 struct SupportedVersions {
     apis: BTreeMap<i16, VersionRange>,
     features: BTreeMap<String, VersionRange>,
+    identity: Option<NodeIdentity>,
 }
 
 impl Connection {
@@ -111,7 +113,11 @@ impl Connection {
             let task = Task::new(stream, queue, close_state, settings.response_bytes_max);
             env.spawn.spawn("connection", Box::pin(task.run()));
             let connection = Self { shared, requests };
+
+            // Without this, the task of an abandoned attempt would wait for a silent peer forever.
+            let abandoned = connection.shared.close_state.given_up.clone().drop_guard();
             let versions = connection.negotiate().await?;
+            abandoned.disarm();
             Ok((connection, versions))
         })
     }
@@ -119,6 +125,11 @@ impl Connection {
     /// The peer's address.
     pub fn peer(&self) -> &Address {
         &self.shared.close_state.peer
+    }
+
+    /// Says which node has answered, if that is known not to be the `expected` one.
+    pub fn wrong_node(&self, expected: NodeIdentity) -> Option<String> {
+        self.shared.served.get()?.identity?.mismatch(expected)
     }
 
     /// Whether requests can still be sent.
@@ -223,11 +234,8 @@ impl Connection {
     async fn negotiate(&self) -> Result<ApiVersionsResponse, CallError> {
         let mut version = ApiVersionsRequest::LATEST_STABLE_VERSION;
         loop {
-            let request = ApiVersionsRequest {
-                client_software_name: Str::from_static("keld"),
-                client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
-                ..ApiVersionsRequest::default()
-            };
+            let mut request = api_versions_request();
+            NodeIdentity::request(&mut request, version);
             let frame = self.exchange(&request.into(), version).await?;
             let code = frame.get(4..6).map_or(0, |code| i16::from_be_bytes([code[0], code[1]]));
             let is_refused = ErrorCode::from_code(code) == ErrorCode::UNSUPPORTED_VERSION;
@@ -268,7 +276,21 @@ impl SupportedVersions {
             let range = VersionRange::new(feature.min_version, feature.max_version);
             (feature.name.as_str().to_owned(), range)
         });
-        Self { apis: apis.collect(), features: features.collect() }
+        Self {
+            apis: apis.collect(),
+            features: features.collect(),
+            identity: NodeIdentity::of(response),
+        }
+    }
+}
+
+/// An ApiVersions request that names this software. Every node answers it from memory, so it also
+/// serves as a probe.
+pub fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: Str::from_static("keld"),
+        client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
+        ..ApiVersionsRequest::default()
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod client;
 mod connector;
+mod proxy;
 
 pub use client::{HttpClient, RequestLimits};
 

@@ -81,6 +81,10 @@ impl Network for ImpersonatingNetwork {
         self.inner.listen(address, backlog)
     }
 
+    fn avoid_last_address(&self, address: &Address) {
+        self.inner.avoid_last_address(address);
+    }
+
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         let (connecting, request) = (self.inner.connect(address), request(&self.impersonation));
         Box::pin(async move {

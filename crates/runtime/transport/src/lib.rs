@@ -16,6 +16,8 @@ pub mod https;
 pub mod impersonation;
 mod io_task;
 mod kerberos;
+pub mod msk_login;
+mod node_identity;
 mod peer_client;
 pub mod proxy_address;
 mod read_buffer;
@@ -27,8 +29,9 @@ mod token_endpoint;
 
 pub use keld_wire::FrameError;
 
-pub use connection::{CallError, Connection, ConnectionSettings};
+pub use connection::{CallError, Connection, ConnectionSettings, api_versions_request};
 pub use kerberos::KerberosService;
+pub use node_identity::NodeIdentity;
 pub use peer_client::{Peer, PeerError};
 pub use read_buffer::ReadBuffer;
 pub use secure_network::{protected, protected_later, rejecting};

@@ -4,12 +4,17 @@
 //! versions once per connection, and sends the request at the highest common version. Calls are
 //! pipelined and complete in order.
 //!
+//! A connection attempt runs in its own task, so it continues after the call that started it has
+//! timed out. It fails if another node than the expected one answers.
+//!
 //! After a failed connection attempt, reconnecting backs off exponentially up to one second. Calls
 //! during the backoff fail immediately with [`PeerError::BackingOff`]. Requests are never resent:
 //! the caller decides whether to retry.
 
 use crate::boxed_future::BoxFuture;
 use crate::connection::{CallError, Connection, ConnectionSettings};
+use crate::node_identity::NodeIdentity;
+use crate::timer;
 use crate::tls::Refused;
 use keld_env::{Address, Env, Monotonic};
 use keld_types::ErrorCode;
@@ -17,11 +22,20 @@ use keld_wire::{ApiKey, Rpc, Str, VersionRange};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// Initial reconnect backoff.
 const BACKOFF_INITIAL: Duration = Duration::from_millis(20);
 /// Maximum reconnect backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The timeout of a connection attempt, including TLS and SASL, as in Kafka.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of a connection attempt after the previous one has timed out.
+const SETUP_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+/// How long attempts must fail before the cause is logged. An ordinary restart takes less.
+const FAILURE_LOG_DELAY: Duration = Duration::from_secs(10);
+/// The interval at which the cause is logged again.
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum size in bytes of a response from another node.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
@@ -29,7 +43,7 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PeerError {
     /// The connection attempt failed.
-    #[error("cannot connect to {peer}: {reason}")]
+    #[error("cannot connect to {peer}: {}", without_prefix(.reason, .peer))]
     Connect {
         /// The node's address.
         peer: Address,
@@ -92,6 +106,11 @@ pub enum PeerError {
     },
 }
 
+/// The network's errors already begin with the address.
+fn without_prefix<'a>(reason: &'a str, peer: &Address) -> &'a str {
+    reason.trim_start_matches(&format!("cannot connect to {peer}: "))
+}
+
 /// A client for another node that connects on demand.
 #[derive(Clone, Debug)]
 pub struct Peer {
@@ -104,7 +123,8 @@ struct Shared {
     client_id: Str,
     address: Address,
     /// Held while connecting, so that concurrent callers share one attempt.
-    connecting: tokio::sync::Mutex<()>,
+    connecting: Arc<tokio::sync::Mutex<()>>,
+    expected: Option<NodeIdentity>,
     state: Mutex<State>,
 }
 
@@ -118,6 +138,8 @@ struct State {
 struct Failed {
     pause: Duration,
     until: Monotonic,
+    log_at: Monotonic,
+    has_timed_out: bool,
     reason: String,
 }
 
@@ -125,11 +147,22 @@ impl Peer {
     /// Creates a client for the node at `address` without connecting. `client_id` is sent in
     /// request headers.
     pub fn new(env: &Env, client_id: &str, address: Address) -> Self {
+        Self::expecting(env, client_id, address, None)
+    }
+
+    /// Like [`new`](Self::new), but rejects a connection on which another node answers.
+    pub fn expecting(
+        env: &Env,
+        client_id: &str,
+        address: Address,
+        expected: Option<NodeIdentity>,
+    ) -> Self {
         let shared = Shared {
             env: env.clone(),
             client_id: Str::from(client_id),
             address,
-            connecting: tokio::sync::Mutex::new(()),
+            connecting: Arc::default(),
+            expected,
             state: Mutex::default(),
         };
         Self { shared: Arc::new(shared) }
@@ -158,24 +191,27 @@ impl Peer {
     ) -> Result<R::Response, PeerError> {
         let clock = Arc::clone(&self.shared.env.clock);
         let deadline = clock.monotonic() + timeout;
+        let mut sent_at = None;
         let exchange = async {
             let connection = self.connection().await?;
+            sent_at = Some(clock.monotonic());
             let answer = connection.call(R::LATEST_STABLE_VERSION, request).await;
             answer.map_err(|error| self.named(error))
         };
-        tokio::select! {
-            biased;
-            answer = exchange => answer,
-            () = clock.sleep_until(deadline) => {
-                // The late response would block all later requests on this connection.
-                self.disconnect();
-                Err(PeerError::Timeout {
-                    peer: self.address().clone(),
-                    api: R::API_KEY.name(),
-                    after: timeout,
-                })
-            }
+        if let Ok(answer) = timer::until(&*clock, deadline, exchange).await {
+            return answer;
         }
+
+        // The late response would block all later requests on this connection. But if connecting
+        // took most of the time, a new connection would fail in the same way.
+        if sent_at.is_some_and(|at| at + timeout / 2 <= deadline) {
+            self.disconnect();
+        }
+        Err(PeerError::Timeout {
+            peer: self.address().clone(),
+            api: R::API_KEY.name(),
+            after: timeout,
+        })
     }
 
     /// The versions of `api` that both sides support. Connects if needed.
@@ -196,6 +232,13 @@ impl Peer {
         }
     }
 
+    /// Closes a connection that has reached the wrong node. The next call tries the name's other
+    /// addresses first.
+    pub fn reject_node(&self) {
+        self.disconnect();
+        self.shared.env.network.avoid_last_address(self.address());
+    }
+
     /// Completes when the current connection closes. Never completes if there is none.
     pub async fn disconnected(&self) {
         let connection = self.state().connection.clone();
@@ -209,27 +252,62 @@ impl Peer {
         if let Some(alive) = self.alive()? {
             return Ok(alive);
         }
-        let _turn = self.shared.connecting.lock().await;
+        let turn = Arc::clone(&self.shared.connecting).lock_owned().await;
         if let Some(alive) = self.alive()? {
             return Ok(alive);
         }
-        let shared = &self.shared;
-        let opened = self.connect().await;
-        let mut state = self.state();
-        match opened {
-            Ok(connection) => {
-                *state = State { connection: Some(connection.clone()), failed: None };
-                Ok(connection)
-            }
-            Err(error) => {
-                let longer = |failed: &Failed| (failed.pause * 2).min(BACKOFF_MAX);
-                let pause = state.failed.as_ref().map_or(BACKOFF_INITIAL, longer);
-                let until = shared.env.clock.monotonic() + pause;
-                let failed = Failed { pause, until, reason: error.to_string() };
-                *state = State { connection: None, failed: Some(failed) };
-                Err(error)
-            }
+
+        // The caller gets the turn back, so that later callers cannot overtake it.
+        let (sender, result) = oneshot::channel();
+        let attempt = self.clone().attempt();
+        let task = async move {
+            sender.send((attempt.await, turn)).ok();
+        };
+        self.shared.env.spawn.spawn("connect", Box::pin(task));
+        match result.await {
+            Ok((opened, _turn)) => opened,
+            Err(_) => Err(self.connect_error("this node is stopping".to_owned())),
         }
+    }
+
+    /// Makes one connection attempt, and stores the connection or starts the backoff.
+    fn attempt(self) -> BoxFuture<'static, Result<Connection, PeerError>> {
+        Box::pin(async move {
+            let clock = &*self.shared.env.clock;
+            let began = clock.monotonic();
+            let previous = self.state().failed.clone();
+            let was_slow = previous.as_ref().is_some_and(|failed| failed.has_timed_out);
+            let timeout = if was_slow { SETUP_TIMEOUT_MAX } else { SETUP_TIMEOUT };
+
+            let opened = timer::until(clock, began + timeout, self.connect()).await;
+            let has_timed_out = opened.is_err();
+            let error = match opened {
+                Ok(Ok(connection)) => {
+                    *self.state() = State { connection: Some(connection.clone()), failed: None };
+                    return Ok(connection);
+                }
+                Ok(Err(error)) => error,
+                Err(timer::Elapsed) => self.connect_error(format!(
+                    "no response from the node or the name server in {} s",
+                    timeout.as_secs()
+                )),
+            };
+            self.shared.env.network.avoid_last_address(self.address());
+
+            let now = clock.monotonic();
+            let mut log_at = previous.as_ref().map_or(began + FAILURE_LOG_DELAY, |it| it.log_at);
+            if now >= log_at {
+                let client = self.shared.client_id.as_str();
+                tracing::warn!(client, %error, "cannot reach another node; still trying");
+                log_at = now + FAILURE_LOG_INTERVAL;
+            }
+
+            let pause = previous.map_or(BACKOFF_INITIAL, |it| (it.pause * 2).min(BACKOFF_MAX));
+            let reason = error.to_string();
+            let failed = Failed { pause, until: now + pause, log_at, has_timed_out, reason };
+            *self.state() = State { connection: None, failed: Some(failed) };
+            Err(error)
+        })
     }
 
     fn connect(&self) -> BoxFuture<'_, Result<Connection, PeerError>> {
@@ -254,8 +332,16 @@ impl Peer {
                 response_bytes_max: RESPONSE_BYTES_MAX,
             };
             let opened = Connection::open(&shared.env, stream, &shared.address, settings).await;
-            opened.map(|(connection, _)| connection).map_err(|error| self.named(error))
+            let (connection, _) = opened.map_err(|error| self.named(error))?;
+            match shared.expected.and_then(|expected| connection.wrong_node(expected)) {
+                Some(reason) => Err(self.connect_error(reason)),
+                None => Ok(connection),
+            }
         })
+    }
+
+    fn connect_error(&self, reason: String) -> PeerError {
+        PeerError::Connect { peer: self.address().clone(), reason, is_refused: false }
     }
 
     fn named(&self, error: CallError) -> PeerError {

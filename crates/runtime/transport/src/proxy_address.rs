@@ -186,6 +186,10 @@ impl Network for ProxyNetwork {
         self.as_client.listen(address, backlog)
     }
 
+    fn avoid_last_address(&self, address: &Address) {
+        self.as_client.avoid_last_address(address);
+    }
+
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         Box::pin(self.clone().open(address))
     }

@@ -5,6 +5,7 @@
 //! requests, and the next connection authenticates again.
 
 use crate::kerberos::KerberosClient;
+use crate::msk_login::MskLogin;
 use crate::read_buffer::ReadBuffer;
 use crate::tls::{InvalidSecurityConfig, Refused};
 use crate::token_endpoint::TokenEndpoint;
@@ -55,6 +56,7 @@ enum Source {
     TokenFile(PathBuf),
     TokenEndpoint(Box<TokenEndpoint>),
     Kerberos(KerberosClient),
+    Msk(MskLogin),
 }
 
 /// The client side of a SASL exchange.
@@ -71,7 +73,9 @@ impl SaslClient {
     ) -> Result<Self, InvalidSecurityConfig> {
         let invalid = |reason: String| Err(InvalidSecurityConfig(reason));
         let name = &*options.mechanism;
-        let Some(mechanism) = Mechanism::named(name) else {
+        // Amazon MSK accepts IAM credentials by both mechanisms.
+        let of_msk = (name == keld_security::msk_iam::MECHANISM).then_some(Mechanism::OAuthBearer);
+        let Some(mechanism) = Mechanism::named(name).or(of_msk) else {
             let known = Mechanism::ALL.map(Mechanism::name).join(", ");
             return invalid(format!("sasl.mechanism={name} is not supported: choose from {known}"));
         };
@@ -111,6 +115,9 @@ impl SaslClient {
                     }
                 }
             }
+            (Mechanism::OAuthBearer, LoginModule::AwsIam, _) => {
+                Source::Msk(MskLogin::new(env, &login)?)
+            }
             (Mechanism::Gssapi, LoginModule::Kerberos, _) => {
                 Source::Kerberos(KerberosClient::new(&login)?)
             }
@@ -137,6 +144,9 @@ impl SaslClient {
             Source::TokenFile(path) => self.read_token(path.clone()).await?,
             Source::TokenEndpoint(endpoint) => {
                 ClientCredentials::OAuthBearer { token: endpoint.token().await? }
+            }
+            Source::Msk(login) => {
+                ClientCredentials::OAuthBearer { token: login.token(&self.env, host).await? }
             }
             Source::Kerberos(client) => {
                 let (exchange, message) = client.begin(host).await?;

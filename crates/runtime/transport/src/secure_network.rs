@@ -61,6 +61,10 @@ impl Network for SecureNetwork {
         self.env.network.listen(address, backlog)
     }
 
+    fn avoid_last_address(&self, address: &Address) {
+        self.env.network.avoid_last_address(address);
+    }
+
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         let (env, layers) = (self.env.clone(), self.layers.clone());
         Box::pin(async move {

@@ -346,12 +346,5 @@ fn stray_syntax_warning(name: &str, value: &str) -> Option<&'static str> {
     if !is_text || row.support != Support::Honoured {
         return None;
     }
-    let value = value.trim();
-    let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
-    if is_quoted('"') || is_quoted('\'') {
-        return Some("has quotes, which become part of the value: remove them");
-    }
-    value
-        .contains(" #")
-        .then_some("has a # comment, which becomes part of the value: put it on its own line")
+    crate::support_level::stray_syntax(value)
 }

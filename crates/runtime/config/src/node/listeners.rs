@@ -65,7 +65,8 @@ impl Listeners {
                         listener.host = Some(address.host.clone());
                         listener.port = address.port;
                     }
-                    _ if listener.host.as_deref() == Some("0.0.0.0") => listener.host = None,
+                    Some(address) if wildcard => listener.host = Some(address.host.clone()),
+                    _ if wildcard => listener.host = None,
                     _ => {}
                 }
                 Some(listener)

@@ -54,6 +54,8 @@ pub struct ReplicationConfig {
     pub selects_replica_by_rack: bool,
     /// The number of fetcher connections to each leader broker.
     pub num_replica_fetchers: i32,
+    /// `keld.replica.fetchers.auto.enable`: whether more cores raise `num_replica_fetchers`.
+    pub scales_replica_fetchers: bool,
     /// The number of replicas that move between log directories concurrently, if set.
     pub num_replica_alter_log_dirs_threads: Option<i32>,
     /// The rate limit for data that this broker sends, as leader, to throttled replicas that are
@@ -117,6 +119,7 @@ impl ReplicationConfig {
                 .text_or_null(REPLICA_SELECTOR)
                 .is_some_and(is_rack_aware),
             num_replica_fetchers: parsed.int("num.replica.fetchers"),
+            scales_replica_fetchers: parsed.boolean("keld.replica.fetchers.auto.enable"),
             num_replica_alter_log_dirs_threads: parsed
                 .int_or_null("num.replica.alter.log.dirs.threads"),
             leader_throttle: ThrottleConfig::new(parsed, "leader.replication.throttled.rate", ""),

@@ -72,6 +72,28 @@ impl NodeSecurityConfig {
         incoming.chain(outgoing).any(|mechanism| mechanism == "GSSAPI")
     }
 
+    /// Warns about each `SASL_SSL` listener that `ssl.client.auth` does not apply to (KIP-684).
+    pub(super) fn unused_client_auth(&self, given: &Properties) -> Vec<Warning> {
+        const OPTION: &str = "ssl.client.auth";
+        if given.get(OPTION).is_none_or(|value| value.trim().eq_ignore_ascii_case("none")) {
+            return Vec::new();
+        }
+
+        let mut warnings = Vec::new();
+        for (name, listener) in &self.listeners {
+            let name = name.as_str();
+            let own = format!("listener.name.{}.{OPTION}", name.to_lowercase());
+            if listener.ssl.is_some() && listener.sasl.is_some() && !given.contains(&own) {
+                let message = format!(
+                    "does not apply to the SASL_SSL listener {name}, which asks for no \
+                     certificate: set {own} to required or none"
+                );
+                warnings.push(Warning { name: OPTION.to_owned(), message });
+            }
+        }
+        warnings
+    }
+
     /// Warns about non-loopback listeners without authentication or with unencrypted SASL.
     pub(super) fn advice(&self, listeners: &[Listener]) -> Vec<Warning> {
         let mut advice = Vec::new();

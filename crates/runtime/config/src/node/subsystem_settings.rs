@@ -23,6 +23,8 @@ pub struct LogManagerConfig {
     /// `keld.journal.bytes`: the size limit of each log directory's write-ahead journal, which
     /// makes small appends to many partitions durable with one disk write. 0 disables the journal.
     pub journal_bytes: i64,
+    /// `keld.journal.checkpoint.ms`: the longest time between two syncs of journaled segments.
+    pub journal_checkpoint_ms: i32,
     /// `keld.scrub.bytes.per.second`: the read rate of the background scrub. 0 disables it.
     pub scrub_bytes_per_second: i64,
     /// `keld.scrub.interval.ms`: the time between the starts of two scrubs.
@@ -50,6 +52,7 @@ impl LogManagerConfig {
                 true => parsed.long("keld.journal.bytes"),
                 false => 0,
             },
+            journal_checkpoint_ms: parsed.int("keld.journal.checkpoint.ms"),
             dir_failure_timeout_ms: parsed.long("log.dir.failure.timeout.ms"),
         }
     }

@@ -247,6 +247,13 @@ fn a_controllers_wildcard_address_is_advertised_as_its_voter_entry() {
     let advertised = &config.advertised_controller_listeners[0];
     assert_eq!(advertised.host.as_deref(), Some("localhost"));
     assert_eq!(config.advertised_listeners[0].host, None);
+
+    let lines = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093,NEW://0.0.0.0:9097\n\
+                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,NEW:PLAINTEXT\n\
+                 controller.listener.names=CONTROLLER,NEW\n\
+                 controller.quorum.voters=1@node1:9093";
+    let second = &read(lines).expect("valid").advertised_controller_listeners[1];
+    assert_eq!((second.host.as_deref(), second.port), (Some("node1"), 9097));
 }
 
 #[test]
@@ -274,6 +281,15 @@ fn outer(protocol: &str, host: &str) -> String {
          advertised.listeners=PLAINTEXT://localhost:9092,OUTER://node:9094\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUTER:{protocol}\n"
     )
+}
+
+#[test]
+fn client_auth_without_a_prefix_is_reported_for_a_sasl_listener() {
+    let node =
+        outer("SASL_SSL", "node") + "sasl.enabled.mechanisms=PLAIN\nssl.client.auth=required";
+    let own = "listener.name.outer.ssl.client.auth";
+    assert!(format!("{:?}", warned(&node)).contains(own));
+    assert!(warned(&format!("{node}\n{own}=none")).is_empty());
 }
 
 #[test]

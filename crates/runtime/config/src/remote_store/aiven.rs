@@ -20,6 +20,7 @@ const COMMON_SYNONYMS: Synonyms = &[("chunk.size", "cache.chunk.bytes")];
 const S3_SYNONYMS: Synonyms = &[
     ("storage.s3.endpoint.url", "endpoint"),
     ("storage.s3.region", "region"),
+    ("storage.s3.storage.class", "s3.storage.class"),
     ("storage.s3.api.call.timeout", "request.timeout.ms"),
     ("storage.s3.multipart.upload.part.size", "upload.part.bytes"),
     ("storage.aws.access.key.id", "access.key.id"),
@@ -116,7 +117,8 @@ pub(crate) fn translate(given: &Properties) -> Result<(Properties, Vec<Warning>)
                     (None, _) => {}
                 }
             }
-            if let Some(role) = credentials(&mut plugin)?
+            let role = credentials(&mut plugin)?.or(default_identity(&mut plugin, &translated)?);
+            if let Some(role) = role
                 && !given.contains("keld.remote.credentials")
             {
                 translated.set("keld.remote.credentials", role);
@@ -184,4 +186,31 @@ fn credentials(plugin: &mut PluginOptions) -> Result<Option<&'static str>, Confi
         "EnvironmentVariableCredentialsProvider" => "static",
         _ => return Err(plugin.refuse(OPTION, &class, "set keld.remote.credentials instead")),
     }))
+}
+
+/// The plugin uses the cloud's default identity for S3 and Azure if it has no key, and for Google
+/// if `gcs.credentials.default` is set.
+fn default_identity(
+    plugin: &mut PluginOptions,
+    translated: &Properties,
+) -> Result<Option<&'static str>, ConfigError> {
+    const GOOGLE_DEFAULT: &str = "storage.gcs.credentials.default";
+    let keys = ["keld.remote.secret.access.key", "keld.remote.credentials.file"];
+    if keys.iter().any(|name| translated.contains(name)) {
+        return Ok(None);
+    }
+
+    let scheme = translated.get(LOCATION).and_then(|location| location.split_once("://"));
+    let is_default = match scheme {
+        Some(("s3" | "az", _)) => true,
+        Some(("gs", _)) => match plugin.take(GOOGLE_DEFAULT) {
+            Some(value) => value
+                .to_lowercase()
+                .parse()
+                .map_err(|_| plugin.refuse(GOOGLE_DEFAULT, &value, "expected true or false"))?,
+            None => false,
+        },
+        _directory => false,
+    };
+    Ok(is_default.then_some("default-chain"))
 }

@@ -301,6 +301,10 @@ impl File for OsFile {
         }
     }
 
+    fn start_write_back(&self) {
+        platform::start_write_back(&self.file);
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.latch.run(|| self.file.sync_data())
     }

@@ -2,16 +2,18 @@
 //!
 //! Every connection has `TCP_NODELAY` and keep-alive on, as Kafka's acceptor sets them.
 
+use super::clock::OsClock;
 use super::platform;
+use crate::dialer::{Connected, Dialer, LookupCallback, Sockets};
 use crate::disk::File;
 use crate::network::{Address, Datagrams, Listener, Network, Stream, Tuning};
 use crate::spawn::BoxFuture;
 use bytes::{BufMut as _, BytesMut};
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::os::fd::{AsFd, AsRawFd};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
@@ -26,6 +28,9 @@ const LOW_WATERMARK_MIN: usize = 4 * 1024;
 /// The largest receive low watermark (`SO_RCVLOWAT`) that is set on a socket, in bytes. The cap
 /// lets processing overlap with receiving a large request.
 const LOW_WATERMARK_MAX: usize = 32 * 1024;
+
+static DIALER: LazyLock<Arc<Dialer>> =
+    LazyLock::new(|| Dialer::new(Box::new(OsNetwork), Box::new(OsClock::new())));
 
 /// The machine's network.
 #[derive(Debug, Default)]
@@ -67,14 +72,11 @@ impl Network for OsNetwork {
     }
 
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
-        Box::pin(async move {
-            let named = |error: io::Error| {
-                io::Error::new(error.kind(), format!("cannot connect to {address}: {error}"))
-            };
-            let stream = try_each_address(&address, TcpStream::connect).await.map_err(named)?;
-            prepare(&stream).map_err(named)?;
-            Ok(Box::new(OsStream::new(Registered::Active(stream))) as Box<dyn Stream>)
-        })
+        Arc::clone(&DIALER).connect(address)
+    }
+
+    fn avoid_last_address(&self, address: &Address) {
+        DIALER.avoid_last_address(address);
     }
 
     fn datagrams(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Datagrams>>> {
@@ -85,6 +87,33 @@ impl Network for OsNetwork {
             let socket = try_each_address(&address, UdpSocket::bind).await.map_err(named)?;
             let address = socket.local_addr().map_err(named)?;
             Ok(Box::new(OsDatagrams { address, socket }) as Box<dyn Datagrams>)
+        })
+    }
+}
+
+impl Sockets for OsNetwork {
+    fn look_up(&self, name: Address, on_end: LookupCallback) {
+        if name.host.is_empty() {
+            return on_end(Ok(all_interfaces(name.port)));
+        }
+
+        // On a pool, a slow resolver would delay disk work and the exit of the process.
+        let on_end = Arc::new(on_end);
+        let on_result = Arc::clone(&on_end);
+        let lookup = move || {
+            let addresses = (name.host.as_str(), name.port).to_socket_addrs();
+            on_result(addresses.map(Iterator::collect));
+        };
+        if let Err(error) = std::thread::Builder::new().name("resolver".to_owned()).spawn(lookup) {
+            on_end(Err(error));
+        }
+    }
+
+    fn open(&self, address: SocketAddr) -> BoxFuture<Connected> {
+        Box::pin(async move {
+            let stream = TcpStream::connect(address).await?;
+            prepare(&stream)?;
+            Ok(Box::new(OsStream::new(Registered::Active(stream))) as Box<dyn Stream>)
         })
     }
 }
@@ -112,14 +141,16 @@ impl Datagrams for OsDatagrams {
     }
 }
 
-/// Resolves an address. An empty host means all interfaces: dual-stack first, as in Java, then IPv4
-/// only for machines without IPv6.
+/// The addresses that an empty host stands for: dual-stack first, as in Java, then IPv4 only for
+/// machines without IPv6.
+fn all_interfaces(port: u16) -> Vec<SocketAddr> {
+    vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
+}
+
+/// Resolves an address to bind.
 async fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
     if address.host.is_empty() {
-        return Ok(vec![
-            SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), address.port),
-            SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), address.port),
-        ]);
+        return Ok(all_interfaces(address.port));
     }
     if let Ok(ip) = address.host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, address.port)]);

@@ -173,6 +173,75 @@ pub(super) fn evict(file: &File, position: u64, length: Option<NonZeroU64>) {
     }
 }
 
+/// Turns the kernel's read-ahead for a descriptor on or off.
+pub(crate) fn set_read_ahead(file: BorrowedFd<'_>, is_on: bool) {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        let advice = if is_on { rustix::fs::Advice::Normal } else { rustix::fs::Advice::Random };
+        rustix::fs::fadvise(file, 0, None, advice).ok();
+    }
+}
+
+/// Starts reading exactly this range into the page cache.
+pub(crate) fn start_read(file: BorrowedFd<'_>, position: u64, length: usize) {
+    #[cfg(target_os = "linux")]
+    if !is_portable()
+        && let Some(length) = u64::try_from(length).ok().and_then(NonZeroU64::new)
+    {
+        rustix::fs::fadvise(file, position, Some(length), rustix::fs::Advice::WillNeed).ok();
+    }
+}
+
+/// Starts the write-back of a file's dirty pages. It does not wait, so an error is left for the next
+/// sync to report.
+#[cfg_attr(target_os = "linux", expect(unsafe_code, reason = "rustix lacks `sync_file_range`"))]
+pub(super) fn start_write_back(file: &File) {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        use std::os::fd::AsRawFd as _;
+        // SAFETY: the call takes only integers, and `file` keeps the descriptor open.
+        unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+    }
+}
+
+/// Whether every page of a range has been read into the page cache. Unlike a read, this starts no
+/// I/O. `None` if the system cannot tell.
+#[cfg_attr(target_os = "linux", expect(unsafe_code, reason = "rustix lacks `mincore`"))]
+pub(crate) fn is_resident(file: BorrowedFd<'_>, position: u64, length: usize) -> Option<bool> {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        use std::os::fd::AsRawFd as _;
+        // SAFETY: the call takes only an integer.
+        let page_bytes = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
+        let position = usize::try_from(position).ok()?;
+        let start = libc::off_t::try_from(position - position % page_bytes).ok()?;
+        let length = length.checked_add(position % page_bytes)?;
+        let mut pages = vec![0_u8; length.div_ceil(page_bytes)];
+
+        // SAFETY: the kernel chooses an unused address, and the mapping is never accessed. `pages`
+        // has the one byte for each of its pages that `mincore` writes.
+        let status = unsafe {
+            let anywhere = std::ptr::null_mut();
+            let mapping = libc::mmap(
+                anywhere,
+                length,
+                libc::PROT_READ,
+                libc::MAP_SHARED,
+                file.as_raw_fd(),
+                start,
+            );
+            if mapping == libc::MAP_FAILED {
+                return None;
+            }
+            let status = libc::mincore(mapping, length, pages.as_mut_ptr());
+            libc::munmap(mapping, length);
+            status
+        };
+        return (status == 0).then(|| pages.iter().all(|page| page & 1 == 1));
+    }
+    None
+}
+
 /// Makes everything on the file system of `dir` durable.
 pub(super) fn sync_file_system(dir: &File) -> io::Result<()> {
     #[cfg(target_os = "linux")]

@@ -4,9 +4,9 @@
 //! work is queued and none is idle, up to a limit.
 
 use super::platform::run_when_idle;
-use crate::spawn::{BoxFuture, Spawn, Wakeup};
+use crate::spawn::{BoxFuture, Spawn, ThreadPool, Wakeup};
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -40,10 +40,11 @@ pub struct OsSpawn {
     blocking: Arc<BlockingPool>,
     urgent: Arc<BlockingPool>,
     spare: Arc<BlockingPool>,
+    dedicated: Mutex<BTreeMap<ThreadPool, Arc<BlockingPool>>>,
 }
 
-/// The size of the thread pool for latency-critical blocking work, such as fsync. It is enough to
-/// keep a device's queue full.
+/// The initial size of the thread pool for latency-critical blocking work, such as fsync. It is
+/// enough to keep one device's queue full.
 const URGENT_THREADS_MAX: usize = 16;
 
 struct BlockingPool {
@@ -51,13 +52,13 @@ struct BlockingPool {
     name: &'static str,
     queue: Mutex<Queue>,
     waiting: Condvar,
-    threads_max: usize,
 }
 
 #[derive(Default)]
 struct Queue {
     work: VecDeque<Job>,
     threads: usize,
+    threads_max: usize,
     idle: usize,
     stopped: bool,
 }
@@ -71,7 +72,7 @@ struct Job {
 
 impl std::fmt::Debug for BlockingPool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Blocking").field("threads_max", &self.threads_max).finish_non_exhaustive()
+        f.debug_struct("Blocking").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -99,7 +100,8 @@ impl OsRuntime {
         // Cores share caches and memory bandwidth, so even idle-priority work on all of them slows
         // others.
         let spare = BlockingPool::new("keld-spare", (workers / 2).max(1));
-        let spawn = Arc::new(OsSpawn { workers: handles, blocking, urgent, spare });
+        let dedicated = Mutex::default();
+        let spawn = Arc::new(OsSpawn { workers: handles, blocking, urgent, spare, dedicated });
         Ok(Self { spawn, stop, threads })
     }
 
@@ -131,13 +133,20 @@ impl Drop for OsRuntime {
     fn drop(&mut self) {
         self.stop.send_replace(true);
         for pool in [&self.spawn.blocking, &self.spawn.urgent, &self.spawn.spare] {
-            pool.queue().stopped = true;
-            pool.waiting.notify_all();
+            pool.stop();
         }
         for thread in self.threads.drain(..) {
             // The panic hook has already reported a worker that panicked outside a task.
             thread.join().ok();
         }
+        // Last, because a running worker can add a pool.
+        self.spawn.dedicated().values().for_each(|pool| pool.stop());
+    }
+}
+
+impl OsSpawn {
+    fn dedicated(&self) -> MutexGuard<'_, BTreeMap<ThreadPool, Arc<BlockingPool>>> {
+        self.dedicated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -161,12 +170,18 @@ impl Spawn for OsSpawn {
     }
 
     fn blocking(&self, _name: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
-        let (done, finished) = oneshot::channel();
-        self.blocking.push(Job { work, done: Some(done) });
-        Box::pin(async move {
-            // An error means that the work panicked, which also counts as finished.
-            finished.await.ok();
-        })
+        self.blocking.start(work)
+    }
+
+    fn blocking_in(&self, pool: ThreadPool, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
+        let new = || BlockingPool::new(pool.name, pool.threads_max.max(1));
+        let threads = Arc::clone(self.dedicated().entry(pool).or_insert_with(new));
+        threads.start(work)
+    }
+
+    fn reserve_urgent(&self, threads: usize) {
+        let mut queue = self.urgent.queue();
+        queue.threads_max = queue.threads_max.max(threads);
     }
 
     fn urgent(&self, _name: &'static str, work: Box<dyn FnOnce() + Send>) {
@@ -223,17 +238,31 @@ impl Wakeup for OsWakeup {
 
 impl BlockingPool {
     fn new(name: &'static str, threads_max: usize) -> Arc<Self> {
-        let queue = Mutex::new(Queue::default());
-        Arc::new(Self { name, queue, waiting: Condvar::new(), threads_max })
+        let queue = Mutex::new(Queue { threads_max, ..Queue::default() });
+        Arc::new(Self { name, queue, waiting: Condvar::new() })
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn stop(&self) {
+        self.queue().stopped = true;
+        self.waiting.notify_all();
+    }
+
+    fn start(self: &Arc<Self>, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
+        let (done, finished) = oneshot::channel();
+        self.push(Job { work, done: Some(done) });
+        Box::pin(async move {
+            // An error means that the work panicked, which also counts as finished.
+            finished.await.ok();
+        })
+    }
+
     fn push(self: &Arc<Self>, job: Job) {
         let mut queue = self.queue();
-        if queue.idle > queue.work.len() || queue.threads == self.threads_max {
+        if queue.idle > queue.work.len() || queue.threads == queue.threads_max {
             queue.work.push_back(job);
             // Unlock first, or the woken thread would block again on the mutex.
             drop(queue);

@@ -5,6 +5,7 @@
 
 use super::platform;
 use super::sync_latch::SyncLatch;
+use crate::device::Device;
 use crate::disk::Volume;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,6 +13,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
 /// The first Linux version, as (major, minor), in which `syncfs` reports write-back failures.
@@ -28,6 +30,7 @@ const IGNORE_SYNCFS: [u32; 5] = [0x6573_5546, 0x0102_1997, 0xFF53_4D42, 0xFE53_4
 pub(super) struct OsVolume {
     by_device: BTreeMap<u64, fs::File>,
     latch: SyncLatch,
+    device: Arc<Device>,
 }
 
 impl OsVolume {
@@ -37,7 +40,8 @@ impl OsVolume {
             return Err(io::ErrorKind::Unsupported.into());
         }
 
-        let mut volume = Self { by_device: BTreeMap::new(), latch: SyncLatch::default() };
+        let device = Device::numbered(rustix::fs::stat(dir)?.st_dev);
+        let mut volume = Self { by_device: BTreeMap::new(), latch: SyncLatch::default(), device };
         volume.include(dir)?;
 
         // Neither list needs a `stat` of each of thousands of partition directories.
@@ -70,6 +74,10 @@ impl OsVolume {
 impl Volume for OsVolume {
     fn sync(&self) -> io::Result<()> {
         self.latch.run(|| self.by_device.values().try_for_each(platform::sync_file_system))
+    }
+
+    fn device(&self) -> Option<&Arc<Device>> {
+        Some(&self.device)
     }
 }
 

@@ -11,6 +11,7 @@
 
 mod faults;
 mod inodes;
+mod worker_waits;
 
 pub use faults::{DiskFault, DiskOperation, FaultEffect};
 pub use inodes::Crash;
@@ -19,6 +20,7 @@ use crate::clock::Clock;
 use crate::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume};
 use crate::sim::clock::SimClock;
 use crate::sim::executor::yield_now;
+use crate::sim::worker::off_worker;
 use crate::spawn::BoxFuture;
 use bytes::Bytes;
 use faults::Faults;
@@ -28,6 +30,7 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use worker_waits::WorkerWaits;
 
 /// The unit, in bytes, that a power loss keeps or drops atomically.
 pub const SECTOR_BYTES: usize = 512;
@@ -47,6 +50,7 @@ pub struct SimDisk {
 struct Shared {
     tree: Tree,
     faults: Faults,
+    waits: WorkerWaits,
     locked: BTreeSet<PathBuf>,
     recording: Option<Recording>,
     capacity_bytes: u64,
@@ -132,6 +136,7 @@ impl SimDisk {
             shared: Arc::new(Mutex::new(Shared {
                 tree,
                 faults: Faults::default(),
+                waits: WorkerWaits::default(),
                 locked: BTreeSet::new(),
                 recording: None,
                 capacity_bytes: CAPACITY_BYTES,
@@ -219,6 +224,11 @@ impl SimDisk {
         self.shared().faults.add(fault);
     }
 
+    /// Describes the first operation since the last call that would have blocked a worker thread.
+    pub fn take_worker_wait(&self) -> Option<String> {
+        self.shared().waits.first.take()
+    }
+
     /// Removes all injected faults from the simulated disk.
     pub fn heal(&self) {
         self.shared().faults = Faults::default();
@@ -254,6 +264,12 @@ impl SimDisk {
     /// unless the fault is an error.
     fn begin(&self, operation: DiskOperation, path: &Path) -> io::Result<MutexGuard<'_, Shared>> {
         let mut shared = self.shared();
+        if matches!(
+            operation,
+            DiskOperation::Sync | DiskOperation::SyncDir | DiskOperation::SyncVolume
+        ) {
+            shared.waits.note_wait(operation, path);
+        }
         let effect = shared.faults.effect(operation, path);
         if let Some(FaultEffect::Latency(latency)) = &effect
             && let Some(clock) = &self.clock
@@ -434,12 +450,20 @@ impl SimFile {
 
 impl File for SimFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let shared = self.disk.begin(DiskOperation::Read, &self.path)?;
+        let mut shared = self.disk.begin(DiskOperation::Read, &self.path)?;
+        if shared.waits.load(self.inode) && !shared.tree.content(self.inode).is_empty() {
+            shared.waits.note_wait(DiskOperation::Read, &self.path);
+        }
         let content = shared.tree.content(self.inode);
         let start = usize::try_from(position).unwrap_or(usize::MAX).min(content.len());
         let length = buffer.len().min(content.len() - start);
         buffer[..length].copy_from_slice(&content[start..start + length]);
         Ok(length)
+    }
+
+    fn read_at_now(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        // After a miss, the caller would have had another thread load the bytes.
+        off_worker(|| self.read_at(buffer, position))
     }
 
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
@@ -453,6 +477,10 @@ impl File for SimFile {
         let before = shared.tree.content(self.inode).len() as u64;
         let growth = (position + data.len() as u64).saturating_sub(before);
         shared.check_space(growth, &self.path)?;
+        // The kernel reads a page before it changes a part of it.
+        if shared.waits.load(self.inode) && position > 0 {
+            shared.waits.note_wait(DiskOperation::Write, &self.path);
+        }
         if !data.is_empty() {
             shared.commit(Change::Write { inode: self.inode, position, data: data.into() });
         }
@@ -465,7 +493,7 @@ impl File for SimFile {
         // Other tasks run both before the write reaches the disk and before its completion is seen.
         Some(Box::pin(async move {
             yield_now().await;
-            let written = file.write_all_at(&mut [IoSlice::new(&bytes)], position);
+            let written = off_worker(|| file.write_all_at(&mut [IoSlice::new(&bytes)], position));
             yield_now().await;
             written
         }))

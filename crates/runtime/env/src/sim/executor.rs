@@ -7,6 +7,7 @@
 
 use super::clock::SimClock;
 use super::random::SplitMix;
+use super::worker::{off_worker, on_worker};
 use crate::spawn::{BoxFuture, Spawn, Wakeup};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -276,8 +277,9 @@ impl Spawn for SimSpawn {
         1
     }
 
-    fn spawn(&self, _name: &'static str, task: BoxFuture<()>) {
-        self.executor.spawn(self.process, task);
+    fn spawn(&self, name: &'static str, mut task: BoxFuture<()>) {
+        let poll = move |context: &mut Context<'_>| on_worker(name, || task.as_mut().poll(context));
+        self.executor.spawn(self.process, Box::pin(std::future::poll_fn(poll)));
     }
 
     fn spawn_on(&self, _worker: usize, name: &'static str, task: BoxFuture<()>) {
@@ -289,7 +291,7 @@ impl Spawn for SimSpawn {
         self.spawn(
             name,
             Box::pin(async move {
-                work();
+                off_worker(work);
                 // The receiver is gone if the future was dropped.
                 done.send(()).ok();
             }),
@@ -300,7 +302,7 @@ impl Spawn for SimSpawn {
     }
 
     fn urgent(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
-        self.spawn(name, Box::pin(async move { work() }));
+        self.spawn(name, Box::pin(async move { off_worker(work) }));
     }
 
     fn pause(&self, _duration: Duration) {}

@@ -181,7 +181,24 @@ impl SimNet {
         self.reset(host, host);
     }
 
-    fn host_address(&self, host: &str) -> IpAddr {
+    /// Gives each of two hosts the other's IP address, which resets their connections.
+    pub fn swap_addresses(&self, one: &str, other: &str) {
+        for host in [one, other] {
+            self.host_address(host);
+            self.reset(host, host);
+        }
+
+        for host in &mut self.shared().hosts {
+            if host == one {
+                other.clone_into(host);
+            } else if host == other {
+                one.clone_into(host);
+            }
+        }
+    }
+
+    /// The current IP address of a host.
+    pub fn host_address(&self, host: &str) -> IpAddr {
         let mut shared = self.shared();
         let index = match shared.hosts.iter().position(|name| name == host) {
             Some(index) => index,

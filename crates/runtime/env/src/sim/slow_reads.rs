@@ -5,6 +5,7 @@
 //! latency in virtual time while other tasks continue. Reads that would have blocked a worker are
 //! counted.
 
+use super::worker::{off_worker, worker_task};
 use crate::Env;
 use crate::clock::Clock;
 use crate::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume};
@@ -13,7 +14,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,7 +26,6 @@ const PAGE_BYTES: u64 = 4096;
 pub struct SlowReads {
     path_contains: String,
     latency: Duration,
-    is_blocking: AtomicBool,
     stalls: AtomicUsize,
     cold_reads: AtomicUsize,
     /// The pages in the simulated page cache, by file and page number. `None` means that every page
@@ -60,7 +60,6 @@ impl SlowReads {
         let slow = Arc::new(Self {
             path_contains: path_contains.to_owned(),
             latency,
-            is_blocking: AtomicBool::new(false),
             stalls: AtomicUsize::new(0),
             cold_reads: AtomicUsize::new(0),
             warm: Mutex::new(None),
@@ -119,7 +118,7 @@ impl SlowReads {
 impl File for SlowFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         if !self.slow.touch(&self.path, position, buffer.len(), true) {
-            let count = match self.slow.is_blocking.load(Ordering::Relaxed) {
+            let count = match worker_task().is_none() {
                 true => &self.slow.cold_reads,
                 false => &self.slow.stalls,
             };
@@ -236,14 +235,11 @@ impl Spawn for SlowSpawn {
     }
 
     fn blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
-        let slow = Arc::clone(&self.slow);
-        let timer = self.clock.sleep_until(self.clock.monotonic() + slow.latency);
+        let timer = self.clock.sleep_until(self.clock.monotonic() + self.slow.latency);
         let (done, finished) = tokio::sync::oneshot::channel();
         let task = async move {
             timer.await;
-            slow.is_blocking.store(true, Ordering::Relaxed);
-            work();
-            slow.is_blocking.store(false, Ordering::Relaxed);
+            off_worker(work);
             // The receiver is gone if the future was dropped.
             done.send(()).ok();
         };

@@ -94,6 +94,16 @@ fn the_default_chain_takes_the_first_source_that_the_environment_offers() {
     assert!(matches!(chosen(2), Ok(Backend::S3Role { role: AwsRole::WebIdentity { .. }, .. })));
     assert!(matches!(chosen(4), Ok(Backend::S3Role { role: AwsRole::Container { .. }, .. })));
     assert!(matches!(chosen(5), Ok(Backend::S3Role { role: AwsRole::Instance { .. }, .. })));
+
+    let of = |location, variables: &[_]| backend(location, "default-chain", SERVICE, variables);
+    let key_file = ("GOOGLE_APPLICATION_CREDENTIALS", "/key");
+    assert!(matches!(of("gs://b", &[key_file]), Ok(Backend::Gcs { .. })));
+    assert!(matches!(of("gs://b", &[]), Ok(Backend::GcsIdentity { .. })));
+    assert!(matches!(
+        of("az://b", &[ACCOUNT, ("AZURE_STORAGE_KEY", "k")]),
+        Ok(Backend::Azure { .. })
+    ));
+    assert!(matches!(of("az://b", &[ACCOUNT]), Ok(Backend::AzureIdentity { .. })));
 }
 
 #[test]

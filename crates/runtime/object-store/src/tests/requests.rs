@@ -3,7 +3,7 @@
 use keld_config::S3RequestOptions;
 
 use super::{ENDPOINT, failure, s3, scripted, scripted_with};
-use crate::VersionCount;
+use crate::{FailureKind, VersionCount};
 
 #[test]
 fn uploads_carry_the_configured_headers_to_the_buckets_host() {
@@ -45,12 +45,56 @@ fn a_read_is_repeated_after_a_dropped_connection() {
 }
 
 #[test]
+fn throttling_is_waited_out_and_reported_if_it_lasts() {
+    let mut responses = vec![failure(503, "SlowDown"); 6];
+    responses.extend([failure(400, "KMS.ThrottlingException"), (200, String::new())]);
+    responses.extend(vec![failure(503, "ServerBusy"); 10]);
+    let requests = scripted(s3(ENDPOINT), responses, |store| async move {
+        assert_eq!(store.put("a", "1".into()).await, Ok(()));
+        assert!(store.put("a", "1".into()).await.unwrap_err().is(FailureKind::Throttled));
+    });
+
+    let second = |at: usize| requests[at].rsplit(' ').next().unwrap().parse::<u64>().unwrap();
+    assert!(second(7) - second(0) >= 25, "{requests:?}");
+}
+
+#[test]
+fn a_client_error_with_a_transient_code_is_repeated() {
+    let responses = vec![
+        failure(400, "IDPCommunicationError"),
+        failure(409, "OperationAborted"),
+        failure(400, "RequestLimitExceeded"),
+        (200, String::new()),
+    ];
+    scripted(s3(ENDPOINT), responses, |store| async move {
+        assert_eq!(store.put("a", "1".into()).await, Ok(()));
+    });
+}
+
+#[test]
+fn a_failed_part_is_sent_again_within_its_upload() {
+    let responses = vec![
+        (200, "<Result><UploadId>1</UploadId></Result>".to_owned()),
+        (0, String::new()),
+        (0, String::new()),
+        (408, String::new()),
+        failure(400, "RequestTimeout"),
+        (200, String::new()),
+    ];
+    let requests = scripted(s3(ENDPOINT), responses, |store| async move {
+        let mut upload = store.start_upload("a").await.unwrap();
+        assert_eq!(upload.put_part("1".into()).await, Ok(()));
+    });
+    assert_eq!(requests.iter().filter(|it| it.contains("partNumber=1&")).count(), 5);
+}
+
+#[test]
 fn a_refused_conditional_write_is_told_from_other_failures() {
     let responses = vec![failure(501, "NotImplemented"), failure(403, "AccessDenied")];
     scripted(s3(ENDPOINT), responses, |store| async move {
         for expected in [true, false] {
             let error = store.put_if_absent("a", "1".into()).await.expect_err("refused");
-            assert_eq!(error.is_unsupported(), expected, "{error}");
+            assert_eq!(error.is(FailureKind::Unsupported), expected, "{error}");
         }
     });
 }
@@ -59,7 +103,7 @@ fn a_refused_conditional_write_is_told_from_other_failures() {
 fn an_archived_object_is_not_blamed_on_the_credentials() {
     scripted(s3(ENDPOINT), vec![failure(403, "InvalidObjectState")], |store| async move {
         let error = store.get("a", None).await.expect_err("archived");
-        assert!(error.is_archived());
+        assert!(error.is(FailureKind::Archived));
         let error = error.to_string();
         assert!(error.contains("is archived") && !error.contains("credentials"), "{error}");
     });
@@ -67,8 +111,10 @@ fn an_archived_object_is_not_blamed_on_the_credentials() {
 
 #[test]
 fn versions_are_counted_over_all_pages_and_an_unknown_count_is_an_error() {
-    let version =
-        |id: &str| format!("<Version><VersionId>{id}</VersionId><Size>7</Size></Version>");
+    let version = |id: &str| {
+        let latest = format!("<IsLatest>{}</IsLatest>", id != "v1");
+        format!("<Version><VersionId>{id}</VersionId>{latest}<Size>7</Size></Version>")
+    };
     let page = |is_truncated: bool, entries: &[String]| {
         let head = format!("<ListVersionsResult><IsTruncated>{is_truncated}</IsTruncated>");
         (200, format!("{head}{}</ListVersionsResult>", entries.concat()))
@@ -84,7 +130,10 @@ fn versions_are_counted_over_all_pages_and_an_unknown_count_is_an_error() {
         failure(403, "AccessDenied"),
     ];
     let heads = scripted(s3(ENDPOINT), responses, |store| async move {
-        assert_eq!(store.count_versions("t").await, Ok(VersionCount { versions: 2, bytes: 14 }));
+        assert_eq!(
+            store.count_versions("t").await,
+            Ok(VersionCount { versions: 2, bytes: 14, noncurrent: 1 })
+        );
         for reason in ["does not list versions", "AccessDenied"] {
             let error = store.count_versions("t").await.expect_err(reason).to_string();
             assert!(error.contains(reason), "{error}");

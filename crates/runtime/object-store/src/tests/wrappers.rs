@@ -16,11 +16,11 @@ fn simulated_writes_can_take_effect_after_a_timeout() {
     let clock = Arc::clone(&client.env().clock);
     let store = bucket.client(Arc::clone(&clock));
     let test = async move {
-        bucket.set_faults(SimFaults { lost_response_percent: 100, ..SimFaults::default() });
+        bucket.set_faults(SimFaults { lost_response_percent: 100, ..SimFaults::INSTANT });
         assert!(matches!(store.put("a/1", "x".into()).await, Err(StoreError::Timeout { .. })));
-        bucket.set_faults(SimFaults { late_percent: 100, ..SimFaults::default() });
+        bucket.set_faults(SimFaults { late_percent: 100, ..SimFaults::INSTANT });
         assert!(matches!(store.put("b/2", "y".into()).await, Err(StoreError::Timeout { .. })));
-        bucket.set_faults(SimFaults { damage_percent: 100, ..SimFaults::default() });
+        bucket.set_faults(SimFaults { damage_percent: 100, ..SimFaults::INSTANT });
         assert_eq!(store.list_directories("").await, Ok(vec!["a".to_owned()]));
         timer::sleep(&*clock, LATE_MAX).await;
         let damaged = store.get("b/2", None).await.expect("read").expect("the late write");
@@ -44,18 +44,18 @@ fn only_a_slow_read_is_hedged_and_every_request_is_counted() {
         assert_eq!(store.get("a", Some(0..2)).await, Ok(Some("he".into())));
 
         // The first request takes up to an hour, and the second none.
-        bucket.set_faults(SimFaults { delay_max: Duration::from_hours(1), ..SimFaults::default() });
+        bucket.set_faults(SimFaults { delay_max: Duration::from_hours(1), ..SimFaults::INSTANT });
         let (healed, clock) = (bucket.clone(), Arc::clone(&env.clock));
         let heal = async move {
             timer::sleep(&*clock, Duration::from_millis(1)).await;
-            healed.set_faults(SimFaults::default());
+            healed.set_faults(SimFaults::INSTANT);
         };
         env.spawn.spawn("heal", Box::pin(heal));
         let started = env.clock.monotonic();
         assert_eq!(store.get("a", Some(2..9)).await, Ok(Some("llo".into())));
         assert_eq!(env.clock.monotonic() - started, Duration::from_secs(1));
 
-        bucket.set_faults(SimFaults { outage: Some(Outage::Down), ..SimFaults::default() });
+        bucket.set_faults(SimFaults { outage: Some(Outage::Down), ..SimFaults::INSTANT });
         assert!(store.delete("a").await.is_err());
     };
     simulation.run(&client, test).expect("done");
@@ -78,7 +78,7 @@ fn a_retried_read_outlasts_a_short_outage_but_reports_a_long_one_and_a_denial() 
     let bucket = SimBucket::new(1);
     let env = client.env().clone();
     let store = RetryingStore::new(bucket.client(Arc::clone(&env.clock)), Arc::clone(&env.clock));
-    let outage = |outage| SimFaults { outage: Some(outage), ..SimFaults::default() };
+    let outage = |outage| SimFaults { outage: Some(outage), ..SimFaults::INSTANT };
     let test = async move {
         store.put("a", "1".into()).await.expect("written");
         bucket.set_faults(outage(Outage::Down));
@@ -86,7 +86,7 @@ fn a_retried_read_outlasts_a_short_outage_but_reports_a_long_one_and_a_denial() 
         let clock = Arc::clone(&env.clock);
         let heal = async move {
             timer::sleep(&*clock, Duration::from_secs(10)).await;
-            healed.set_faults(SimFaults::default());
+            healed.set_faults(SimFaults::INSTANT);
         };
         env.spawn.spawn("heal", Box::pin(heal));
         assert_eq!(store.get("a", None).await, Ok(Some("1".into())));

@@ -1,6 +1,7 @@
 //! An HTTP client with a connection pool, a deadline per request and a limit on response size.
 
 use super::connector::{EnvConnector, EnvExecutor, IsReused};
+use super::proxy::Proxy;
 use crate::boxed_future::BoxFuture;
 use crate::timer;
 use crate::tls::{InvalidSecurityConfig, TlsConnector};
@@ -44,12 +45,13 @@ impl HttpClient {
     /// Creates a client, which needs `tls` for `https://` URLs. Blocks while reading certificates.
     pub fn new(env: &Env, tls: Option<&SslOptions>) -> Result<Self, InvalidSecurityConfig> {
         let tls = tls.map(|options| TlsConnector::new(env, options)).transpose()?.map(Arc::new);
+        let proxy = Proxy::from_environment()?.map(Arc::new);
         let pool = Client::builder(EnvExecutor(Arc::clone(&env.spawn)))
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             // Some receivers compare header names case-sensitively.
             .http1_title_case_headers(true)
-            .build(EnvConnector { env: env.clone(), tls });
+            .build(EnvConnector { env: env.clone(), tls, proxy });
         Ok(Self { clock: Arc::clone(&env.clock), pool })
     }
 

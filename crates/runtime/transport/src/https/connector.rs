@@ -1,8 +1,10 @@
 //! Adapts the environment's connections and tasks to `hyper`.
 
+use super::proxy::Proxy;
 use crate::timer;
 use crate::tls::TlsConnector;
 use http::Uri;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use keld_env::{Address, BoxFuture, Env, Spawn, Stream};
@@ -56,17 +58,38 @@ pub(super) struct EnvConnector {
     pub(super) env: Env,
     /// The TLS connector for `https://` URLs. `None` if only `http://` URLs are allowed.
     pub(super) tls: Option<Arc<TlsConnector>>,
+    pub(super) proxy: Option<Arc<Proxy>>,
 }
 
 impl EnvConnector {
     async fn connect(&self, url: &Uri) -> io::Result<Box<dyn Stream>> {
         let address = address(url).ok_or_else(|| io::Error::other("invalid URL"))?;
-        let stream = self.env.network.connect(address.clone()).await?;
+        let stream = match &self.proxy {
+            Some(proxy) if is_https(url) && proxy.is_used_for(&address.host) => {
+                self.tunnel(proxy, url).await?
+            }
+            _ => self.env.network.connect(address.clone()).await?,
+        };
         if !is_https(url) {
             return Ok(stream);
         }
         let tls = self.tls.as_ref().ok_or_else(|| io::Error::other("TLS is not configured"))?;
         Ok(Box::new(tls.connect(stream, &address).await?))
+    }
+
+    async fn tunnel(&self, proxy: &Proxy, url: &Uri) -> io::Result<Box<dyn Stream>> {
+        let mut tunnel = Tunnel::new(proxy.url.clone(), Self { proxy: None, ..self.clone() });
+        if let Some(header) = &proxy.authorization {
+            tunnel = tunnel.with_auth(header.clone());
+        }
+
+        match tower_service::Service::call(&mut tunnel, url.clone()).await {
+            Ok(stream) => Ok(stream.into_inner().0),
+            Err(error) => {
+                let cause = std::error::Error::source(&error).unwrap_or(&error);
+                Err(io::Error::other(format!("proxy {}: {cause}", proxy.url)))
+            }
+        }
     }
 }
 

@@ -120,6 +120,7 @@ fn certificates(
 ) -> Result<Vec<CertificateExpiry>, InvalidSecurityConfig> {
     let describe = |certificate: Certificate<'_>, role, source: &str| CertificateExpiry {
         until_ms: certificate.until_ms(),
+        from_ms: Some(certificate.valid_from_ms()),
         role,
         subject: certificate.subject(),
         serial: certificate.serial_hex(),
@@ -138,6 +139,7 @@ fn certificates(
         let lists = store.revocation_lists.iter().filter(|it| issuers.insert(&it.header.issuer));
         found.extend(lists.map(|list| CertificateExpiry {
             until_ms: list.header.next_update_ms,
+            from_ms: None,
             role: CertificateRole::Crl,
             subject: list.header.issuer.clone(),
             serial: String::new(),

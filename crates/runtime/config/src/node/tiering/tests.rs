@@ -53,6 +53,30 @@ fn aivens_options_are_synonyms() {
 }
 
 #[test]
+fn aivens_options_without_keys_select_the_default_identity() {
+    use crate::remote_store::RemoteCredentials::{DefaultChain, Static};
+
+    let store = |options: &str| {
+        let plugin = AIVEN.lines().take(2).map(str::to_owned);
+        let options = options.split(' ').map(|it| format!("rsm.config.storage.{it}"));
+        read(&plugin.chain(options).collect::<Vec<_>>().join("\n")).unwrap().tiering.unwrap().store
+    };
+    let s3 = store("backend.class=S3Storage s3.bucket.name=b s3.storage.class=STANDARD_IA");
+    assert_eq!(
+        (s3.credentials, s3.s3.storage_class.as_deref()),
+        (DefaultChain, Some("STANDARD_IA"))
+    );
+    for (options, expected) in [
+        ("GcsStorage gcs.bucket.name=b gcs.credentials.default=true", DefaultChain),
+        ("GcsStorage gcs.bucket.name=b gcs.credentials.path=/key", Static),
+        ("AzureBlobStorage azure.container.name=b azure.account.name=a", DefaultChain),
+        ("AzureBlobStorage azure.container.name=b azure.account.key=k", Static),
+    ] {
+        assert_eq!(store(&format!("backend.class={options}")).credentials, expected, "{options}");
+    }
+}
+
+#[test]
 fn unusable_stores_are_refused_without_showing_secrets() {
     for (options, expected) in [
         ("keld.remote.location=s3:/bucket", "expected s3://BUCKET/PREFIX"),

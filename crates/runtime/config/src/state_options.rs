@@ -1,0 +1,23 @@
+//! The options in which Keld stores its own state.
+
+use crate::node::SHUTDOWN_QUEUE;
+use crate::topic_rename::WRITE_FENCE;
+
+/// The topic option without which the remote records of a restored topic cannot be found.
+pub(crate) const REMOTE_ORIGIN: &str = "keld.remote.origin";
+
+const PREFIXES: [&str; 7] = [
+    "keld.balancer.state.",
+    "keld.link.",
+    "keld.mirror.",
+    "keld.topic.purged.",
+    REMOTE_ORIGIN,
+    SHUTDOWN_QUEUE,
+    WRITE_FENCE,
+];
+
+/// Whether the topic or broker option `name` holds state. A user's declaration of a resource does
+/// not list such options, so they are removed only by name, never because they were omitted.
+pub fn is_state_option(name: &str) -> bool {
+    PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}

@@ -1,0 +1,87 @@
+//! The proxy for outgoing HTTPS requests, from `KELD_HTTPS_PROXY` and `NO_PROXY`.
+//!
+//! `HTTPS_PROXY` is not read: nodes that have it in their environment have always connected
+//! directly.
+
+use std::net::IpAddr;
+
+use http::{HeaderValue, Uri};
+use keld_types::base64;
+use percent_encoding::percent_decode_str;
+
+use crate::tls::InvalidSecurityConfig;
+
+/// A proxy that tunnels connections with `CONNECT`.
+#[derive(Debug)]
+pub(super) struct Proxy {
+    /// The URL, without credentials.
+    pub(super) url: Uri,
+    pub(super) authorization: Option<HeaderValue>,
+    /// The domains, addresses and CIDR ranges that are reached directly, in lower case.
+    exceptions: Vec<String>,
+}
+
+impl Proxy {
+    pub(super) fn from_environment() -> Result<Option<Self>, InvalidSecurityConfig> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let Some(url) = variable("KELD_HTTPS_PROXY") else { return Ok(None) };
+        let exceptions = variable("NO_PROXY").or_else(|| variable("no_proxy")).unwrap_or_default();
+
+        let advice = "KELD_HTTPS_PROXY is invalid: write http://[USER:PASSWORD@]HOST:PORT";
+        let proxy = Self::parse(url.trim(), &exceptions);
+        proxy.map(Some).ok_or_else(|| InvalidSecurityConfig(advice.to_owned()))
+    }
+
+    fn parse(url: &str, exceptions: &str) -> Option<Self> {
+        let (scheme, rest) = url.split_once("://").filter(|it| matches!(it.0, "http" | "https"))?;
+        let (credentials, host) = rest.rsplit_once('@').unwrap_or(("", rest));
+        let basic = base64::encode(&percent_decode_str(credentials).collect::<Vec<u8>>());
+        let mut header = HeaderValue::try_from(format!("Basic {basic}")).ok()?;
+        header.set_sensitive(true);
+
+        let exceptions = exceptions.split([',', ' ']).filter(|entry| !entry.is_empty());
+        Some(Self {
+            url: format!("{scheme}://{host}").parse().ok()?,
+            authorization: (!credentials.is_empty()).then_some(header),
+            exceptions: exceptions.map(str::to_lowercase).collect(),
+        })
+    }
+
+    pub(super) fn is_used_for(&self, host: &str) -> bool {
+        let dotted = format!(".{}", host.to_lowercase());
+        !self.exceptions.iter().any(|entry| {
+            entry == "*"
+                || dotted.ends_with(&format!(".{}", entry.trim_start_matches(['*', '.'])))
+                || is_in_range(host, entry) == Some(true)
+        })
+    }
+}
+
+/// Returns `None` unless `host` is an address and `range` a CIDR range of the same family.
+fn is_in_range(host: &str, range: &str) -> Option<bool> {
+    let (network, bits) = range.split_once('/')?;
+    let common_bits = match (host.parse().ok()?, network.parse().ok()?) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
+        (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
+        _ => return None,
+    };
+    Some(common_bits >= bits.parse::<u32>().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exceptions_match_whole_labels_and_address_ranges() {
+        let proxy = Proxy::parse("http://a:hush@proxy:3128", ".svc, Shop.test,10.0.0.0/8").unwrap();
+        for host in ["s3.ns.svc", "shop.test", "a.SHOP.test", "10.9.8.7"] {
+            assert!(!proxy.is_used_for(host), "{host}");
+        }
+        for host in ["workshop.test", "11.0.0.1", "::1"] {
+            assert!(proxy.is_used_for(host), "{host}");
+        }
+        assert!(!format!("{proxy:?}").contains("hush"));
+        assert!(Proxy::parse("proxy:3128", "").is_none());
+    }
+}
