@@ -25,6 +25,10 @@ pub struct OffsetsReport {
     pub group_shards: Vec<i32>,
     /// The committed offsets of the groups that the broker coordinates.
     pub groups: Vec<GroupOffsets>,
+    /// The start offsets of share groups, for each partition of `__share_group_state` that the
+    /// broker has loaded.
+    #[serde(default)]
+    pub share_groups: BTreeMap<i32, Vec<GroupOffsets>>,
 }
 
 /// A position in the list of transaction commits that a broker process has coordinated. It lets a
@@ -182,6 +186,7 @@ impl MarkBuilder {
             reports.iter().flat_map(|it| &it.groups).chain(kept).cloned().collect();
         groups.sort_by(|one, other| one.group.cmp(&other.group));
         groups.dedup_by(|one, other| one.group == other.group);
+        let share_groups = self.share_groups();
         // Lost commits need a mark even now, or the next one would be incomplete instead.
         let is_known = self.pending.is_empty()
             && !(self.is_settled && self.has_lost_commits)
@@ -189,6 +194,7 @@ impl MarkBuilder {
                 (it.has_all_commits || !has_all_commits)
                     && it.partitions == partitions
                     && it.groups == groups
+                    && it.share_groups == share_groups
             });
         (!is_known).then(|| Mark {
             time_ms,
@@ -197,7 +203,20 @@ impl MarkBuilder {
             partitions,
             commits: self.pending.clone(),
             groups,
+            share_groups,
         })
+    }
+
+    /// The reported start offsets, and the previous ones of the coordinators that did not report.
+    fn share_groups(&self) -> Vec<GroupOffsets> {
+        let mut by_shard: BTreeMap<i32, Vec<GroupOffsets>> = BTreeMap::new();
+        for group in self.written.iter().flat_map(|mark| &mark.share_groups) {
+            by_shard.entry(group.shard).or_default().push(group.clone());
+        }
+        for report in &self.round.offsets {
+            by_shard.extend(report.share_groups.clone());
+        }
+        by_shard.into_values().flatten().collect()
     }
 
     /// Records that the checkpoint from [`next_mark`](Self::next_mark) has been written to the

@@ -75,6 +75,12 @@ pub struct DeletedTopic {
     /// The time until which the deleted topic's backup copies stay in the object store, in Unix
     /// milliseconds.
     pub expires_ms: i64,
+    /// The topic's `keld.remote.origin`, which a purge follows.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub origins: String,
+    /// Whether it was restored under another name, so that a purge keeps the source's backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_source: bool,
 }
 
 /// An ACL in the restore catalog. Its resource type, pattern type, operation and permission are

@@ -30,6 +30,9 @@ pub struct Mark {
     pub commits: Vec<Commit>,
     /// The committed offsets of the groups.
     pub groups: Vec<GroupOffsets>,
+    /// The start offsets of share groups, by partition of `__share_group_state` and then by group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub share_groups: Vec<GroupOffsets>,
 }
 
 impl Mark {
@@ -37,6 +40,23 @@ impl Mark {
     /// the partition.
     pub fn partition(&self, (topic, index): PartitionKey) -> Option<&PartitionMark> {
         self.partitions.get(&topic)?.get(&index)
+    }
+
+    /// Gives the topic `id` the offsets of its ID `earlier`, unless it has its own. The metadata is
+    /// stored first, so it can have a rename that the newest checkpoint lacks.
+    pub fn follow_rename(&mut self, earlier: Id, id: Id) {
+        if self.partitions.contains_key(&id) {
+            return;
+        }
+        let Some(partitions) = self.partitions.remove(&earlier) else { return };
+        self.partitions.insert(id, partitions);
+
+        let groups = self.groups.iter_mut().chain(&mut self.share_groups);
+        let committed = groups.flat_map(|it| &mut it.offsets).map(|it| &mut it.topic);
+        let markers = self.commits.iter_mut().flat_map(|it| &mut it.markers).map(|it| &mut it.0);
+        for topic in committed.chain(markers).filter(|topic| **topic == earlier) {
+            *topic = id;
+        }
     }
 }
 
@@ -91,7 +111,7 @@ pub struct Commit {
 pub struct GroupOffsets {
     /// The group id.
     pub group: String,
-    /// The group's partition of `__consumer_offsets`.
+    /// The partition of `__consumer_offsets` or `__share_group_state` that holds the offsets.
     pub shard: i32,
     /// Whether the group's partition of `__consumer_offsets` has transactional producers.
     pub transactional: bool,
@@ -111,4 +131,34 @@ pub struct CommittedOffset {
     /// The metadata string that the client committed with the offset.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_types::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_renamed_topic_gets_the_offsets_of_its_earlier_id_unless_it_has_its_own() {
+        let [first, second, third] = [1, 2, 3].map(|number| Id(Uuid::from_parts(number, number)));
+        let ends = |end| BTreeMap::from([(0, PartitionMark { end, ..PartitionMark::default() })]);
+        let offsets = vec![CommittedOffset {
+            topic: second,
+            partition: 0,
+            offset: 4,
+            metadata: String::new(),
+        }];
+        let group = GroupOffsets { group: "g".to_owned(), shard: 0, transactional: false, offsets };
+        let mut mark = Mark {
+            partitions: BTreeMap::from([(first, ends(5)), (second, ends(7))]),
+            groups: vec![group],
+            ..Mark::default()
+        };
+
+        mark.follow_rename(second, third);
+        mark.follow_rename(first, third);
+        assert_eq!(mark.partition((third, 0)).map(|it| it.end), Some(7));
+        assert_eq!(mark.groups[0].offsets[0].topic, third);
+    }
 }

@@ -32,6 +32,8 @@ pub enum CatalogQuery {
     Plan(PlanRequest),
     /// Asks for the object versions that the bucket keeps of the topics with these names and IDs.
     Versions(Vec<(String, Id)>),
+    /// Asks for the directories of the deleted copies and sources of these topics.
+    RelatedBackups(Vec<Id>),
     /// Asks the broker to write its pending restore catalog updates to the object store now.
     Flush,
     /// Asks the broker to roll and upload the tiered partitions that it leads, and to wait for that.
@@ -71,6 +73,8 @@ pub enum CatalogResponse {
     Audited(AuditReport),
     /// The directories that have versions, in response to a `Versions` query.
     Versions(Vec<DirectoryVersions>),
+    /// The locations of the directories, in response to a `RelatedBackups` query.
+    RelatedBackups(Vec<String>),
     /// A restore catalog query that returns no data has succeeded.
     Done,
     /// The broker has not finished the restore catalog query yet. The client should repeat the
@@ -115,6 +119,8 @@ pub struct DirectoryVersions {
     pub versions: u64,
     /// Their size in bytes.
     pub bytes: u64,
+    /// The number of versions that are already replaced or deleted. `None` from release 4.
+    pub noncurrent: Option<u64>,
 }
 
 /// An error for the user of `keld restore`.

@@ -60,6 +60,9 @@ pub struct Plan {
     pub topics: Vec<TopicPlan>,
     /// The groups' committed offsets in the restored topics, limited to the restored offset ranges.
     pub groups: Vec<GroupOffsets>,
+    /// The same for the start offsets of share groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub share_groups: Vec<GroupOffsets>,
     /// The ACLs to restore. This list, `settings` and `scram_users` are empty unless the whole
     /// cluster is restored.
     pub acls: Vec<AclEntry>,

@@ -48,6 +48,8 @@ pub struct DeletedTopic {
     pub replicas: BTreeMap<i32, KeptReplica>,
     /// The committed offsets in the deleted topic, of the groups that this broker coordinated.
     pub offsets: Vec<KeptOffset>,
+    /// The start offsets of share groups, as far as this broker's share coordinator stored them.
+    pub share_offsets: Vec<KeptOffset>,
 }
 
 /// A deleted topic's name and ID, and the period during which it can be undeleted.
@@ -127,6 +129,7 @@ enum Line {
     Partition(DeletedPartition),
     Replica(i32, KeptReplica),
     Offset(KeptOffset),
+    ShareOffset(KeptOffset),
 }
 
 impl Line {
@@ -143,6 +146,7 @@ impl DeletedTopic {
         lines.extend(self.partitions.iter().cloned().map(Line::Partition));
         lines.extend(self.replicas.iter().map(|(index, kept)| Line::Replica(*index, *kept)));
         lines.extend(self.offsets.iter().cloned().map(Line::Offset));
+        lines.extend(self.share_offsets.iter().cloned().map(Line::ShareOffset));
         lines.iter().map(Line::encode).collect()
     }
 
@@ -158,6 +162,7 @@ impl DeletedTopic {
                     topic.replicas.insert(index, kept);
                 }
                 (Line::Offset(offset), Some(topic)) => topic.offsets.push(offset),
+                (Line::ShareOffset(offset), Some(topic)) => topic.share_offsets.push(offset),
                 (Line::Broker(_), _) | (_, None) => {}
             }
         }

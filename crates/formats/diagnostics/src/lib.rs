@@ -5,6 +5,7 @@
 //! The crate is sans-IO. The broker samples the data and serves the queries, and `keld why`
 //! interprets the results.
 
+mod clock;
 mod consumer_lag;
 mod deleted_topics;
 mod describe_configs_query;
@@ -15,7 +16,9 @@ mod query_response;
 mod slow_requests;
 mod storage;
 mod tiering;
+mod topic_lease;
 
+pub use clock::{CLOCK_QUERY, CLOCK_TOLERANCE_MS};
 pub use consumer_lag::{
     FirstUnread, GroupBacklog, LagReport, LagTotals, LagTrend, UnreadQuery, UnreadRecords,
     unread_requests,
@@ -28,8 +31,8 @@ pub use describe_configs_query::{DiagnosticsQuery, Subject};
 pub use erasure::{ErasureQuery, ErasureStatus};
 pub use metric_history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
 pub use query_response::{
-    ClientProfile, DiagnosticsResponse, DiskProfile, LatencyMillis, PartitionProfile, Profile,
-    QuotaProfile, SlowRequest, TopicSize,
+    ClientProfile, DiagnosticsResponse, DiskLoad, DiskProfile, LatencyMillis, PartitionProfile,
+    Profile, QuotaProfile, SlowRequest, TopicSize,
 };
 pub use slow_requests::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog, TOPICS_MAX};
 pub use storage::{
@@ -40,3 +43,4 @@ pub use tiering::{
     FaultKind, PartitionTiering, RemoteUsage, RestorePoint, StoreRequests, StoreStatus,
     TieringFault, TieringStatus,
 };
+pub use topic_lease::LeaseQuery;

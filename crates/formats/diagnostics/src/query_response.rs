@@ -191,6 +191,22 @@ pub struct DiskProfile {
     /// The duration of one group commit on this disk (one round of syncing pending writes
     /// together), in microseconds.
     pub round_us: u64,
+    /// `None` if the kernel has no counters for the disk, or the node is of an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<DiskLoad>,
+}
+
+/// The reads and writes of all processes on one disk, during a profile.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DiskLoad {
+    /// Operations per second.
+    pub iops: u64,
+    /// Bytes per second.
+    pub bytes_per_second: u64,
+    /// The mean duration of an operation in microseconds, including its time in the queue.
+    pub latency_us: u64,
+    /// The share of the time during which an operation was in flight.
+    pub busy_percent: u64,
 }
 
 /// The usage of one quota.

@@ -76,7 +76,10 @@ impl BatchFilter {
             for record in RecordBatch::parse(&Bytes::copy_from_slice(batch)).ok()?.records().ok()? {
                 let record = record.ok()?;
                 let length: usize = record.key.iter().chain(&record.value).map(Bytes::len).sum();
-                if length > RECORD_BYTES_MAX || self.search.finds(&self.partition, &record) {
+                if length > RECORD_BYTES_MAX
+                    || self.search.finds(&self.partition, &record)
+                    || self.search.unknown_unit().is_some()
+                {
                     return None;
                 }
             }

@@ -16,10 +16,10 @@
 
 mod parser;
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::cmp::Ordering;
 
-use keld_schemas::{LogicalFields, decimal};
+use keld_schemas::{Node, TimeValue, TypeTree, decimal};
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
@@ -33,6 +33,11 @@ const DOUBLE_DIGITS_MAX: usize = 17;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidCondition(String);
+
+/// A condition compares this field, a number without a matching time type, with a date or a time.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0} is a number whose time unit is unknown: compare it with a number, not a date or time")]
+pub struct UnknownUnit(pub String);
 
 /// A borrowed view of a record, against which conditions are evaluated.
 pub struct RecordView<'a> {
@@ -48,8 +53,8 @@ pub struct RecordView<'a> {
     pub key: Option<&'a [u8]>,
     /// The record's value.
     pub value: Content<'a>,
-    /// The types of the fields of a key and a value that were decoded with a schema.
-    pub types: &'a LogicalFields,
+    /// The types of the key and of the value.
+    pub types: [&'a TypeTree; 2],
     /// Returns the value of the last header with the given name.
     pub header: &'a dyn Fn(&[u8]) -> Option<&'a [u8]>,
 }
@@ -173,8 +178,8 @@ struct LazyRecord<'a, 'b> {
     /// The record's value as JSON text, serialized on first use if the value was supplied as parsed
     /// JSON.
     text: OnceCell<Vec<u8>>,
-    /// The types of the value and of the key, if it has Kafka Connect's wrapper.
-    wrapped_types: [OnceCell<Option<LogicalFields>>; 2],
+    /// The types of the key and of the value, if it has Kafka Connect's wrapper.
+    wrapped_types: [OnceCell<Option<TypeTree>>; 2],
 }
 
 impl LazyRecord<'_, '_> {
@@ -200,20 +205,63 @@ impl LazyRecord<'_, '_> {
         }
     }
 
-    /// Compares `found`, the value of `part`, with `literal` if it is a decimal, a date or a time.
-    fn typed_order(&self, part: &Part, found: &Value, literal: &Literal) -> Option<Ordering> {
-        let Part::Json { is_of_key, path, .. } = part else { return None };
-        let (Literal::Text(text) | Literal::Number(_, text)) = literal else { return None };
+    fn root(&self, is_of_key: bool) -> Node<'_> {
+        let index = usize::from(!is_of_key);
+        let value = self.json(is_of_key);
+        let types = self.parts.types[index];
+        if !matches!(types, TypeTree::Unknown) {
+            return Node { value, types };
+        }
 
-        let wrapped = &self.wrapped_types[usize::from(*is_of_key)];
-        let wrapped = wrapped.get_or_init(|| LogicalFields::of_wrapper(self.json(*is_of_key)));
-        let types = wrapped.as_ref().unwrap_or(self.parts.types);
-        types.compare(path.last_field().unwrap_or_default(), found, text)
+        let wrapped = self.wrapped_types[index].get_or_init(|| TypeTree::of_wrapper(value));
+        Node { value, types: wrapped.as_ref().unwrap_or(types) }
+    }
+
+    fn compare(
+        &self,
+        part: &Part,
+        operator: Operator,
+        wanted: &Literal,
+    ) -> Result<bool, UnknownUnit> {
+        let lacks_unit = Cell::new(false);
+        let holds = self.any(part, |found, node| {
+            let typed = |literal: &str| node?.compare(literal);
+            let order = match wanted {
+                Literal::Null => matches!(found, PartValue::Nothing).then_some(Ordering::Equal),
+                Literal::Number(number, digits) => {
+                    typed(digits).or_else(|| found.with_number(*number, digits))
+                }
+                Literal::Text(text) => typed(text).or_else(|| {
+                    if let Some(order) =
+                        node.and_then(|it| order_of_seconds(it.value.as_str()?, text))
+                    {
+                        return Some(order);
+                    }
+
+                    let is_count = node.is_some_and(|it| it.value.is_number())
+                        && TimeValue::parse(text).is_some();
+                    lacks_unit.set(lacks_unit.get() || is_count);
+                    found.with_text(text).filter(|_| !is_count)
+                }),
+            };
+            order.is_some_and(match operator {
+                Operator::Equal => Ordering::is_eq,
+                Operator::Less => Ordering::is_lt,
+                Operator::LessOrEqual => Ordering::is_le,
+                Operator::More => Ordering::is_gt,
+                Operator::MoreOrEqual => Ordering::is_ge,
+            })
+        });
+
+        match part {
+            Part::Json { text, .. } if lacks_unit.get() && !holds => Err(UnknownUnit(text.clone())),
+            _ => Ok(holds),
+        }
     }
 
     /// Whether `test` holds for `part`, or for any of the array items that it selects. It also gets
     /// the JSON of a field.
-    fn any(&self, part: &Part, test: impl Fn(PartValue<'_>, Option<&Value>) -> bool) -> bool {
+    fn any(&self, part: &Part, test: impl Fn(PartValue<'_>, Option<Node<'_>>) -> bool) -> bool {
         let parts = self.parts;
         let bytes = |bytes| match bytes {
             Some(bytes) => PartValue::Bytes(bytes),
@@ -232,8 +280,8 @@ impl LazyRecord<'_, '_> {
             }
             Part::Header(name) => bytes((parts.header)(name.as_bytes())),
             Part::Json { is_of_key, path, .. } => {
-                return path.any(self.json(*is_of_key), &|found| {
-                    let value = match found {
+                return path.any(self.root(*is_of_key), &|found| {
+                    let value = match found.map(|it| it.value) {
                         None | Some(Value::Null) => PartValue::Nothing,
                         Some(Value::String(text)) => PartValue::Text(text.clone()),
                         Some(other) => PartValue::Text(other.to_string()),
@@ -242,7 +290,12 @@ impl LazyRecord<'_, '_> {
                 });
             }
         };
-        test(found, None)
+
+        // The whole key or value can be a decimal or a time.
+        let is_of_key = *part == Part::Key;
+        let is_typed = (is_of_key || *part == Part::Value)
+            && parts.types[usize::from(!is_of_key)].leaf().is_some();
+        test(found, is_typed.then(|| self.root(is_of_key)))
     }
 }
 
@@ -364,8 +417,13 @@ impl Condition {
         self.expression.collect_fields(of_key, found);
     }
 
-    /// Whether the record satisfies the condition.
-    pub fn holds(&self, parts: &RecordView<'_>) -> bool {
+    /// Whether the condition has a date or a time, or a pattern that may be part of one.
+    pub(crate) fn has_times(&self) -> bool {
+        self.expression.has_times()
+    }
+
+    /// Whether the record satisfies the condition. Fails if that depends on an unknown unit.
+    pub fn holds(&self, parts: &RecordView<'_>) -> Result<bool, UnknownUnit> {
         let subject = LazyRecord {
             parts,
             selection: &self.selection,
@@ -396,30 +454,53 @@ impl Expression {
         }
     }
 
-    fn is_true(&self, subject: &LazyRecord<'_, '_>) -> bool {
+    fn has_times(&self) -> bool {
         match self {
-            Self::Any(conditions) => conditions.iter().any(|one| one.is_true(subject)),
-            Self::All(conditions) => conditions.iter().all(|one| one.is_true(subject)),
-            Self::Not(condition) => !condition.is_true(subject),
-            Self::Has(part) => subject.any(part, |found, _| !matches!(found, PartValue::Nothing)),
-            Self::Matches(part, pattern) => subject.any(part, |found, _| found.matches(pattern)),
-            Self::Compared(part, operator, wanted) => subject.any(part, |found, json| {
-                let typed = json.and_then(|json| subject.typed_order(part, json, wanted));
-                let order = typed.or_else(|| match wanted {
-                    Literal::Null => matches!(found, PartValue::Nothing).then_some(Ordering::Equal),
-                    Literal::Text(text) => found.with_text(text),
-                    Literal::Number(number, digits) => found.with_number(*number, digits),
-                });
-                match operator {
-                    Operator::Equal => order.is_some_and(Ordering::is_eq),
-                    Operator::Less => order.is_some_and(Ordering::is_lt),
-                    Operator::LessOrEqual => order.is_some_and(Ordering::is_le),
-                    Operator::More => order.is_some_and(Ordering::is_gt),
-                    Operator::MoreOrEqual => order.is_some_and(Ordering::is_ge),
-                }
-            }),
+            Self::Any(all) | Self::All(all) => all.iter().any(Self::has_times),
+            Self::Not(inner) => inner.has_times(),
+            Self::Compared(_, _, Literal::Text(text)) => TimeValue::parse(text).is_some(),
+            Self::Matches(Part::Json { .. }, it) => it.as_str().contains(char::is_numeric),
+            _ => false,
         }
     }
+
+    fn is_true(&self, subject: &LazyRecord<'_, '_>) -> Result<bool, UnknownUnit> {
+        match self {
+            Self::Any(conditions) | Self::All(conditions) => {
+                // As in SQL, one decisive operand outweighs those that are unknown.
+                let decisive = matches!(self, Self::Any(_));
+                let mut result = Ok(!decisive);
+                for condition in conditions {
+                    match condition.is_true(subject) {
+                        Ok(holds) if holds == decisive => return Ok(decisive),
+                        other => result = result.and(other),
+                    }
+                }
+                result
+            }
+            Self::Not(condition) => Ok(!condition.is_true(subject)?),
+            Self::Has(part) => {
+                Ok(subject.any(part, |found, _| !matches!(found, PartValue::Nothing)))
+            }
+            Self::Matches(part, pattern) => {
+                Ok(subject.any(part, |found, node| match node.and_then(Node::decimal) {
+                    Some(digits) => pattern.is_match(digits.as_bytes()),
+                    None => {
+                        let time = node.and_then(Node::time).and_then(TimeValue::text);
+                        found.matches(pattern)
+                            || time.is_some_and(|it| pattern.is_match(it.as_bytes()))
+                    }
+                }))
+            }
+            Self::Compared(part, operator, wanted) => subject.compare(part, *operator, wanted),
+        }
+    }
+}
+
+/// Orders two different durations such as `9s` and `100s`, which `typed` writes, by their length.
+fn order_of_seconds(found: &str, literal: &str) -> Option<Ordering> {
+    let order = decimal::compare(found.strip_suffix('s')?, literal.strip_suffix('s')?)?;
+    order.is_ne().then_some(order)
 }
 
 #[cfg(test)]

@@ -5,16 +5,17 @@
 //! Kafka Connect's `schema` and `payload` wrapper is looked up in the payload.
 
 use keld_schemas::change_event::leading_wrapper_parts;
+use keld_schemas::{Node, NodeMut, Segment, TypeTree};
 use serde_json::{Map, Value};
 
 /// A path into a JSON value. The empty path selects the whole value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JsonPath(Vec<Segment>);
 
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Segment {
-    Field(String),
-    Item(usize),
+impl From<Vec<Segment>> for JsonPath {
+    fn from(segments: Vec<Segment>) -> Self {
+        Self(segments)
+    }
 }
 
 /// The maximum number of segments in a JSON path. Field names may contain dots, so this bounds the
@@ -87,9 +88,9 @@ impl JsonPath {
         Ok((Self(steps), after_wildcard))
     }
 
-    /// Whether the path selects the whole value.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// The field names and array indexes, as they are written.
+    pub fn segments(&self) -> &[Segment] {
+        &self.0
     }
 
     /// The field name with which the path starts.
@@ -107,12 +108,30 @@ impl JsonPath {
 
     /// The value at this path.
     pub fn get<'a>(&self, value: &'a Value) -> Option<&'a Value> {
-        find(value, &self.0).or_else(|| find(leading_wrapper_parts(value)?.1, &self.0))
+        self.node(Node::untyped(value)).map(|found| found.value)
+    }
+
+    /// The value at this path, with its types.
+    pub fn node<'a>(&self, root: Node<'a>) -> Option<Node<'a>> {
+        find(root, &self.0).or_else(|| {
+            leading_wrapper_parts(root.value)?;
+            find(root.field("payload")?, &self.0)
+        })
+    }
+
+    /// The exact position of the value that [`Self::get`] finds.
+    pub(crate) fn locate(&self, value: &Value) -> Option<Vec<Segment>> {
+        located(value, &self.0).or_else(|| {
+            let inner = located(leading_wrapper_parts(value)?.1, &self.0)?;
+            Some([vec![Segment::Field("payload".to_owned())], inner].concat())
+        })
     }
 
     /// The payload of Connect's wrapper, if this path finds nothing outside it, and else `value`.
     pub(crate) fn start<'a>(&self, value: &'a mut Value) -> &'a mut Value {
-        match leading_wrapper_parts(value).is_some() && find(value, &self.0).is_none() {
+        match leading_wrapper_parts(value).is_some()
+            && find(Node::untyped(value), &self.0).is_none()
+        {
             true => &mut value["payload"],
             false => value,
         }
@@ -120,22 +139,36 @@ impl JsonPath {
 
     /// Removes and returns the value at this path.
     pub fn take(&self, value: &mut Value) -> Option<Value> {
-        let mut steps = located(value, &self.0)?;
-        let last = steps.pop()?;
-        match (last, follow(value, &steps)?) {
-            (Segment::Field(name), Value::Object(members)) => members.shift_remove(&name),
-            (Segment::Item(index), Value::Array(items)) if index < items.len() => {
-                Some(items.remove(index))
-            }
-            _ => None,
-        }
+        let steps = located(value, &self.0)?;
+        remove(value, &steps)
+    }
+
+    /// Like [`Self::take`], with the value's types.
+    pub fn take_node(&self, root: &mut NodeMut<'_>) -> Option<(Value, TypeTree)> {
+        let steps = located(root.value, &self.0)?;
+        Some((remove(root.value, &steps)?, root.types.take(&steps)))
+    }
+
+    /// Like [`Self::put`], with the value's types.
+    pub fn put_node(
+        &self,
+        root: &mut NodeMut<'_>,
+        (value, types): (Value, TypeTree),
+    ) -> Result<(), JsonPathError> {
+        self.put(root.value, value)?;
+        root.types.set(&self.0, types);
+        Ok(())
     }
 
     /// Moves the value at this path from `from` to the same path in `to`.
-    pub fn move_to(&self, from: &mut Value, to: &mut Value) -> Result<(), JsonPathError> {
-        let Some(steps) = located(from, &self.0) else { return Ok(()) };
+    pub fn move_to(
+        &self,
+        from: &mut NodeMut<'_>,
+        to: &mut NodeMut<'_>,
+    ) -> Result<(), JsonPathError> {
+        let Some(steps) = located(from.value, &self.0) else { return Ok(()) };
         let exact = Self(steps);
-        exact.take(from).map_or(Ok(()), |taken| exact.put(to, taken))
+        exact.take_node(from).map_or(Ok(()), |taken| exact.put_node(to, taken))
     }
 
     /// Whether the path has an array index.
@@ -147,10 +180,10 @@ impl JsonPath {
     pub fn get_mut<'a>(&self, value: &'a mut Value) -> Option<&'a mut Value> {
         // One segment has only one reading.
         if self.0.len() == 1 {
-            return follow(value, &self.0);
+            return Segment::follow(value, &self.0);
         }
         let steps = located(value, &self.0)?;
-        follow(value, &steps)
+        Segment::follow(value, &steps)
     }
 
     /// Stores `new` at this path in `value`, creating missing objects. Fails if the path leads
@@ -205,17 +238,29 @@ fn members(steps: &[Segment]) -> impl Iterator<Item = (String, &[Segment])> {
     })
 }
 
-fn find<'a>(value: &'a Value, steps: &[Segment]) -> Option<&'a Value> {
+fn find<'a>(node: Node<'a>, steps: &[Segment]) -> Option<Node<'a>> {
     match steps.split_first() {
-        None => Some(value),
-        Some((Segment::Item(index), rest)) => find(value.get(index)?, rest),
+        None => Some(node),
+        Some((Segment::Item(index), rest)) => find(node.item(*index)?, rest),
         Some((Segment::Field(name), rest)) => {
-            let object = value.as_object()?;
-            let direct = object.get(name).and_then(|inner| find(inner, rest));
+            node.value.as_object()?;
+            let direct = node.field(name).and_then(|inner| find(inner, rest));
             direct.or_else(|| {
-                members(steps).skip(1).find_map(|(name, rest)| find(object.get(&name)?, rest))
+                members(steps).skip(1).find_map(|(name, rest)| find(node.field(&name)?, rest))
             })
         }
+    }
+}
+
+/// Removes the value at the exact position `steps`.
+pub(crate) fn remove(value: &mut Value, steps: &[Segment]) -> Option<Value> {
+    let (last, parent) = steps.split_last()?;
+    match (last, Segment::follow(value, parent)?) {
+        (Segment::Field(name), Value::Object(members)) => members.shift_remove(name),
+        (Segment::Item(index), Value::Array(items)) if *index < items.len() => {
+            Some(items.remove(*index))
+        }
+        _ => None,
     }
 }
 
@@ -236,13 +281,6 @@ fn located(value: &Value, steps: &[Segment]) -> Option<Vec<Segment>> {
             Some(before(Segment::Field(name), rest))
         }),
     }
-}
-
-fn follow<'a>(value: &'a mut Value, steps: &[Segment]) -> Option<&'a mut Value> {
-    steps.iter().try_fold(value, |value, step| match step {
-        Segment::Field(name) => value.get_mut(name),
-        Segment::Item(index) => value.get_mut(index),
-    })
 }
 
 #[cfg(test)]

@@ -149,7 +149,9 @@ mod tests {
             let both = [first, second].map(|path| PathPattern::parse(path).unwrap());
             let some = Selection::of(both.iter()).read(text.as_bytes()).unwrap();
             let all = read_json(text.as_bytes()).unwrap();
-            assert_eq!(both[0].get(&some, &[0]), both[0].get(&all, &[0]), "{first} in {text}");
+            let found =
+                |root| both[0].get(keld_schemas::Node::untyped(root), &[0]).map(|it| it.value);
+            assert_eq!(found(&some), found(&all), "{first} in {text}");
         }
 
         let only = Selection::Fields(vec!["x".to_owned()]);

@@ -1,8 +1,9 @@
 //! Paths that can select every item of an array, such as `.cards[].number`.
 
+use keld_schemas::{Node, NodeMut, Segment, TypeTree};
 use serde_json::Value;
 
-use crate::json_path::{JsonPath, JsonPathError, SEGMENTS_MAX};
+use crate::json_path::{JsonPath, JsonPathError, SEGMENTS_MAX, remove};
 
 /// A [`JsonPath`] in which `[]` or `[*]` stands for each item of an array.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,6 +38,11 @@ impl PathPattern {
         self.parts.first()?.first_field()
     }
 
+    /// The segments before the first wildcard.
+    pub fn leading_segments(&self) -> &[Segment] {
+        self.parts.first().map(JsonPath::segments).unwrap_or_default()
+    }
+
     /// Whether the path has `[]`.
     pub fn has_wildcard(&self) -> bool {
         self.parts.len() > 1
@@ -49,7 +55,7 @@ impl PathPattern {
 
     /// Whether `value` has this field, or an item of its arrays does.
     pub fn is_in(&self, value: &Value) -> bool {
-        self.any(value, &|found| found.is_some())
+        self.any(Node::untyped(value), &|found| found.is_some())
     }
 
     /// The indexes that the wildcards can stand for in `value`. Without wildcards, one empty list.
@@ -68,26 +74,49 @@ impl PathPattern {
     }
 
     /// The value that the path selects if its wildcards stand for the first of `indexes`.
-    pub fn get<'a>(&self, mut value: &'a Value, indexes: &[usize]) -> Option<&'a Value> {
+    pub fn get<'a>(&self, mut node: Node<'a>, indexes: &[usize]) -> Option<Node<'a>> {
         for (position, path) in self.arrays().iter().enumerate() {
-            value = path.get(value)?.get(indexes.get(position)?)?;
+            node = path.node(node)?.item(*indexes.get(position)?)?;
         }
-        self.parts.last()?.get(value)
+        self.parts.last()?.node(node)
     }
 
-    /// Like [`JsonPath::put`], in the item that `indexes`, a result of [`Self::items`], select.
+    /// Like [`JsonPath::put_node`], in the item that `indexes`, a result of [`Self::items`], select.
     pub fn put(
         &self,
-        mut value: &mut Value,
+        root: &mut NodeMut<'_>,
         indexes: &[usize],
-        new: Value,
+        new: (Value, TypeTree),
     ) -> Result<(), JsonPathError> {
-        for (path, index) in self.arrays().iter().zip(indexes) {
-            let array = path.get_mut(path.start(value));
-            let Some(item) = array.and_then(|array| array.get_mut(index)) else { return Ok(()) };
-            value = item;
+        match &self.parts[..] {
+            [only] => only.put_node(root, new),
+            _ => self
+                .position(root.value, indexes, false)
+                .map_or(Ok(()), |it| JsonPath::from(it).put_node(root, new)),
         }
-        self.parts.last().map_or(Ok(()), |path| path.put(value, new))
+    }
+
+    /// The exact position that the path selects with `indexes`.
+    fn position(
+        &self,
+        mut value: &Value,
+        indexes: &[usize],
+        must_exist: bool,
+    ) -> Option<Vec<Segment>> {
+        let mut position = Vec::new();
+        for (path, index) in self.arrays().iter().zip(indexes) {
+            position.extend(path.locate(value)?);
+            position.push(Segment::Item(*index));
+            value = path.get(value)?.get(index)?;
+        }
+
+        let last = self.parts.last()?;
+        position.extend(if must_exist { last.locate(value)? } else { last.segments().to_vec() });
+        Some(position)
+    }
+
+    fn positions(&self, value: &Value) -> Vec<Vec<Segment>> {
+        self.items(value).iter().filter_map(|it| self.position(value, it, true)).collect()
     }
 
     /// The paths that lead to the wildcards.
@@ -96,33 +125,49 @@ impl PathPattern {
     }
 
     /// Whether `test` holds for any selected value. It gets `None` where the path leads nowhere.
-    pub(crate) fn any(&self, value: &Value, test: &dyn Fn(Option<&Value>) -> bool) -> bool {
-        any(&self.parts, value, test)
+    pub(crate) fn any(&self, root: Node<'_>, test: &dyn Fn(Option<Node<'_>>) -> bool) -> bool {
+        any(&self.parts, root, test)
     }
 
-    /// Calls `change` with each selected value. Returns whether there was one.
-    pub fn change(&self, value: &mut Value, change: &mut dyn FnMut(&mut Value)) -> bool {
-        let mut is_found = false;
-        visit(&self.parts, value, &mut |found| {
-            is_found = true;
-            change(found);
-        });
-        is_found
+    /// Calls `change` with each selected value, which it may strip of a logical type but not give
+    /// one. Returns whether there was a value.
+    pub fn change(&self, root: &mut NodeMut<'_>, change: &mut dyn FnMut(NodeMut<'_>)) -> bool {
+        let is_typed = |found: Option<Node<'_>>| found.is_some_and(|it| !it.types.is_uniform());
+        if root.types.is_uniform() || !self.any(root.as_node(), &is_typed) {
+            let mut is_found = false;
+            visit(&self.parts, root.value, &mut |value| {
+                is_found = true;
+                change(NodeMut { value, types: &mut TypeTree::Unknown });
+            });
+            return is_found;
+        }
+
+        for position in self.positions(root.value) {
+            let Some(value) = Segment::follow(root.value, &position) else { continue };
+            let mut types = root.types.at(&position).clone();
+            change(NodeMut { value, types: &mut types });
+            root.types.set(&position, types);
+        }
+        true
     }
 
-    /// Removes each selected value.
-    pub fn remove(&self, value: &mut Value) {
-        remove(&self.parts, value);
+    /// Removes each selected value. Returns whether there was one.
+    pub fn remove(&self, root: &mut NodeMut<'_>) -> bool {
+        // From the end, so that the indexes of the remaining positions stay valid.
+        let positions = self.positions(root.value);
+        for position in positions.iter().rev() {
+            remove(root.value, position);
+            root.types.take(position);
+        }
+        !positions.is_empty()
     }
 }
 
-fn any(parts: &[JsonPath], value: &Value, test: &dyn Fn(Option<&Value>) -> bool) -> bool {
+fn any(parts: &[JsonPath], node: Node<'_>, test: &dyn Fn(Option<Node<'_>>) -> bool) -> bool {
     let Some((path, rest)) = parts.split_first() else { return false };
-    match path.get(value) {
+    match path.node(node) {
         found if rest.is_empty() => test(found),
-        Some(Value::Array(items)) if !items.is_empty() => {
-            items.iter().any(|item| any(rest, item, test))
-        }
+        Some(array) if array.item(0).is_some() => array.items().any(|item| any(rest, item, test)),
         _ => test(None),
     }
 }
@@ -136,19 +181,6 @@ fn visit(parts: &[JsonPath], value: &mut Value, change: &mut dyn FnMut(&mut Valu
     }
 }
 
-fn remove(parts: &[JsonPath], value: &mut Value) {
-    let Some((path, rest)) = parts.split_first() else { return };
-    let value = path.start(value);
-    if rest.is_empty() {
-        path.take(value);
-    } else if let Some(Value::Array(items)) = path.get_mut(value) {
-        match rest {
-            [last] if last.is_empty() => items.clear(),
-            _ => items.iter_mut().for_each(|item| remove(rest, item)),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -159,11 +191,12 @@ mod tests {
     fn quoted_names_and_wildcards_select_values() {
         let pattern = |text| PathPattern::parse(text).expect(text);
         let mut value = json!({ "a b": [{ "No.": 1, "x[]": 2 }, { "No.": 3 }], "c": [4] });
+        let mut root = NodeMut { value: &mut value, types: &mut TypeTree::Unknown };
 
-        assert!(pattern(r#"."a b"[].'No.'"#).change(&mut value, &mut |it| *it = json!(0)));
-        assert!(!pattern(".c[].d").change(&mut value, &mut |it| *it = json!(0)));
-        pattern(r#"."a b"[*]."x[]""#).remove(&mut value);
-        pattern(".c[]").remove(&mut value);
+        assert!(pattern(r#"."a b"[].'No.'"#).change(&mut root, &mut |it| *it.value = json!(0)));
+        assert!(!pattern(".c[].d").change(&mut root, &mut |it| *it.value = json!(0)));
+        pattern(r#"."a b"[*]."x[]""#).remove(&mut root);
+        pattern(".c[]").remove(&mut root);
         assert_eq!(value, json!({ "a b": [{ "No.": 0 }, { "No.": 0 }], "c": [] }));
 
         for text in [r#"."a"#, r#"."a"b"#, r#"."""#, ".a[]b", &"[]".repeat(17)] {

@@ -4,12 +4,16 @@
 //! a pattern does not match is skipped without decoding its records. This does not work for
 //! patterns with anchors or word boundaries (`^`, `$`, `\b`).
 
+use std::sync::OnceLock;
+
 use keld_record::{BatchHeader, Compression, Record};
-use keld_schemas::LogicalFields;
+use keld_schemas::TypeTree;
 use keld_types::TopicPartition;
 use regex::bytes::Regex;
 
-use crate::condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions};
+use crate::condition::{
+    Condition, Content, InvalidCondition, RecordView, RegexOptions, UnknownUnit,
+};
 use crate::path_pattern::PathPattern;
 
 /// Regex syntax that may be an anchor or word boundary. A pattern that contains any of these
@@ -27,6 +31,7 @@ pub struct Search {
     conditions: Vec<Condition>,
     value_fields: Vec<(String, PathPattern)>,
     key_fields: Vec<(String, PathPattern)>,
+    unknown_unit: OnceLock<UnknownUnit>,
 }
 
 /// The result of testing a search's regular expressions against the raw bytes of a whole record
@@ -61,6 +66,7 @@ impl Search {
         Ok(Self {
             value_fields: fields(false),
             key_fields: fields(true),
+            unknown_unit: OnceLock::new(),
             plain: plain.len(),
             patterns: [plain, others]
                 .concat()
@@ -115,21 +121,31 @@ impl Search {
 
     /// Whether the record matches the search.
     pub fn finds(&self, partition: &TopicPartition, record: &Record) -> bool {
-        self.finds_decoded(partition, record, &LogicalFields::default())
+        self.matches_patterns(record) && self.holds(partition, record, [&TypeTree::Unknown; 2])
     }
 
-    /// Like [`Self::finds`], for a record that was decoded to JSON and whose fields have `types`.
-    pub fn finds_decoded(
+    /// Whether a condition compares anything with a date or a time.
+    pub fn has_times(&self) -> bool {
+        self.conditions.iter().any(Condition::has_times)
+    }
+
+    /// The first comparison that could not be decided. Such a record does not match.
+    pub fn unknown_unit(&self) -> Option<&UnknownUnit> {
+        self.unknown_unit.get()
+    }
+
+    /// Whether the record matches all regular expressions.
+    pub fn matches_patterns(&self, record: &Record) -> bool {
+        self.patterns.iter().all(|pattern| has(record, pattern))
+    }
+
+    /// Whether the record, whose key and value have `types`, satisfies all conditions.
+    pub fn holds(
         &self,
         partition: &TopicPartition,
         record: &Record,
-        types: &LogicalFields,
+        types: [&TypeTree; 2],
     ) -> bool {
-        self.patterns.iter().all(|pattern| has(record, pattern))
-            && (self.conditions.is_empty() || self.holds(partition, record, types))
-    }
-
-    fn holds(&self, partition: &TopicPartition, record: &Record, types: &LogicalFields) -> bool {
         let header = |name: &[u8]| {
             let mut headers = record.headers.iter().rev();
             headers.find(|header| *header.key == *name)?.value.as_deref()
@@ -144,7 +160,12 @@ impl Search {
             types,
             header: &header,
         };
-        self.conditions.iter().all(|condition| condition.holds(&parts))
+        self.conditions.iter().all(|condition| {
+            condition.holds(&parts).unwrap_or_else(|error| {
+                self.unknown_unit.get_or_init(|| error);
+                false
+            })
+        })
     }
 }
 

@@ -17,6 +17,8 @@ mod name_filter;
 mod promotion;
 mod remote_segment_origins;
 mod status;
+mod topic_history;
+mod topic_lineage;
 mod topic_sync_plan;
 
 pub use broker_status_report::{
@@ -29,8 +31,12 @@ pub use leader_confirmation::{
 };
 pub use log_checksums::{Digest, DigestQuery, DigestedBatch, RangeChecksum};
 pub use mirror_lag::{Confirmation, Progress};
-pub use mirror_leader_epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
-pub use mirror_names::{MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, pipe_mirror_name, source_name};
+pub use mirror_leader_epochs::{
+    EPOCHS_PER_CLUSTER, RENAME_EPOCH_STEP, epoch_above, has_epochs_of_mirrors, own_epochs,
+};
+pub use mirror_names::{
+    LINK_CLIENT_PREFIX, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, pipe_mirror_name, source_name,
+};
 pub use mirror_options::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, MirrorOptions,
     is_cluster_internal, is_link_option, sets_mark, validate_marks,
@@ -39,4 +45,6 @@ pub use name_filter::NameFilter;
 pub use promotion::{Blocker, Promotion};
 pub use remote_segment_origins::{Origin, Origins, REMOTE_ORIGIN, RESTORE_LINK};
 pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
+pub use topic_history::{RelatedTopic, TopicHistory};
+pub use topic_lineage::{Lineage, TopicFamily, undeleted_id};
 pub use topic_sync_plan::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};

@@ -11,6 +11,13 @@ use keld_types::LeaderEpoch;
 const MILLION: i32 = 1_000_000;
 const THOUSAND: i32 = 1_000;
 
+/// Two leader epochs of a log with different quotients by this number are of different clusters.
+pub const EPOCHS_PER_CLUSTER: i32 = MILLION;
+
+/// The amount by which a topic's leader epochs rise when it gets another name. Leaders recognize
+/// the producer state of the earlier name by it (`docs/design/rename.md`).
+pub const RENAME_EPOCH_STEP: i32 = 500;
+
 /// The highest accepted value of `keld.mirror.epoch`, the topic option that sets a mirror's lowest
 /// leader epoch. A leader epoch that reaches `i32::MAX` stops increasing and no longer fences old
 /// leaders; this limit leaves room for 147 million elections.

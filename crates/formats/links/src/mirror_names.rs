@@ -3,6 +3,9 @@
 use keld_definitions::{PIPE_POSITIONS_TOPIC, PIPES_TOPIC};
 use keld_types::TopicName;
 
+/// The start of a link's client ID at its source. The link's name follows.
+pub const LINK_CLIENT_PREFIX: &str = "keld-link-";
+
 /// The mirror of the source's pipe definitions. It has another name, so no node runs its pipes.
 pub const MIRRORED_PIPES: &str = "__keld_mirrored_pipes";
 

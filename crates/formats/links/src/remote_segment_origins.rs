@@ -84,6 +84,15 @@ impl Origins {
         value.and_then(|value| Self::parse(value)).unwrap_or_default()
     }
 
+    /// The source of the last restore that gave the topic another name. Such a topic stands beside
+    /// its source instead of replacing it, also after further restores. `name` is its name now.
+    pub fn separate_source(&self, name: &str) -> Option<&Origin> {
+        self.0.iter().enumerate().rev().find_map(|(index, source)| {
+            let restored_as = self.0.get(index + 1).map_or(name, |next| next.topic.as_str());
+            (source.ranges.is_some() && source.topic.as_str() != restored_as).then_some(source)
+        })
+    }
+
     /// Appends the deleted topic (`topic` and `id`) to this list of topics whose remote segments
     /// are reused. The result is the list for the new topic that an undelete creates.
     #[must_use]
@@ -110,6 +119,20 @@ mod tests {
     use super::*;
 
     const ID: &str = "qJ8oL0l0RkCkKmSvbSjSZQ";
+
+    #[test]
+    fn only_the_name_at_the_restore_decides_whether_a_topic_replaces_its_source() {
+        let is_separate = |text: String, name| {
+            Origins::parse(&text).expect("valid").separate_source(name).is_some()
+        };
+        assert!(is_separate(format!("a:{ID}:0-1"), "b"));
+        assert!(is_separate(format!("a:{ID}:0-1;b:{ID}"), "a"));
+        assert!(is_separate(format!("a:{ID}:0-1;b:{ID}:0-1"), "b"));
+        assert!(!is_separate(format!("a:{ID}:0-1;a:{ID}:0-1"), "a"));
+        assert!(!is_separate(format!("a:{ID}:0-1"), "a"));
+        assert!(!is_separate(format!("a:{ID}:0-1;a:{ID}"), "b"));
+        assert!(!is_separate(format!("a:{ID}"), "b"));
+    }
 
     #[test]
     fn origins_round_trip() {

@@ -11,14 +11,19 @@ mod normalize;
 mod parse;
 mod print_schema;
 mod resolution;
+mod template;
 mod validate;
+mod value_types;
 
 pub use compatibility::incompatibilities;
+pub use json_conversion::IsNumeral;
+pub use resolution::{NewField, WantedFields};
 
-use crate::SchemaError;
 use crate::json::{Json, Object};
 use crate::tags::TagVisitor;
+use crate::{SchemaError, TypeTree};
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 /// The maximum nesting depth of type definitions in an Avro schema. The limit ensures that the
 /// schema's canonical text can be parsed again.
@@ -36,6 +41,7 @@ pub struct AvroSchema {
     /// The named Avro types that are defined in other schemas that this schema references. Their
     /// definitions are omitted from this schema's text.
     referenced: BTreeSet<TypeId>,
+    shared_types: OnceLock<Option<TypeTree>>,
 }
 
 /// An Avro type with its custom properties.
@@ -178,7 +184,7 @@ impl AvroSchema {
     /// Returns the Avro schema's text in the normalized form that earlier Keld releases stored.
     /// That form uses full type names and puts the `name` attribute first.
     pub fn legacy_normalized(&self) -> String {
-        normalize::legacy(self)
+        print_schema::print(&normalize::sorted(self), true)
     }
 
     /// Returns the normalized text with the definitions of referenced types inlined.

@@ -8,9 +8,8 @@
 //! If the schema ID is in a record header, the message indexes follow it there.
 
 use crate::json::Json;
+use crate::protobuf::wire::varint;
 use crate::{Schema, SchemaError};
-
-const NO_INDEXES: &str = "the Protobuf message indexes are malformed";
 
 impl Schema {
     /// Validates a serialized record key or value against this schema. If the schema ID came in a
@@ -28,8 +27,7 @@ impl Schema {
                 schema.problem(&value).map_or(Ok(()), |problem| Err(SchemaError::new("", problem)))
             }
             Self::Protobuf(schema) => {
-                let found = message(header_indexes, data);
-                let (indexes, message) = found.ok_or_else(|| SchemaError::new("", NO_INDEXES))?;
+                let (indexes, message) = message(header_indexes, data)?;
                 schema.check_data(&indexes, message)
             }
         }
@@ -45,8 +43,7 @@ impl Schema {
                 Json::parse(text).map_err(|error| SchemaError::at("", error))
             }
             Self::Protobuf(schema) => {
-                let found = message_indexes(data);
-                let (indexes, message) = found.ok_or_else(|| SchemaError::new("", NO_INDEXES))?;
+                let (indexes, message) = message(None, data)?;
                 schema.read(&indexes, message)
             }
         }
@@ -70,17 +67,19 @@ impl Schema {
     /// type.
     pub fn name_of_data(&self, header_indexes: Option<&[u8]>, data: &[u8]) -> Option<String> {
         match self {
-            Self::Protobuf(schema) => schema.name_of(&message(header_indexes, data)?.0).ok(),
+            Self::Protobuf(schema) => schema.name_of(&message(header_indexes, data).ok()?.0).ok(),
             Self::Avro(_) | Self::Json(_) => self.name(),
         }
     }
 }
 
-fn message<'a>(header_indexes: Option<&[u8]>, data: &'a [u8]) -> Option<(Vec<usize>, &'a [u8])> {
-    match header_indexes {
-        Some(header_indexes) => Some((message_indexes(header_indexes)?.0, data)),
-        None => message_indexes(data),
-    }
+pub(crate) fn message<'a>(
+    header_indexes: Option<&'a [u8]>,
+    data: &'a [u8],
+) -> Result<(Vec<usize>, &'a [u8]), SchemaError> {
+    let (indexes, rest) = message_indexes(header_indexes.unwrap_or(data))
+        .ok_or_else(|| SchemaError::new("", "the Protobuf message indexes are malformed"))?;
+    Ok((indexes, if header_indexes.is_some() { data } else { rest }))
 }
 
 /// Parses the Protobuf message indexes, which locate a message in its file, and returns the
@@ -89,19 +88,8 @@ fn message<'a>(header_indexes: Option<&[u8]>, data: &'a [u8]) -> Option<(Vec<usi
 /// They are zigzag varints after a count. A count of 0 means the first message.
 pub fn message_indexes(data: &[u8]) -> Option<(Vec<usize>, &[u8])> {
     let mut rest = data;
-    let mut next = || {
-        let mut value = 0_usize;
-        for shift in (0..28).step_by(7) {
-            let (byte, left) = rest.split_first()?;
-            rest = left;
-            value |= usize::from(byte & 127) << shift;
-            if byte & 128 == 0 {
-                // Zigzag-encoded, and must not be negative.
-                return (value & 1 == 0).then_some(value >> 1);
-            }
-        }
-        None
-    };
+    // An odd number is the zigzag encoding of a negative one.
+    let mut next = || usize::try_from(varint(&mut rest).ok().filter(|it| it & 1 == 0)? >> 1).ok();
     let count = next()?;
     let mut indexes = Vec::new();
     for _ in 0..count {

@@ -1,6 +1,12 @@
-//! Exact decimals: their digits from the binary form of Avro and Kafka Connect, and their order.
+//! Exact decimals: their digits, their order, and the binary form of Avro and Kafka Connect.
 
 use std::cmp::Ordering;
+
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::{BigInt, Sign};
+
+/// The maximum number of digits of a parsed number, and the maximum magnitude of its exponent.
+pub const DIGITS_MAX: u64 = 1000;
 
 /// The maximum size in bytes of a binary decimal, because decoding takes quadratic time. It is
 /// enough for the 1,000 digits that a PostgreSQL `numeric` column can declare.
@@ -23,7 +29,7 @@ pub fn text(bytes: &[u8], scale: i64) -> Option<String> {
     let sign = if is_negative { "-" } else { "" };
     let digits = match unscaled(bytes) {
         Some(number) => number.unsigned_abs().to_string(),
-        None => long_magnitude(bytes, is_negative),
+        None => BigInt::from_signed_bytes_be(bytes).magnitude().to_string(),
     };
 
     if scale <= 0 {
@@ -35,72 +41,86 @@ pub fn text(bytes: &[u8], scale: i64) -> Option<String> {
     Some(format!("{sign}{whole}.{fraction}"))
 }
 
-/// Compares two numbers: exactly, unless one has an exponent. `None` if one is not a number.
+/// Parses a number. `None` if `text` is not one, or is not [bounded](is_bounded).
+pub fn parse(text: &str) -> Option<BigDecimal> {
+    let text = text.trim();
+    if let Ok(whole) = text.parse::<i64>() {
+        return Some(whole.into());
+    }
+
+    // The library also accepts underscores, and signs in odd places.
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let digits = mantissa.strip_prefix(['+', '-']).unwrap_or(mantissa);
+    let is_valid = digits.len() as u64 <= DIGITS_MAX
+        && digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
+        && exponent.parse::<i16>().is_ok();
+    is_valid.then(|| text.parse().ok())?.filter(is_bounded)
+}
+
+/// Whether `number` is within [`DIGITS_MAX`].
+pub fn is_bounded(number: &BigDecimal) -> bool {
+    number.digits().max(number.fractional_digit_count().unsigned_abs()) <= DIGITS_MAX
+}
+
+/// Compares two numbers exactly. `None` if one is not a number.
 pub fn compare(one: &str, other: &str) -> Option<Ordering> {
-    let (Some(one), Some(other)) = (Digits::parse(one), Digits::parse(other)) else {
-        return one.parse::<f64>().ok()?.partial_cmp(&other.parse().ok()?);
-    };
-    let by_magnitude = (one.whole.len(), one.whole, one.fraction).cmp(&(
-        other.whole.len(),
-        other.whole,
-        other.fraction,
-    ));
-    let order = if one.is_negative { by_magnitude.reverse() } else { by_magnitude };
-    Some(other.is_negative.cmp(&one.is_negative).then(order))
+    let rounded = one.parse::<f64>().ok()?.partial_cmp(&other.parse().ok()?)?;
+    Some(rounded.then_with(|| parse(one).cmp(&parse(other))))
 }
 
-/// The shortest two's complement bytes of the number `text` times 10 to the `scale`, unless that is
-/// not an integer of 128 bits.
-pub(crate) fn bytes(text: &str, scale: i64) -> Option<Vec<u8>> {
-    let Digits { is_negative, whole, fraction } = Digits::parse(text)?;
-    let zeros = u32::try_from(scale).ok()?.checked_sub(u32::try_from(fraction.len()).ok()?)?;
-    let sign = if is_negative { "-" } else { "" };
-    let number: i128 = format!("{sign}0{whole}{fraction}").parse().ok()?;
-    let number = number.checked_mul(10_i128.checked_pow(zeros)?)?;
-
-    let all = number.to_be_bytes();
-    (0..all.len()).rev().map(|at| all[at..].to_vec()).find(|it| unscaled(it) == Some(number))
+/// The binary form of a decimal: its unscaled integer in big-endian two's complement.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct DecimalType {
+    /// The number of fractional digits.
+    pub scale: i64,
+    /// The maximum number of digits.
+    pub precision: Option<u64>,
+    /// The size of an Avro `fixed`.
+    pub size: Option<usize>,
 }
 
-/// A number without its leading and trailing zeros. Zero is not negative.
-struct Digits<'t> {
-    is_negative: bool,
-    whole: &'t str,
-    fraction: &'t str,
-}
-
-impl<'t> Digits<'t> {
-    fn parse(text: &'t str) -> Option<Self> {
-        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-        let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        let digits = || whole.bytes().chain(fraction.bytes());
-        let is_valid = digits().next().is_some() && digits().all(|it| it.is_ascii_digit());
-        is_valid.then(|| Self {
-            is_negative: text.starts_with('-') && digits().any(|it| it != b'0'),
-            whole: whole.trim_start_matches('0'),
-            fraction: fraction.trim_end_matches('0'),
-        })
+impl DecimalType {
+    /// A type with any number of digits.
+    pub fn with_scale(scale: i64) -> Self {
+        Self { scale, precision: None, size: None }
     }
-}
 
-fn long_magnitude(bytes: &[u8], is_negative: bool) -> String {
-    // Least significant first. The magnitude of a negative number is its complement plus one.
-    let mut digits: Vec<u32> = vec![0];
-    let mut multiply_add = |factor: u32, mut carry: u32| {
-        for digit in &mut digits {
-            carry += *digit * factor;
-            (*digit, carry) = (carry % 10, carry / 10);
-        }
-        while carry > 0 {
-            digits.push(carry % 10);
-            carry /= 10;
-        }
-    };
-    for byte in bytes {
-        multiply_add(256, (if is_negative { !byte } else { *byte }).into());
+    /// The bytes of the number `digits`. Fails if a digit would be lost.
+    pub fn encode(self, digits: &str) -> Result<Vec<u8>, String> {
+        let Self { scale, precision, size } = self;
+        let precision = precision.unwrap_or(DIGITS_MAX);
+        let number = parse(digits).ok_or_else(|| format!("`{digits:.40}` is not a number"))?;
+        let misfit = || format!("{digits:.40} does not fit decimal({precision}, {scale})");
+        let scaled = (scale.unsigned_abs() <= DIGITS_MAX).then(|| number.with_scale(scale));
+        let scaled = scaled.filter(|it| *it == number && it.digits() <= precision);
+
+        let bytes = scaled.ok_or_else(misfit)?.into_bigint_and_exponent().0.to_signed_bytes_be();
+        let padding = size.map_or(Some(0), |size| size.min(BYTES_MAX).checked_sub(bytes.len()));
+        let fill = if number.sign() == Sign::Minus { 0xff } else { 0 };
+        Ok([vec![fill; padding.ok_or_else(misfit)?], bytes].concat())
     }
-    multiply_add(1, is_negative.into());
-    digits.iter().rev().filter_map(|it| char::from_digit(*it, 10)).collect()
+
+    /// The number that the characters of `string` are as bytes, if this type has that value.
+    pub(crate) fn value_of(self, string: &str) -> Option<String> {
+        let digits = text(string.as_bytes(), self.scale).filter(|it| self.encode(it).is_ok());
+        digits.filter(|_| self.size.is_none_or(|size| size == string.len()))
+    }
+
+    /// Checks a string that the encoder will take for bytes, although it may be text. Returns a warning
+    /// if it can be both, as `"12"` and `"N/A"` can. Fails if it is far more likely to be text.
+    pub fn check_string(self, string: &str) -> Result<Option<String>, String> {
+        if !string.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
+            return Ok(None);
+        }
+        let Some(value) = self.value_of(string) else { return self.encode(string).map(|_| None) };
+
+        // Shorter strings with such signs are often the bytes of ordinary amounts.
+        let is_amount = string.len() > "1.5".len()
+            && string.contains(['.', ','])
+            && parse(&string.replace([' ', '$', ','], "")).is_some();
+        let doubt = format!("the string {string:?} is the bytes of the decimal {value}");
+        if is_amount { Err(format!("{doubt}, and also a numeral")) } else { Ok(Some(doubt)) }
+    }
 }
 
 #[cfg(test)]

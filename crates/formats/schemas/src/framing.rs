@@ -12,8 +12,9 @@ use std::fmt;
 
 use serde::de::IgnoredAny;
 
+use crate::avro::{NewField, WantedFields};
 use crate::protobuf::AbsentFields;
-use crate::{Schema, SchemaError, message_indexes};
+use crate::{Schema, SchemaError, TypeTree, confluent_payload};
 
 /// The record header in which a serializer may name the key's schema.
 pub const KEY_SCHEMA_HEADER: &str = "__key_schema_id";
@@ -60,6 +61,33 @@ pub enum JsonForm {
     NamedBranches,
     /// Avro's JSON encoding, and Protobuf's standard JSON mapping.
     Standard,
+}
+
+/// A key or a value in the plain JSON form, with its types.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TypedJson {
+    /// The JSON text.
+    pub text: String,
+    /// The types of the JSON.
+    pub types: TypeTree,
+    /// With [`AbsentFields::DefaultsAndNulls`], the top-level fields that were not on the wire.
+    pub absent_fields: Vec<String>,
+    /// With [`DecodeOptions::keeps_sent_text`], the text without Protobuf's defaults, if that differs.
+    pub sent_text: Option<String>,
+    /// The fields that only [`DecodeOptions::reader`] has. They are not in `text`.
+    pub new_fields: Vec<NewField>,
+}
+
+/// The parts of a [`TypedJson`] that a reader needs.
+#[derive(Clone, Copy, Default)]
+#[allow(missing_debug_implementations, reason = "it has a closure")]
+pub struct DecodeOptions<'a> {
+    /// The form of Protobuf's unsent fields.
+    pub absent: AbsentFields,
+    /// Whether [`TypedJson::sent_text`] is needed.
+    pub keeps_sent_text: bool,
+    /// A newer Avro schema.
+    pub reader: Option<(&'a Schema, WantedFields<'a>)>,
 }
 
 /// Why a key or value names no schema.
@@ -149,7 +177,35 @@ impl<'a> Framed<'a> {
         Ok(Cow::Owned(text.into_bytes()))
     }
 
-    /// Like the plain form, as the schema `reader` sees the value: with the fields that it has under
+    /// Decodes the payload to the plain form and its types. Invalid UTF-8 in JSON is replaced.
+    pub fn to_typed_json(
+        self,
+        schema: &Schema,
+        options: DecodeOptions<'_>,
+    ) -> Result<TypedJson, SchemaError> {
+        let mut json = TypedJson::default();
+        match schema {
+            Schema::Avro(writer) => {
+                let value = writer.decode(self.payload)?;
+                json.text = value.to_json_text(|_| None);
+                json.types = writer.types_of(&value);
+                if let Some((Schema::Avro(reader), wanted)) = options.reader {
+                    json.new_fields = reader.new_fields(writer, value, wanted);
+                }
+            }
+            Schema::Protobuf(schema) => {
+                let (indexes, message) = self.protobuf_message()?;
+                return schema.read_typed(&indexes, message, options);
+            }
+            Schema::Json(_) => {
+                json.text =
+                    String::from_utf8_lossy(&self.to_json(schema, JsonForm::Standard)?).into();
+            }
+        }
+        Ok(json)
+    }
+
+    /// Like the plain form, as a Protobuf `reader` sees the value: with the fields that it has under
     /// another name or by default, and with Protobuf's zero values. The writer's own fields stay.
     pub fn to_resolved_json(
         self,
@@ -157,11 +213,6 @@ impl<'a> Framed<'a> {
         reader: Option<&Schema>,
     ) -> Result<Cow<'a, [u8]>, SchemaError> {
         let text = match (schema, reader) {
-            (Schema::Avro(writer), Some(Schema::Avro(reader))) => {
-                let mut value = writer.decode(self.payload)?;
-                reader.resolve(writer, &mut value);
-                value.to_json_text(|_| None)
-            }
             (Schema::Protobuf(writer), Some(Schema::Protobuf(reader))) => {
                 let (indexes, message) = self.protobuf_message()?;
                 writer.read_resolved(reader, &indexes, message)?
@@ -173,11 +224,7 @@ impl<'a> Framed<'a> {
 
     /// The message indexes and the message, for data whose schema is Protobuf.
     pub fn protobuf_message(&self) -> Result<(Vec<usize>, &'a [u8]), SchemaError> {
-        let found = match self.header_indexes {
-            Some(indexes) => message_indexes(indexes).map(|(indexes, _)| (indexes, self.payload)),
-            None => message_indexes(self.payload),
-        };
-        found.ok_or_else(|| SchemaError::new("", "the Protobuf message indexes are malformed"))
+        confluent_payload::message(self.header_indexes, self.payload)
     }
 }
 

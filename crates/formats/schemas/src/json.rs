@@ -300,6 +300,15 @@ fn double_text(value: f64) -> String {
     }
 }
 
+/// The position of the byte `offset` in `text`, in lines and characters from 1.
+pub(crate) fn line_and_column(text: &str, offset: usize) -> (usize, usize) {
+    let before = text.get(..offset).unwrap_or(text);
+    (
+        before.matches('\n').count() + 1,
+        before.chars().rev().take_while(|it| *it != '\n').count() + 1,
+    )
+}
+
 struct Reader<'a> {
     text: &'a str,
     at: usize,
@@ -312,13 +321,8 @@ impl Reader<'_> {
     }
 
     fn error(&self, reason: &str) -> JsonError {
-        let before = self.text.get(..self.at).unwrap_or(self.text);
-        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
-        JsonError {
-            line: before.matches('\n').count() + 1,
-            column: before.get(line_start..).unwrap_or_default().chars().count() + 1,
-            reason: reason.to_owned(),
-        }
+        let (line, column) = line_and_column(self.text, self.at);
+        JsonError { line, column, reason: reason.to_owned() }
     }
 
     fn skip_space(&mut self) {
@@ -377,15 +381,8 @@ impl Reader<'_> {
     }
 
     fn object(&mut self, depth: usize) -> Result<Json, JsonError> {
-        self.at += 1;
         let mut members = Object::with_capacity(if depth == 0 { ROOT_CAPACITY } else { 0 });
-        self.skip_space();
-        if self.peek() == Some(b'}') {
-            self.at += 1;
-            return Ok(Json::Object(members));
-        }
-        loop {
-            self.skip_space();
+        while self.has_item(members.is_empty(), b'}', "expected `,` or `}`")? {
             if self.peek() != Some(b'"') {
                 return Err(self.error("expected a quoted field name"));
             }
@@ -393,39 +390,32 @@ impl Reader<'_> {
             self.skip_space();
             self.expect(b':', "expected `:` after the field name")?;
             self.skip_space();
-            let value = self.value(depth + 1)?;
-            members.insert(name, value);
-            self.skip_space();
-            match self.peek() {
-                Some(b',') => self.at += 1,
-                _ => {
-                    self.expect(b'}', "expected `,` or `}`")?;
-                    return Ok(Json::Object(members));
-                }
-            }
+            members.insert(name, self.value(depth + 1)?);
         }
+        Ok(Json::Object(members))
     }
 
     fn array(&mut self, depth: usize) -> Result<Json, JsonError> {
-        self.at += 1;
         let mut values = Vec::new();
-        self.skip_space();
-        if self.peek() == Some(b']') {
-            self.at += 1;
-            return Ok(Json::Array(values));
-        }
-        loop {
-            self.skip_space();
+        while self.has_item(values.is_empty(), b']', "expected `,` or `]`")? {
             values.push(self.value(depth + 1)?);
-            self.skip_space();
-            match self.peek() {
-                Some(b',') => self.at += 1,
-                _ => {
-                    self.expect(b']', "expected `,` or `]`")?;
-                    return Ok(Json::Array(values));
-                }
-            }
         }
+        Ok(Json::Array(values))
+    }
+
+    /// Moves past the opening bracket or the comma before an item, or else past `close`.
+    fn has_item(&mut self, is_first: bool, close: u8, reason: &str) -> Result<bool, JsonError> {
+        self.at += usize::from(is_first);
+        self.skip_space();
+        if self.peek() == Some(close) {
+            self.at += 1;
+            return Ok(false);
+        }
+        if !is_first {
+            self.expect(b',', reason)?;
+            self.skip_space();
+        }
+        Ok(true)
     }
 
     fn string(&mut self) -> Result<String, JsonError> {

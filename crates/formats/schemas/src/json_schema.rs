@@ -5,6 +5,7 @@ mod compatibility;
 mod ref_resolution;
 mod schema_validity;
 mod tags;
+mod template;
 mod unchanged_subschemas;
 mod unevaluated_depth_limit;
 mod validate;

@@ -12,30 +12,34 @@ pub mod decimal;
 mod framing;
 pub mod json;
 pub mod json_schema;
-mod logical_fields;
 mod logical_type;
+mod node;
 pub mod protobuf;
 mod registry_record;
 mod schema_guid;
 mod schemaless;
+pub mod snapshot_mark;
 mod source_column;
 mod tags;
+mod template;
+mod type_tree;
 mod typed_value;
 pub mod unchanged_toast;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
 pub use confluent_payload::message_indexes;
 pub use framing::{
-    DecodeAttempts, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, SchemaId,
-    VALUE_SCHEMA_HEADER, is_json_object,
+    DecodeAttempts, DecodeOptions, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, SchemaId,
+    TypedJson, VALUE_SCHEMA_HEADER, is_json_object,
 };
-pub use logical_fields::LogicalFields;
 pub use logical_type::{LogicalType, TimeUnit};
+pub use node::{Node, NodeMut, Readable, TimeValue};
 pub use registry_record::REFERENCES_MAX;
 pub use schema_guid::schema_guid;
 pub use schemaless::{FormatError, SchemalessFormat};
 pub use source_column::SourceColumnType;
 pub use tags::{TagChange, Tagged};
+pub use type_tree::{BinaryForm, Children, Leaf, Segment, TypeTree};
 pub use typed_value::{Branch, Entries, FieldFilter, TypedValue};
 
 use avro::AvroSchema;
@@ -254,6 +258,16 @@ impl Schema {
             Self::Json(schema) => schema.name(),
             Self::Protobuf(schema) => schema.name(),
         }
+    }
+
+    /// An example value with every field, from which a user can write a record.
+    pub fn template(&self) -> json::Json {
+        let template = match self {
+            Self::Avro(schema) => schema.template(),
+            Self::Json(schema) => schema.template(),
+            Self::Protobuf(schema) => schema.template(),
+        };
+        template.unwrap_or_else(|| json::Json::Object(json::Object::default()))
     }
 
     /// Lists why this schema cannot read data written with `writer`. Empty if it can.

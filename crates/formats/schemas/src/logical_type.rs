@@ -45,6 +45,11 @@ impl TimeUnit {
 }
 
 impl LogicalType {
+    /// Whether this counts from midnight instead of the epoch.
+    pub fn is_time_of_day(self) -> bool {
+        matches!(self, Self::Time(_))
+    }
+
     /// The nanoseconds in one unit of a date, a time or a timestamp.
     pub fn unit_ns(self) -> Option<i128> {
         match self {

@@ -4,14 +4,15 @@ mod compatibility;
 mod compile;
 mod decode;
 mod descriptor;
-mod durations;
 mod encode;
 mod json_mapping;
 mod name_resolution;
 mod parse;
 mod print_schema;
 mod tags;
+mod template;
 mod validate;
+mod value_types;
 mod well_known_types;
 pub mod wire;
 
@@ -19,7 +20,7 @@ pub use compatibility::incompatibilities;
 pub use decode::AbsentFields;
 
 use crate::SchemaError;
-use name_resolution::Names;
+use name_resolution::{Names, within};
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor};
 use std::sync::{Arc, OnceLock};
@@ -238,15 +239,15 @@ impl ProtobufSchema {
     pub fn without_extensions(&self) -> String {
         let mut file = self.file.clone();
         file.extends.clear();
-        remove_custom_options(&mut file.options);
-        remove_extensions(&mut file.types);
-        for service in &mut file.services {
-            remove_custom_options(&mut service.options);
-            service
-                .methods
-                .iter_mut()
-                .for_each(|method| remove_custom_options(&mut method.options));
-        }
+        file.visit_types(&mut |definition, _| {
+            if let Definition::Message(message) = definition {
+                message.extends.clear();
+                message.extensions.clear();
+            }
+        });
+        file.visit_options(&mut |options| {
+            options.retain(|it| !it.name.starts_with('(') || it.name.starts_with("(confluent."));
+        });
         print_schema::text(&file)
     }
 
@@ -277,14 +278,7 @@ impl ProtobufSchema {
 
     /// Returns the full name of the first message in the `.proto` file.
     pub fn name(&self) -> Option<String> {
-        let first = self.file.types.iter().find_map(|definition| match definition {
-            Definition::Message(message) => Some(&message.name),
-            Definition::Enum(_) => None,
-        })?;
-        Some(match &self.file.package {
-            Some(package) => format!("{package}.{first}"),
-            None => first.clone(),
-        })
+        self.name_of(&[0]).ok()
     }
 
     fn compiled(&self) -> Result<&FileDescriptor, SchemaError> {
@@ -333,36 +327,40 @@ fn move_enums_last(types: &mut [Definition]) {
     }
 }
 
-fn remove_custom_options(options: &mut Vec<ProtoOption>) {
-    options
-        .retain(|option| !option.name.starts_with('(') || option.name.starts_with("(confluent."));
-}
-
-fn remove_extensions(types: &mut [Definition]) {
-    for definition in types {
-        match definition {
-            Definition::Message(message) => {
-                message.extends.clear();
-                message.extensions.clear();
-                remove_custom_options(&mut message.options);
-                message
-                    .oneofs
-                    .iter_mut()
-                    .for_each(|oneof| remove_custom_options(&mut oneof.options));
-                let in_oneofs = message.oneofs.iter_mut().flat_map(|oneof| &mut oneof.fields);
-                for field in message.fields.iter_mut().chain(in_oneofs) {
-                    remove_custom_options(&mut field.options);
+impl File {
+    /// Calls `visit` with each message and enum at any depth, and the scope that contains it.
+    fn visit_types(&mut self, visit: &mut dyn FnMut(&mut Definition, &str)) {
+        let mut pending = vec![(&mut self.types, self.package.clone().unwrap_or_default())];
+        while let Some((types, scope)) = pending.pop() {
+            for definition in types {
+                visit(definition, &scope);
+                if let Definition::Message(message) = definition {
+                    pending.push((&mut message.types, within(&scope, &message.name)));
                 }
-                remove_extensions(&mut message.types);
-            }
-            Definition::Enum(definition) => {
-                remove_custom_options(&mut definition.options);
-                definition
-                    .constants
-                    .iter_mut()
-                    .for_each(|one| remove_custom_options(&mut one.options));
             }
         }
+    }
+
+    /// Calls `visit` with each list of options.
+    fn visit_options(&mut self, visit: &mut dyn FnMut(&mut Vec<ProtoOption>)) {
+        visit(&mut self.options);
+        self.extends.iter_mut().flat_map(|it| &mut it.fields).for_each(|it| visit(&mut it.options));
+        for service in &mut self.services {
+            visit(&mut service.options);
+            service.methods.iter_mut().for_each(|method| visit(&mut method.options));
+        }
+
+        self.visit_types(&mut |definition, _| match definition {
+            Definition::Message(message) => {
+                visit(&mut message.options);
+                message.oneofs.iter_mut().for_each(|oneof| visit(&mut oneof.options));
+                message.field_lists().flatten().for_each(|field| visit(&mut field.options));
+            }
+            Definition::Enum(choices) => {
+                visit(&mut choices.options);
+                choices.constants.iter_mut().for_each(|constant| visit(&mut constant.options));
+            }
+        });
     }
 }
 
@@ -413,6 +411,12 @@ impl Message {
             return None;
         }
         Some((part(1).filter(|key| is_map_key(key))?, part(2)?))
+    }
+
+    /// Its own fields, and those of each `oneof` and `extend`.
+    fn field_lists(&mut self) -> impl Iterator<Item = &mut Vec<Field>> {
+        let oneofs = self.oneofs.iter_mut().map(|oneof| &mut oneof.fields);
+        oneofs.chain(self.extends.iter_mut().map(|it| &mut it.fields)).chain([&mut self.fields])
     }
 
     /// All fields, including those in oneofs.

@@ -52,6 +52,8 @@ pub enum TypedValue<'a> {
     Record(Entries<'a>),
     /// The branch of an Avro union other than `null`, and its value.
     Union(Branch<'a>, Box<TypedValue<'a>>),
+    /// The default of a field that is not on the wire, in Protobuf's plain form.
+    Unsent(Box<TypedValue<'a>>),
     /// A value that its format defines as JSON, such as Protobuf's `Struct` and `Any`.
     Json(Json),
 }
@@ -71,7 +73,7 @@ impl TypedValue<'_> {
     /// The value of a union's branch, or else this value.
     pub fn without_union(&self) -> &Self {
         match self {
-            Self::Union(_, value) => value.without_union(),
+            Self::Union(_, value) | Self::Unsent(value) => value.without_union(),
             value => value,
         }
     }
@@ -109,7 +111,7 @@ impl TypedValue<'_> {
             Self::Map(entries) | Self::Record(entries) => Json::Object(
                 entries.iter().map(|(name, it)| (name.to_string(), it.to_json(convert))).collect(),
             ),
-            Self::Union(_, value) => value.to_json(convert),
+            Self::Union(_, value) | Self::Unsent(value) => value.to_json(convert),
             Self::Json(json) => json.clone(),
         })
     }
@@ -132,7 +134,7 @@ impl TypedValue<'_> {
                 let _ = write!(out, "{number}");
             }
             Self::Text(text) => write_string(text, out),
-            Self::Union(_, value) => value.write_json(convert, out),
+            Self::Union(_, value) | Self::Unsent(value) => value.write_json(convert, out),
             Self::Array(items) => {
                 out.push('[');
                 for (place, item) in items.iter().enumerate() {

@@ -11,6 +11,14 @@ pub enum InjectedBug {
     /// Injected bug: the high watermark advances and `acks=all` writes are accepted although the
     /// ISR is smaller than `min.insync.replicas`.
     MinIsrIgnored,
+    /// Injected bug: a connection attempt uses only the first address of a name.
+    OnlyFirstAddressTried,
+    /// Injected bug: a node does not check which node has answered at an address.
+    AnyNodeAccepted,
+    /// Injected bug: a broker that is cut off from the controller keeps serving its old metadata.
+    CutOffBrokerKeepsClients,
+    /// Injected bug: the controller ignores the followers that cannot reach their leader.
+    PeerReportsIgnored,
     /// Injected bug: an `acks=all` request is acknowledged before the record is committed.
     AcknowledgedUncommitted,
     /// Injected bug: a broker that has lost leadership still acknowledges its pending appends.
@@ -89,6 +97,10 @@ pub enum InjectedBug {
     EmptyLeaderIgnoresStore,
     /// Injected bug: turning tiering off drops remote records that are within the local retention.
     TurningOffDropsRecords,
+    /// Injected bug: a broker expires data by its own settings, whatever the other replicas have.
+    OwnRetentionTrusted,
+    /// Injected bug: a broker expires data by its own clock, whatever the other brokers' clocks say.
+    OwnClockTrusted,
 }
 
 #[cfg(debug_assertions)]

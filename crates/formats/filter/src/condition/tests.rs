@@ -4,7 +4,6 @@ use super::*;
 
 fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
     let header = |name: &[u8]| (name == b"source").then_some(&b"web"[..]);
-    let types = LogicalFields::default();
     let parts = |value| RecordView {
         topic: "orders",
         partition: 3,
@@ -12,7 +11,7 @@ fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
         timestamp: 1_777_716_000_000,
         key: key.map(str::as_bytes),
         value,
-        types: &types,
+        types: [&TypeTree::Unknown; 2],
         header: &header,
     };
     let holds = condition.holds(&parts(Content::Bytes(value.as_bytes())));
@@ -20,7 +19,7 @@ fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
         let by_json = condition.holds(&parts(Content::Json(&json)));
         assert_eq!(holds, by_json, "{condition:?}");
     }
-    holds
+    holds.expect("decided")
 }
 
 const ORDER: &str =
@@ -127,4 +126,11 @@ fn long_numbers_and_the_fields_of_a_wrapped_record_compare_by_their_meaning() {
         Condition::parse(r#"."a b"[] in (1, 2) or key.c or .d = '.e' or .d = .5"#, false);
     condition.expect("valid").collect_fields(false, &mut fields);
     assert!(fields.iter().map(|(text, _)| text.as_str()).eq([r#"."a b"[]"#, ".d"]), "{fields:?}");
+}
+
+#[test]
+fn durations_in_text_are_ordered_by_their_length() {
+    assert_eq!(order_of_seconds("100s", "20s"), Some(Ordering::Greater));
+    assert_eq!(order_of_seconds("1.0s", "1s"), None);
+    assert_eq!(order_of_seconds("cats", "dogs"), None);
 }

@@ -13,6 +13,13 @@ use crate::{Branch, FieldFilter, LogicalType, SchemaError, TimeUnit, TypedValue}
 /// Items such as `null` take zero bytes, so the input size alone does not bound them.
 const EMPTY_ITEMS_MAX: usize = 10_000;
 
+/// Validation may visit one value per input byte, plus this number of values. A schema can describe
+/// exponentially many values that take zero bytes.
+const VALUES_MAX: usize = 1_000_000;
+
+pub(super) const NO_SYMBOL: &str = "the enum has no symbol";
+pub(super) const NO_BRANCH: &str = "the union has no branch";
+
 impl AvroSchema {
     /// Decodes Avro binary data as it was written.
     pub fn decode<'a>(&'a self, bytes: &'a [u8]) -> Result<TypedValue<'a>, SchemaError> {
@@ -44,7 +51,7 @@ impl AvroSchema {
                 let value = reader.value(field.of, 1).map_err(|it| within(field, it))?;
                 fields.push((Cow::Borrowed(field.name.as_str()), value));
             } else {
-                reader.skip(field.of, 1).map_err(|it| within(field, it))?;
+                reader.skip::<false>(field.of, 1).map_err(|it| within(field, it))?;
             }
         }
         reader.end()?;
@@ -53,7 +60,7 @@ impl AvroSchema {
 
     /// Whether the plain JSON of a value may hide a type, such as that of a decimal or a date.
     pub fn has_logical_types(&self) -> bool {
-        self.types.iter().any(|it| it.logical_type().or_else(|| it.connect_type()).is_some())
+        self.has_leaf(|_| true)
     }
 }
 
@@ -96,11 +103,13 @@ pub(super) struct Reader<'a> {
     pub(super) schema: &'a AvroSchema,
     pub(super) rest: &'a [u8],
     items_left: usize,
+    pub(super) values_left: usize,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(schema: &'a AvroSchema, bytes: &'a [u8]) -> Self {
-        Self { schema, rest: bytes, items_left: bytes.len() + EMPTY_ITEMS_MAX }
+        let items_left = bytes.len() + EMPTY_ITEMS_MAX;
+        Self { schema, rest: bytes, items_left, values_left: bytes.len() + VALUES_MAX }
     }
 
     /// Fails if input bytes remain after the decoded Avro value.
@@ -164,20 +173,12 @@ impl<'a> Reader<'a> {
             }
             Kind::Bytes => typed_bytes(avro, Cow::Borrowed(self.bytes()?)),
             Kind::Fixed(_, size) => typed_bytes(avro, Cow::Borrowed(self.take(*size)?)),
-            Kind::String => {
-                let text =
-                    std::str::from_utf8(self.bytes()?).map_err(|_| invalid("invalid UTF-8"))?;
-                TypedValue::Text(Cow::Borrowed(text))
-            }
+            Kind::String => TypedValue::Text(self.text()?.into()),
             Kind::Enum(_, found) => {
-                let index = self.length()?;
-                let unknown = || invalid(format!("the enum has no symbol with index {index}"));
-                TypedValue::Text(Cow::Borrowed(
-                    found.symbols.get(index).ok_or_else(unknown)?.as_str(),
-                ))
+                TypedValue::Text(self.choice(&found.symbols, NO_SYMBOL)?.1.into())
             }
             Kind::Union(branches) => {
-                let (index, of) = self.chosen_branch(branches)?;
+                let (index, &of) = self.choice(branches, NO_BRANCH)?;
                 match self.value(of, depth + 1)? {
                     TypedValue::Null => TypedValue::Null,
                     value => {
@@ -195,61 +196,32 @@ impl<'a> Reader<'a> {
             }
             Kind::Array(of) => {
                 let mut items = Vec::new();
-                while let Some(count) = self.block()? {
-                    for _ in 0..count {
-                        items.push(self.value(*of, depth + 1)?);
-                    }
-                }
+                self.each_item(|reader| reader.value(*of, depth + 1).map(|it| items.push(it)))?;
                 TypedValue::Array(items)
             }
             Kind::Map(of) => {
                 let mut entries = Vec::new();
-                while let Some(count) = self.block()? {
-                    for _ in 0..count {
-                        let key = String::from_utf8_lossy(self.bytes()?);
-                        entries.push((key, self.value(*of, depth + 1)?));
-                    }
-                }
+                self.each_item(|reader| {
+                    let key = String::from_utf8_lossy(reader.bytes()?);
+                    reader.value(*of, depth + 1).map(|value| entries.push((key, value)))
+                })?;
                 TypedValue::Map(entries)
             }
         })
     }
 
-    /// Passes over a value without building it.
-    fn skip(&mut self, of: TypeId, depth: usize) -> Result<(), SchemaError> {
-        let schema = self.schema;
-        let kind = &schema.get(of).kind;
-        match kind {
-            _ if depth > DEPTH_MAX => self.value(of, depth).map(drop),
-            Kind::Int | Kind::Long => self.long().map(drop),
-            Kind::Float => self.take(4).map(drop),
-            Kind::Bytes | Kind::String => self.bytes().map(drop),
-            Kind::Union(branches) => {
-                let (_, of) = self.chosen_branch(branches)?;
-                self.skip(of, depth + 1)
-            }
-            Kind::Record(_, record) => record.fields.iter().try_for_each(|field| {
-                self.skip(field.of, depth + 1).map_err(|it| within(field, it))
-            }),
-            Kind::Array(item) | Kind::Map(item) => {
-                while let Some(count) = self.block()? {
-                    for _ in 0..count {
-                        if matches!(kind, Kind::Map(_)) {
-                            self.bytes()?;
-                        }
-                        self.skip(*item, depth + 1)?;
-                    }
-                }
-                Ok(())
-            }
-            _ => self.value(of, depth).map(drop),
-        }
+    /// Reads the index of an enum's symbol or a union's branch.
+    pub(super) fn choice<T>(
+        &mut self,
+        all: &'a [T],
+        error: &str,
+    ) -> Result<(usize, &'a T), SchemaError> {
+        let index = self.length()?;
+        Ok((index, all.get(index).ok_or_else(|| invalid(format!("{error} with index {index}")))?))
     }
 
-    fn chosen_branch(&mut self, branches: &[TypeId]) -> Result<(usize, TypeId), SchemaError> {
-        let index = self.length()?;
-        let unknown = || invalid(format!("the union has no branch with index {index}"));
-        Ok((index, *branches.get(index).ok_or_else(unknown)?))
+    pub(super) fn text(&mut self) -> Result<&'a str, SchemaError> {
+        std::str::from_utf8(self.bytes()?).map_err(|_| invalid("invalid UTF-8"))
     }
 
     /// Reads a length and that many bytes.
@@ -258,22 +230,23 @@ impl<'a> Reader<'a> {
         self.take(length)
     }
 
-    /// Reads the item count of the next block of an Avro array or map. Returns `None` after the
-    /// last block.
-    pub(super) fn block(&mut self) -> Result<Option<usize>, SchemaError> {
-        let mut count = self.long()?;
-        if count < 0 {
-            // A negative count is followed by the block's size in bytes, which is not needed.
-            self.long()?;
-            count = count.checked_neg().unwrap_or(i64::MAX);
+    /// Calls `read` for each item in the blocks of an array or a map.
+    pub(super) fn each_item(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<(), SchemaError>,
+    ) -> Result<(), SchemaError> {
+        loop {
+            let count = match self.long()? {
+                0 => return Ok(()),
+                // A negative count is followed by the block's size in bytes, which is not needed.
+                count @ ..0 => self.long().map(|_| count.saturating_neg())?,
+                count => count,
+            };
+            let left = usize::try_from(count).ok().and_then(|it| self.items_left.checked_sub(it));
+            self.items_left =
+                left.ok_or_else(|| invalid(format!("{count} items do not fit in the data")))?;
+            (0..count).try_for_each(|_| read(self))?;
         }
-        if count == 0 {
-            return Ok(None);
-        }
-        let left = usize::try_from(count).ok().and_then(|count| self.items_left.checked_sub(count));
-        self.items_left =
-            left.ok_or_else(|| invalid(format!("{count} items do not fit in the data")))?;
-        Ok(usize::try_from(count).ok())
     }
 }
 
@@ -308,6 +281,6 @@ pub(super) fn within(field: &Field, error: SchemaError) -> SchemaError {
     SchemaError { path: format!(".{}{}", field.name, error.path), ..error }
 }
 
-fn invalid(reason: impl Into<String>) -> SchemaError {
+pub(super) fn invalid(reason: impl Into<String>) -> SchemaError {
     SchemaError::new("", reason)
 }

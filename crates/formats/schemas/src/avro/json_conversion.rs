@@ -4,10 +4,18 @@
 //! is used, unless the value names its branch as in Avro's JSON encoding: `{"long": 7}`. Bytes are
 //! strings of characters up to U+00FF. A decimal may also be written as a number.
 
-use super::decode::Reader;
-use super::{AvroSchema, Kind, Type, TypeId};
+use super::decode::{Reader, invalid, within};
+use super::{AvroSchema, Kind, TypeId};
+use crate::decimal::DecimalType;
 use crate::json::{Json, Object, to_float};
-use crate::{LogicalType, SchemaError, TypedValue, decimal};
+use crate::protobuf::wire::put_varint;
+use crate::{SchemaError, TypedValue};
+
+/// A JSON number with more digits may have been rounded when it was parsed.
+const DOUBLE_DIGITS_MAX: usize = 15;
+
+/// Decides whether a string for a decimal is a numeral instead of bytes, or refuses it.
+pub type IsNumeral<'a> = &'a dyn Fn(DecimalType, &str) -> Result<bool, String>;
 
 impl AvroSchema {
     /// Decodes Avro binary data to JSON.
@@ -22,8 +30,17 @@ impl AvroSchema {
 
     /// Encodes a JSON value as Avro binary data.
     pub fn write(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
+        self.write_with(value, &|_, _| Ok(false))
+    }
+
+    /// Like [`Self::write`]. A numeral whose characters are no value of its decimal is never bytes.
+    pub fn write_with(
+        &self,
+        value: &Json,
+        is_numeral: IsNumeral<'_>,
+    ) -> Result<Vec<u8>, SchemaError> {
         let mut bytes = Vec::with_capacity(128);
-        write(self, self.root(), value, &mut bytes)?;
+        write(self, is_numeral, self.root(), value, &mut bytes)?;
         if self.is_raw_bytes() {
             let mut reader = Reader::new(self, &bytes);
             reader.length()?;
@@ -44,12 +61,7 @@ fn name_branch(value: &TypedValue<'_>) -> Option<Json> {
 }
 
 fn write_long(value: i64, out: &mut Vec<u8>) {
-    let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
-    while rest >= 128 {
-        out.push(u8::try_from(rest & 127).unwrap_or_default() | 128);
-        rest >>= 7;
-    }
-    out.push(u8::try_from(rest).unwrap_or_default());
+    put_varint(out, ((value << 1) ^ (value >> 63)).cast_unsigned());
 }
 
 fn write_length(length: usize, out: &mut Vec<u8>) {
@@ -59,6 +71,7 @@ fn write_length(length: usize, out: &mut Vec<u8>) {
 /// The path of an error is relative to `value`.
 fn write(
     schema: &AvroSchema,
+    is_numeral: IsNumeral<'_>,
     of: TypeId,
     value: &Json,
     out: &mut Vec<u8>,
@@ -90,12 +103,9 @@ fn write(
             out.extend_from_slice(text.as_bytes());
         }
         Kind::Bytes | Kind::Fixed(..) => {
-            let bytes: Option<Vec<u8>> = value
-                .as_str()
-                .and_then(|text| text.chars().map(|it| u8::try_from(it).ok()).collect());
-            let number = decimal_bytes(schema.get(of), value, bytes.as_deref());
-            let bytes = number.map_err(|reason| SchemaError::new("", reason))?.or(bytes);
-            let bytes = bytes.ok_or_else(refused)?;
+            let characters = || value.as_str()?.chars().map(|it| u8::try_from(it).ok()).collect();
+            let number = decimal_bytes(schema.get(of).decimal(), value, is_numeral);
+            let bytes = number.map_err(invalid)?.or_else(characters).ok_or_else(refused)?;
             match kind {
                 Kind::Fixed(_, size) if *size != bytes.len() => return Err(refused()),
                 Kind::Fixed(..) => {}
@@ -108,7 +118,7 @@ fn write(
                 found.symbols.iter().position(|symbol| value.as_str() == Some(symbol.as_str()));
             write_length(place.ok_or_else(refused)?, out);
         }
-        Kind::Union(branches) => return write_union(schema, branches, value, out),
+        Kind::Union(branches) => return write_union(schema, is_numeral, branches, value, out),
         Kind::Record(_, record) => {
             let members = value.as_object().ok_or_else(refused)?;
             let is_field = |name: &String| record.fields.iter().any(|field| field.name == *name);
@@ -117,13 +127,10 @@ fn write(
             }
             for field in &record.fields {
                 let written = match members.get(&field.name).or(field.default.as_ref()) {
-                    Some(value) => write(schema, field.of, value, out),
+                    Some(value) => write(schema, is_numeral, field.of, value, out),
                     None => Err(SchemaError::new("", "the field is missing and has no default")),
                 };
-                written.map_err(|error| SchemaError {
-                    path: format!(".{}{}", field.name, error.path),
-                    ..error
-                })?;
+                written.map_err(|error| within(field, error))?;
             }
         }
         Kind::Array(of) => {
@@ -132,7 +139,7 @@ fn write(
                 write_length(values.len(), out);
             }
             for value in values {
-                write(schema, *of, value, out)?;
+                write(schema, is_numeral, *of, value, out)?;
             }
             out.push(0);
         }
@@ -144,7 +151,7 @@ fn write(
             for (name, value) in members {
                 write_length(name.len(), out);
                 out.extend_from_slice(name.as_bytes());
-                write(schema, *of, value, out)?;
+                write(schema, is_numeral, *of, value, out)?;
             }
             out.push(0);
         }
@@ -153,47 +160,31 @@ fn write(
     Ok(())
 }
 
-/// The bytes of `value`, if `avro` is a decimal and `value` is a number. A string stands for its
-/// `raw` bytes, unless it is a numeral and they would be no value of the type.
-fn decimal_bytes(avro: &Type, value: &Json, raw: Option<&[u8]>) -> Result<Option<Vec<u8>>, String> {
-    /// A JSON number with more digits may have been rounded when it was parsed.
-    const DOUBLE_DIGITS_MAX: usize = 15;
-
-    let Some(LogicalType::Decimal(scale)) = avro.logical_type() else { return Ok(None) };
-    let precision = avro.properties.get("precision").and_then(Json::as_i64).unwrap_or(i64::MAX);
-    let size = if let Kind::Fixed(_, size) = avro.kind { Some(size) } else { None };
-    let fits = |bytes: &[u8]| {
-        let digits = decimal::text(bytes, 0).map(|it| it.trim_start_matches('-').len());
-        digits.and_then(|it| i64::try_from(it).ok()).is_some_and(|it| it <= precision)
-    };
-    let is_value = |raw: &[u8]| fits(raw) && size.is_none_or(|size| size == raw.len());
-
+/// The bytes of `value`, if it is a number for a decimal.
+fn decimal_bytes(
+    of: Option<DecimalType>,
+    value: &Json,
+    is_numeral: IsNumeral<'_>,
+) -> Result<Option<Vec<u8>>, String> {
+    let Some(of) = of else { return Ok(None) };
+    let is_only_numeral = |text: &str| text.parse::<f64>().is_ok() && of.value_of(text).is_none();
     let text = match value {
         Json::Integer(digits) => digits.clone(),
         Json::Double(number) => number.to_string(),
-        Json::String(text) if text.parse::<f64>().is_ok() && !raw.is_some_and(is_value) => {
-            text.clone()
-        }
+        Json::String(text) if is_only_numeral(text) || is_numeral(of, text)? => text.clone(),
         _ => return Ok(None),
     };
+
     let digits = text.trim_matches(['-', '0', '.']).replace('.', "").len();
     if matches!(value, Json::Double(_)) && digits > DOUBLE_DIGITS_MAX {
         return Err(format!("{text} has more than {DOUBLE_DIGITS_MAX} digits: write its bytes"));
     }
-
-    let bytes = decimal::bytes(&text, scale).filter(|bytes| fits(bytes));
-    let mut bytes =
-        bytes.ok_or_else(|| format!("{text} does not fit decimal({precision}, {scale})"))?;
-    let sign = if bytes.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 };
-    // The bound keeps a schema from asking for any amount of memory.
-    while bytes.len() < size.unwrap_or(0).min(512) {
-        bytes.insert(0, sign);
-    }
-    Ok(Some(bytes))
+    of.encode(&text).map(Some)
 }
 
 fn write_union(
     schema: &AvroSchema,
+    is_numeral: IsNumeral<'_>,
     branches: &[TypeId],
     value: &Json,
     out: &mut Vec<u8>,
@@ -210,8 +201,7 @@ fn write_union(
 
     // A number is a decimal only if no other branch takes it.
     let is_decimal = |place: &usize| {
-        let raw = value.as_str().map(str::as_bytes);
-        decimal_bytes(schema.get(branches[*place]), value, raw) != Ok(None)
+        decimal_bytes(schema.get(branches[*place]).decimal(), value, &|_, _| Ok(false)) != Ok(None)
     };
     // Another branch than `null` has the more useful error.
     let may_match = |place: &usize| {
@@ -224,7 +214,7 @@ fn write_union(
     let (start, mut first) = (out.len(), None);
     for (place, value) in named.into_iter().chain(places.map(|place| (place, value))) {
         write_length(place, out);
-        match write(schema, branches[place], value, out) {
+        match write(schema, is_numeral, branches[place], value, out) {
             Ok(()) => return Ok(()),
             // Prefer an error from inside a record over a mismatch of the whole value.
             Err(error) if first.is_none() || !error.path.is_empty() => first = Some(error),

@@ -31,7 +31,12 @@ pub(super) fn parse(
     let json = Json::parse_with_comments(text).map_err(|error| SchemaError::at("", error))?;
     let root = parser.parse_type(&json, scope)?;
     let root = parser.resolve(root)?;
-    let schema = AvroSchema { types: parser.types, root, referenced };
+    let schema = AvroSchema {
+        types: parser.types,
+        root,
+        referenced,
+        shared_types: std::sync::OnceLock::new(),
+    };
     check_nesting(&schema)?;
     if is_strict {
         for (field, path) in &parser.defaults {

@@ -2,179 +2,109 @@
 //! referenced by name afterwards. Attributes have a fixed order, followed by properties in input
 //! order.
 
-use super::{AvroSchema, Field, Kind, Named, Order, TypeId};
-use crate::json::{Json, Object, write_string};
+use super::{AvroSchema, Field, Kind, Name, Order, TypeId};
+use crate::json::Json;
 use std::collections::BTreeSet;
 
+/// The attributes that come first in a type of the legacy form.
+const LEGACY_TYPE_ORDER: &str =
+    "name type items values symbols size fields logicalType precision scale doc aliases";
+
+/// The same for a field.
+const LEGACY_FIELD_ORDER: &str = "name type order doc aliases";
+
 pub(super) fn canonical(schema: &AvroSchema) -> String {
-    let mut writer = Writer { schema, out: String::new(), known: schema.referenced.clone() };
-    writer.write(schema.root, None);
-    writer.out
+    print(schema, false)
 }
 
-struct Writer<'a> {
+/// The legacy form has full names and another order. The IDs that earlier releases stored depend on it.
+pub(super) fn print(schema: &AvroSchema, is_legacy: bool) -> String {
+    let mut printer = Printer { schema, known: schema.referenced.clone(), is_legacy };
+    printer.definition(schema.root, None).to_text()
+}
+
+struct Printer<'a> {
     schema: &'a AvroSchema,
-    out: String,
     /// The named types whose definitions were already written. Later uses write only the name.
     known: BTreeSet<TypeId>,
+    is_legacy: bool,
 }
 
-impl Writer<'_> {
-    fn write(&mut self, id: TypeId, namespace: Option<&str>) {
-        let schema = self.schema;
-        let one = schema.get(id);
-        let word = one.kind.word();
-        match &one.kind {
-            Kind::Union(branches) => {
-                self.out.push('[');
-                for (place, branch) in branches.iter().enumerate() {
-                    self.comma(place);
-                    self.write(*branch, namespace);
-                }
-                self.out.push(']');
+impl Printer<'_> {
+    fn definition(&mut self, id: TypeId, outer: Option<&str>) -> Json {
+        let avro = self.schema.get(id);
+        let named = avro.kind.named();
+        let namespace = named.map_or(outer, |it| it.name.namespace.as_deref());
+        let mut attributes = vec![("type", Json::from(avro.kind.word()))];
+        if let Some(named) = named {
+            if !self.known.insert(id) {
+                return self.name(&named.name, outer);
             }
-            Kind::Array(of) | Kind::Map(of) => {
-                let name = if matches!(one.kind, Kind::Array(_)) { "items" } else { "values" };
-                self.begin(word);
-                self.name(name);
-                self.write(*of, namespace);
-                self.end(&one.properties);
+            let name = if self.is_legacy { named.name.full() } else { named.name.name.clone() };
+            attributes.push(("name", Json::String(name)));
+            if namespace != outer && !self.is_legacy {
+                attributes.push(("namespace", namespace.unwrap_or_default().into()));
             }
-            Kind::Record(named, record) => {
-                if self.begin_named(id, word, named, namespace) {
-                    self.doc(named.doc.as_ref());
-                    self.name("fields");
-                    self.out.push('[');
-                    for (place, field) in record.fields.iter().enumerate() {
-                        self.comma(place);
-                        self.field(field, named.name.namespace.as_deref());
-                    }
-                    self.out.push(']');
-                    self.end_named(named, &one.properties);
-                }
-            }
-            Kind::Enum(named, symbols) => {
-                if self.begin_named(id, word, named, namespace) {
-                    self.doc(named.doc.as_ref());
-                    self.texts("symbols", &symbols.symbols);
-                    if let Some(default) = &symbols.default {
-                        self.text("default", default);
-                    }
-                    self.end_named(named, &one.properties);
-                }
-            }
-            Kind::Fixed(named, size) => {
-                if self.begin_named(id, word, named, namespace) {
-                    self.doc(named.doc.as_ref());
-                    self.name("size");
-                    self.out.push_str(&size.to_string());
-                    self.end_named(named, &one.properties);
-                }
-            }
-            _ if one.properties.is_empty() => write_string(word, &mut self.out),
-            _ => {
-                self.begin(word);
-                self.end(&one.properties);
-            }
+            attributes.extend(named.doc.as_deref().map(|doc| ("doc", doc.into())));
         }
+
+        match &avro.kind {
+            Kind::Union(branches) => {
+                return Json::Array(
+                    branches.iter().map(|it| self.definition(*it, outer)).collect(),
+                );
+            }
+            Kind::Array(item) => attributes.push(("items", self.definition(*item, outer))),
+            Kind::Map(item) => attributes.push(("values", self.definition(*item, outer))),
+            Kind::Record(_, record) => {
+                let fields = record.fields.iter().map(|it| self.field(it, namespace));
+                attributes.push(("fields", Json::Array(fields.collect())));
+            }
+            Kind::Enum(_, choices) => {
+                attributes.push(("symbols", texts(&choices.symbols)));
+                attributes.extend(choices.default.as_deref().map(|it| ("default", it.into())));
+            }
+            Kind::Fixed(_, size) => attributes.push(("size", Json::Integer(size.to_string()))),
+            _ if avro.properties.is_empty() => return avro.kind.word().into(),
+            _ => {}
+        }
+
+        attributes.extend(avro.properties.iter().map(|(name, it)| (name.as_str(), it.clone())));
+        if let Some(named) = named.filter(|it| !it.aliases.is_empty()) {
+            let aliases = named.aliases.iter().map(|alias| self.name(alias, namespace));
+            attributes.push(("aliases", Json::Array(aliases.collect())));
+        }
+        self.object(attributes, LEGACY_TYPE_ORDER)
     }
 
-    fn field(&mut self, field: &Field, namespace: Option<&str>) {
-        self.out.push_str("{\"name\":");
-        write_string(&field.name, &mut self.out);
-        self.name("type");
-        self.write(field.of, namespace);
-        self.doc(field.doc.as_ref());
-        if let Some(default) = &field.default {
-            self.name("default");
-            default.write(&mut self.out);
-        }
+    fn field(&mut self, field: &Field, namespace: Option<&str>) -> Json {
+        let mut attributes = vec![("name", Json::from(field.name.as_str()))];
+        attributes.push(("type", self.definition(field.of, namespace)));
+        attributes.extend(field.doc.as_deref().map(|doc| ("doc", doc.into())));
+        attributes.extend(field.default.clone().map(|default| ("default", default)));
         if field.order != Order::Ascending {
-            self.text("order", field.order.word());
+            attributes.push(("order", field.order.word().into()));
         }
         if !field.aliases.is_empty() {
-            self.texts("aliases", &field.aliases);
+            attributes.push(("aliases", texts(&field.aliases)));
         }
-        self.end(&field.properties);
+        attributes.extend(field.properties.iter().map(|(name, it)| (name.as_str(), it.clone())));
+        self.object(attributes, LEGACY_FIELD_ORDER)
     }
 
-    fn begin(&mut self, word: &str) {
-        self.out.push_str("{\"type\":");
-        write_string(word, &mut self.out);
+    fn name(&self, name: &Name, namespace: Option<&str>) -> Json {
+        Json::String(if self.is_legacy { name.full() } else { name.within(namespace) })
     }
 
-    /// Writes the start of a named Avro type's definition and returns `true`. If the type has
-    /// already been defined in the output, writes only its name and returns `false`.
-    fn begin_named(
-        &mut self,
-        id: TypeId,
-        word: &str,
-        named: &Named,
-        namespace: Option<&str>,
-    ) -> bool {
-        if !self.known.insert(id) {
-            write_string(&named.name.within(namespace), &mut self.out);
-            return false;
+    fn object(&self, mut attributes: Vec<(&str, Json)>, legacy_order: &str) -> Json {
+        if self.is_legacy {
+            attributes
+                .sort_by_key(|it| legacy_order.split(' ').take_while(|name| *name != it.0).count());
         }
-        self.begin(word);
-        self.text("name", &named.name.name);
-        let own = named.name.namespace.as_deref();
-        if own != namespace {
-            self.text("namespace", own.unwrap_or_default());
-        }
-        true
+        Json::Object(attributes.into_iter().map(|(name, it)| (name.to_owned(), it)).collect())
     }
+}
 
-    fn end_named(&mut self, named: &Named, properties: &Object) {
-        self.properties(properties);
-        if !named.aliases.is_empty() {
-            let namespace = named.name.namespace.as_deref();
-            let aliases: Vec<String> =
-                named.aliases.iter().map(|alias| alias.within(namespace)).collect();
-            self.texts("aliases", &aliases);
-        }
-        self.out.push('}');
-    }
-
-    fn end(&mut self, properties: &Object) {
-        self.properties(properties);
-        self.out.push('}');
-    }
-
-    fn properties(&mut self, properties: &Object) {
-        for (name, value) in properties {
-            self.name(name);
-            value.write(&mut self.out);
-        }
-    }
-
-    fn comma(&mut self, place: usize) {
-        if place > 0 {
-            self.out.push(',');
-        }
-    }
-
-    /// Writes a comma and an object key.
-    fn name(&mut self, name: &str) {
-        self.out.push(',');
-        write_string(name, &mut self.out);
-        self.out.push(':');
-    }
-
-    fn text(&mut self, name: &str, text: &str) {
-        self.name(name);
-        write_string(text, &mut self.out);
-    }
-
-    fn doc(&mut self, doc: Option<&String>) {
-        if let Some(doc) = doc {
-            self.text("doc", doc);
-        }
-    }
-
-    fn texts(&mut self, name: &str, texts: &[String]) {
-        self.name(name);
-        Json::Array(texts.iter().map(|text| Json::String(text.clone())).collect())
-            .write(&mut self.out);
-    }
+fn texts(texts: &[String]) -> Json {
+    Json::Array(texts.iter().cloned().map(Json::String).collect())
 }

@@ -2,188 +2,94 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::decode::{typed_bytes, typed_integer};
 use super::{AvroSchema, Field, Kind, Named, TypeId};
 use crate::json::Json;
-use crate::{Entries, FieldFilter, LogicalFields, TypedValue};
+use crate::{Entries, NodeMut, Segment, TypeTree, TypedValue};
 
 /// The most values in one default. The defaults of nested records can refer to each other.
 const DEFAULT_VALUES_MAX: usize = 1000;
+
+/// Selects the fields of a newer schema that a reader may need.
+pub type WantedFields<'a> = &'a (dyn Fn(&Field) -> bool + Sync);
+
+/// A field that a value lacks, and that a newer schema has.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NewField {
+    /// The path of its record.
+    pub parent: Vec<Segment>,
+    /// Its name.
+    pub name: String,
+    /// Its name in the writer's schema.
+    pub alias: Option<String>,
+    /// Its value with the types, if it has no alias.
+    pub default: (Value, TypeTree),
+}
+
+/// Builds the path of a value, which few values need.
+type LazyPath<'p> = &'p dyn Fn() -> Vec<Segment>;
+
+impl NewField {
+    /// The path of the field `name` in the same record.
+    pub fn path_of(&self, name: &str) -> Vec<Segment> {
+        [&self.parent[..], &[Segment::Field(name.to_owned())]].concat()
+    }
+
+    /// Adds the field to `root`, unless its record is not there.
+    pub fn add_to(&self, root: &mut NodeMut<'_>, keeps_alias: bool) -> Option<()> {
+        let fields = Segment::follow(root.value, &self.parent)?.as_object_mut()?;
+        let (value, types) = match &self.alias {
+            Some(alias) if keeps_alias => {
+                (fields.get(alias)?.clone(), root.types.at(&self.path_of(alias)).clone())
+            }
+            Some(alias) => (fields.shift_remove(alias)?, root.types.take(&self.path_of(alias))),
+            None => self.default.clone(),
+        };
+        fields.insert(self.name.clone(), value);
+        root.types.set(&self.path_of(&self.name), types);
+        Some(())
+    }
+}
 
 impl AvroSchema {
     /// Adds to `value`, which `writer` decoded, the fields that this schema has and `writer` lacks:
     /// from an alias, or else from their default. The writer's own fields stay.
     pub fn resolve<'a>(&'a self, writer: &'a Self, value: &mut TypedValue<'a>) {
-        Resolution { writer, reader: self }.complete(writer.root(), self.root(), value);
+        let mut resolution = Resolution { writer, reader: self, wanted: &|_| true, added: None };
+        resolution.complete(writer.root, self.root, value, &Vec::new);
     }
 
-    /// Whether [`Self::complete_json`] may add a `wanted` field to a value of `writer`. It is much
-    /// faster than parsing the value.
-    pub fn may_complete(&self, writer: &Self, wanted: FieldFilter<'_>) -> bool {
-        self.types.iter().any(|read| {
-            let Kind::Record(name, read) = &read.kind else { return false };
-            let written = writer.types.iter().find_map(|it| match &it.kind {
-                Kind::Record(other, record) if other.name == name.name => Some(&record.fields[..]),
-                _ => None,
-            });
-            let written = written.unwrap_or_default();
-
-            read.fields.iter().enumerate().any(|(index, field)| {
-                // Most fields keep their position.
-                let mut candidates = written.get(index).into_iter().chain(written);
-                !candidates.any(|it| it.name == field.name) && wanted(&field.name)
-            })
-        })
-    }
-
-    /// Gives `value`, the plain JSON of another version of this schema, the `wanted` fields that it
-    /// lacks: by renaming an alias, or else from their default. An alias that is `wanted` itself
-    /// keeps its name. Adds the fields to `types`, and returns whether there were any.
-    pub fn complete_json(
-        &self,
-        value: &mut Value,
-        types: &mut LogicalFields,
-        wanted: FieldFilter<'_>,
-    ) -> bool {
-        self.complete_json_of(self.root(), value, types, wanted)
-    }
-
-    /// The recursion follows what `value` had before.
-    fn complete_json_of(
-        &self,
-        id: TypeId,
-        value: &mut Value,
-        types: &mut LogicalFields,
-        wanted: FieldFilter<'_>,
-    ) -> bool {
-        let kinds = || self.branches(&id).iter().map(|branch| &self.get(*branch).kind);
-        // Plain JSON does not show which of several records a union has.
-        let is_certain =
-            kinds().filter(|it| matches!(it, Kind::Record(..) | Kind::Map(_))).count() == 1;
-
-        let mut is_changed = false;
-        for kind in kinds() {
-            match (kind, &mut *value) {
-                (Kind::Array(of), Value::Array(items)) => {
-                    for item in items {
-                        is_changed |= self.complete_json_of(*of, item, types, wanted);
-                    }
-                }
-                (Kind::Record(_, record), Value::Object(fields)) if is_certain => {
-                    for field in &record.fields {
-                        is_changed |= self.complete_field(field, fields, types, wanted);
-                    }
-                }
-                _ => {}
-            }
-        }
-        is_changed
-    }
-
-    fn complete_field(
-        &self,
-        field: &Field,
-        fields: &mut Map<String, Value>,
-        types: &mut LogicalFields,
-        wanted: FieldFilter<'_>,
-    ) -> bool {
-        if let Some(value) = fields.get_mut(&field.name) {
-            return self.complete_json_of(field.of, value, types, wanted);
-        }
-        let alias = field.aliases.iter().find(|alias| fields.contains_key(alias.as_str()));
-        if !wanted(&field.name) || alias.is_some_and(|alias| wanted(alias)) {
-            return false;
-        }
-
-        let mut found = alias.and_then(|alias| fields.shift_remove(alias.as_str()));
-        if let Some(value) = &mut found {
-            self.complete_json_of(field.of, value, types, wanted);
-        }
-        let default = || field.default.as_ref()?.to_text().parse::<Value>().ok();
-        let Some(value) = found.or_else(default) else { return false };
-        types.add_avro(self, field.of, &field.name, &value, false);
-        fields.insert(field.name.clone(), value);
-        true
-    }
-}
-
-#[derive(Clone, Copy)]
-struct Resolution<'a> {
-    writer: &'a AvroSchema,
-    reader: &'a AvroSchema,
-}
-
-impl<'a> Resolution<'a> {
-    fn complete(self, written: TypeId, read: TypeId, value: &mut TypedValue<'a>) {
-        let (index, value) = match value {
-            TypedValue::Union(branch, value) => (branch.index, &mut **value),
-            value => (0, value),
-        };
-        let Some(written) = self.writer.branches(&written).get(index).copied() else { return };
-        let written = &self.writer.get(written).kind;
-
-        for branch in self.reader.branches(&read) {
-            match (written, &self.reader.get(*branch).kind, &mut *value) {
-                (Kind::Array(written), Kind::Array(read), TypedValue::Array(items)) => {
-                    items.iter_mut().for_each(|item| self.complete(*written, *read, item));
-                }
-                (Kind::Map(written), Kind::Map(read), TypedValue::Map(entries)) => {
-                    entries.iter_mut().for_each(|(_, item)| self.complete(*written, *read, item));
-                }
-                (
-                    Kind::Record(one, written),
-                    Kind::Record(other, read),
-                    TypedValue::Record(fields),
-                ) if is_same_record(one, other) => {
-                    read.fields.iter().for_each(|it| self.supply(it, &written.fields, fields));
-                }
-                _ => continue,
-            }
-            return;
-        }
-    }
-
-    /// Gives the reader's `field` its value in `fields`, which start with those of `written`.
-    fn supply(self, field: &'a Field, written: &[Field], fields: &mut Entries<'a>) {
-        let pairs = || written.iter().enumerate();
-        if let Some((index, source)) = pairs().find(|(_, it)| it.name == field.name) {
-            if let Some((_, value)) = fields.get_mut(index) {
-                self.complete(source.of, field.of, value);
-            }
-            return;
-        }
-
-        let alias = pairs()
-            .find(|(_, it)| field.aliases.contains(&it.name) || it.aliases.contains(&field.name));
-        let found = match alias {
-            Some((index, source)) => fields.get(index).map(|(_, value)| {
-                let mut value = value.clone();
-                self.complete(source.of, field.of, &mut value);
-                value
-            }),
-            None => field
-                .default
-                .as_ref()
-                .map(|default| self.default_value(field.of, default, &mut { DEFAULT_VALUES_MAX })),
-        };
-        fields.extend(found.map(|value| (Cow::Borrowed(field.name.as_str()), value)));
+    /// The `wanted` fields that [`Self::resolve`] adds, each before those inside it.
+    pub fn new_fields<'a>(
+        &'a self,
+        writer: &'a Self,
+        mut value: TypedValue<'a>,
+        wanted: WantedFields<'a>,
+    ) -> Vec<NewField> {
+        let mut resolution = Resolution { writer, reader: self, wanted, added: Some(Vec::new()) };
+        resolution.complete(writer.root, self.root, &mut value, &Vec::new);
+        resolution.added.unwrap_or_default()
     }
 
     /// Converts a default, in which a union's value is that of its first branch, without a name.
-    fn default_value(self, id: TypeId, default: &'a Json, budget: &mut usize) -> TypedValue<'a> {
+    fn default_value<'a>(
+        &'a self,
+        id: TypeId,
+        default: &'a Json,
+        budget: &mut usize,
+    ) -> TypedValue<'a> {
         if *budget == 0 {
             return TypedValue::Null;
         }
         *budget -= 1;
 
-        let avro = self.reader.get(id);
+        let avro = self.get(id);
         match (&avro.kind, default) {
             (_, Json::Null) => TypedValue::Null,
             (Kind::Union(branches), _) => {
-                let branch =
-                    branches.iter().find(|it| !matches!(self.reader.get(**it).kind, Kind::Null));
+                let branch = branches.iter().find(|it| !matches!(self.get(**it).kind, Kind::Null));
                 branch.map_or(TypedValue::Null, |it| self.default_value(*it, default, budget))
             }
             (Kind::Array(item), Json::Array(items)) => TypedValue::Array(
@@ -214,6 +120,101 @@ impl<'a> Resolution<'a> {
                 None => TypedValue::Json(default.clone()),
             },
         }
+    }
+}
+
+struct Resolution<'a> {
+    writer: &'a AvroSchema,
+    reader: &'a AvroSchema,
+    wanted: WantedFields<'a>,
+    added: Option<Vec<NewField>>,
+}
+
+impl<'a> Resolution<'a> {
+    fn complete(
+        &mut self,
+        written: TypeId,
+        read: TypeId,
+        value: &mut TypedValue<'a>,
+        path: LazyPath<'_>,
+    ) {
+        let (index, value) = match value {
+            TypedValue::Union(branch, value) => (branch.index, &mut **value),
+            TypedValue::Array(_) | TypedValue::Map(_) | TypedValue::Record(_) => (0, value),
+            _ => return,
+        };
+        let Some(written) = self.writer.branches(&written).get(index).copied() else { return };
+        let written = &self.writer.get(written).kind;
+        let child = |segment: Segment| [path(), vec![segment]].concat();
+
+        for branch in self.reader.branches(&read) {
+            match (written, &self.reader.get(*branch).kind, &mut *value) {
+                (Kind::Array(written), Kind::Array(read), TypedValue::Array(items)) => {
+                    for (index, item) in items.iter_mut().enumerate() {
+                        self.complete(*written, *read, item, &|| child(Segment::Item(index)));
+                    }
+                }
+                (Kind::Map(written), Kind::Map(read), TypedValue::Map(entries)) => {
+                    for (key, item) in entries {
+                        let path = || child(Segment::Field(key.to_string()));
+                        self.complete(*written, *read, item, &path);
+                    }
+                }
+                (
+                    Kind::Record(one, written),
+                    Kind::Record(other, read),
+                    TypedValue::Record(fields),
+                ) if is_same_record(one, other) => {
+                    for (index, field) in read.fields.iter().enumerate() {
+                        self.supply(index, field, &written.fields, fields, path);
+                    }
+                }
+                _ => continue,
+            }
+            return;
+        }
+    }
+
+    /// Gives the reader's `field` its value in `fields`, which start with those of `written`.
+    fn supply(
+        &mut self,
+        index: usize,
+        field: &'a Field,
+        written: &[Field],
+        fields: &mut Entries<'a>,
+        parent: LazyPath<'_>,
+    ) -> Option<()> {
+        let path = || [parent(), vec![Segment::Field(field.name.clone())]].concat();
+        // Most fields keep their position.
+        let pairs = || written.iter().enumerate();
+        if let Some((index, source)) =
+            pairs().nth(index).into_iter().chain(pairs()).find(|(_, it)| it.name == field.name)
+        {
+            self.complete(source.of, field.of, &mut fields.get_mut(index)?.1, &path);
+            return Some(());
+        }
+
+        let is_alias =
+            |it: &Field| field.aliases.contains(&it.name) || it.aliases.contains(&field.name);
+        let alias = (self.wanted)(field).then(|| pairs().find(|(_, it)| is_alias(it)))?;
+        let mut budget = DEFAULT_VALUES_MAX;
+        let mut value = match alias {
+            Some((index, _)) => fields.get(index)?.1.clone(),
+            None => self.reader.default_value(field.of, field.default.as_ref()?, &mut budget),
+        };
+        if let Some(added) = &mut self.added {
+            let default = if alias.is_some() { &TypedValue::Null } else { &value };
+            let json = default.to_json_text(|_| None).parse().ok()?;
+            let default = (json, self.reader.value_types(field.of, default));
+            let alias = alias.map(|(_, source)| source.name.clone());
+            added.push(NewField { parent: parent(), name: field.name.clone(), alias, default });
+        }
+
+        if let Some((_, source)) = alias {
+            self.complete(source.of, field.of, &mut value, &path);
+        }
+        fields.push((Cow::Borrowed(field.name.as_str()), value));
+        Some(())
     }
 }
 

@@ -1,13 +1,9 @@
-//! Validates Avro binary data without building a value, since brokers do this for every record.
+//! Validates Avro binary data or skips it, without building a value.
 
-use super::decode::{Reader, within};
+use super::decode::{NO_BRANCH, NO_SYMBOL, Reader, invalid, within};
 use super::{AvroSchema, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;
-
-/// Validating Avro data may visit one value per input byte, plus this number of values. The limit
-/// is needed because a schema can describe exponentially many values that take zero bytes.
-const VALUES_MAX: usize = 1_000_000;
 
 impl AvroSchema {
     /// Checks that `bytes` is a valid encoding of a value of this schema.
@@ -15,95 +11,60 @@ impl AvroSchema {
         if self.is_raw_bytes() {
             return Ok(());
         }
-        let mut checker =
-            Checker { reader: Reader::new(self, bytes), values_left: bytes.len() + VALUES_MAX };
-        checker.value(self.root(), 0)?;
-        checker.reader.end()
+        let mut reader = Reader::new(self, bytes);
+        reader.skip::<true>(self.root(), 0)?;
+        reader.end()
     }
 }
 
-struct Checker<'a> {
-    reader: Reader<'a>,
-    values_left: usize,
-}
+impl Reader<'_> {
+    /// Passes over a value. `IS_STRICT` also checks what does not decide the value's length.
+    pub(super) fn skip<const IS_STRICT: bool>(
+        &mut self,
+        of: TypeId,
+        depth: usize,
+    ) -> Result<(), SchemaError> {
+        let left =
+            self.values_left.checked_sub(usize::from(IS_STRICT)).filter(|_| depth <= DEPTH_MAX);
+        self.values_left =
+            left.ok_or_else(|| invalid("the data has too many or too deeply nested values"))?;
 
-impl Checker<'_> {
-    fn value(&mut self, of: TypeId, depth: usize) -> Result<(), SchemaError> {
-        let left = self.values_left.checked_sub(1).filter(|_| depth <= DEPTH_MAX);
-        let reason = || SchemaError::new("", "the data has too many or too deeply nested values");
-        self.values_left = left.ok_or_else(reason)?;
-        let schema = self.reader.schema;
-        let reader = &mut self.reader;
-        let wrong = |reason: String| Err(SchemaError::new("", reason));
-        match &schema.get(of).kind {
-            Kind::Null => {}
-            Kind::Boolean => {
-                let byte = reader.take(1)?;
-                if !matches!(byte, [0 | 1]) {
-                    return wrong(format!("{byte:?} is not a valid boolean"));
+        let kind = &self.schema.get(of).kind;
+        match kind {
+            Kind::Null => Ok(()),
+            Kind::Boolean => match self.take(1)? {
+                byte @ [2..=255] if IS_STRICT => {
+                    Err(invalid(format!("{byte:?} is not a valid boolean")))
                 }
+                _ => Ok(()),
+            },
+            Kind::Int if IS_STRICT => {
+                let value = self.long()?;
+                let too_large = |_| invalid(format!("{value} is out of range for int"));
+                i32::try_from(value).map(drop).map_err(too_large)
             }
-            Kind::Int => {
-                let value = reader.long()?;
-                if i32::try_from(value).is_err() {
-                    return wrong(format!("{value} is out of range for int"));
-                }
-            }
-            Kind::Long => {
-                reader.long()?;
-            }
-            Kind::Float => {
-                reader.take(4)?;
-            }
-            Kind::Double => {
-                reader.take(8)?;
-            }
-            Kind::Fixed(_, size) => {
-                reader.take(*size)?;
-            }
-            Kind::Bytes => {
-                reader.bytes()?;
-            }
-            Kind::String => self.string()?,
-            Kind::Enum(_, found) => {
-                let place = reader.length()?;
-                if place >= found.symbols.len() {
-                    return wrong(format!("the enum has no symbol with index {place}"));
-                }
-            }
+            Kind::Int | Kind::Long => self.long().map(drop),
+            Kind::Float => self.take(4).map(drop),
+            Kind::Double => self.take(8).map(drop),
+            Kind::Fixed(_, size) => self.take(*size).map(drop),
+            Kind::String if IS_STRICT => self.text().map(drop),
+            Kind::Bytes | Kind::String => self.bytes().map(drop),
+            Kind::Enum(_, choices) => self.choice(&choices.symbols, NO_SYMBOL).map(drop),
             Kind::Union(branches) => {
-                let place = reader.length()?;
-                match branches.get(place) {
-                    Some(branch) => self.value(*branch, depth + 1)?,
-                    None => return wrong(format!("the union has no branch with index {place}")),
-                }
+                let (_, of) = self.choice(branches, NO_BRANCH)?;
+                self.skip::<IS_STRICT>(*of, depth + 1)
             }
-            Kind::Record(_, record) => {
-                for field in &record.fields {
-                    self.value(field.of, depth + 1).map_err(|error| within(field, error))?;
+            Kind::Record(_, record) => record.fields.iter().try_for_each(|field| {
+                self.skip::<IS_STRICT>(field.of, depth + 1).map_err(|it| within(field, it))
+            }),
+            Kind::Array(item) | Kind::Map(item) => self.each_item(|reader| {
+                match kind {
+                    Kind::Map(_) if IS_STRICT => reader.text().map(drop)?,
+                    Kind::Map(_) => reader.bytes().map(drop)?,
+                    _ => {}
                 }
-            }
-            Kind::Array(of) => {
-                while let Some(count) = self.reader.block()? {
-                    for _ in 0..count {
-                        self.value(*of, depth + 1)?;
-                    }
-                }
-            }
-            Kind::Map(of) => {
-                while let Some(count) = self.reader.block()? {
-                    for _ in 0..count {
-                        self.string()?;
-                        self.value(*of, depth + 1)?;
-                    }
-                }
-            }
+                reader.skip::<IS_STRICT>(*item, depth + 1)
+            }),
         }
-        Ok(())
-    }
-
-    fn string(&mut self) -> Result<(), SchemaError> {
-        let text = std::str::from_utf8(self.reader.bytes()?);
-        text.map(drop).map_err(|_| SchemaError::new("", "invalid UTF-8"))
     }
 }

@@ -4,7 +4,7 @@
 //! types from indirect imports. Each file is therefore printed in a strict spelling first. The
 //! printed text is as shallow as the parser's limits allow, which bounds the compiler's recursion.
 
-use super::name_resolution::{Names, within};
+use super::name_resolution::Names;
 use super::{
     Definition, Extend, Field, FieldType, File, Import, Label, ProtoOption, Value, print_schema,
     tags, well_known_types,
@@ -134,74 +134,44 @@ struct Rewriter<'a> {
 
 impl Rewriter<'_> {
     fn rewrite(mut self, original: &File) -> File {
-        let mut file = original.clone();
+        let mut file = self.names.qualified(original);
         self.is_proto3 = file.syntax.as_deref() == Some("proto3");
-        let scope = original.package.as_deref().unwrap_or_default();
-        self.options(&mut file.options);
-        self.types(&mut file.types, scope);
-        self.extends(&mut file.extends, scope);
-        for service in &mut file.services {
-            self.options(&mut service.options);
-            service.methods.iter_mut().for_each(|method| self.options(&mut method.options));
-        }
+        file.visit_types(&mut |definition, _| self.definition(definition));
+        file.extends.iter_mut().for_each(|extend| self.fields(&mut extend.fields, true));
+        file.visit_options(&mut |options| self.options(options));
         if self.uses_meta {
             file.imports.push(well_known_types::META.to_owned());
         }
         file
     }
 
-    fn types(&mut self, types: &mut [Definition], scope: &str) {
-        for definition in types {
-            match definition {
-                Definition::Message(message) => {
-                    let scope = within(scope, &message.name);
-                    // `prost-reflect` panics on a map entry without a valid key and value.
-                    if message.map_entry().is_none() {
-                        message.options.retain(|option| option.name != "map_entry");
-                    }
-                    self.options(&mut message.options);
-                    self.fields(&mut message.fields, &scope, true);
-                    message.oneofs.retain(|oneof| !oneof.fields.is_empty());
-                    for oneof in &mut message.oneofs {
-                        self.options(&mut oneof.options);
-                        self.fields(&mut oneof.fields, &scope, false);
-                    }
-                    self.extends(&mut message.extends, &scope);
-                    self.types(&mut message.types, &scope);
+    fn definition(&self, definition: &mut Definition) {
+        match definition {
+            Definition::Message(message) => {
+                // `prost-reflect` panics on a map entry without a valid key and value.
+                if message.map_entry().is_none() {
+                    message.options.retain(|option| option.name != "map_entry");
                 }
-                Definition::Enum(definition) => {
-                    self.options(&mut definition.options);
-                    if self.is_proto3
-                        && definition.constants.first().is_some_and(|first| first.number != 0)
-                    {
-                        definition.constants.sort_by_key(|constant| constant.number != 0);
-                    }
-                    for constant in &mut definition.constants {
-                        self.options(&mut constant.options);
-                    }
+                self.fields(&mut message.fields, true);
+                message.oneofs.retain(|oneof| !oneof.fields.is_empty());
+                message.oneofs.iter_mut().for_each(|it| self.fields(&mut it.fields, false));
+                message.extends.iter_mut().for_each(|it| self.fields(&mut it.fields, true));
+            }
+            Definition::Enum(choices) => {
+                if self.is_proto3 && choices.constants.first().is_some_and(|it| it.number != 0) {
+                    choices.constants.sort_by_key(|constant| constant.number != 0);
                 }
             }
         }
     }
 
-    fn extends(&mut self, extends: &mut [Extend], scope: &str) {
-        for extend in extends {
-            extend.name = self.names.full(&extend.name, scope);
-            self.fields(&mut extend.fields, scope, true);
-        }
-    }
-
-    fn fields(&mut self, fields: &mut [Field], scope: &str, takes_label: bool) {
+    fn fields(&self, fields: &mut [Field], takes_label: bool) {
         for field in fields {
-            if let FieldType::Plain(name) | FieldType::Map(_, name) = &mut field.of {
-                *name = self.names.full(name, scope);
-            }
             if self.is_proto3 {
                 field.options.retain(|option| option.name != "default");
             } else if takes_label && !matches!(field.of, FieldType::Map(..)) {
                 field.label.get_or_insert(Label::Optional);
             }
-            self.options(&mut field.options);
         }
     }
 

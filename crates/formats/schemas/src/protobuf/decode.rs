@@ -21,7 +21,7 @@ use super::wire::{Malformed, Raw, fields, varints};
 use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema, SCALARS, json_mapping};
 use crate::json::{DEPTH_MAX, Json};
 use crate::typed_value::{TIMESTAMP_SECONDS, widen};
-use crate::{Entries, FieldFilter, SchemaError, TypedValue};
+use crate::{DecodeOptions, Entries, FieldFilter, SchemaError, TypedJson, TypedValue};
 
 /// The seconds of a valid `Duration`: 10,000 years in either direction.
 const DURATION_SECONDS: RangeInclusive<i64> = -315_576_000_000..=315_576_000_000;
@@ -109,6 +109,30 @@ impl ProtobufSchema {
         absent: AbsentFields,
     ) -> Result<String, SchemaError> {
         Ok(self.decode_plain(indexes, bytes, absent)?.to_json_text(plain))
+    }
+
+    /// Like [`Self::read_text`], with the types.
+    pub(crate) fn read_typed(
+        &self,
+        indexes: &[usize],
+        bytes: &[u8],
+        options: DecodeOptions<'_>,
+    ) -> Result<TypedJson, SchemaError> {
+        let (message, scope) = self.message(indexes)?;
+        let decoder = Decoder { absent: options.absent, ..self.decoder(true) };
+        let value = decoder.message(message, &scope, &[bytes], 0, &|_| true);
+        let mut value = value.map_err(|error| SchemaError::at(&scope, error))?;
+
+        let types = self.message_types(message, &scope, &value);
+        let mut json = TypedJson { text: value.to_json_text(plain), types, ..TypedJson::default() };
+        if options.absent == AbsentFields::DefaultsAndNulls {
+            let unsent = value.entries().unwrap_or_default().iter().filter(|it| is_unsent(&it.1));
+            json.absent_fields.extend(unsent.map(|(name, _)| name.to_string()));
+        }
+        if options.keeps_sent_text && remove_unsent(&mut value) > 0 {
+            json.sent_text = Some(value.to_json_text(plain));
+        }
+        Ok(json)
     }
 
     fn decode_plain<'a>(
@@ -255,6 +279,8 @@ impl<'a> Decoder<'a> {
                 (None, AbsentFields::Defaults) => continue,
                 (None, AbsentFields::DefaultsAndNulls) => ((2, index), TypedValue::Null),
             };
+            let is_marked = self.is_plain && position.is_none();
+            let value = if is_marked { TypedValue::Unsent(value.into()) } else { value };
             entries.push((if self.is_plain { rank } else { (field.number, 0) }, field, value));
         }
 
@@ -408,6 +434,22 @@ fn plain(value: &TypedValue<'_>) -> Option<Json> {
         TypedValue::WideInteger(number) => Some(Json::Integer(number.to_string())),
         TypedValue::Bytes(bytes) => Some(Json::String(base64::encode(bytes))),
         _ => None,
+    }
+}
+
+fn is_unsent(value: &TypedValue<'_>) -> bool {
+    matches!(value, TypedValue::Unsent(_))
+}
+
+/// Removes the fields that were not on the wire, and returns their number.
+fn remove_unsent(value: &mut TypedValue<'_>) -> usize {
+    match value {
+        TypedValue::Array(items) => items.iter_mut().map(remove_unsent).sum(),
+        TypedValue::Record(fields) | TypedValue::Map(fields) => {
+            let removed = fields.extract_if(.., |(_, it)| is_unsent(it)).count();
+            removed + fields.iter_mut().map(|(_, it)| remove_unsent(it)).sum::<usize>()
+        }
+        _ => 0,
     }
 }
 

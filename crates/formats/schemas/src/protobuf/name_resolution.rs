@@ -2,8 +2,7 @@
 
 use super::parse::NUMBER_MAX;
 use super::{
-    Constant, Definition, Enum, Extend, Field, FieldType, File, Message, ProtoOption, Reserved,
-    SCALARS, Service, Value,
+    Constant, Definition, Enum, Extend, Field, FieldType, File, Message, Reserved, SCALARS, Value,
 };
 use crate::SchemaError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -231,32 +230,35 @@ impl Names {
     }
 
     /// Returns the `.proto` file in normalized form, which is the same for equivalent files.
-    pub(super) fn normalized(&self, file: &File) -> File {
-        let scope = file.package.as_deref().unwrap_or_default();
-        let sorted = |all: &[String]| {
-            let all: BTreeSet<String> = all.iter().cloned().collect();
-            all.into_iter().collect()
-        };
-        let mut services: Vec<Service> = file.services.clone();
-        for service in &mut services {
-            service.options = settings(&service.options);
-            for method in &mut service.methods {
-                method.options = settings(&method.options);
-                for name in [&mut method.input_type, &mut method.output_type] {
-                    *name = self.full(name, scope);
-                }
+    pub(super) fn normalized(&self, original: &File) -> File {
+        let mut file = self.qualified(original);
+        for imports in [&mut file.imports, &mut file.public_imports] {
+            imports.sort();
+            imports.dedup();
+        }
+        for method in file.services.iter_mut().flat_map(|service| &mut service.methods) {
+            for name in [&mut method.input_type, &mut method.output_type] {
+                *name = self.full(name, original.package.as_deref().unwrap_or_default());
             }
         }
-        File {
-            syntax: file.syntax.clone(),
-            package: file.package.clone(),
-            imports: sorted(&file.imports),
-            public_imports: sorted(&file.public_imports),
-            options: settings(&file.options),
-            types: self.normal_types(&file.types, scope),
-            extends: self.normal_extends(&file.extends, scope),
-            services,
-        }
+        // Stable: several parts of one option keep their order.
+        file.visit_options(&mut |options| options.sort_by(|a, b| a.name.cmp(&b.name)));
+
+        // Keep the message order, because message indexes in records depend on it.
+        file.extends.iter_mut().for_each(|extend| extend.fields.sort_by_key(|it| it.number));
+        file.visit_types(&mut |definition, _| match definition {
+            Definition::Message(message) => {
+                message.reserved = reserved(&message.reserved);
+                message.extensions = reserved(&message.extensions);
+                message.field_lists().for_each(|fields| fields.sort_by_key(|it| it.number));
+                message.oneofs.sort_by_key(|oneof| oneof.fields.first().map(|it| it.number));
+            }
+            Definition::Enum(choices) => {
+                choices.reserved = reserved(&choices.reserved);
+                choices.constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+            }
+        });
+        file
     }
 
     /// Returns a type name as `.package.Name`.
@@ -267,57 +269,27 @@ impl Names {
         self.find(name, scope).map_or_else(|| name.to_owned(), |(full, _)| format!(".{full}"))
     }
 
-    fn normal_types(&self, types: &[Definition], scope: &str) -> Vec<Definition> {
-        // Keep the message order, because message indexes in records depend on it.
-        let normal = types.iter().map(|definition| match definition {
-            Definition::Message(message) => {
-                let full = within(scope, &message.name);
-                let mut normal = message.clone();
-                normal.reserved = reserved(&message.reserved);
-                normal.extensions = reserved(&message.extensions);
-                normal.options = settings(&message.options);
-                normal.fields = self.normal_fields(&message.fields, &full);
-                for oneof in &mut normal.oneofs {
-                    oneof.options = settings(&oneof.options);
-                    oneof.fields = self.normal_fields(&oneof.fields, &full);
-                }
-                normal.oneofs.sort_by_key(|oneof| oneof.fields.first().map(|field| field.number));
-                normal.types = self.normal_types(&message.types, &full);
-                normal.extends = self.normal_extends(&message.extends, &full);
-                Definition::Message(normal)
+    /// Returns the file with full names for the types of fields and for extended messages.
+    pub(super) fn qualified(&self, original: &File) -> File {
+        let qualify = |field: &mut Field, scope: &str| {
+            if let FieldType::Plain(name) | FieldType::Map(_, name) = &mut field.of {
+                *name = self.full(name, scope);
             }
-            Definition::Enum(found) => {
-                let mut normal = found.clone();
-                normal.reserved = reserved(&found.reserved);
-                normal.options = settings(&found.options);
-                normal.constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
-                for constant in &mut normal.constants {
-                    constant.options = settings(&constant.options);
-                }
-                Definition::Enum(normal)
-            }
-        });
-        normal.collect()
-    }
+        };
 
-    fn normal_extends(&self, extends: &[Extend], scope: &str) -> Vec<Extend> {
-        let normal = extends.iter().map(|extend| Extend {
-            name: self.full(&extend.name, scope),
-            fields: self.normal_fields(&extend.fields, scope),
-        });
-        normal.collect()
-    }
-
-    fn normal_fields(&self, fields: &[Field], scope: &str) -> Vec<Field> {
-        let mut normal: Vec<Field> = fields.to_vec();
-        for field in &mut normal {
-            field.options = settings(&field.options);
-            if let FieldType::Plain(of) | FieldType::Map(_, of) = &mut field.of {
-                *of = self.full(of, scope);
-            }
+        let mut file = original.clone();
+        let package = original.package.as_deref().unwrap_or_default();
+        for extend in &mut file.extends {
+            extend.name = self.full(&extend.name, package);
+            extend.fields.iter_mut().for_each(|field| qualify(field, package));
         }
-        normal.sort_by_key(|field| field.number);
-        normal
+        file.visit_types(&mut |definition, outer| {
+            let Definition::Message(message) = definition else { return };
+            let scope = within(outer, &message.name);
+            message.extends.iter_mut().for_each(|it| it.name = self.full(&it.name, &scope));
+            message.field_lists().flatten().for_each(|field| qualify(field, &scope));
+        });
+        file
     }
 }
 
@@ -368,13 +340,6 @@ fn check_enum(found: &Enum, scope: &str, is_proto3: bool) -> Result<(), SchemaEr
         }
     }
     Ok(())
-}
-
-fn settings(settings: &[ProtoOption]) -> Vec<ProtoOption> {
-    let mut sorted = settings.to_vec();
-    // Stable: several parts of one option keep their order.
-    sorted.sort_by(|a, b| a.name.cmp(&b.name));
-    sorted
 }
 
 fn reserved(all: &[Vec<Reserved>]) -> Vec<Vec<Reserved>> {

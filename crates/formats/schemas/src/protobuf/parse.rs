@@ -5,6 +5,7 @@ use super::{
     ProtoOption, Reserved, Service, Value,
 };
 use crate::SchemaError;
+use crate::json::line_and_column;
 
 /// The maximum nesting depth of messages and of option values.
 const DEPTH_MAX: usize = 50;
@@ -38,10 +39,7 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn error(&self, reason: impl Into<String>) -> SchemaError {
-        let before = self.text.get(..self.start).unwrap_or(self.text);
-        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
-        let line = before.matches('\n').count() + 1;
-        let column = before.get(line_start..).unwrap_or_default().chars().count() + 1;
+        let (line, column) = line_and_column(self.text, self.start);
         SchemaError::new(&format!("line {line}, column {column}"), reason)
     }
 
@@ -188,6 +186,12 @@ impl Parser<'_> {
         Ok(is_next)
     }
 
+    /// Skips empty statements. Returns false after the `}` that ends a block.
+    fn has_statement(&mut self) -> Result<bool, SchemaError> {
+        while self.consume(';')? {}
+        Ok(!self.consume('}')?)
+    }
+
     fn consume_word(&mut self, word: &str) -> Result<bool, SchemaError> {
         let is_next = self.is(word);
         if is_next {
@@ -294,11 +298,7 @@ impl Parser<'_> {
                 "option" => file.options.push(self.option()?),
                 "message" => file.types.push(Definition::Message(self.message(0)?)),
                 "enum" => file.types.push(Definition::Enum(self.enumeration()?)),
-                "extend" => {
-                    let (extend, groups) = self.extend(0)?;
-                    file.extends.push(extend);
-                    file.types.extend(groups.into_iter().map(Definition::Message));
-                }
+                "extend" => file.extends.push(self.extend(0, &mut file.types)?),
                 "service" => file.services.push(self.service()?),
                 other => {
                     let reason = format!("expected a declaration, found {other}");
@@ -426,41 +426,21 @@ impl Parser<'_> {
         }
         let mut message = Message { name, ..Message::default() };
         self.expect('{')?;
-        while !self.consume('}')? {
-            if self.consume(';')? {
-                continue;
-            }
+        while self.has_statement()? {
             let Token::Word(word) = &self.token else {
                 return Err(self.error("expected a field or `}`"));
             };
-            match word.as_str() {
-                // These keywords can also be field types, so look ahead.
-                "message" if !self.is_field() => {
-                    message.types.push(Definition::Message(self.message(depth + 1)?));
-                }
-                "enum" if !self.is_field() => {
-                    message.types.push(Definition::Enum(self.enumeration()?));
-                }
-                "option" if !self.is_field() => message.options.push(self.option()?),
-                "extend" if !self.is_field() => {
-                    let (extend, groups) = self.extend(depth + 1)?;
-                    message.extends.push(extend);
-                    message.types.extend(groups.into_iter().map(Definition::Message));
-                }
-                "reserved" if !self.is_field() => message.reserved.push(self.reserved()?),
-                "extensions" if !self.is_field() => {
-                    message.extensions.push(self.reserved()?);
-                }
-                "oneof" if !self.is_field() => {
-                    let (oneof, groups) = self.oneof(depth + 1)?;
-                    message.oneofs.push(oneof);
-                    message.types.extend(groups.into_iter().map(Definition::Message));
-                }
-                _ => {
-                    let (field, group) = self.field(depth + 1)?;
-                    message.fields.push(field);
-                    message.types.extend(group.map(Definition::Message));
-                }
+            // These keywords can also be field types, so look ahead.
+            let types = &mut message.types;
+            match if self.is_field() { "" } else { word.as_str() } {
+                "message" => types.push(Definition::Message(self.message(depth + 1)?)),
+                "enum" => types.push(Definition::Enum(self.enumeration()?)),
+                "option" => message.options.push(self.option()?),
+                "extend" => message.extends.push(self.extend(depth + 1, types)?),
+                "reserved" => message.reserved.push(self.reserved()?),
+                "extensions" => message.extensions.push(self.reserved()?),
+                "oneof" => message.oneofs.push(self.oneof(depth + 1, types)?),
+                _ => message.fields.push(self.field(depth + 1, types)?),
             }
         }
         Ok(message)
@@ -476,18 +456,10 @@ impl Parser<'_> {
         end != Some(0) && number.starts_with(|first: char| first.is_ascii_digit())
     }
 
-    /// Parses a Protobuf field declaration. For a proto2 group, also returns the message type that
-    /// the group defines.
-    fn field(&mut self, depth: usize) -> Result<(Field, Option<Message>), SchemaError> {
-        let label = match &self.token {
-            Token::Word(word) => match word.as_str() {
-                "optional" => Some(Label::Optional),
-                "required" => Some(Label::Required),
-                "repeated" => Some(Label::Repeated),
-                _ => None,
-            },
-            _ => None,
-        };
+    /// Parses a field. The message that a proto2 group defines is added to `types`.
+    fn field(&mut self, depth: usize, types: &mut Vec<Definition>) -> Result<Field, SchemaError> {
+        let labels = [Label::Optional, Label::Required, Label::Repeated];
+        let label = labels.into_iter().find(|label| self.is(label.word()));
         if label.is_some() && !self.is_field() {
             self.advance()?;
         }
@@ -500,7 +472,7 @@ impl Parser<'_> {
             if label.is_some() {
                 return Err(self.error("a map field cannot have a label"));
             }
-            return Ok((self.rest_of_field(label, FieldType::Map(key, value))?, None));
+            return self.rest_of_field(label, FieldType::Map(key, value));
         }
         if of == "group" && !self.is_symbol('=') {
             let name = self.name("the name of a group")?;
@@ -510,9 +482,10 @@ impl Parser<'_> {
             let group = Message { is_group: true, ..self.body(name.clone(), depth)? };
             let of = FieldType::Group(name.clone());
             let name = name.to_lowercase();
-            return Ok((Field { label, of, name, number, options }, Some(group)));
+            types.push(Definition::Message(group));
+            return Ok(Field { label, of, name, number, options });
         }
-        Ok((self.rest_of_field(label, FieldType::Plain(of))?, None))
+        self.rest_of_field(label, FieldType::Plain(of))
     }
 
     fn rest_of_field(&mut self, label: Option<Label>, of: FieldType) -> Result<Field, SchemaError> {
@@ -524,45 +497,35 @@ impl Parser<'_> {
         Ok(Field { label, of, name, number, options })
     }
 
-    fn oneof(&mut self, depth: usize) -> Result<(Oneof, Vec<Message>), SchemaError> {
+    fn oneof(&mut self, depth: usize, types: &mut Vec<Definition>) -> Result<Oneof, SchemaError> {
         self.advance()?;
         let name = self.name("the name of a oneof")?;
         let mut oneof = Oneof { name, options: Vec::new(), fields: Vec::new() };
-        let mut groups = Vec::new();
         self.expect('{')?;
-        while !self.consume('}')? {
-            if self.consume(';')? {
-                continue;
-            }
+        while self.has_statement()? {
             if self.is("option") && !self.is_field() {
                 oneof.options.push(self.option()?);
                 continue;
             }
-            let (field, group) = self.field(depth)?;
+            let field = self.field(depth, types)?;
             if field.label.is_some() || matches!(field.of, FieldType::Map(..)) {
                 return Err(self.error("a oneof field cannot have a label or be a map"));
             }
             oneof.fields.push(field);
-            groups.extend(group);
         }
-        Ok((oneof, groups))
+        Ok(oneof)
     }
 
-    fn extend(&mut self, depth: usize) -> Result<(Extend, Vec<Message>), SchemaError> {
+    fn extend(&mut self, depth: usize, types: &mut Vec<Definition>) -> Result<Extend, SchemaError> {
         self.advance()?;
         let name = self.word("the name of a message")?;
         let mut extend = Extend { name, fields: Vec::new() };
-        let mut groups = Vec::new();
         self.expect('{')?;
-        while !self.consume('}')? {
-            if self.consume(';')? {
-                continue;
-            }
-            let (field, group) = self.field(depth)?;
+        while self.has_statement()? {
+            let field = self.field(depth, types)?;
             extend.fields.push(field);
-            groups.extend(group);
         }
-        Ok((extend, groups))
+        Ok(extend)
     }
 
     /// Parses the ranges or names of a `reserved` or `extensions` statement.
@@ -600,10 +563,7 @@ impl Parser<'_> {
         self.advance()?;
         let mut found = Enum { name: self.name("the name of an enum")?, ..Enum::default() };
         self.expect('{')?;
-        while !self.consume('}')? {
-            if self.consume(';')? {
-                continue;
-            }
+        while self.has_statement()? {
             let is_constant = self.rest().trim_start().starts_with('=');
             if self.is("option") && !is_constant {
                 found.options.push(self.option()?);
@@ -626,10 +586,7 @@ impl Parser<'_> {
         let name = self.name("the name of a service")?;
         let mut service = Service { name, options: Vec::new(), methods: Vec::new() };
         self.expect('{')?;
-        while !self.consume('}')? {
-            if self.consume(';')? {
-                continue;
-            }
+        while self.has_statement()? {
             if self.is("option") {
                 service.options.push(self.option()?);
                 continue;
@@ -645,10 +602,7 @@ impl Parser<'_> {
             let (server_streaming, output_type) = self.message_of_method()?;
             let mut options = Vec::new();
             if self.consume('{')? {
-                while !self.consume('}')? {
-                    if self.consume(';')? {
-                        continue;
-                    }
+                while self.has_statement()? {
                     if !self.is("option") {
                         return Err(self.error("expected an option or `}`"));
                     }

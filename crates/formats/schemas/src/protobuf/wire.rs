@@ -107,7 +107,7 @@ pub(super) fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], M
     Ok(taken)
 }
 
-pub(super) fn varint(rest: &mut &[u8]) -> Result<u64, Malformed> {
+pub(crate) fn varint(rest: &mut &[u8]) -> Result<u64, Malformed> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
         let (byte, left) = rest.split_first().ok_or(Malformed)?;
@@ -120,35 +120,35 @@ pub(super) fn varint(rest: &mut &[u8]) -> Result<u64, Malformed> {
     Err(Malformed)
 }
 
+pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 128 {
+        out.push(u8::try_from(value & 127).unwrap_or_default() | 128);
+        value >>= 7;
+    }
+    out.push(u8::try_from(value).unwrap_or_default());
+}
+
 /// A Protobuf message encoder.
 #[derive(Debug, Default)]
 pub struct Writer(pub Vec<u8>);
 
 impl Writer {
-    fn varint(&mut self, mut value: u64) {
-        while value >= 128 {
-            self.0.push(u8::try_from(value & 127).unwrap_or_default() | 128);
-            value >>= 7;
-        }
-        self.0.push(u8::try_from(value).unwrap_or_default());
-    }
-
     /// Writes a length-delimited field.
     pub fn bytes(&mut self, number: u32, bytes: &[u8]) {
-        self.varint(u64::from(number) << 3 | 2);
-        self.varint(bytes.len() as u64);
+        put_varint(&mut self.0, u64::from(number) << 3 | 2);
+        put_varint(&mut self.0, bytes.len() as u64);
         self.0.extend_from_slice(bytes);
     }
 
     /// Writes a varint field.
     pub fn number(&mut self, number: u32, value: u64) {
-        self.varint(u64::from(number) << 3);
-        self.varint(value);
+        put_varint(&mut self.0, u64::from(number) << 3);
+        put_varint(&mut self.0, value);
     }
 
     /// Writes a fixed field of 4 or 8 bytes.
     pub fn fixed(&mut self, number: u32, bytes: &[u8]) {
-        self.varint(u64::from(number) << 3 | if bytes.len() == 4 { 5 } else { 1 });
+        put_varint(&mut self.0, u64::from(number) << 3 | if bytes.len() == 4 { 5 } else { 1 });
         self.0.extend_from_slice(bytes);
     }
 
@@ -157,8 +157,8 @@ impl Writer {
     }
 
     pub(super) fn group(&mut self, number: u32, body: &[u8]) {
-        self.varint(u64::from(number) << 3 | 3);
+        put_varint(&mut self.0, u64::from(number) << 3 | 3);
         self.0.extend_from_slice(body);
-        self.varint(u64::from(number) << 3 | 4);
+        put_varint(&mut self.0, u64::from(number) << 3 | 4);
     }
 }

@@ -1,0 +1,8 @@
+//! The query with which brokers and health checks compare wall clocks.
+
+/// The hidden broker config whose value is the broker's wall clock, in Unix milliseconds.
+pub const CLOCK_QUERY: &str = "keld.clock.ms";
+
+/// The largest offset at which two clocks count as equal. It is far above the error of NTP and of
+/// the measurement, and far below the usual transaction timeout.
+pub const CLOCK_TOLERANCE_MS: u64 = 5_000;

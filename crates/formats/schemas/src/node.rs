@@ -1,0 +1,318 @@
+//! A JSON value with its types: its meaning, its order and its readable form.
+
+use std::cmp::Ordering;
+
+use keld_types::base64;
+use prost_reflect::prost_types::{Duration, Timestamp};
+use serde_json::Value;
+
+use crate::change_event::leading_wrapper_parts;
+use crate::decimal::DecimalType;
+use crate::typed_value::TIMESTAMP_SECONDS;
+use crate::{BinaryForm, Leaf, LogicalType, Segment, TimeUnit, TypeTree, decimal};
+
+const SECOND_NS: i128 = 1_000_000_000;
+
+/// A key, a value or a part of one, with its types.
+#[derive(Clone, Copy, Debug)]
+pub struct Node<'a> {
+    /// The JSON, in a released form.
+    pub value: &'a Value,
+    /// The types of `value`.
+    pub types: &'a TypeTree,
+}
+
+/// A [`Node`] that can be changed. Its value and its types must change together.
+#[derive(Debug)]
+pub struct NodeMut<'a> {
+    /// The JSON, in a released form.
+    pub value: &'a mut Value,
+    /// The types of `value`.
+    pub types: &'a mut TypeTree,
+}
+
+/// The values that get their readable form: a number, ISO 8601 or Base64.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Readable {
+    /// Only decimals.
+    Decimals,
+    /// All but a [`Leaf::ImpliedCount`].
+    Declared,
+    /// All values.
+    All,
+}
+
+/// A date, a time of day or a timestamp.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TimeValue {
+    /// The kind of time.
+    pub of: LogicalType,
+    /// The nanoseconds since the epoch or since midnight.
+    pub nanos: i128,
+}
+
+impl<'a> Node<'a> {
+    /// JSON without a schema.
+    #[inline]
+    pub fn untyped(value: &'a Value) -> Self {
+        Self { value, types: &TypeTree::Unknown }
+    }
+
+    /// The field `name` of an object.
+    #[inline]
+    pub fn field(self, name: &str) -> Option<Self> {
+        Some(Self { value: self.value.get(name)?, types: self.types.field(name) })
+    }
+
+    /// The item of an array at `index`.
+    #[inline]
+    pub fn item(self, index: usize) -> Option<Self> {
+        Some(Self { value: self.value.get(index)?, types: self.types.item(index) })
+    }
+
+    /// The items of an array. Another value has none.
+    pub fn items(self) -> impl Iterator<Item = Node<'a>> {
+        (0..usize::MAX).map_while(move |index| self.item(index))
+    }
+
+    /// Binary data, or the unscaled integer of a binary decimal.
+    pub fn bytes(self) -> Option<Vec<u8>> {
+        let (text, form) = match self.types.leaf()? {
+            Leaf::Bytes(form) | Leaf::Decimal { form, .. } => (self.value.as_str()?, form),
+            Leaf::VariableDecimal(form) => (self.value["value"].as_str()?, form),
+            Leaf::Digits(scale) => {
+                return DecimalType::with_scale(scale).encode(&self.decimal()?).ok();
+            }
+            _ => return None,
+        };
+        match form {
+            BinaryForm::Base64 => base64::decode(text),
+            BinaryForm::Latin1 => text.chars().map(|letter| u8::try_from(letter).ok()).collect(),
+        }
+    }
+
+    /// The scale of a decimal.
+    pub fn scale(self) -> Option<i64> {
+        match self.types.leaf()? {
+            Leaf::Decimal { scale, .. } | Leaf::Digits(scale) => Some(scale),
+            Leaf::VariableDecimal(_) => self.value["scale"].as_i64(),
+            _ => None,
+        }
+    }
+
+    /// The digits of a decimal that is bytes or a JSON number.
+    pub fn decimal(self) -> Option<String> {
+        let scale = self.scale()?;
+        match self.types.leaf()? {
+            Leaf::Digits(_) => self.value.as_number().map(ToString::to_string),
+            _ => decimal::text(&self.bytes()?, scale),
+        }
+    }
+
+    /// The value of a date or a time.
+    pub fn time(self) -> Option<TimeValue> {
+        if let Some((of, unit_ns)) = self.types.leaf().and_then(Leaf::unit) {
+            return Some(TimeValue {
+                of,
+                nanos: i128::from(self.value.as_i64()?) * i128::from(unit_ns),
+            });
+        }
+
+        // Without a schema, the names of the two fields state their units.
+        let has_both = self.value.as_object()?.len() == 2 && *self.types == TypeTree::Unknown;
+        let is_timestamp = has_both || self.types.leaf() == Some(Leaf::Timestamp);
+        let (seconds, nanos) = is_timestamp.then(|| self.seconds_and_nanos())??;
+        let nanos = i128::from(seconds) * SECOND_NS + i128::from(nanos);
+        Some(TimeValue { of: LogicalType::Timestamp(TimeUnit::Nanos), nanos })
+    }
+
+    /// Protobuf may omit a field that is zero.
+    fn seconds_and_nanos(self) -> Option<(i64, i64)> {
+        let fields = self.value.as_object()?;
+        let part = |name: &str| fields.get(name).map_or(Some(0), Value::as_i64);
+        let is_exact = fields.keys().all(|name| name == "seconds" || name == "nanos");
+        part("seconds").zip(part("nanos")).filter(|_| is_exact)
+    }
+
+    /// Compares a decimal with a number, a duration with one such as `1.5s`, or a date or time with
+    /// one in ISO 8601. Returns `None` for other values and literals.
+    pub fn compare(self, literal: &str) -> Option<Ordering> {
+        if let Some(digits) = self.decimal() {
+            return decimal::compare(&digits, literal);
+        }
+        if self.types.leaf() == Some(Leaf::Duration) {
+            let other: Duration = literal.parse().ok()?;
+            return Some(self.seconds_and_nanos()?.cmp(&(other.seconds, other.nanos.into())));
+        }
+
+        // As text, two instants would be ordered by their local times and their separators.
+        let has_zone = |text: &str| text.get(16..).is_some_and(|it| it.contains(['Z', '+', '-']));
+        let time = match self.value.as_str() {
+            Some(text) if has_zone(literal) && has_zone(text) => TimeValue::parse(text),
+            Some(text) if text.ends_with('Z') && literal.contains(':') => TimeValue::parse(text),
+            _ => self.time(),
+        };
+        time?.compare(literal)
+    }
+
+    /// The readable form of this value itself, and the type that it then has.
+    fn readable(self, scope: Readable) -> Option<(Value, TypeTree)> {
+        let text = match self.types.leaf() {
+            Some(leaf) if leaf.is_binary_decimal() => {
+                return Some((
+                    self.decimal()?.parse().ok()?,
+                    TypeTree::Leaf(Leaf::Digits(self.scale()?)),
+                ));
+            }
+            _ if scope == Readable::Decimals => return None,
+            Some(Leaf::Bytes(BinaryForm::Latin1)) => {
+                let types = TypeTree::Leaf(Leaf::Bytes(BinaryForm::Base64));
+                return Some((base64::encode(&self.bytes()?).into(), types));
+            }
+            Some(Leaf::Duration) => {
+                let (seconds, nanos) = self.seconds_and_nanos()?;
+                Duration { seconds, nanos: nanos.try_into().ok()? }.to_string()
+            }
+            Some(leaf @ Leaf::ImpliedCount(..))
+                if scope != Readable::All || leaf.time_type().is_none() =>
+            {
+                return None;
+            }
+            // Untyped seconds and nanoseconds can also be a duration. `Declared` keeps release 0.4's
+            // timestamp.
+            None if scope == Readable::All => return None,
+            _ => self.time()?.text()?,
+        };
+        Some((text.into(), self.types.ordinary()))
+    }
+
+    /// A copy in which the values in `scope` are readable.
+    pub fn to_readable(self, scope: Readable) -> Value {
+        let mut value = self.value.clone();
+        rewrite(&mut value, self.types, scope);
+        value
+    }
+}
+
+impl NodeMut<'_> {
+    /// Borrows the node for reading.
+    #[inline]
+    pub fn as_node(&self) -> Node<'_> {
+        Node { value: self.value, types: self.types }
+    }
+
+    /// Gives the values in `scope` their readable form.
+    pub fn make_readable(&mut self, scope: Readable) {
+        *self.types = rewrite(self.value, self.types, scope);
+    }
+
+    /// Replaces Kafka Connect's wrapper with its payload, and with the fields that transforms have set
+    /// beside it.
+    pub fn remove_wrapper(&mut self) {
+        if leading_wrapper_parts(self.value).is_none() {
+            return;
+        }
+        if *self.types == TypeTree::Unknown {
+            *self.types = TypeTree::of_wrapper(self.value).unwrap_or_default();
+        }
+
+        let mut payload = self.value["payload"].take();
+        let mut types = self.types.field("payload").clone();
+        if let (Value::Object(fields), Value::Object(all)) = (&mut payload, self.value.take()) {
+            for (name, value) in all.into_iter().skip(2) {
+                types.set(&[Segment::Field(name.clone())], self.types.field(&name).clone());
+                fields.insert(name, value);
+            }
+        }
+        *self.value = payload;
+        *self.types = types;
+    }
+}
+
+/// Makes `value` readable, and returns its new types. The JSON parser's depth limit bounds the
+/// recursion.
+fn rewrite(value: &mut Value, types: &TypeTree, scope: Readable) -> TypeTree {
+    if let Some((readable, types)) = (Node { value, types }).readable(scope) {
+        *value = readable;
+        return types;
+    }
+
+    match (types, value) {
+        (TypeTree::Array(_) | TypeTree::Unknown, Value::Array(items)) if !items.is_empty() => {
+            let items = items.iter_mut().enumerate();
+            TypeTree::array(items.map(|(index, item)| rewrite(item, types.item(index), scope)))
+        }
+        (TypeTree::Object(_) | TypeTree::Unknown, Value::Object(fields)) => {
+            let fields = fields.iter_mut();
+            let fields =
+                fields.map(|(name, it)| (name.as_str(), rewrite(it, types.field(name), scope)));
+            TypeTree::object(fields, &types.ordinary())
+        }
+        // A null or an empty array must not keep a type that the field's other values have lost.
+        (_, Value::Null | Value::Array(_)) if scope != Readable::Decimals => types.ordinary(),
+        _ => types.clone(),
+    }
+}
+
+impl TimeValue {
+    /// Parses a time of day, or a date with an optional time. Seconds and the zone are optional.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (of, text) = match text.as_bytes() {
+            [_, _, b':', ..] => (LogicalType::Time(TimeUnit::Nanos), format!("1970-01-01T{text}")),
+            [_, _, _, _, b'-', _, _, b'-', _, _] => (LogicalType::Date, text.to_owned()),
+            _ => (LogicalType::Timestamp(TimeUnit::Nanos), text.to_owned()),
+        };
+        let with_seconds = || {
+            let (minutes, zone) = text.split_at_checked("2026-01-02 12:30".len())?;
+            format!("{minutes}:00{zone}").parse::<Timestamp>().ok()
+        };
+        let time = text.parse::<Timestamp>().ok().or_else(with_seconds)?;
+        Some(Self { of, nanos: i128::from(time.seconds) * SECOND_NS + i128::from(time.nanos) })
+    }
+
+    /// Compares this time with `literal`, unless only one of them is a time of day.
+    pub fn compare(self, literal: &str) -> Option<Ordering> {
+        let other = Self::parse(literal)?;
+        (self.of.is_time_of_day() == other.of.is_time_of_day())
+            .then(|| self.nanos.cmp(&other.nanos))
+    }
+
+    /// The time in ISO 8601. `None` if it is outside the years 1 to 9999, or outside a day.
+    pub fn text(self) -> Option<String> {
+        let seconds = i64::try_from(self.nanos.div_euclid(SECOND_NS)).ok();
+        let time = Timestamp {
+            seconds: seconds.filter(|it| TIMESTAMP_SECONDS.contains(it))?,
+            nanos: i32::try_from(self.nanos.rem_euclid(SECOND_NS)).ok()?,
+        };
+
+        let text = time.to_string();
+        let part = match self.of {
+            LogicalType::Date => text.trim_end_matches("T00:00:00Z"),
+            LogicalType::Time(_) => text.strip_prefix("1970-01-01T")?.trim_end_matches('Z'),
+            _ => text.as_str(),
+        };
+        Some(part.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn seconds_and_nanos_are_a_timestamp_only_if_their_type_says_so() {
+        let value = json!({ "seconds": 90, "nanos": 0 });
+        let readable =
+            |types: TypeTree, scope| Node { value: &value, types: &types }.to_readable(scope);
+
+        assert_eq!(readable(TypeTree::Unknown, Readable::All), value);
+        assert_eq!(readable(TypeTree::Leaf(Leaf::Duration), Readable::All), "90s");
+        assert_eq!(
+            readable(TypeTree::Leaf(Leaf::Timestamp), Readable::All),
+            "1970-01-01T00:01:30Z"
+        );
+        assert_eq!(readable(TypeTree::Unknown, Readable::Declared), "1970-01-01T00:01:30Z");
+    }
+}
