@@ -4,22 +4,28 @@
 //! A topic has a task for as long as it has a list that is not confirmed. Progress is kept only in
 //! memory, so a restarted broker verifies its copies again.
 
+mod applied_lists;
+mod mirror_links;
 mod pass;
+mod topic_leases;
 
 pub(crate) use pass::EraserParts;
 
-use crate::data_plane::replicas::cleaner::erasure::pending_records;
+use crate::data_plane::replicas::cleaner::erasure::{LocalErasureError, pending_records};
+use applied_lists::{list_ids, records_of};
 use keld_config::TopicConfig;
-use keld_diagnostics::{ErasureQuery, ErasureStatus};
-use keld_links::{MirrorOptions, Origins};
+use keld_diagnostics::{ErasureQuery, ErasureStatus, LeaseQuery};
+use keld_links::{MirrorOptions, Origins, RESTORE_LINK};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType, LoadedDelta, TopicImage};
-use keld_types::{Backoff, ErasedOffsets, ErasureList, ErasureOption, TopicId, TopicName};
-use pass::{Job, PassResult, Progress};
-use std::collections::BTreeMap;
+use keld_types::{Backoff, ErasedOffsets, TopicId, TopicIdPartition, TopicName};
+use mirror_links::MirrorLinks;
+use pass::{FAILURE_BACKOFF, Job, PassResult, Progress};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
+use topic_leases::{ERASURE, TopicLeases};
 
 /// The range of the interval between two passes over a topic's copies. A pass repeats no work.
 const PASS_INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -36,6 +42,10 @@ const MESSAGES_MAX: usize = 10;
 pub(crate) struct Eraser {
     parts: EraserParts,
     tasks: Mutex<BTreeMap<TopicId, Arc<TopicTask>>>,
+    /// The topics whose replicas have not been checked for the confirmed lists since the start.
+    unverified: Mutex<BTreeSet<TopicId>>,
+    leases: Mutex<TopicLeases>,
+    mirror_links: Mutex<MirrorLinks>,
 }
 
 /// The state that a topic's task shares with queries.
@@ -52,12 +62,6 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The IDs of the lists in `options` that are confirmed, or of those that are not.
-fn list_ids(options: &ConfigMap, are_confirmed: bool) -> Vec<String> {
-    let lists = ErasureOption::lists(options.keys().map(String::as_str)).into_iter();
-    lists.filter(|(_, is_confirmed)| *is_confirmed == are_confirmed).map(|it| it.0.into()).collect()
-}
-
 fn shortened(mut messages: Vec<String>) -> Vec<String> {
     if messages.len() > MESSAGES_MAX {
         let omitted = messages.split_off(MESSAGES_MAX).len();
@@ -68,7 +72,13 @@ fn shortened(mut messages: Vec<String>) -> Vec<String> {
 
 impl Eraser {
     pub(crate) fn new(parts: EraserParts) -> Arc<Self> {
-        Arc::new(Self { parts, tasks: Mutex::default() })
+        Arc::new(Self {
+            parts,
+            tasks: Mutex::default(),
+            unverified: Mutex::default(),
+            leases: Mutex::default(),
+            mirror_links: Mutex::default(),
+        })
     }
 
     /// Starts the tasks of the topics that a metadata update gives a pending list.
@@ -90,20 +100,83 @@ impl Eraser {
         };
         for resource in resources.iter().filter(|it| it.resource_type == ConfigResourceType::Topic)
         {
-            if let Some(options) = loaded.after.config(resource)
-                && !list_ids(options, false).is_empty()
-                && let Some(topic) = loaded.after.topic(&TopicName::new(resource.name.as_str()))
-            {
+            let topic = loaded.after.topic(&TopicName::new(resource.name.as_str()));
+            let Some((topic, options)) = topic.zip(loaded.after.config(resource)) else { continue };
+
+            if has_just_registered && !list_ids(options, true).is_empty() {
+                locked(&self.unverified).insert(topic.id);
+                self.withhold(topic.id);
+                let work = Arc::clone(self).verify(topic.id);
+                self.parts.node_context.env.spawn.spawn("erase", Box::pin(work));
+            }
+            if !list_ids(options, false).is_empty() {
                 if is_returning {
-                    self.withhold(topic.id, &pending_records(options));
+                    self.withhold(topic.id);
                 }
                 self.task(topic.id).wakeup.notify_one();
+            } else if let Some(task) = locked(&self.tasks).get(&topic.id) {
+                task.wakeup.notify_one();
             }
         }
     }
 
-    /// Makes the topic's replicas refuse consumers up to the last of `records`, and nowhere else.
-    fn withhold(&self, id: TopicId, records: &ErasureList) {
+    /// Applies the confirmed lists that the topic's replicas lack, and then lets consumers read.
+    async fn verify(self: Arc<Self>, id: TopicId) {
+        let local = self.parts.partitions.topic_by_id(id);
+        let mut replicas: Vec<_> =
+            local.iter().flat_map(|it| it.partitions.values()).cloned().collect();
+        let mut backoff = Backoff::new(PASS_INTERVAL_MIN, FAILURE_BACKOFF);
+        while let Some((_, options)) = self.topic(id) {
+            let pending = pending_records(&options);
+            for replica in std::mem::take(&mut replicas) {
+                match self.parts.apply_confirmed(&replica, &options).await {
+                    Ok(()) | Err(LocalErasureError::Offline) => {
+                        let listed = pending.0.get(&replica.id().partition);
+                        replica.withhold_below(listed.map(ErasedOffsets::end));
+                    }
+                    Err(error) => {
+                        let partition = replica.topic_partition();
+                        tracing::warn!(%partition, %error, "cannot check for erased records; retrying");
+                        replicas.push(replica);
+                    }
+                }
+            }
+
+            if replicas.is_empty() {
+                break;
+            }
+            if !self.parts.node_context.sleep_unless_stopped(backoff.next_delay()).await {
+                return;
+            }
+        }
+        locked(&self.unverified).remove(&id);
+        self.withhold(id);
+    }
+
+    /// Takes, renews or releases the lease of the topic `id`. Returns the other holder, if any.
+    pub(crate) fn lease(&self, id: TopicId, query: LeaseQuery<'_>) -> Option<String> {
+        locked(&self.leases).apply(id, query, self.parts.node_context.env.clock.monotonic())
+    }
+
+    /// Notes that the `link` of another cluster mirrors `topics`.
+    pub(crate) fn note_link(&self, link: &str, topics: Vec<TopicId>) {
+        locked(&self.mirror_links).note(
+            link,
+            topics,
+            self.parts.node_context.env.clock.monotonic(),
+        );
+    }
+
+    /// Makes the topic's replicas refuse consumers up to the last listed record that they may have.
+    fn withhold(&self, id: TopicId) {
+        // Held to the end, so that an earlier decision cannot replace a later one.
+        let unverified = locked(&self.unverified);
+        let Some((_, options)) = self.topic(id) else { return };
+        let records = match unverified.contains(&id) {
+            true => records_of(&options, |_| true),
+            false => pending_records(&options),
+        };
+
         let Some(local) = self.parts.partitions.topic_by_id(id) else { return };
         for replica in local.partitions.values() {
             replica.withhold_below(records.0.get(&replica.id().partition).map(ErasedOffsets::end));
@@ -121,14 +194,22 @@ impl Eraser {
         let (topic, options) = self.topic(id)?;
         let origins = Origins::of(Some(&options)).0.into_iter();
         let restored = origins.filter(|origin| origin.ranges.is_some());
+        let link = MirrorOptions::of(Some(&options)).link;
         let mut status = ErasureStatus {
             pending: list_ids(&options, false),
             confirmed: list_ids(&options, true),
             is_compacted: TopicConfig::resolve(&node_context.config(), &options)
                 .cleanup_policy
                 .compact,
-            is_mirror: MirrorOptions::of(Some(&options)).link.is_some(),
+            is_mirror: link.is_some(),
+            is_restoring: Some(link.as_deref() == Some(RESTORE_LINK)),
             restored_from: restored.map(|origin| origin.topic.to_string()).collect(),
+            has_bucket: Some(self.parts.catalog.as_ref().is_some_and(|it| it.has_bucket())),
+            lease_holder: locked(&self.leases).rival(
+                id,
+                ERASURE,
+                node_context.env.clock.monotonic(),
+            ),
             ..ErasureStatus::default()
         };
         if query == ErasureQuery::Lists {
@@ -136,12 +217,18 @@ impl Eraser {
             let mut replicas = local.iter().flat_map(|local| local.partitions.values());
             status.has_compacted_replica =
                 replicas.any(|it| it.with_log(|log| log.has_been_compacted()) == Some(true));
+
+            let image = node_context.image();
+            let is_gone = |id| image.topic_by_id(id).is_none();
+            status.mirror_links =
+                locked(&self.mirror_links).of(id, is_gone, node_context.env.clock.monotonic());
             return Some(status);
         }
         if status.pending.is_empty() {
             return Some(status);
         }
 
+        self.lease(id, LeaseQuery::Acquire(ERASURE));
         let task = self.task(id);
         locked(&task.watched).clone_from(&status.pending);
         status.processed_bytes = task.processed_bytes.load(Ordering::Relaxed);
@@ -154,6 +241,7 @@ impl Eraser {
                 status.waiting = shortened(result.waiting);
                 status.blocked = shortened(result.blocked);
                 status.unsearched = shortened(result.unsearched);
+                status.related_topics = shortened(result.related_topics.into_iter().collect());
                 self.parts.evict_replaced_chunks();
             }
             None => {
@@ -206,6 +294,14 @@ impl Eraser {
         let mut progress = Progress::default();
         let mut backoff = Backoff::new(PASS_INTERVAL_MIN, PASS_INTERVAL_MAX);
         while let Some((topic, options)) = self.pending_or_end(id) {
+            // A pass would let consumers read.
+            if locked(&self.unverified).contains(&id) {
+                if node_context.sleep_unless_stopped(PASS_INTERVAL_MIN).await {
+                    continue;
+                }
+                return;
+            }
+
             let lists = list_ids(&options, false);
             let is_watched = *locked(&task.watched) == lists;
             let job = Job { lists, is_watched };
@@ -228,6 +324,16 @@ impl Eraser {
                 () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
         }
-        self.withhold(id, &ErasureList::default());
+        self.withhold(id);
+        self.lease(id, LeaseQuery::Release(ERASURE));
+
+        let Some((_, options)) = self.topic(id) else { return };
+        for partition in progress.rewritten() {
+            if let Some(replica) =
+                self.parts.partitions.partition_by_id(TopicIdPartition { topic_id: id, partition })
+            {
+                self.parts.note_applied(&replica, &options, &progress.job.lists).await;
+            }
+        }
     }
 }

@@ -31,6 +31,7 @@ pub use data_plane::schema_validation_settings::{
     ExpectedSchema, SchemaError, SchemaProvider, Validator,
 };
 pub use keld_quorum::QuorumError;
+pub use membership::rollout::{Rollout, StopBlocker, SyncProgress, has_running_quorum};
 pub use node::{Node, StartError};
 pub use observability::metrics::MetricsFormat;
 pub use security::audit::{AuditBatch, AuditDestination, AuditLog};

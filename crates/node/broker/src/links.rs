@@ -21,6 +21,7 @@ mod source_cluster_requests;
 mod status_report;
 mod topic_sync;
 
+pub(crate) use mirror_topic_configs::copied_retention;
 pub(crate) use status_report::{FailoverStats, MirrorStats};
 
 use crate::common::broker_client::BrokerClient;

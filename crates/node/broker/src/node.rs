@@ -22,12 +22,13 @@ use crate::data_plane::replicas::logs::{LogDirectories, LogsError};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::task_runs::TaskRuns;
 use crate::data_plane::replicas::throttles::Throttles;
-use crate::data_plane::replicas::{peer_repair, scrubber};
+use crate::data_plane::replicas::{peer_repair, peer_survey, reported_damage, scrubber};
 use crate::data_plane::schema_validation_settings::{SchemaProvider, SchemaRules};
 use crate::links::Links;
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::lifecycle::Lifecycle;
 use crate::membership::liveness::Liveness;
+use crate::membership::rollout::Rollout;
 use crate::network::listeners::Listeners;
 use crate::observability::diagnostics::Diagnostics;
 use crate::observability::metrics::Metrics;
@@ -181,7 +182,9 @@ impl Node {
         if node.node_context.registered_epoch().is_some() {
             node.moves.resume_after_start();
         }
+        node.rollout().fence_until_accepted(&node.lifecycle);
         node.serve();
+        node.rollout().start_auto_join();
         Ok(node)
     }
 
@@ -304,6 +307,10 @@ impl Node {
         if roles.broker {
             let repair = peer_repair::run(Arc::clone(&self.assignments));
             spawn.spawn("repair", Box::pin(repair));
+            let verify =
+                reported_damage::run(Arc::clone(&self.node_context), Arc::clone(&self.partitions));
+            spawn.spawn("reported damage", Box::pin(verify));
+            spawn.spawn("survey", Box::pin(peer_survey::run(Arc::clone(&self.node_context))));
         }
         spawn.spawn("groups", Box::pin(Arc::clone(&self.groups).run_timer()));
         spawn.spawn("transactions", Box::pin(Arc::clone(&self.transactions).run()));
@@ -359,6 +366,16 @@ impl Node {
     /// Until this is called, producers to those topics get a retriable error.
     pub fn set_schema_provider(&self, schemas: Arc<dyn SchemaProvider>) {
         self.schemas.set_provider(schemas);
+    }
+
+    /// The checks that pace a rolling restart.
+    pub fn rollout(&self) -> Rollout {
+        Rollout {
+            node_context: Arc::clone(&self.node_context),
+            quorum: self.quorum.clone(),
+            listeners: Arc::clone(&self.listeners),
+            controller: Arc::clone(&self.dispatch.controller),
+        }
     }
 
     /// The audit log, or `None` if auditing is disabled.

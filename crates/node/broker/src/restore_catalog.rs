@@ -12,27 +12,38 @@ mod catalog_selection;
 mod cluster_description;
 mod compacted_log_copier;
 mod copy_audit;
+mod copy_objects;
+mod deleted_copies;
 mod earlier_topics;
+mod group_plan;
+mod inherited_objects;
 mod leader_recovery;
 mod object_io;
 mod offset_reports;
 mod partition_restore;
 mod planner;
+mod related_backups;
+mod repeated_restore;
 mod restorable_offsets;
 mod restore_tasks;
 mod segment_listing;
+mod stored_history;
 mod upload_query;
 mod version_query;
 mod writer;
 
 pub(crate) use broker_handles::CatalogParts;
+pub(crate) use stored_history::StoredHistory;
 
+use crate::tiering::erasure_requests::RemoteOutcome;
 use crate::tiering::flush;
 use background_queries::{Jobs, Progress};
 use compacted_log_copier::Copier;
+use inherited_objects::InheritedObjects;
 use keld_catalog::{AuditReport, CatalogQuery, CatalogResponse, Problem};
 use keld_replication::{Partition, Role};
 use keld_tiering::StoreRole;
+use keld_types::ErasedOffsets;
 use restore_tasks::Adoptions;
 use std::sync::Arc;
 use writer::Writer;
@@ -69,6 +80,27 @@ impl Catalog {
         self.copier.replace(partition).await
     }
 
+    /// Whether the store is a bucket, and not a directory.
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.parts.location().contains("://")
+    }
+
+    pub(crate) async fn history(&self) -> Result<StoredHistory, Problem> {
+        StoredHistory::read(&self.parts, self.parts.store()).await
+    }
+
+    /// Deletes or reports the objects of a partition under its topic's other IDs. The partition's
+    /// own objects must be free of the `erased` records, because restores then fall back on them.
+    pub(crate) async fn erase_inherited(
+        &self,
+        history: &StoredHistory,
+        replica: &Partition,
+        erased: &ErasedOffsets,
+    ) -> Result<RemoteOutcome, Problem> {
+        let partition = replica.id();
+        InheritedObjects { parts: &self.parts, history, partition, erased }.erase().await
+    }
+
     /// Runs the background tasks that write the restore catalog, copy compacted partitions and fill
     /// restored partitions, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
@@ -98,6 +130,7 @@ impl Catalog {
             CatalogQuery::Sources
             | CatalogQuery::Plan(_)
             | CatalogQuery::Versions(_)
+            | CatalogQuery::RelatedBackups(_)
             | CatalogQuery::Flush
             | CatalogQuery::Upload
             | CatalogQuery::Audit
@@ -127,6 +160,11 @@ impl Catalog {
             }
             CatalogQuery::Sources => {
                 return catalog_selection::list(parts).await.map(CatalogResponse::Sources);
+            }
+            CatalogQuery::RelatedBackups(topics) => {
+                return related_backups::query(parts, &topics)
+                    .await
+                    .map(CatalogResponse::RelatedBackups);
             }
             CatalogQuery::Versions(topics) => {
                 return version_query::count(parts, &topics).await.map(CatalogResponse::Versions);

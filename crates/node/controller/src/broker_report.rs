@@ -8,10 +8,15 @@
 //!          its end, 4: a log whose end is lost; 0.4 takes the last two for 1)
 //! log      end offset i64, count u8, then count times: epoch i32, start offset i64
 //! ```
+//!
+//! A second tagged field lists the brokers that the sender cannot reach, each as ID i32 and broker
+//! epoch i64.
 
 use bytes::{Buf as _, BufMut as _};
 use keld_metadata::ClusterImage;
-use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid};
+use keld_types::{
+    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid,
+};
 use keld_wire::messages::BrokerHeartbeatRequest;
 use std::collections::BTreeMap;
 
@@ -21,6 +26,7 @@ pub const REPORTS_FEATURE: &str = "keld.broker.reports";
 
 /// The number of the tagged field. It is far above Kafka's own tags, which count up from 0.
 const TAG: u32 = 10_000;
+const UNREACHABLE_TAG: u32 = 10_010;
 
 /// The maximum number of leader epochs in a [`LogSummary`]. A log that is more epochs than this
 /// ahead of another is not recognized as containing it.
@@ -41,6 +47,8 @@ pub struct BrokerReport {
     pub is_short_of_space: bool,
     /// The broker's replicas of the partitions that have no leader.
     pub replicas: BTreeMap<TopicIdPartition, ReplicaReport>,
+    /// The brokers that have not answered this one for a session timeout.
+    pub unreachable: BTreeMap<BrokerId, BrokerEpoch>,
 }
 
 /// A replica of a partition that has no leader.
@@ -111,6 +119,15 @@ impl BrokerReport {
             return;
         }
 
+        if !self.unreachable.is_empty() {
+            let mut field = Vec::new();
+            for (id, epoch) in &self.unreachable {
+                field.put_i32(id.get());
+                field.put_i64(epoch.get());
+            }
+            request.unknown_tagged_fields.insert(UNREACHABLE_TAG, field.into());
+        }
+
         let mut out = vec![u8::from(self.is_short_of_space)];
         for (id, replica) in &self.replicas {
             out.put_slice(id.topic_id.uuid().as_bytes());
@@ -138,7 +155,15 @@ impl BrokerReport {
     /// The report in a heartbeat. It is empty if the field is absent or malformed.
     pub(crate) fn of(request: &BrokerHeartbeatRequest) -> Self {
         let field = request.unknown_tagged_fields.get(TAG);
-        field.and_then(|bytes| Self::decode(bytes)).unwrap_or_default()
+        let mut report = field.and_then(|bytes| Self::decode(bytes)).unwrap_or_default();
+
+        if let Some(field) = request.unknown_tagged_fields.get(UNREACHABLE_TAG) {
+            let mut input: &[u8] = field;
+            while let (Ok(id), Ok(epoch)) = (input.try_get_i32(), input.try_get_i64()) {
+                report.unreachable.insert(BrokerId::new(id), BrokerEpoch::new(epoch));
+            }
+        }
+        report
     }
 
     fn decode(mut input: &[u8]) -> Option<Self> {
@@ -155,7 +180,7 @@ impl BrokerReport {
             let replica = ReplicaReport { leader_epoch, log };
             replicas.insert(TopicIdPartition { topic_id, partition }, replica);
         }
-        Some(Self { is_short_of_space, replicas })
+        Some(Self { is_short_of_space, replicas, ..Self::default() })
     }
 }
 
@@ -202,7 +227,8 @@ mod tests {
             (id, ReplicaReport { leader_epoch: LeaderEpoch::new(4), log })
         };
         let replicas = [replica(0, None), replica(1, Some(log(20, &[(0, 0), (2, 10)])))].into();
-        let report = BrokerReport { is_short_of_space: true, replicas };
+        let unreachable = [(BrokerId::new(2), BrokerEpoch::new(70))].into();
+        let report = BrokerReport { is_short_of_space: true, replicas, unreachable };
         let mut request = BrokerHeartbeatRequest::default();
         report.add_to(&mut request);
         assert_eq!(BrokerReport::of(&request), report);

@@ -300,9 +300,10 @@ impl Controller {
             })
             .map(|(name, value)| (name.clone(), Some(value.clone())))
             .collect();
-        // A client that replaces a topic's options does not know its erasure lists.
+        // A client that replaces all options does not know those that hold Keld's state.
         let is_gone = |name: &&String| {
             !new.contains_key(*name)
+                && !keld_config::is_state_option(name)
                 && (resource.resource_type != ConfigResourceType::Topic
                     || ErasureOption::parse(name).is_none())
         };

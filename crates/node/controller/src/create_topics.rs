@@ -9,6 +9,7 @@ use crate::mirrors::{epoch_min, mirror_records};
 use crate::rename_topic::Rename;
 use crate::replica_placement::{Assignment, place, seed, validate_manual};
 use keld_config::{BrokerLayers, NodeConfig, RENAME_OPTION, Undelete, describe_configs};
+use keld_links::{Lineage, undeleted_id};
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResource, LeaderRecoveryState, MetadataRecord,
     PartitionRegistration, VersionedRecord,
@@ -146,6 +147,7 @@ impl Controller {
         context: &mut DecideContext<'_>,
     ) -> Result<NewTopic, ApiError> {
         let undelete = take_undelete(image, &mut configs)?;
+        let lineage = take_lineage(&mut configs)?;
         let mut config_records = Vec::new();
         if !configs.is_empty() {
             let resource = ConfigResource::topic(name.as_str());
@@ -157,7 +159,10 @@ impl Controller {
             config_records.extend(clear_elr_records(image, &config_records));
         }
         let random = (context.uuids)();
-        let topic_id = undelete.map_or(TopicId::new(random), |it| it.topic_id.continuation(random));
+        let topic_id = match undelete {
+            Some(undelete) => undeleted_id(undelete.topic_id, random),
+            None => lineage.map_or(TopicId::new(random), |it| it.new_id(random)),
+        };
         let short_of_space = self.reports.short_of_space();
         let mut assignments = assignments(image, &short_of_space, node, topic, topic_id)?;
         let replicas = assignments.iter().flat_map(|(assignment, _)| &assignment.replicas);
@@ -334,6 +339,13 @@ fn given_configs(topic: &CreatableTopic) -> Result<ConfigMap, ApiError> {
             config.value.as_ref().map(|value| (config.name.to_string(), value.to_string()))
         })
         .collect())
+}
+
+/// Removes the pseudo config `keld.lineage` from a new topic's `configs`, and returns its value.
+fn take_lineage(configs: &mut ConfigMap) -> Result<Option<Lineage>, ApiError> {
+    let Some(value) = configs.remove(Lineage::OPTION) else { return Ok(None) };
+    let why = "The option keld.lineage is reserved for `keld topic copy` and `keld topic rename`.";
+    Lineage::parse(&value).map(Some).ok_or_else(|| ApiError::new(ErrorCode::INVALID_CONFIG, why))
 }
 
 /// Removes `keld.undelete` from a new topic's `configs`, and returns its parsed and validated

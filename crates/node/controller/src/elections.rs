@@ -50,7 +50,7 @@ impl Controller {
                     let mut results = Vec::new();
                     for (index, partition) in topic.partitions.iter() {
                         let subject = (&**topic, *index, &**partition);
-                        let result = elect(image, &mut rules, subject, asked, &mut records);
+                        let result = elect(self, image, &mut rules, subject, asked, &mut records);
                         // A request for all partitions omits those that need no election.
                         if !is_not_needed(&result) {
                             results.push(outcome_of(index.get(), result));
@@ -67,7 +67,7 @@ impl Controller {
                 for given in topics {
                     let results = given.partitions.iter().map(|index| {
                         let result = find(image, &given.topic, *index).and_then(|subject| {
-                            elect(image, &mut rules, subject, asked, &mut records)
+                            elect(self, image, &mut rules, subject, asked, &mut records)
                         });
                         outcome_of(*index, result)
                     });
@@ -93,7 +93,9 @@ impl Controller {
         &self,
         image: &ClusterImage,
     ) -> Result<(Vec<VersionedRecord>, bool), ApiError> {
-        self.elect_where(image, Election::Preferred, |partition, _| !has_preferred(partition))
+        self.elect_where(image, Election::Preferred, |partition, _| {
+            !has_preferred(partition) && self.is_preferred_reachable(image, partition)
+        })
     }
 
     /// Returns the records of unclean elections for the offline partitions whose topics allow them,
@@ -159,6 +161,7 @@ fn has_preferred(partition: &PartitionRegistration) -> bool {
 }
 
 fn elect(
+    controller: &Controller,
     image: &ClusterImage,
     rules: &mut RulesResolver<'_>,
     (topic, index, partition): PartitionRef<'_>,
@@ -182,6 +185,9 @@ fn elect(
             ErrorCode::ELECTION_NOT_NEEDED,
             "Leader election not needed for topic partition.",
         ));
+    }
+    if asked == ElectionType::Preferred && !controller.is_preferred_reachable(image, partition) {
+        return Err(ApiError::new(unavailable, "A replica cannot reach the preferred leader."));
     }
     let rules = rules.of(topic, partition);
     let subject = PartitionContext { topic_id: topic.id, index, partition, rules };

@@ -85,6 +85,9 @@ impl Controller {
         if next == State::Unfenced && records.is_empty() {
             records = self.elect_by_logs(image, broker.id, context.now)?;
         }
+        if next == State::Unfenced && records.is_empty() {
+            records = self.bypass_cut_links(image, broker.id)?;
+        }
         if next == State::ControlledShutdown {
             // Without new records, the other brokers have nothing to catch up to.
             let moved_at = i64::try_from(records.len()).ok().filter(|count| *count > 0);

@@ -39,6 +39,7 @@ mod rename_topic;
 mod replica_placement;
 mod scram;
 mod topics;
+mod unreachable_leaders;
 
 pub use api_error::ApiError;
 pub use broker_report::{

@@ -92,8 +92,8 @@ fn remove_other_marks(image: &ClusterImage, unlink: &ConfigRecord) -> Vec<Versio
 /// a mirror topic.
 ///
 /// The broker cannot do this check alone. It authorizes the request against committed metadata,
-/// which lacks a link or mirror that is being created at the same moment. AlterConfigs removes
-/// every config that the request omits, so it would remove that link or mirror.
+/// which lacks a link or mirror that is being created at the same moment. A value that repeats the
+/// committed one could then overwrite it.
 pub(crate) fn refuse_link_changes(image: &ClusterImage, decision: Decision) -> Decision {
     let changes_link = |record: &VersionedRecord| {
         let MetadataRecord::Config(config) = &record.record else { return false };

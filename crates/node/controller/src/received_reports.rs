@@ -33,6 +33,12 @@ impl BrokerReports {
         short.map(|(id, _)| *id).collect()
     }
 
+    /// Whether broker `from` reports that it cannot reach the current process of broker `to`.
+    pub(crate) fn is_cut(&self, image: &ClusterImage, from: BrokerId, to: BrokerId) -> bool {
+        let epoch = self.get(image, from).and_then(|it| it.report.unreachable.get(&to));
+        epoch.is_some_and(|epoch| image.broker(to).is_some_and(|known| known.epoch == *epoch))
+    }
+
     /// The report of the broker's current process.
     pub(crate) fn get(&self, image: &ClusterImage, id: BrokerId) -> Option<&ReceivedReport> {
         let epoch = image.broker(id)?.epoch;

@@ -3,7 +3,7 @@
 
 use crate::api_error::ApiError;
 use keld_config::{NodeConfig, TopicConfig, WRITE_FENCE};
-use keld_links::{MIRROR_LINK, Origins, REMOTE_ORIGIN, sets_mark};
+use keld_links::{MIRROR_LINK, Origins, REMOTE_ORIGIN, RENAME_EPOCH_STEP, sets_mark};
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResource, ConfigResourceType, MetadataRecord,
     PartitionRegistration, TopicImage, VersionedRecord,
@@ -53,7 +53,9 @@ impl<'a> Rename<'a> {
             return refuse(format!("Node {id} runs Apache Kafka or an earlier Keld."));
         }
 
-        if TopicConfig::resolve(node, &configs).tiering.enabled {
+        // A topic that has turned tiering off can still have remote segments.
+        let tiering = TopicConfig::resolve(node, &configs).tiering;
+        if tiering.enabled || tiering.delete_on_disable || configs.contains_key(REMOTE_ORIGIN) {
             let origins =
                 Origins::of(Some(&configs)).after_undelete(source.name.clone(), source.id);
             configs.insert(REMOTE_ORIGIN.to_owned(), origins.to_string());
@@ -95,7 +97,9 @@ impl<'a> Rename<'a> {
         let has_elr = image.features.is_elr_enabled();
         for (index, old) in self.source.partitions.iter() {
             let partition = PartitionRegistration {
-                leader_epoch: LeaderEpoch::new(old.leader_epoch.get().saturating_add(1)),
+                leader_epoch: LeaderEpoch::new(
+                    old.leader_epoch.get().saturating_add(RENAME_EPOCH_STEP),
+                ),
                 partition_epoch: PartitionEpoch::new(old.partition_epoch.get().saturating_add(1)),
                 ..(**old).clone()
             };

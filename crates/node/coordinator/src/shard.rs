@@ -81,6 +81,8 @@ pub struct GroupShard {
     /// The deleted topics for which some groups' committed offsets have not been removed yet.
     deleted_topics: Vec<(TopicName, TopicId)>,
     skipped_records: u64,
+    /// See [`CoordinatorMachine::delay_expiry`].
+    expiry_delay_ms: i64,
 }
 
 #[derive(Debug)]
@@ -157,6 +159,10 @@ impl CoordinatorMachine for GroupShard {
 
     fn next_deadline(&self) -> Option<Duration> {
         self.timers.earliest()
+    }
+
+    fn delay_expiry(&mut self, delay_ms: i64) {
+        self.expiry_delay_ms = delay_ms;
     }
 
     fn fire(&mut self, now: Now) -> Option<Step> {
@@ -332,6 +338,7 @@ impl GroupShard {
             uncommitted: VecDeque::new(),
             deleted_topics: Vec::new(),
             skipped_records: 0,
+            expiry_delay_ms: 0,
         }
     }
 

@@ -41,6 +41,9 @@ pub trait CoordinatorMachine: Send + 'static {
     /// When [`fire`](Self::fire) must next be called, if any timer is set.
     fn next_deadline(&self) -> Option<Duration>;
 
+    /// Keeps idle state, such as committed offsets, for `delay_ms` beyond its configured retention.
+    fn delay_expiry(&mut self, _delay_ms: i64) {}
+
     /// Runs one expired timer. Returns `None` if none has expired.
     fn fire(&mut self, now: Now) -> Option<Step<Self::Reply>>;
 

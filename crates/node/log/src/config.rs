@@ -85,6 +85,19 @@ pub struct AppendRules {
     /// `keld.conditional.append.enable`: whether a client's record must get the offset that its
     /// header `keld-expected-offset` names.
     pub is_conditional: bool,
+    /// The leader epochs across which a producer's sequence numbers continue.
+    pub sequence_scope: SequenceScope,
+}
+
+/// Tells from two leader epochs whether the topic got another name between them. Producers count
+/// their sequence numbers by name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SequenceScope {
+    /// The least distance between the epochs of two names.
+    pub rename_step: i32,
+    /// Epochs with different quotients by this number are those of a mirror's source and of the
+    /// mirror, between which producers do continue.
+    pub epochs_per_cluster: i32,
 }
 
 impl Default for LogConfig {
@@ -130,6 +143,7 @@ impl Default for AppendRules {
             max_message_bytes: 1_048_588,
             max_decompressed_message_bytes: 2_147_483_639,
             is_conditional: false,
+            sequence_scope: SequenceScope { rename_step: i32::MAX, epochs_per_cluster: i32::MAX },
         }
     }
 }

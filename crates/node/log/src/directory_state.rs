@@ -392,6 +392,15 @@ impl DirectoryState {
         replaced.map_err(|error| self.failure("replace", path, error))
     }
 
+    /// Writes a small redundant file without a sync. A failure only loses the redundancy.
+    pub(crate) fn write_hint(&self, path: &Path, content: &[u8]) {
+        let file = self.disk.open(path, OpenMode::Truncate);
+        let written = file.and_then(|file| file.write_all_at(&mut [io::IoSlice::new(content)], 0));
+        if let Err(error) = written {
+            tracing::warn!(path = %path.display(), %error, "cannot write a recovery hint");
+        }
+    }
+
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> Result<(), LogError> {
         self.disk.rename(from, to).map_err(|error| self.failure("rename", from, error))
     }

@@ -6,8 +6,8 @@
 //! | 0–3 | last offset of the batch, minus the base offset | 0–7 | largest timestamp so far |
 //! | 4–7 | position of the batch in `.log` | 8–11 | its offset, minus the base offset |
 //!
-//! The active segment's indexes are in memory and are written when the segment is sealed or the log
-//! is closed. Older indexes are searched on disk. Indexes have no checksum, so every lookup
+//! The active segment's newest entries are in memory and are written when it is sealed or the log
+//! is closed. Older entries are searched on disk. Indexes have no checksum, so every lookup
 //! verifies the entry against the batch it points to, and a wrong index is rebuilt from the log.
 
 use keld_env::File;
@@ -88,6 +88,20 @@ pub(crate) enum Index<E> {
     Memory(Vec<E>),
     /// The index entries are only in the index file on disk.
     File,
+}
+
+impl<E> Index<E> {
+    /// The entries in memory, unless a search with `below` must use the file, which has `spilled`
+    /// older ones.
+    #[inline]
+    pub(crate) fn covering(&self, spilled: usize, below: impl Fn(&E) -> bool) -> Option<&[E]> {
+        match self {
+            Self::Memory(entries) if spilled == 0 || entries.first().is_some_and(below) => {
+                Some(entries)
+            }
+            Self::Memory(_) | Self::File => None,
+        }
+    }
 }
 
 /// Returns the last segment index entry for which the predicate `below` returns true. `entries`
@@ -175,8 +189,17 @@ pub(crate) fn read_all<E: IndexEntry>(file: &dyn File, entries_max: u64) -> io::
 
 /// Writes all `entries` of a segment's offset index or time index to the empty `file`.
 pub(crate) fn write_all<E: IndexEntry>(file: &dyn File, entries: &[E]) -> io::Result<()> {
+    write_after(file, 0, entries)
+}
+
+/// Writes `entries` after the first `kept` entries of an index file.
+pub(crate) fn write_after<E: IndexEntry>(
+    file: &dyn File,
+    kept: usize,
+    entries: &[E],
+) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(WRITE_BYTES.min(entries.len() * E::SIZE));
-    let mut position = 0;
+    let mut position = (kept * E::SIZE) as u64;
     for chunk in entries.chunks(WRITE_BYTES / E::SIZE) {
         bytes.clear();
         chunk.iter().for_each(|entry| entry.encode(&mut bytes));

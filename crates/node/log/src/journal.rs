@@ -12,6 +12,7 @@
 //!
 //! Invariant: a record is overwritten or removed only after the segments that it covers are synced.
 
+mod checkpoint;
 pub(crate) mod entry;
 mod erase;
 pub(crate) mod file;
@@ -43,8 +44,18 @@ pub struct Journal {
     /// The segments whose newest bytes are in the write-ahead journal but not yet synced in the
     /// segment file. Each is represented by its journal lease.
     unsynced: Mutex<Vec<Arc<Lease>>>,
-    /// Whether the journal was closed. Background work holds this lock while it runs.
-    is_closed: Mutex<bool>,
+    /// Background work holds this lock while it runs.
+    background: Mutex<Background>,
+}
+
+/// The progress of the current checkpoint, and whether the journal was closed.
+#[derive(Debug, Default)]
+struct Background {
+    is_closed: bool,
+    /// The segments that the checkpoint has taken from `Journal::unsynced`, and not yet synced.
+    pending: Vec<Arc<Lease>>,
+    /// The number of files that were spent when it began. It covers only their records.
+    covered_files: usize,
 }
 
 /// The journal file that is being written, and the buffer for its next record.
@@ -84,7 +95,7 @@ impl Journal {
             writer: Mutex::default(),
             pool: Mutex::new(Pool { spent, ..Pool::default() }),
             unsynced: Mutex::default(),
-            is_closed: Mutex::new(false),
+            background: Mutex::default(),
         }
     }
 
@@ -112,45 +123,28 @@ impl Journal {
     /// Makes the used-up journal files writable again. First syncs the segments, so that the old
     /// journal records can be overwritten. Then creates or enlarges the files. Blocks on I/O.
     pub fn recycle(&self) -> Result<(), LogError> {
-        let is_closed = locked(&self.is_closed);
-        let mut spent = std::mem::take(&mut locked(&self.pool).spent);
-        let mut result = Ok(());
-        if !*is_closed {
-            result = self.sync_unsynced().and_then(|()| {
-                spent.iter_mut().try_for_each(|file| file.renew(&self.shared, self.file_bytes_max))
-            });
-        }
-        let mut pool = locked(&self.pool);
-        pool.is_recycling = false;
-        for file in spent {
-            if result.is_ok() && !*is_closed && file.room() > 0 {
-                pool.usable += 1;
-                pool.ready.push_back(file);
-            } else {
-                pool.is_stalled = true;
-                pool.spent.push(file);
-            }
-        }
-        result
+        self.begin_checkpoint();
+        self.finish_checkpoint(u64::MAX)
     }
 
     /// Syncs every segment file whose newest bytes are durable only in the write-ahead journal.
     /// After that, a crash needs no replay of the journal records written so far. Blocks on I/O.
     pub fn sync_segments(&self) -> Result<(), LogError> {
-        let is_closed = locked(&self.is_closed);
-        locked(&self.pool).is_stalled = *is_closed;
-        if *is_closed { Ok(()) } else { self.sync_unsynced() }
+        let mut background = locked(&self.background);
+        locked(&self.pool).is_stalled = background.is_closed;
+        if background.is_closed { Ok(()) } else { self.sync_unsynced(&mut background) }
     }
 
     /// Closes the write-ahead journal for a clean shutdown: syncs the segments that depend on it,
     /// then durably removes its files.
     pub(crate) fn close(&self) -> Result<(), LogError> {
         let mut writer = locked(&self.writer);
-        let mut is_closed = locked(&self.is_closed);
-        *is_closed = true;
+        let mut background = locked(&self.background);
+        background.is_closed = true;
+        background.covered_files = 0;
         writer.active = None;
         *locked(&self.pool) = Pool::default();
-        self.sync_unsynced()?;
+        self.sync_unsynced(&mut background)?;
         file::remove_all(&self.shared)
     }
 
@@ -159,14 +153,22 @@ impl Journal {
     }
 
     /// Syncs every segment whose newest bytes are durable only in the write-ahead journal.
-    ///
-    /// The caller must hold the `is_closed` lock. Otherwise this could return while another thread
-    /// is still syncing some of those segments.
-    fn sync_unsynced(&self) -> Result<(), LogError> {
-        self.shared.check()?;
+    fn sync_unsynced(&self, background: &mut Background) -> Result<(), LogError> {
+        self.take_unsynced(background);
+        self.sync_pending(background)
+    }
+
+    fn take_unsynced(&self, background: &mut Background) {
         let leases = std::mem::take(&mut *locked(&self.unsynced));
         leases.iter().for_each(|lease| lease.note_unlisted());
-        lease::sync_all(&self.shared, &leases)
+        background.pending.extend(leases);
+    }
+
+    fn sync_pending(&self, background: &mut Background) -> Result<(), LogError> {
+        self.shared.check()?;
+        lease::sync_all(&self.shared, &background.pending)?;
+        background.pending.clear();
+        Ok(())
     }
 }
 

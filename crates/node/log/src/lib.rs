@@ -35,7 +35,7 @@ pub use compact::{
     CompactError, CompactOptions, CompactStats, Compaction, EraseError, ErasedSegment,
     SegmentEraser, Step,
 };
-pub use config::{AppendRules, LogConfig};
+pub use config::{AppendRules, LogConfig, SequenceScope};
 pub use directory::{LogDirectory, OpenLog, PartitionDirectory, RenamedLog, UndeleteLog};
 pub use epochs::EpochEndOffset;
 pub use error::{AppendError, InvalidIndex, LogError};
@@ -45,11 +45,12 @@ pub use journal::replay::JournalReplay;
 pub use journal::write::{FinishedRecord, JournalWrite};
 pub use keld_record::AppendOrigin;
 pub use log::{
-    AppendInfo, Compactable, DamagedRange, EndMark, ErasureStart, ExpectedFiles, ExportedSegment,
-    FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend, LocalSegment,
-    LocalTrim, LogStartCheckpoint, PartitionLog, Patch, PeerBatches, PrependedSegment, ReadBounds,
-    RemoteState, ReplicaExtent, ScrubStep, SegmentExport, SegmentRemoval, SegmentRewrite,
-    SegmentScrub, Shutdown, Supply, TimestampOffset, TruncatedRecords,
+    AppendInfo, AppendPreparation, Compactable, DamagedRange, EndMark, ErasureStart, ExpectedFiles,
+    ExportedSegment, FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend,
+    LocalSegment, LocalTrim, LogStartCheckpoint, PartitionLog, Patch, PeerBatches, PreparedAppend,
+    PrependedSegment, ReadBounds, RemoteState, ReplicaExtent, Retention, ScrubStep, SegmentExport,
+    SegmentRemoval, SegmentRewrite, SegmentScrub, Shutdown, Supply, Suspicion, TimestampOffset,
+    TruncatedRecords,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

@@ -11,11 +11,13 @@
 //! designed to run outside it.
 
 mod append;
+mod append_preparation;
 mod boundary_producer_snapshot;
 mod checkpoint_files;
 mod compact;
 mod conditional_append;
 mod flush;
+mod index_spill;
 mod journaling;
 mod late_retry;
 mod load;
@@ -32,19 +34,23 @@ mod promote_future_replica;
 mod read;
 mod recovery;
 mod recovery_state;
+mod renamed_producers;
 mod repair;
 mod retention;
 mod roll;
 mod scrub;
 mod segment_export;
+mod suspicions;
 mod tiering;
 mod timestamps;
 mod truncate;
 mod truncated_records;
 mod truncated_segments;
+mod txn_index_list;
 mod unsynced_writes;
 
 pub use append::{AppendInfo, LeaderAppend};
+pub use append_preparation::{AppendPreparation, PreparedAppend};
 pub use compact::{Compactable, ErasureStart};
 pub use flush::{FlushJob, FlushOutcome, JournaledFlush};
 pub(crate) use load::LogSetup;
@@ -55,9 +61,10 @@ pub use prepend::PrependedSegment;
 pub use read::{EndMark, FetchData, FileRange, ReadBounds};
 pub use repair::{Patch, PeerBatches, ReplicaExtent, SegmentRewrite, Supply};
 use retention::PendingDeletions;
-pub use retention::SegmentRemoval;
+pub use retention::{Retention, SegmentRemoval};
 pub use scrub::{ScrubStep, SegmentScrub};
 pub use segment_export::{ExportedSegment, SegmentExport};
+pub use suspicions::Suspicion;
 pub use tiering::{LocalSegment, LocalTrim, RemoteState};
 pub use timestamps::TimestampOffset;
 pub use truncated_records::TruncatedRecords;
@@ -162,6 +169,12 @@ pub struct PartitionLog {
     is_patch_refused: bool,
     /// The corrupt ranges that a scrub has found.
     scrub_findings: Vec<DamageLocation>,
+    suspicions: suspicions::Suspicions,
+    txn_indexes: txn_index_list::TxnIndexList,
+    /// A log that is restored from the manifest reads `txn_indexes` when it first needs them.
+    has_txn_index_list: bool,
+    /// See [`Self::protect_from_compaction`].
+    protected_after_ms: Option<i64>,
 }
 
 impl PartitionLog {
@@ -384,6 +397,7 @@ impl PartitionLog {
         if error.is_fatal() || error.breaks_log() {
             self.failed = true;
         }
+        self.report_error(&error);
         if let LogError::Unusable { action, path, source } = &error {
             self.unusable = Some(missing_segments::UnusableFile::new(action, path, source));
         }

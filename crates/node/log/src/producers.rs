@@ -104,6 +104,11 @@ impl Producers {
         }
     }
 
+    /// Removes a producer that has no open transaction, as its expiry would.
+    pub(crate) fn forget(&mut self, id: ProducerId) {
+        self.entries.remove(&id);
+    }
+
     /// Applies an append's changes to one producer.
     pub(crate) fn update(&mut self, append: &ProducerAppend) {
         let entry = self.entries.entry(append.producer_id()).or_insert_with(ProducerEntry::empty);

@@ -21,6 +21,10 @@ pub(crate) struct Segment {
     pub(crate) size: u64,
     pub(crate) offsets: Index<OffsetEntry>,
     pub(crate) times: Index<TimeEntry>,
+    /// The number of entries that precede an in-memory offset index, and are only in its file.
+    pub(crate) spilled_offsets: usize,
+    /// The same for the time index.
+    pub(crate) spilled_times: usize,
     /// Whether this process built the segment's indexes from its record batches, rather than
     /// loading them from disk. Such indexes need no verification.
     pub(crate) is_index_built: bool,
@@ -70,6 +74,8 @@ impl Segment {
             size: 0,
             offsets: Index::Memory(Vec::new()),
             times: Index::Memory(Vec::new()),
+            spilled_offsets: 0,
+            spilled_times: 0,
             is_index_built: true,
             max_timestamp: Some(MaxTimestamp { timestamp: -1, offset: base_offset }),
             first_timestamp: None,
@@ -130,8 +136,8 @@ impl Segment {
     pub(crate) fn has_index_room(&self, batches: usize, config: &LogConfig) -> bool {
         let (offsets_max, times_max) = Self::index_bounds(config);
         let fits = |held: usize, max: u64| (held + batches) as u64 <= max;
-        matches!(&self.offsets, Index::Memory(entries) if fits(entries.len(), offsets_max))
-            && matches!(&self.times, Index::Memory(entries) if fits(entries.len(), times_max))
+        matches!(&self.offsets, Index::Memory(entries) if fits(self.spilled_offsets + entries.len(), offsets_max))
+            && matches!(&self.times, Index::Memory(entries) if fits(self.spilled_times + entries.len(), times_max))
     }
 
     /// The maximum number of entries in the offset index and the time index.
@@ -145,8 +151,8 @@ impl Segment {
     fn is_index_full(&self, config: &LogConfig) -> bool {
         let (offsets_max, times_max) = Self::index_bounds(config);
         let full = |held: usize, max: u64| self.size > 0 && held as u64 >= max;
-        matches!(&self.offsets, Index::Memory(entries) if full(entries.len(), offsets_max))
-            || matches!(&self.times, Index::Memory(entries) if full(entries.len(), times_max))
+        matches!(&self.offsets, Index::Memory(entries) if full(self.spilled_offsets + entries.len(), offsets_max))
+            || matches!(&self.times, Index::Memory(entries) if full(self.spilled_times + entries.len(), times_max))
     }
 
     /// Updates the segment's size and largest timestamp for an appended batch. Adds index entries

@@ -163,7 +163,7 @@ enum ResponseState {
 pub(crate) enum EndReason {
     /// The connection migrates to another worker.
     Migrate,
-    /// The server's shutdown grace period expired.
+    /// The server's shutdown grace period expired, or it disconnects its clients.
     Aborted,
     /// The client closed the connection, a limit was reached, or the server is stopping.
     Closed(&'static str),
@@ -242,7 +242,10 @@ impl Connection {
             self.phases.register(self.session.connection_id, waker);
         }
         match self.phases.now() {
-            Phase::Serving => false,
+            Phase::Serving => {
+                self.phases.is_disconnected(self.session.connection_id)
+                    && self.handler.is_client(&self.session)
+            }
             Phase::Stopping => {
                 self.state = State::Draining;
                 false

@@ -65,6 +65,11 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// block.
     fn closed(&self, _session: &Session) {}
 
+    /// Whether `Server::disconnect_clients` closes this connection.
+    fn is_client(&self, _session: &Session) -> bool {
+        true
+    }
+
     /// Handles Produce requests that were read together, and appends one result per request to the
     /// output list, in order. An [`Outcome::Close`] stops the handling of the remaining requests.
     fn handle_produce(

@@ -162,7 +162,12 @@ impl SendQueue {
         }
         let window = length.min(WINDOW_BYTES);
         self.continue_read_ahead(file, position);
-        if self.cold.is_none() || file.is_in_memory(position, window) {
+        // Only a connection that has missed the cache before pays for checking every page.
+        let is_cached = || match self.read_ahead.is_empty() {
+            true => file.is_in_memory(position, window),
+            false => ColdReads::is_loaded(file.as_ref(), position, window),
+        };
+        if self.cold.is_none() || is_cached() {
             self.warm = position..position + window as u64;
             return Some(window);
         }

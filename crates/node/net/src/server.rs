@@ -216,6 +216,12 @@ impl Server {
         Arc::clone(&self.shared.stats)
     }
 
+    /// Closes the open connections that the handler counts as clients', without waiting for their
+    /// requests. New connections are served as before.
+    pub fn disconnect_clients(&self) {
+        self.shared.phases.disconnect_below(self.shared.next_connection.load(Ordering::Relaxed));
+    }
+
     /// Stops accepting and reading, waits up to `grace` for in-flight responses, then closes the
     /// remaining connections.
     pub async fn stop(&self, grace: Duration) {

@@ -4,7 +4,7 @@
 //! notification, so connections on different workers share no lock.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
@@ -24,6 +24,8 @@ pub(crate) enum Phase {
 #[derive(Debug, Default)]
 pub(crate) struct ShutdownState {
     phase: AtomicU8,
+    /// Client connections with a lower ID must close, although the server keeps running.
+    disconnected_below: AtomicU64,
     wakers: Mutex<BTreeMap<u64, Waker>>,
 }
 
@@ -50,6 +52,17 @@ impl ShutdownState {
             held.values().cloned().collect::<Vec<_>>()
         };
         wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Tells the client connections with an ID below `end` to close.
+    pub(crate) fn disconnect_below(&self, end: u64) {
+        self.disconnected_below.fetch_max(end, Ordering::AcqRel);
+        let wakers: Vec<Waker> = self.wakers().values().cloned().collect();
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    pub(crate) fn is_disconnected(&self, connection: u64) -> bool {
+        connection < self.disconnected_below.load(Ordering::Acquire)
     }
 
     /// Wakes one connection's task.

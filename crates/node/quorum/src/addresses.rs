@@ -2,10 +2,10 @@
 
 use keld_config::NodeConfig;
 use keld_env::{Address, Env};
-use keld_transport::Peer;
+use keld_transport::{NodeIdentity, Peer};
 use keld_types::BrokerId;
 use keld_wire::quorum_records::VotersRecord;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Placeholder node ID of the first bootstrap server, as in Kafka. Later bootstrap servers get -3,
 /// -4 and so on.
@@ -15,6 +15,9 @@ const FIRST_BOOTSTRAP: i32 = -2;
 /// leaders change over time.
 const ADDRESSES_MAX: usize = 1000;
 
+/// An address, and the node that must answer there.
+type Destination = (Address, Option<BrokerId>);
+
 /// Addresses of and connections to the quorum's nodes, by node ID.
 #[derive(Debug)]
 pub(crate) struct Addresses {
@@ -22,11 +25,14 @@ pub(crate) struct Addresses {
     client_id: String,
     listener: Option<String>,
     known: BTreeMap<BrokerId, Address>,
-    peers: BTreeMap<Address, Peer>,
+    /// The IDs that need not match the node that answers: those of bootstrap servers, and on a
+    /// broker the configured ones, from which it only has to find the leader.
+    unconfirmed: BTreeSet<BrokerId>,
+    peers: BTreeMap<Destination, Peer>,
     /// The connections used for requests to the active controller, by address. They are separate
     /// from the Raft connections, because a controller response waits for a commit, and the Raft
     /// fetches needed for that commit must not queue behind it.
-    controllers: BTreeMap<Address, (Peer, Peer)>,
+    controllers: BTreeMap<Destination, (Peer, Peer)>,
 }
 
 impl Addresses {
@@ -41,10 +47,12 @@ impl Addresses {
                 known.insert(BrokerId::new(FIRST_BOOTSTRAP - id), address(at));
             }
         }
+        let is_unconfirmed = |id: &BrokerId| *id < BrokerId::NONE || !config.roles.controller;
         Self {
             env: env.clone(),
             client_id: format!("raft-client-{}", config.node_id),
             listener: config.controller_listener_names.first().map(|name| name.as_str().to_owned()),
+            unconfirmed: known.keys().copied().filter(is_unconfirmed).collect(),
             known,
             peers: BTreeMap::new(),
             controllers: BTreeMap::new(),
@@ -61,6 +69,7 @@ impl Addresses {
     pub(crate) fn learn(&mut self, id: BrokerId, address: Address) {
         if self.known.len() < ADDRESSES_MAX || self.known.contains_key(&id) {
             self.known.insert(id, address);
+            self.unconfirmed.remove(&id);
         }
     }
 
@@ -83,25 +92,40 @@ impl Addresses {
     /// Returns two connections to the controller on node `id`. The first is for this node's own
     /// requests, and the second for requests that it forwards from clients.
     pub(crate) fn controller(&mut self, id: BrokerId) -> Option<(Peer, Peer)> {
-        let address = self.known.get(&id)?.clone();
+        let destination = self.destination(id)?;
         if self.controllers.len() > ADDRESSES_MAX {
             self.controllers.clear();
         }
         let (env, client_id) = (&self.env, &self.client_id);
-        let peer = |at: &Address| Peer::new(env, client_id, at.clone());
-        Some(self.controllers.entry(address).or_insert_with_key(|at| (peer(at), peer(at))).clone())
+        let peer = |at: &Destination| new_peer(env, client_id, at);
+        Some(
+            self.controllers
+                .entry(destination)
+                .or_insert_with_key(|at| (peer(at), peer(at)))
+                .clone(),
+        )
     }
 
     /// The connection to a node for Raft requests.
     pub(crate) fn peer(&mut self, id: BrokerId) -> Option<Peer> {
-        let address = self.known.get(&id)?.clone();
+        let destination = self.destination(id)?;
         if self.peers.len() > ADDRESSES_MAX {
             self.peers.clear();
         }
         let (env, client_id) = (&self.env, &self.client_id);
-        let peer = self.peers.entry(address);
-        Some(peer.or_insert_with_key(|at| Peer::new(env, client_id, at.clone())).clone())
+        let peer = self.peers.entry(destination);
+        Some(peer.or_insert_with_key(|at| new_peer(env, client_id, at)).clone())
     }
+
+    fn destination(&self, id: BrokerId) -> Option<Destination> {
+        let expected = (!self.unconfirmed.contains(&id)).then_some(id);
+        Some((self.known.get(&id)?.clone(), expected))
+    }
+}
+
+/// Raft requests carry the cluster ID, so only the node ID is checked on connecting.
+fn new_peer(env: &Env, client_id: &str, (address, id): &Destination) -> Peer {
+    Peer::expecting(env, client_id, address.clone(), id.map(NodeIdentity::in_any_cluster))
 }
 
 /// Whether `at` is one of this node's own controller listeners.

@@ -15,6 +15,7 @@ impl Core {
             leader: self.raft.leader(),
             epoch: self.raft.epoch(),
             is_leader: self.raft.role() == RoleName::Leader,
+            has_working_leader: self.raft.has_working_leader(),
             high_watermark: self.raft.high_watermark(),
             log_end: self.log.log_end_offset(),
             local: (self.local.id, self.local.directory_id),
@@ -77,12 +78,21 @@ impl Core {
         }
     }
 
-    /// The leader's address, for redirecting requests that reach this node.
-    pub(crate) fn leader_address(&self) -> Option<Address> {
+    /// The leader's address on `listener`. The sender of a request adopts it, and could not speak
+    /// the security protocol of another listener.
+    pub(crate) fn leader_address(&self, listener: &str) -> Option<Address> {
         let leader = self.raft.leader()?;
         if leader == self.local.id {
-            return self.identity().listeners.first().map(|(_, address)| address.clone());
+            let own = self.identity().listeners.iter().find(|(name, _)| name == listener);
+            return own.map(|(_, address)| address.clone());
         }
-        self.addresses.address(leader).cloned()
+        if self.config.controller_listener_names.first()?.as_str() == listener {
+            return self.addresses.address(leader).cloned();
+        }
+
+        let record = self.voters.latest().record.as_ref()?;
+        let voter = record.voters.iter().find(|voter| voter.voter_id == leader.get())?;
+        let endpoint = voter.endpoints.iter().find(|endpoint| &*endpoint.name == listener)?;
+        Some(Address { host: endpoint.host.as_str().to_owned(), port: endpoint.port })
     }
 }

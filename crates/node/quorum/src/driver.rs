@@ -8,9 +8,10 @@ use crate::error::QuorumError;
 use crate::event::{Event, Submission};
 use crate::handle::{Inbox, QuorumHandle};
 use crate::outbound_rpc::{ClientContext, RpcError, exchange};
+use crate::voter_endpoints;
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_controller::{ApiError, Reply};
-use keld_env::{Env, Monotonic};
+use keld_env::{Env, Monotonic, ThreadPool};
 use keld_log::LogDirectory;
 use keld_metadata::{ClusterImage, LoadedDelta};
 use keld_raft::Millis;
@@ -111,6 +112,7 @@ impl OpenQuorum {
     pub fn run(self) -> Publications {
         let Self { env, core, handle, inbox } = self;
         handle.shared.stopped.send_replace(false);
+        voter_endpoints::start_announcing(&env, &core.config, core.local, &handle);
         let (publications, published) = mpsc::channel(PUBLICATIONS_MAX);
         let driver = Driver {
             env: env.clone(),
@@ -247,7 +249,9 @@ impl Driver {
                 tracing::debug!("the quorum driver stopped before its turn finished");
             }
         };
-        self.env.spawn.blocking("quorum-turn", Box::new(work)).await;
+        // Recovery and compaction can occupy the shared pool for longer than an election timeout.
+        let pool = ThreadPool { name: "keld-quorum", disk: 0, threads_max: 1 };
+        self.env.spawn.blocking_in(pool, Box::new(work)).await;
         let failure = match receiver.await {
             Ok(Ok(TurnOutput {
                 released,
@@ -298,24 +302,28 @@ impl Driver {
         let clock = Arc::clone(&self.env.clock);
         let shared = Arc::clone(&self.handle.shared);
         let ask = async move {
-            let timeout = clock.monotonic() + identity.timeout;
+            // Later than the request's own timeout, which also closes the connection.
+            let timeout = clock.monotonic() + identity.timeout * 2;
             let answered = match &peer {
                 Some(peer) => tokio::select! {
-                    biased;
-                    answered = exchange(peer, &identity, request) => {
-                        if answered.as_ref().is_err_and(RpcError::is_unauthorized) {
-                            shared.note_unauthorized(peer.address());
-                        }
-                        let foreign = answered.as_ref().is_err_and(RpcError::is_foreign);
-                        if foreign || answered.is_ok() {
-                            shared.note_refusal(foreign.then(|| foreign_cluster(peer, &identity)));
-                        }
-                        answered.map_err(|error| (error.to_string(), error.is_refused()))
-                    }
-                    () = clock.sleep_until(timeout) => {
-                        Err(("the request timed out".to_owned(), false))
-                    }
-                },
+                                    biased;
+                                    answered = exchange(peer, &identity, request) => {
+                                        if answered.as_ref().is_err_and(RpcError::is_unauthorized) {
+                                            shared.note_unauthorized(peer.address());
+                                        }
+                                        let foreign = answered.as_ref().is_err_and(RpcError::is_foreign);
+                if foreign {
+                peer.reject_node();
+                }
+                                        if foreign || answered.is_ok() {
+                                            shared.note_refusal(foreign.then(|| foreign_cluster(peer, &identity)));
+                                        }
+                                        answered.map_err(|error| (error.to_string(), error.is_refused()))
+                                    }
+                                    () = clock.sleep_until(timeout) => {
+                                        Err(("the request timed out".to_owned(), false))
+                                    }
+                                },
                 None => Err(("its address is unknown".to_owned(), false)),
             };
             let event = match answered {

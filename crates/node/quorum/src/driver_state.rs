@@ -4,7 +4,8 @@
 use crate::addresses::Addresses;
 use crate::error::QuorumError;
 use crate::event;
-use crate::event::{ServedResponse, Submission};
+use crate::event::{PendingResponse, Submission};
+use crate::history_check::HistoryCheck;
 use crate::load_metadata::{LoadedState, epochs, load};
 use crate::metadata_log_dir;
 use crate::outbound_rpc::ClientContext;
@@ -24,8 +25,8 @@ use keld_metadata::{
     BatchPosition, ClusterImage, ImageLoader, LoadedDelta, Provenance, control_batch,
 };
 use keld_raft::{
-    BatchSummary, Effect, Input, LogView, Millis, RaftConfig, RaftNode, ReplicaKey, Request,
-    RequestId,
+    BatchSummary, Effect, Input, LogView, Millis, RaftConfig, RaftError, RaftNode, ReplicaKey,
+    Request, RequestId,
 };
 use keld_transport::Peer;
 use keld_types::{BrokerId, ErrorCode, InjectedBug, LeaderEpoch, Offset};
@@ -90,6 +91,7 @@ pub(crate) struct Core {
     pub(crate) raft: RaftNode,
     pub(crate) log: PartitionLog,
     pub(crate) recovery_point: RecoveryPoint,
+    pub(crate) history: HistoryCheck,
     pub(crate) bootstrap_path: PathBuf,
     state_path: PathBuf,
     pub(crate) files: SnapshotFiles,
@@ -101,9 +103,8 @@ pub(crate) struct Core {
     /// The epoch in which this node is the active controller, if it is.
     pub(crate) active: Option<LeaderEpoch>,
     held: VecDeque<HeldReply>,
-    /// The Raft requests from other nodes that this node has not answered yet, each with its reply
-    /// channel and its response size limit in bytes.
-    pub(crate) asked: BTreeMap<RequestId, (oneshot::Sender<ServedResponse>, usize)>,
+    /// The Raft requests from other nodes that this node has not answered yet.
+    pub(crate) asked: BTreeMap<RequestId, PendingResponse>,
     pub(crate) next_request_id: u64,
     /// The record batches or snapshot chunk of the Raft response that is being processed.
     pub(crate) incoming: Incoming,
@@ -176,6 +177,7 @@ impl Core {
             raft,
             log,
             recovery_point,
+            history: HistoryCheck::default(),
             bootstrap_path: directory.path().join("bootstrap.checkpoint"),
             state_path,
             files,
@@ -394,8 +396,24 @@ impl Core {
 
     /// Feeds one input to the Raft state machine and executes its effects.
     pub(crate) fn step(&mut self, input: Input, now_ms: i64) -> Result<(), QuorumError> {
-        let effects = self.raft.step(millis(&self.env), input)?;
-        self.execute_effects(effects, now_ms)
+        match self.raft.step(millis(&self.env), input) {
+            Ok(effects) => self.execute_effects(effects, now_ms),
+            Err(error @ (RaftError::CommittedDivergence { .. } | RaftError::TwoLeaders { .. })) => {
+                Err(self.other_history(error.to_string()))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The offset below which the local metadata is committed. Unlike Raft's high watermark, it is
+    /// known right after a restart.
+    pub(crate) fn committed_end(&self) -> Offset {
+        let snapshot_end = self.snapshots.last.map_or(Offset::ZERO, |id| id.end_offset);
+        self.recovery_point.offset().max(snapshot_end)
+    }
+
+    pub(crate) fn other_history(&self, evidence: String) -> QuorumError {
+        QuorumError::OtherHistory { dir: self.log.dir().to_owned(), evidence }
     }
 
     /// Syncs the metadata log and tells the Raft state machine up to which offset it is durable.
@@ -432,7 +450,13 @@ impl Core {
                     let state = if leader.is_some() { "has a leader" } else { "has no leader" };
                     tracing::info!(leader, epoch = epoch.get(), "metadata quorum {state}");
                 }
-                Effect::Send { to, request_id, request } => {
+                Effect::Send { to, request_id, mut request } => {
+                    if let Request::Fetch(fetch) = &mut request
+                        && self.config.roles.controller
+                    {
+                        let committed = self.committed_end();
+                        self.history.prepare(request_id, fetch, &mut self.log, committed);
+                    }
                     let peer = self.addresses.peer(to);
                     self.sends.push(Outgoing { to, peer, request_id, request });
                 }

@@ -88,6 +88,19 @@ pub enum QuorumError {
         /// First valid offset after the corruption.
         to: Offset,
     },
+    /// The quorum's leader lacks metadata that this node knows to be committed.
+    #[error(
+        "the quorum has another history than the metadata log in {}: {evidence}. Most controllers \
+         have probably started on empty volumes. This log was kept and may be the last copy, so do \
+         not delete it; follow \"Controllers have different metadata\" in the troubleshooting guide",
+        dir.display()
+    )]
+    OtherHistory {
+        /// The metadata log's directory.
+        dir: PathBuf,
+        /// The observation that shows the difference.
+        evidence: String,
+    },
     /// Loading the metadata log was cancelled because the node is stopping.
     #[error("the node stopped while loading its metadata")]
     Stopped,

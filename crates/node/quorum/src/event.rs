@@ -8,6 +8,7 @@ use keld_raft::{
 };
 use keld_types::{BrokerId, Offset};
 use keld_wire::quorum_records::voters_record::Voter;
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// An input to the metadata quorum's event loop, such as a Raft request or response. Controller
@@ -57,11 +58,18 @@ pub(crate) struct InboundRequest {
     /// The sender's node ID.
     pub(crate) from: BrokerId,
     pub(crate) request: Request,
-    /// Maximum bytes of records or snapshot data in the response.
-    pub(crate) bytes_max: usize,
     /// The sender's address, if the request includes it.
     pub(crate) located: Option<(BrokerId, Address)>,
-    /// The channel on which the quorum driver sends the response to this request.
+    pub(crate) pending: PendingResponse,
+}
+
+/// The reply channel and response limits of an unanswered Raft request.
+#[derive(Debug)]
+pub(crate) struct PendingResponse {
+    /// The listener that received the request.
+    pub(crate) listener: Arc<str>,
+    /// Maximum bytes of records or snapshot data in the response.
+    pub(crate) bytes_max: usize,
     pub(crate) reply: oneshot::Sender<ServedResponse>,
 }
 

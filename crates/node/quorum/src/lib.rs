@@ -28,6 +28,7 @@ mod error;
 mod event;
 mod format_storage;
 mod handle;
+mod history_check;
 mod load_metadata;
 mod log_repair;
 mod log_replication;
@@ -42,6 +43,7 @@ mod snapshotting;
 mod state_file;
 mod status;
 mod voter_changes;
+mod voter_endpoints;
 mod voters;
 
 #[cfg(test)]

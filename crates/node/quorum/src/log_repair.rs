@@ -50,15 +50,25 @@ pub(crate) fn cut_damage(
         "fetching the corrupt part of the metadata log from the leader"
     );
 
+    keep_copies(disk, log, from)?;
+
+    // The node must not forget what it acknowledged, even if it crashes during the truncation.
+    recovery_point.lower(from, Some(lost_end))?;
+    log.truncate_to(from, now_ms)?;
+    Ok(())
+}
+
+/// Copies the segments with the offsets from `from` on to `.damaged` files.
+pub(crate) fn keep_copies(
+    disk: &dyn Disk,
+    log: &PartitionLog,
+    from: Offset,
+) -> Result<(), QuorumError> {
     let first = log.segment_base_offsets().take_while(|base| *base <= from).last();
     for base in log.segment_base_offsets().filter(|base| Some(*base) >= first) {
         let path = log.dir().join(format!("{:020}.log", base.get()));
         keep_copy(disk, &path).map_err(QuorumError::file("copy", &path))?;
     }
-
-    // The node must not forget what it acknowledged, even if it crashes during the truncation.
-    recovery_point.lower(from, Some(lost_end))?;
-    log.truncate_to(from, now_ms)?;
     Ok(())
 }
 

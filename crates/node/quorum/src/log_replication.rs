@@ -4,12 +4,14 @@
 use crate::driver_state::Core;
 use crate::error::QuorumError;
 use crate::event::{Event, InboundRequest, PeerResponse, ServedResponse};
+use crate::history_check::{HistoryIds, Verdict};
+use crate::log_repair;
 use crate::outbound_rpc::NO_BYTES;
 use crate::pending_batches::{Incoming, read_incoming};
 use crate::voters::KnownVoters;
 use bytes::Bytes;
 use keld_log::ReadBounds;
-use keld_metadata::snapshot::SnapshotId;
+use keld_metadata::snapshot::{Snapshot, SnapshotId};
 use keld_metadata::{ClusterDelta, ClusterImage, ImageLoader, LoadedDelta, Provenance};
 use keld_raft::{
     BatchSummary, EpochReply, FetchOutcome, FetchReply, FetchSnapshotReply, Input, OffsetAndEpoch,
@@ -36,7 +38,7 @@ impl Core {
                 {
                     self.tally.fetched_bytes += bytes.len() as u64;
                 }
-                let response = match answer {
+                let response = match self.check_history(request_id, answer)? {
                     PeerResponse::Vote(answer) => Response::Vote(answer),
                     PeerResponse::BeginQuorumEpoch(answer) => Response::BeginQuorumEpoch(answer),
                     PeerResponse::EndQuorumEpoch(answer) => Response::EndQuorumEpoch(answer),
@@ -72,6 +74,58 @@ impl Core {
         }
     }
 
+    /// Evaluates the response to a probe, and empties it, because Raft asked for another offset.
+    fn check_history(
+        &mut self,
+        request_id: RequestId,
+        mut response: PeerResponse,
+    ) -> Result<PeerResponse, QuorumError> {
+        let PeerResponse::Fetch(reply, records) = &mut response else { return Ok(response) };
+        match self.history.evaluate(request_id, reply, records) {
+            Verdict::NoProbe => {}
+            Verdict::NoDifference => {
+                reply.outcome = FetchOutcome::Records(Vec::new());
+                reply.high_watermark = None;
+                records.clear();
+            }
+            Verdict::DiffersAt(offset) => {
+                let evidence = format!("the leader lacks the committed batch at offset {offset}");
+                return Err(self.other_history(evidence));
+            }
+        }
+        Ok(response)
+    }
+
+    /// Fails on a controller if the leader's snapshot does not continue the committed metadata.
+    fn check_snapshot_history(&self, snapshot: &Snapshot) -> Result<(), QuorumError> {
+        let end = self.committed_end();
+        let committed = self.pending.iter().filter(|batch| batch.last.offset < end);
+        if self.config.roles.controller
+            && HistoryIds::of(self.loader.image(), committed).is_unrelated_to(&snapshot.records)
+        {
+            let evidence =
+                "the leader's snapshot has none of its topics and controller registrations";
+            return Err(self.other_history(evidence.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Fails on a controller if metadata from `from` on is committed. A broker has to follow controllers
+    /// that were restored from a backup, so it keeps a copy instead.
+    fn protect_committed(&self, from: Offset) -> Result<(), QuorumError> {
+        let to = self.committed_end();
+        if from >= to {
+            return Ok(());
+        }
+        if self.config.roles.controller {
+            let evidence = format!("the leader lacks the committed offsets {from} to {to}");
+            return Err(self.other_history(evidence));
+        }
+
+        tracing::error!(%from, %to, "the quorum has lost committed metadata; keeping a copy");
+        log_repair::keep_copies(self.env.disk.as_ref(), &self.log, from)
+    }
+
     fn handle_request(&mut self, asked: InboundRequest, now_ms: i64) -> Result<(), QuorumError> {
         if let Some((id, address)) = asked.located {
             self.addresses.learn(id, address);
@@ -79,7 +133,7 @@ impl Core {
         }
         let request_id = RequestId::new(self.next_request_id);
         self.next_request_id += 1;
-        self.asked.insert(request_id, (asked.reply, asked.bytes_max));
+        self.asked.insert(request_id, asked.pending);
         self.step(Input::Request { from: asked.from, request_id, request: asked.request }, now_ms)
     }
 
@@ -138,6 +192,7 @@ impl Core {
     }
 
     pub(crate) fn truncate(&mut self, end: Offset, now_ms: i64) -> Result<(), QuorumError> {
+        self.protect_committed(end)?;
         tracing::info!(end = end.get(), "truncating the metadata log to match the leader");
         self.recovery_point.lower(end, None)?;
         self.log.truncate_to(end, now_ms)?;
@@ -148,10 +203,14 @@ impl Core {
 
     /// Sends the response to an inbound Raft request.
     pub(crate) fn serve(&mut self, request_id: RequestId, response: Response, bytes: Bytes) {
-        let Some((reply, _)) = self.asked.remove(&request_id) else { return };
-        let leader_address = self.leader_address();
+        let Some(pending) = self.asked.remove(&request_id) else { return };
+        let leader_address = self.leader_address(&pending.listener);
         let log_start = self.log.log_start_offset();
-        if reply.send(ServedResponse { response, bytes, leader_address, log_start }).is_err() {
+        if pending
+            .reply
+            .send(ServedResponse { response, bytes, leader_address, log_start })
+            .is_err()
+        {
             tracing::debug!("the node that sent a quorum request has disconnected");
         }
     }
@@ -168,7 +227,7 @@ impl Core {
             let asked = self.asked.get(&request_id);
             let bounds = ReadBounds {
                 offset_max: end,
-                bytes_max: asked.map_or(0, |(_, bytes_max)| *bytes_max),
+                bytes_max: asked.map_or(0, |pending| pending.bytes_max),
                 min_one_batch: true,
                 with_aborted: false,
             };
@@ -186,7 +245,7 @@ impl Core {
         snapshot: OffsetAndEpoch,
         position: u64,
     ) -> Result<(), QuorumError> {
-        let bytes_max = self.asked.get(&request_id).map_or(0, |(_, bytes_max)| *bytes_max);
+        let bytes_max = self.asked.get(&request_id).map_or(0, |pending| pending.bytes_max);
         let id = SnapshotId { end_offset: snapshot.offset, epoch: snapshot.epoch };
         let (code, size, bytes) = match self.files.chunk(id, position, bytes_max)? {
             None => (RaftCode::SnapshotNotFound, 0, NO_BYTES),
@@ -212,6 +271,7 @@ impl Core {
         let id = SnapshotId { end_offset: snapshot.offset, epoch: snapshot.epoch };
         let chunk = std::mem::take(&mut self.incoming.chunk);
         if position == 0 {
+            self.protect_committed(snapshot.offset)?;
             tracing::info!(snapshot = %id, "fetching a metadata snapshot from the leader");
             self.partial = Some(self.files.begin(id)?);
         }
@@ -229,13 +289,17 @@ impl Core {
         now_ms: i64,
     ) -> Result<(), QuorumError> {
         let id = SnapshotId { end_offset: snapshot.offset, epoch: snapshot.epoch };
-        let finished = match self.partial.take() {
-            Some(partial) => self.files.finish(&partial, id)?,
-            None => None,
-        };
-        let Some(stored) = finished else {
+        let Some(partial) = self.partial.take() else {
             return self.step(Input::SnapshotRefused(snapshot), now_ms);
         };
+        let Some(stored) = self.files.validate(&partial, id)? else {
+            return self.step(Input::SnapshotRefused(snapshot), now_ms);
+        };
+
+        // Once the file is in place, a restart would load it too.
+        self.check_snapshot_history(&stored)?;
+        self.files.finish(&partial, id)?;
+
         self.log.truncate_fully_and_start_at(id.end_offset, now_ms)?;
         let mut delta = ClusterDelta::new(&ClusterImage::empty());
         for known in &stored.records {

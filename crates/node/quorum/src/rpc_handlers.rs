@@ -1,7 +1,7 @@
 //! Handlers for inbound Raft RPCs on the controller listeners: Vote, BeginQuorumEpoch,
-//! EndQuorumEpoch, Fetch and FetchSnapshot.
+//! EndQuorumEpoch, Fetch and FetchSnapshot. Each takes the name of the listener that received it.
 
-use crate::event::{Event, InboundRequest, ServedResponse};
+use crate::event::{Event, InboundRequest, PendingResponse, ServedResponse};
 use crate::handle::QuorumHandle;
 use crate::outbound_rpc::{TOPIC, error_code};
 use keld_env::Address;
@@ -13,6 +13,7 @@ use keld_wire::messages::{
     fetch_response as fetch, fetch_snapshot_response as snapshot, vote_response as vote,
 };
 use keld_wire::{Records, Str};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// Upper limit on a fetch's `max_wait_ms`.
@@ -20,7 +21,12 @@ const FETCH_WAIT_MAX_MS: u64 = 30_000;
 
 impl QuorumHandle {
     /// Handles a Vote request.
-    pub async fn vote(&self, version: i16, request: wire::VoteRequest) -> wire::VoteResponse {
+    pub async fn vote(
+        &self,
+        listener: Arc<str>,
+        version: i16,
+        request: wire::VoteRequest,
+    ) -> wire::VoteResponse {
         let refuse = |error_code| wire::VoteResponse { error_code, ..Default::default() };
         if !self.is_for(request.cluster_id.as_ref()) {
             return refuse(ErrorCode::INCONSISTENT_CLUSTER_ID);
@@ -41,7 +47,7 @@ impl QuorumHandle {
         });
         let from = BrokerId::new(asked.replica_id);
         let Some(ServedResponse { response: Response::Vote(answer), leader_address, .. }) =
-            self.ask_core(from, core, 0, None).await
+            self.ask_core(listener, from, core, 0, None).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
             return wire::VoteResponse { error_code, ..Default::default() };
@@ -77,6 +83,7 @@ impl QuorumHandle {
     /// Handles a BeginQuorumEpoch request.
     pub async fn begin_quorum_epoch(
         &self,
+        listener: Arc<str>,
         version: i16,
         request: wire::BeginQuorumEpochRequest,
     ) -> wire::BeginQuorumEpochResponse {
@@ -95,8 +102,8 @@ impl QuorumHandle {
             epoch: LeaderEpoch::new(asked.leader_epoch),
             voter: key(voter_id, asked.voter_directory_id),
         });
-        let listener = self.controller_listener();
-        let endpoint = request.leader_endpoints.iter().find(|at| listener == Some(&*at.name));
+        let outbound = self.controller_listener();
+        let endpoint = request.leader_endpoints.iter().find(|at| outbound == Some(&*at.name));
         let located = endpoint.map(|at| {
             let address = Address { host: at.host.as_str().to_owned(), port: at.port };
             (BrokerId::new(asked.leader_id), address)
@@ -106,7 +113,7 @@ impl QuorumHandle {
             response: Response::BeginQuorumEpoch(answer),
             leader_address,
             ..
-        }) = self.ask_core(from, core, 0, located).await
+        }) = self.ask_core(listener, from, core, 0, located).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
             return wire::BeginQuorumEpochResponse { error_code, ..Default::default() };
@@ -141,6 +148,7 @@ impl QuorumHandle {
     /// Handles an EndQuorumEpoch request.
     pub async fn end_quorum_epoch(
         &self,
+        listener: Arc<str>,
         version: i16,
         request: wire::EndQuorumEpochRequest,
     ) -> wire::EndQuorumEpochResponse {
@@ -166,7 +174,7 @@ impl QuorumHandle {
         let from = BrokerId::new(asked.leader_id);
         let Some(ServedResponse {
             response: Response::EndQuorumEpoch(answer), leader_address, ..
-        }) = self.ask_core(from, core, 0, None).await
+        }) = self.ask_core(listener, from, core, 0, None).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
             return wire::EndQuorumEpochResponse { error_code, ..Default::default() };
@@ -199,7 +207,12 @@ impl QuorumHandle {
     }
 
     /// Handles a Fetch request for the metadata log.
-    pub async fn fetch(&self, version: i16, request: wire::FetchRequest) -> wire::FetchResponse {
+    pub async fn fetch(
+        &self,
+        listener: Arc<str>,
+        version: i16,
+        request: wire::FetchRequest,
+    ) -> wire::FetchResponse {
         let refuse = |error_code| wire::FetchResponse { error_code, ..Default::default() };
         if !self.is_for(request.cluster_id.as_ref()) {
             return refuse(ErrorCode::INCONSISTENT_CLUSTER_ID);
@@ -232,7 +245,7 @@ impl QuorumHandle {
             bytes,
             leader_address,
             log_start,
-        }) = self.ask_core(BrokerId::new(id), core, request.max_bytes, None).await
+        }) = self.ask_core(listener, BrokerId::new(id), core, request.max_bytes, None).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
             return wire::FetchResponse { error_code, ..Default::default() };
@@ -287,6 +300,7 @@ impl QuorumHandle {
     /// Handles a FetchSnapshot request.
     pub async fn fetch_snapshot(
         &self,
+        listener: Arc<str>,
         version: i16,
         request: wire::FetchSnapshotRequest,
     ) -> wire::FetchSnapshotResponse {
@@ -314,7 +328,7 @@ impl QuorumHandle {
             bytes,
             leader_address,
             ..
-        }) = self.ask_core(replica.id, core, request.max_bytes, None).await
+        }) = self.ask_core(listener, replica.id, core, request.max_bytes, None).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
             return wire::FetchSnapshotResponse { error_code, ..Default::default() };
@@ -360,6 +374,7 @@ impl QuorumHandle {
     /// driver has stopped or its queue is full.
     async fn ask_core(
         &self,
+        listener: Arc<str>,
         from: BrokerId,
         request: Request,
         bytes_max: i32,
@@ -367,7 +382,8 @@ impl QuorumHandle {
     ) -> Option<ServedResponse> {
         let (reply, served) = oneshot::channel();
         let bytes_max = usize::try_from(bytes_max).unwrap_or(0);
-        let asked = InboundRequest { from, request, bytes_max, located, reply };
+        let pending = PendingResponse { listener, bytes_max, reply };
+        let asked = InboundRequest { from, request, located, pending };
         self.events.try_send(Event::InboundRequest(asked)).ok()?;
         served.await.ok()
     }

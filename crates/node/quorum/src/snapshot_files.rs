@@ -119,9 +119,8 @@ impl SnapshotFiles {
         Ok(PartialSnapshot { path, file })
     }
 
-    /// Validates a fully fetched snapshot and renames it into place. Returns `None` if it is
-    /// corrupt.
-    pub(crate) fn finish(
+    /// Syncs and reads a fully fetched snapshot. Returns `None` if it is corrupt.
+    pub(crate) fn validate(
         &self,
         partial: &PartialSnapshot,
         id: SnapshotId,
@@ -140,10 +139,18 @@ impl SnapshotFiles {
                 return Ok(None);
             }
         };
-        let to = self.path(id);
-        self.disk.rename(from, &to).map_err(QuorumError::file("rename", from))?;
-        self.disk.sync_dir(&self.dir).map_err(QuorumError::file("sync", &self.dir))?;
         Ok(Some(stored))
+    }
+
+    /// Renames a validated snapshot into place.
+    pub(crate) fn finish(
+        &self,
+        partial: &PartialSnapshot,
+        id: SnapshotId,
+    ) -> Result<(), QuorumError> {
+        let from = &partial.path;
+        self.disk.rename(from, &self.path(id)).map_err(QuorumError::file("rename", from))?;
+        self.disk.sync_dir(&self.dir).map_err(QuorumError::file("sync", &self.dir))
     }
 
     /// Deletes partly fetched snapshots.

@@ -13,6 +13,8 @@ pub struct QuorumStatus {
     pub epoch: LeaderEpoch,
     /// Whether this node is the leader.
     pub is_leader: bool,
+    /// Whether this node leads, or its fetches reach the leader.
+    pub has_working_leader: bool,
     /// The offset below which all records are committed, if known.
     pub high_watermark: Option<Offset>,
     /// The end offset of this node's metadata log.

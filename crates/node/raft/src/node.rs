@@ -282,6 +282,15 @@ impl RaftNode {
         connections.chain([role]).min().unwrap_or(Millis::NEVER)
     }
 
+    /// Whether this node leads, or its fetches reach the leader. A node that cannot win a pre-vote
+    /// still knows the last leader.
+    pub const fn has_working_leader(&self) -> bool {
+        match &self.role {
+            Role::Follower(follower) => follower.has_fetched,
+            other => matches!(other, Role::Leader(_)),
+        }
+    }
+
     /// This node's current Raft role, such as leader, follower or candidate.
     pub const fn role(&self) -> RoleName {
         match &self.role {

@@ -20,7 +20,7 @@ use crate::error::PartitionError;
 use crate::partition::{AckPolicy, Partition};
 use crate::partition_state::{CommitSlot, Role, State};
 use bytes::Bytes;
-use keld_log::{AppendError, AppendInfo, EpochEndOffset, PartitionLog};
+use keld_log::{AppendError, AppendInfo, EpochEndOffset, LogError, PartitionLog};
 use keld_record::BatchHeader;
 use keld_types::{BrokerId, InjectedBug, LeaderEpoch, Offset};
 use std::pin::Pin;
@@ -131,6 +131,11 @@ impl Partition {
             log.set_high_watermark(fetched.high_watermark);
             let start = fetched.log_start.min(log.high_watermark());
             log.increment_log_start_offset(start)?;
+        } else if let Err(AppendError::Log(LogError::Full { .. } | LogError::NoSpace { .. })) =
+            appended
+        {
+            // Only the leader's deletions free a follower's full disk.
+            log.increment_log_start_offset(fetched.log_start.min(before))?;
         }
         let has_moved = log.high_watermark() != before;
         state.note_failure();

@@ -209,6 +209,16 @@ impl Followers {
         }
     }
 
+    /// Keeps the replicas that the controller has removed from the ISR from holding back the high
+    /// watermark, until they catch up again.
+    pub(crate) fn note_removals(&mut self, old_isr: &[BrokerId], new_isr: &[BrokerId]) {
+        for replica in &mut self.replicas {
+            if old_isr.contains(&replica.id) && !new_isr.contains(&replica.id) {
+                replica.last_caught_up_ms = NEVER_MS;
+            }
+        }
+    }
+
     /// Forgets all followers when this node loses leadership of the partition.
     pub(crate) fn clear(&mut self) {
         self.replicas.clear();

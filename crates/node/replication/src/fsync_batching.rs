@@ -10,9 +10,9 @@
 //! rounds that need not block ([`worker_rounds`]).
 //!
 //! If no request is waiting (`acks=1` and no consumer at the log end), a round is delayed by up to
-//! 5 ms or 1 MiB. Otherwise a journal round starts at once, and a segment round lingers briefly
-//! for the clients that the previous round acknowledged ([`linger`]). Without that, the clients
-//! split into two alternating groups and each round syncs half of what it could.
+//! 5 ms or 1 MiB. Otherwise a round lingers briefly for the clients that the previous round
+//! acknowledged ([`linger`]), a journal round only on a slow disk ([`journal_linger`]). Without that,
+//! the clients split into two alternating groups and each round syncs half of what it could.
 //!
 //! ```text
 //! Idle → Lazy → Running → Idle | Lazy
@@ -22,6 +22,9 @@
 //! Invariants: a committer has at most one round in flight, a partition is queued at most once, and
 //! the phase is not `Idle` while any partition is queued.
 
+mod checkpoints;
+mod journal_bypass;
+mod journal_linger;
 mod journal_routing;
 mod linger;
 mod running_rounds;
@@ -31,12 +34,12 @@ mod worker_rounds;
 mod write_cost;
 
 use journal_routing::{CommitterRole, SharedJournal};
-use keld_env::{Env, Monotonic, Volume, Wakeup};
+use keld_env::{Device, Env, Monotonic, Volume, Wakeup};
 use keld_log::{
     FlushJob, FlushOutcome, Journal, JournalWrite, JournaledFlush, LogError, PartitionLog,
 };
 use linger::Linger;
-use segment_syncs::SyncCosts;
+use segment_syncs::{SYNC_THREADS_MAX, SyncCosts};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -177,14 +180,28 @@ impl GroupCommitters {
         let committer = Committer::new(&self.env, volume.ok());
         by_dir.insert(dir.to_owned(), Arc::clone(&committer));
         self.has_several_dirs.store(by_dir.len() > 1, Ordering::Relaxed);
+        // Each directory also has a journal round, and a timer for each committer.
+        self.env.spawn.reserve_urgent(by_dir.len() * (SYNC_THREADS_MAX + 3));
         committer
     }
 
     /// Lets the partitions in the log directory of `journal` commit small appends through it.
-    pub fn use_journal(&self, journal: Arc<Journal>) {
+    /// Their segments are synced at least once per `checkpoint_period`.
+    pub fn use_journal(&self, journal: Arc<Journal>, checkpoint_period: Duration) {
         let segments = self.of(journal.log_dir());
         let writer = Committer::new(&self.env, None);
-        SharedJournal::start(&segments, writer, journal, Arc::clone(&self.has_several_dirs));
+        SharedJournal::start(
+            &segments,
+            writer,
+            journal,
+            checkpoint_period,
+            Arc::clone(&self.has_several_dirs),
+        );
+    }
+
+    /// The disk of the log directory `dir`, if it is known.
+    pub fn device(&self, dir: &Path) -> Option<Arc<Device>> {
+        locked(&self.by_dir).get(dir)?.volume.as_ref()?.device().cloned()
     }
 
     /// Returns, for each log directory, the typical duration of one round of disk syncs (group
@@ -329,8 +346,10 @@ impl Committer {
     /// partitions.
     fn round(self: &Arc<Self>) -> bool {
         if let Some(shared) = self.journal() {
-            // A journal round does not linger: its write is about as short as the wait would be,
-            // and overlaps with the clients' work. Five requests in flight reach 120, not 80 MB/s.
+            if let Some(linger_time) = self.journal_linger(shared) {
+                let all_came = self.wait(self.env.clock.monotonic() + linger_time);
+                locked(&shared.linger).note_wait(all_came);
+            }
             let round = self.prepare_journal_round(shared.journal.begin());
             self.finish_journal_round(shared, round, |record| shared.journal.write(record));
             return true;

@@ -9,6 +9,7 @@
 //! networking.
 
 mod append;
+mod append_preparation;
 mod delayed_fetch;
 mod error;
 mod fetch_session_notifier;

@@ -101,6 +101,7 @@ impl Partition {
             brokers: None,
             dirty: DirtyFlag::default(),
             awaits_remote_end: false,
+            is_out_of_sync: false,
             unerased_end: None,
             offline_reason: None,
         };
@@ -208,6 +209,10 @@ impl Partition {
                 log.set_config(LogConfig { replicated: true, ..log.config().clone() });
             }
         }
+        state.is_out_of_sync = !registration.isr.contains(&state.local);
+        if let State { role: Role::Leader(held), followers, .. } = &mut *state {
+            followers.note_removals(&held.isr, &registration.isr);
+        }
         let mut must_commit = false;
         let is_new_epoch = registration.leader_epoch > state.role.epoch();
         let leader = registration.leader;
@@ -265,6 +270,11 @@ impl Partition {
             self.start_flush();
         }
         applied
+    }
+
+    /// Whether the metadata lists this replica outside the ISR.
+    pub fn is_out_of_sync(&self) -> bool {
+        self.peek(|state| state.is_out_of_sync)
     }
 
     /// Connects the partition to broker metadata and the controller, which enables replication.

@@ -125,6 +125,8 @@ pub(crate) struct State {
     pub(crate) dirty: DirtyFlag,
     /// Whether a leader refuses requests, because remote storage may have records beyond its log.
     pub(crate) awaits_remote_end: bool,
+    /// Whether the metadata lists this replica outside the ISR.
+    pub(crate) is_out_of_sync: bool,
     /// The offset below which consumers are refused, because listed records are not erased yet.
     pub(crate) unerased_end: Option<Offset>,
     /// Why the log could not be opened.

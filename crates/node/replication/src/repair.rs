@@ -3,10 +3,21 @@
 use crate::error::PartitionError;
 use crate::follower::{Fetched, FollowerPosition};
 use crate::partition::Partition;
-use keld_log::{DamagedRange, PartitionLog, Patch, SegmentRewrite};
+use keld_log::{DamagedRange, PartitionLog, Patch, SegmentRewrite, Suspicion};
 use keld_types::Offset;
 
 impl Partition {
+    /// Reports that a reader has found the batch at `offset` corrupt, which starts its repair.
+    pub fn report_damage(&self, offset: Offset) {
+        self.with_log(|log| log.report_damage(offset));
+    }
+
+    /// The parts of the log that await verification. Never waits: a partition that is locked has none.
+    pub fn suspicions(&self) -> Vec<Suspicion> {
+        let found = self.try_peek(|state| state.log.as_ref().map(PartitionLog::suspicions));
+        found.flatten().unwrap_or_default()
+    }
+
     /// Whether the log has damage that makes it reject appends. A scrub's findings do not count.
     /// Never waits: a partition that is locked counts as undamaged until the caller's next look.
     pub fn is_damaged(&self) -> bool {

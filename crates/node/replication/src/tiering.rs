@@ -125,6 +125,9 @@ impl Partition {
         if !self.inspect_log(|log| Ok(log.is_export_valid(&export)))? {
             return Ok(None);
         }
+        if let Err(error) = &exported {
+            self.with_log(|log| log.report_error(error));
+        }
         Ok(Some(exported?))
     }
 

@@ -84,6 +84,14 @@ impl BrokerClient {
         }
     }
 
+    /// Closes the connections to a broker. Their requests in flight fail.
+    pub(crate) fn disconnect(&self, id: BrokerId) {
+        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        for (_, peer) in peers.range((id, 0)..=(id, usize::MAX)) {
+            peer.disconnect();
+        }
+    }
+
     /// A connection to the broker's current address.
     pub(crate) fn peer(&self, id: BrokerId) -> Option<Peer> {
         let config = self.node_context.config();
@@ -95,8 +103,7 @@ impl BrokerClient {
         if let Some(known) = peers.get(&place).filter(|known| *known.address() == address) {
             return Some(known.clone());
         }
-        let client = format!("broker-{}-{}", config.node_id, self.purpose);
-        let peer = Peer::new(&self.node_context.to_brokers, &client, address);
+        let peer = self.node_context.broker_peer(id, address, self.purpose);
         peers.insert(place, peer.clone());
         Some(peer)
     }

@@ -7,13 +7,15 @@
 mod peer_network;
 
 use self::peer_network::PeerNetwork;
+use crate::common::expiry::{Expiry, PeerClock, PeerReports};
 use crate::common::topic_metrics::Traffic;
-use arc_swap::{ArcSwap, Guard};
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use keld_config::{BrokerLayers, ConnectionProtection, NodeConfig};
-use keld_env::{Env, Monotonic};
+use keld_env::{Address, Env, Monotonic};
 use keld_metadata::ClusterImage;
 use keld_transport::tls::InvalidSecurityConfig;
-use keld_types::{BrokerEpoch, ClusterId, Offset, Uuid};
+use keld_transport::{NodeIdentity, Peer};
+use keld_types::{BrokerEpoch, BrokerId, ClusterId, Offset, Uuid};
 use keld_wire::{ApiKey, VersionRange};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -60,6 +62,12 @@ pub(crate) struct NodeContext {
     broker_epoch: AtomicI64,
     /// See [`Self::image_as_of_ms`].
     image_as_of_ms: AtomicI64,
+    /// Written only by the survey of the other brokers.
+    pub(crate) peer_reports: ArcSwap<PeerReports>,
+    /// The clock that stamped the latest metadata change, unless this node is the active controller.
+    controller_clock: ArcSwapOption<PeerClock>,
+    /// A metadata offset at which another broker has seen this one fenced, or -1.
+    fenced_at_offset: AtomicI64,
     stopping: CancellationToken,
     certificates: keld_transport::tls::CertificateMonitor,
 }
@@ -104,6 +112,26 @@ impl NodeContext {
         self.image_as_of_ms.load(Ordering::Acquire)
     }
 
+    /// The time and the limits by which data may expire now.
+    pub(crate) fn expiry(&self) -> Expiry {
+        let now = self.env.clock.monotonic();
+        Expiry {
+            local: self.config.load().node_id,
+            image: self.image(),
+            reports: self.peer_reports.load_full(),
+            controller_clock: self.controller_clock.load().as_deref().copied(),
+            own_ms: self.env.clock.wall_ms(),
+            now,
+            uptime: now.saturating_sub(self.opened_at),
+        }
+    }
+
+    /// The wall-clock time for a timestamp from which data ages. It is the local time, unless the other
+    /// brokers disagree.
+    pub(crate) fn stamp_ms(&self) -> i64 {
+        self.peer_reports.load().stamp_ms(self.env.clock.wall_ms(), self.env.clock.monotonic())
+    }
+
     /// Returns a receiver for the metadata log offset of each metadata image, sent once all of the
     /// node's components have applied that image.
     pub(crate) fn watch_published(&self) -> watch::Receiver<Offset> {
@@ -127,6 +155,26 @@ impl NodeContext {
     /// The certificates and revocation lists that the node uses. Blocks while it reads their files.
     pub(crate) fn certificates(&self) -> BTreeSet<keld_security::certificate_expiry::StoreEntry> {
         self.certificates.entries(&*self.env.disk, &self.config())
+    }
+
+    /// Whether the cluster has fenced this broker in metadata that has not arrived here.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        let offset = self.fenced_at_offset.load(Ordering::Relaxed);
+        offset >= 0 && self.image.load().provenance.offset.get() < offset
+    }
+
+    /// Creates a client for broker `id`, which rejects any other node at `address`. `purpose`
+    /// becomes part of the client ID.
+    pub(crate) fn broker_peer(&self, id: BrokerId, address: Address, purpose: &str) -> Peer {
+        let client_id = format!("broker-{}-{purpose}", self.config().node_id);
+        let expected = NodeIdentity::new(id, self.cluster_id.as_str());
+        Peer::expecting(&self.to_brokers, &client_id, address, Some(expected))
+    }
+
+    /// `broker.session.timeout.ms`.
+    pub(crate) fn session_timeout(&self) -> std::time::Duration {
+        let session_ms = self.config().replication.broker_session_timeout_ms;
+        std::time::Duration::from_millis(u64::try_from(session_ms).unwrap_or(0).max(1))
     }
 
     /// Whether shutdown has begun.
@@ -248,6 +296,9 @@ impl NodeContextWriter {
             published: watch::Sender::new(Offset::NONE),
             broker_epoch: AtomicI64::new(UNREGISTERED),
             image_as_of_ms: AtomicI64::new(i64::MIN),
+            peer_reports: ArcSwap::default(),
+            controller_clock: ArcSwapOption::empty(),
+            fenced_at_offset: AtomicI64::new(-1),
             stopping: CancellationToken::new(),
             certificates: keld_transport::tls::CertificateMonitor::default(),
         }))
@@ -275,6 +326,13 @@ impl NodeContextWriter {
             None => i64::MIN,
         };
         self.0.image_as_of_ms.store(as_of_ms, Ordering::Release);
+
+        if publication.is_active_controller {
+            self.0.controller_clock.store(None);
+        } else if let Some(latest) = publication.deltas.last() {
+            let stamped = PeerClock::new(latest.after.provenance.timestamp_ms, clock.monotonic());
+            self.0.controller_clock.store(Some(Arc::new(stamped)));
+        }
     }
 
     /// Announces that all of the node's components have applied the current metadata image.
@@ -292,6 +350,11 @@ impl NodeContextWriter {
     /// Stores the broker epoch that the controller assigned when this process registered.
     pub(crate) fn registered(&self, epoch: BrokerEpoch) {
         self.0.broker_epoch.store(epoch.get(), Ordering::Release);
+    }
+
+    /// Sets the offset that [`NodeContext::is_cut_off`] waits for, or clears it with -1.
+    pub(crate) fn set_fenced_at(&self, offset: Offset) {
+        self.0.fenced_at_offset.store(offset.get(), Ordering::Relaxed);
     }
 
     /// Signals background tasks to stop.

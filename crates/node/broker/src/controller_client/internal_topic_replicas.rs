@@ -10,7 +10,7 @@
 use super::client::ControllerClient;
 use crate::common::node_context::NodeContext;
 use keld_controller::{Command, Reply};
-use keld_definitions::{PIPE_POSITIONS_TOPIC, PIPES_TOPIC, sql};
+use keld_definitions::{DASHBOARDS_TOPIC, PIPE_POSITIONS_TOPIC, PIPES_TOPIC, sql};
 use keld_links::MIRROR_LINK;
 use keld_metadata::{ClusterImage, ConfigResource, PartitionRegistration};
 use keld_tiering::METADATA_TOPIC;
@@ -30,8 +30,15 @@ pub const AUDIT_TOPIC: &str = "_keld_audit";
 pub const AUDIT_REPLICAS: usize = 3;
 
 /// Keld's own topics. Each has one partition.
-const TOPICS: [&str; 6] =
-    [AUDIT_TOPIC, "_schemas", PIPES_TOPIC, PIPE_POSITIONS_TOPIC, sql::TOPIC, sql::STATUS_TOPIC];
+const TOPICS: [&str; 7] = [
+    AUDIT_TOPIC,
+    "_schemas",
+    PIPES_TOPIC,
+    PIPE_POSITIONS_TOPIC,
+    sql::TOPIC,
+    sql::STATUS_TOPIC,
+    DASHBOARDS_TOPIC,
+];
 
 /// How long after this broker joins the cluster another node may still create an internal topic
 /// without counting this broker. A topic that appears later is assumed to have a deliberately

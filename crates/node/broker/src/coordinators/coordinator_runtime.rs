@@ -22,6 +22,7 @@ pub(crate) use shard::{Shard, ShardReply};
 pub(crate) use shards::Shards;
 pub(crate) use timer::run as run_timer;
 
+use crate::common::expiry::Limit;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::OFFSETS_TOPIC;
 use crate::data_plane::replicas::partitions::PartitionTable;
@@ -59,13 +60,14 @@ impl Groups {
             local: config.node_id,
             compression: compression_of(offsets.topic_compression_codec),
             load_bytes: usize::try_from(offsets.load_buffer_size).unwrap_or(1).max(1),
+            retention: Some((Limit::GroupOffsetsMs, coordinator.offsets_retention_ms)),
             make: Box::new(move || {
                 let mut shard = GroupShard::new(coordinator.clone());
                 shard.know(Metadata::new(&known.0, &known.1));
                 shard
             }),
         };
-        let shards = Shards::new(node_context.env.clone(), options);
+        let shards = Shards::new(Arc::clone(&node_context), options);
         Self { node_context, partitions, shards, topics_version }
     }
 

@@ -8,6 +8,7 @@ mod commit_journal;
 mod completion;
 mod coordinator;
 mod marker_channel;
+mod marker_order;
 mod markers;
 mod orphaned_transactions;
 mod partitions_by_topic;

@@ -6,23 +6,28 @@ use crate::data_plane::replicas::cleaner::erasure::LocalErasureError;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
-use crate::restore_catalog::Catalog;
-use crate::tiering::erasure_requests::RemoteErasure;
+use crate::restore_catalog::{Catalog, StoredHistory};
+use crate::tiering::erasure_requests::{RemoteErasure, RemoteOutcome};
 use crate::tiering::reader::RemoteReader;
 use crate::tiering::shared_handles::RemoteStorage;
+use keld_catalog::Problem;
+use keld_diagnostics::DeletedTopic;
 use keld_env::Monotonic;
-use keld_log::TruncatedRecords;
-use keld_metadata::{PartitionRegistration, TopicImage};
+use keld_links::{Origins, TopicHistory};
+use keld_log::{DirectoryKind, LogDirectory, LogError, TruncatedRecords};
+use keld_metadata::{ConfigResource, PartitionRegistration, TopicImage};
 use keld_replication::Partition;
-use keld_types::{ErasedOffsets, ErasureList, PartitionEpoch, PartitionIndex, TopicIdPartition};
-use std::collections::BTreeMap;
+use keld_types::{
+    ErasedOffsets, ErasureList, PartitionEpoch, PartitionIndex, TopicId, TopicIdPartition,
+};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The time after which a rewrite that failed is repeated. It can read whole segments.
-const FAILURE_BACKOFF: Duration = Duration::from_secs(60);
+pub(super) const FAILURE_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The components that hold copies of records.
 #[derive(Debug)]
@@ -54,6 +59,8 @@ pub(super) struct Progress {
     records: BTreeMap<PartitionIndex, Arc<ErasedOffsets>>,
     replicas: BTreeMap<PartitionIndex, ReplicaProgress>,
     is_journal_erased: bool,
+    /// Read from the store once for all partitions.
+    history: Option<StoredHistory>,
 }
 
 #[derive(Debug)]
@@ -67,6 +74,8 @@ struct ReplicaProgress {
     failure: Option<(String, Monotonic)>,
     remote: Option<Arc<RemoteErasure>>,
     is_backup_replaced: bool,
+    /// The objects that remain under the topic's other IDs.
+    inherited: Option<RemoteOutcome>,
 }
 
 /// The copies that a pass left, as in `ErasureStatus`.
@@ -77,6 +86,7 @@ pub(super) struct PassResult {
     pub(super) waiting: Vec<String>,
     pub(super) blocked: Vec<String>,
     pub(super) unsearched: Vec<String>,
+    pub(super) related_topics: BTreeSet<String>,
 }
 
 /// The reason why a replica's part of a job is not finished.
@@ -89,6 +99,12 @@ impl Progress {
     pub(super) fn new(job: Job, records: ErasureList) -> Self {
         let records = records.0.into_iter().map(|(index, offsets)| (index, Arc::new(offsets)));
         Self { job, records: records.collect(), ..Self::default() }
+    }
+
+    /// The partitions with listed records whose local replica no longer has them.
+    pub(super) fn rewritten(&self) -> Vec<PartitionIndex> {
+        let done = self.replicas.iter().filter(|(_, it)| it.is_rewritten && it.is_caught_up);
+        done.map(|(index, _)| *index).filter(|index| self.records.contains_key(index)).collect()
     }
 }
 
@@ -125,7 +141,15 @@ impl EraserParts {
 
             let mut outcome = self.erase_replica(&replica, known, progress, on_bytes).await;
             if outcome.is_ok() && known.leader == self.node_context.config().node_id {
+                let waiting = result.waiting.len();
                 outcome = self.erase_bucket(&replica, progress, &mut result).await;
+                if outcome.is_ok() && result.waiting.len() == waiting && progress.job.is_watched {
+                    let work = Box::pin(self.erase_inherited(&replica, progress, &mut result));
+                    outcome = match self.node_context.stop_token().run_until_cancelled(work).await {
+                        Some(erased) => erased.map_err(|why| Unfinished::Waiting(why.to_string())),
+                        None => Err(Unfinished::Waiting("the broker is stopping".to_owned())),
+                    };
+                }
             }
             match outcome {
                 Ok(()) => {}
@@ -166,6 +190,7 @@ impl EraserParts {
             failure: None,
             remote: None,
             is_backup_replaced: false,
+            inherited: None,
         };
         let state = progress.replicas.entry(index).or_insert_with(fresh);
         if (state.epoch, state.is_caught_up) != (known.partition_epoch, is_caught_up) {
@@ -250,6 +275,38 @@ impl EraserParts {
         Ok(())
     }
 
+    /// Erases a leader's objects under the topic's other IDs.
+    async fn erase_inherited(
+        &self,
+        replica: &Partition,
+        progress: &mut Progress,
+        result: &mut PassResult,
+    ) -> Result<(), Problem> {
+        let index = replica.id().partition;
+        let Some((catalog, state)) = self.catalog.as_ref().zip(progress.replicas.get_mut(&index))
+        else {
+            return Ok(());
+        };
+        let history = match &mut progress.history {
+            Some(history) => history,
+            unread => unread.insert(catalog.history().await?),
+        };
+        let listed = progress.records.get(&index).cloned().unwrap_or_default();
+        let outcome = match &mut state.inherited {
+            Some(outcome) => outcome,
+            unknown => unknown.insert(catalog.erase_inherited(history, replica, &listed).await?),
+        };
+
+        result.blocked.extend_from_slice(&outcome.blocked);
+        result.related_topics.extend(outcome.related_topics.iter().cloned());
+        for copy in &outcome.unsearched {
+            if !result.unsearched.contains(copy) {
+                result.unsearched.push(copy.clone());
+            }
+        }
+        Ok(())
+    }
+
     /// Erases the journals, and looks for copies outside the topic's logs.
     async fn check_directories(
         &self,
@@ -261,6 +318,7 @@ impl EraserParts {
             node_context: Arc::clone(&self.node_context),
             logs: Arc::clone(&self.logs),
             topic: topic.name.to_string(),
+            id: topic.id,
             assigned: result.epochs.keys().copied().collect(),
             erases_journals: !progress.is_journal_erased,
         };
@@ -279,6 +337,7 @@ struct LeftoverSearch {
     node_context: Arc<NodeContext>,
     logs: Arc<LogDirectories>,
     topic: String,
+    id: TopicId,
     /// The partitions that have a replica on this broker.
     assigned: Vec<PartitionIndex>,
     erases_journals: bool,
@@ -298,6 +357,8 @@ impl LeftoverSearch {
             ));
         }
 
+        found.blocked.extend(self.deleted_sources(&kept));
+
         let mut is_journal_erased = true;
         for dir in &self.logs.dirs {
             let path = dir.path.display();
@@ -311,11 +372,78 @@ impl LeftoverSearch {
                 is_journal_erased = false;
                 found.blocked.push(format!("the journal in {path} remains: {error}"));
             }
+            if let Err(error) = self.search_earlier_names(directory, &mut found) {
+                found.waiting.push(format!("cannot list {path}: {error}"));
+            }
             if let Err(error) = self.search(&dir.path, is_kept, &mut found) {
                 found.waiting.push(format!("cannot list {path}: {error}"));
             }
         }
         (found, is_journal_erased)
+    }
+
+    fn history(&self) -> TopicHistory {
+        let image = self.node_context.image();
+        let options = image.config(&ConfigResource::topic(self.topic.as_str()));
+        let mut history = TopicHistory::default();
+        history.add_topic(self.id, Origins::of(options.map(|options| &**options)));
+        history
+    }
+
+    /// Names those of the `kept` topics from which this one was restored under another name.
+    fn deleted_sources(&self, kept: &[DeletedTopic]) -> Vec<String> {
+        let history = self.history();
+        let sources: Vec<TopicId> = history
+            .ancestors(self.id)
+            .iter()
+            .filter(|it| !it.is_same_topic())
+            .map(|it| it.id)
+            .collect();
+
+        let mut copies = Vec::new();
+        for summary in kept.iter().map(|it| &it.summary) {
+            let Ok(id) = summary.id.parse().map(TopicId::new) else { continue };
+            let is_source = sources.contains(&id)
+                || history.earlier_ids(id).iter().any(|it| sources.contains(it));
+            if is_source && !summary.is_undeleted && summary.topic != self.topic {
+                copies.push(format!(
+                    "the deleted topic {}, from which this one was restored, is kept for undelete; \
+                     purge it",
+                    summary.topic
+                ));
+            }
+        }
+        copies
+    }
+
+    /// Finds the replicas that left this broker before the topic got its name.
+    fn search_earlier_names(
+        &self,
+        directory: &LogDirectory,
+        found: &mut PassResult,
+    ) -> Result<(), LogError> {
+        let mut history = self.history();
+
+        for copy in directory.partitions()? {
+            if !matches!(copy.kind, DirectoryKind::Stray | DirectoryKind::Delete)
+                || copy.partition.topic.as_str() == self.topic
+            {
+                continue;
+            }
+            let Ok(Some(id)) = directory.topic_id(&copy) else { continue };
+            history.add_id(id);
+            if !history.earlier_ids(self.id).contains(&id) {
+                continue;
+            }
+
+            let path = copy.path.display();
+            if copy.kind == DirectoryKind::Stray {
+                found.blocked.push(format!("{path} is a stray copy; remove it"));
+            } else {
+                found.waiting.push(format!("the copy {path} is not removed yet"));
+            }
+        }
+        Ok(())
     }
 
     fn search(&self, log_dir: &Path, is_kept: bool, found: &mut PassResult) -> io::Result<()> {

@@ -190,7 +190,7 @@ impl Fetcher {
                 let truncate = move || partition.truncate_mirror(&asked, diverging);
                 self.truncate(&fetch, truncate, "the source does not have them").await;
             }
-            ErrorCode::NONE => self.append(&fetch, data),
+            ErrorCode::NONE => self.append(&fetch, data).await,
             ErrorCode::OFFSET_OUT_OF_RANGE => self.handle_out_of_range(&fetch).await,
             code => {
                 self.fail(&fetch, &source_cluster_requests::refusal(code, &fetch.leader.topic));
@@ -201,8 +201,12 @@ impl Fetcher {
         }
     }
 
-    fn append(&self, fetch: &PartitionFetch, data: PartitionData) {
+    async fn append(&self, fetch: &PartitionFetch, data: PartitionData) {
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        if let Some(preparation) = fetch.partition.prepare_fetched(&records) {
+            preparation.await;
+        }
+
         let bytes = records.len();
         let fetched = Fetched {
             records,

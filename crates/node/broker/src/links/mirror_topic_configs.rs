@@ -1,12 +1,9 @@
 //! Chooses the topic settings that a mirror takes from its source.
 
 use keld_client::ConfigEntry;
-use keld_config::{LinkConfig, Scope};
-use keld_links::is_link_option;
-use keld_metadata::ConfigMap;
-
-/// The `config_source` of a value that is set on the topic itself.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+use keld_config::{LinkConfig, Scope, links_of};
+use keld_links::{MIRROR_LINK, is_link_option};
+use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 
 /// The topic configs that decide which records are retained. A mirror topic copies their effective
 /// values, even those inherited from the source cluster's broker defaults, so that this cluster's
@@ -19,9 +16,6 @@ const RETENTION: [&str; 6] = [
     "min.compaction.lag.ms",
     "max.compaction.lag.ms",
 ];
-
-/// The `config_source` of a built-in default.
-const DEFAULT_CONFIG: i8 = 5;
 
 /// The topic configs that decide which records are accepted. A mirror also copies those that the
 /// source's brokers set, so that it accepts the same records after a promotion.
@@ -43,9 +37,9 @@ pub(super) type Changes = Vec<(String, Option<String>)>;
 pub(super) fn for_mirror(link: &LinkConfig, entries: &[ConfigEntry]) -> ConfigMap {
     let synced = entries.iter().filter(|entry| {
         let name = entry.name.as_str();
-        let is_copied = entry.source == DYNAMIC_TOPIC_CONFIG
+        let is_copied = entry.is_topic_override()
             || RETENTION.contains(&name)
-            || (LIMITS.contains(&name) && entry.source != DEFAULT_CONFIG);
+            || (LIMITS.contains(&name) && !entry.is_default());
         // `keld topic rename` sets this just before it deletes the source topic.
         let is_fence = name == "max.message.bytes" && entry.value.as_deref() == Some("0");
         is_copied && !is_fence && is_synced(link, name)
@@ -58,7 +52,7 @@ pub(super) fn for_mirror(link: &LinkConfig, entries: &[ConfigEntry]) -> ConfigMa
 pub(super) fn initial_tiering(link: &LinkConfig, entries: &[ConfigEntry]) -> ConfigMap {
     let copied = entries.iter().filter(|entry| {
         INITIAL_TIERING.contains(&entry.name.as_str())
-            && entry.source == DYNAMIC_TOPIC_CONFIG
+            && entry.is_topic_override()
             && !link.configs_exclude.contains(&entry.name)
     });
     copied.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
@@ -75,6 +69,22 @@ pub(super) fn changes(link: &LinkConfig, own: &ConfigMap, entries: &[ConfigEntry
         is_synced(link, name) && !name.starts_with("keld.") && !wanted.contains_key(*name)
     });
     set.chain(removed.map(|name| (name.clone(), None))).collect()
+}
+
+/// The retention and compaction settings that a link maintains on `topic`. Empty for other topics.
+pub(crate) fn copied_retention(image: &ClusterImage, topic: &str) -> ConfigMap {
+    let Some(own) = image.config(&ConfigResource::topic(topic)) else { return ConfigMap::new() };
+    let link = own.get(MIRROR_LINK).and_then(|name| {
+        let options = image.config(&ConfigResource::broker_default())?;
+        links_of(options).remove(name.trim())
+    });
+    let Some(link) = link else { return ConfigMap::new() };
+
+    // The link's other options need not be valid on a controller.
+    let excluded = link.get("configs.exclude").map_or("", String::as_str);
+    let names =
+        RETENTION.into_iter().filter(|name| excluded.split(',').all(|it| it.trim() != *name));
+    names.filter_map(|name| Some((name.to_owned(), own.get(name)?.clone()))).collect()
 }
 
 fn is_synced(link: &LinkConfig, name: &str) -> bool {

@@ -70,7 +70,7 @@ impl Source {
         let addresses = config.bootstrap.iter();
         let addresses = addresses.map(|it| Address { host: it.host.clone(), port: it.port });
         let client = ClientConfig {
-            client_id: format!("keld-link-{link}"),
+            client_id: format!("{}{link}", keld_links::LINK_CLIENT_PREFIX),
             protection,
             api_timeout: API_TIMEOUT,
             request_timeout: API_TIMEOUT,

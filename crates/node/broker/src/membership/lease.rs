@@ -33,7 +33,7 @@ pub(crate) struct LeaseKeeper {
 impl LeaseKeeper {
     /// Creates a starting broker's lease to lead partitions, and the component that maintains it.
     pub(crate) fn new(node_context: Arc<NodeContext>, quorum: QuorumHandle) -> Self {
-        let lease = Arc::new(Lease::new(session(&node_context), node_context.opened_at));
+        let lease = Arc::new(Lease::new(node_context.session_timeout(), node_context.opened_at));
         Self { node_context, quorum, lease }
     }
 
@@ -45,7 +45,7 @@ impl LeaseKeeper {
     /// until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = Arc::clone(&self.node_context.env.clock);
-        let tick = (session(&self.node_context) / TICKS_PER_SESSION).max(TICK_MIN);
+        let tick = (self.node_context.session_timeout() / TICKS_PER_SESSION).max(TICK_MIN);
         // Loading the logs may have taken a long time.
         self.lease.begin(clock.monotonic());
         loop {
@@ -86,11 +86,6 @@ impl LeaseKeeper {
             tracing::info!("metadata is current again; this broker resumes leading its partitions");
         }
     }
-}
-
-fn session(node_context: &NodeContext) -> Duration {
-    let session_ms = node_context.config().replication.broker_session_timeout_ms;
-    Duration::from_millis(u64::try_from(session_ms).unwrap_or(0).max(1))
 }
 
 fn note_pause(pause: Option<Duration>) {

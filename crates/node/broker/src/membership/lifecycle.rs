@@ -13,7 +13,8 @@
 //!
 //! A heartbeat is sent early when the controller connection breaks, when the controller changes,
 //! when another broker's controlled shutdown waits for this broker's metadata offset, when an
-//! election may wait for this broker's logs, or when `cordoned.log.dirs` changes.
+//! election may wait for this broker's logs, when a peer becomes unreachable or reachable, or when
+//! `cordoned.log.dirs` changes.
 //!
 //! The broker epoch belongs to this process, not to an earlier or later incarnation in the metadata
 //! ([`NodeContext::broker_epoch`](crate::common::node_context::NodeContext::broker_epoch)).
@@ -22,10 +23,13 @@ use crate::common::fatal_error::Failure;
 use crate::common::node_context::{NodeContext, NodeContextWriter};
 use crate::controller_client::ControllerClient;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
+use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::membership::disk_watch::DiskWatch;
+use crate::membership::isolation::IsolationWatch;
 use crate::membership::leaderless_replicas::LeaderlessReplicas;
 use crate::membership::lease::LeaseKeeper;
+use crate::membership::reachability::Reachability;
 use crate::membership::registration::Registration;
 use crate::network::listeners::Listeners;
 use keld_controller::{ApiError, BrokerRef, BrokerReport, Command, Reply};
@@ -83,6 +87,7 @@ pub(crate) struct LifecycleParts {
     pub(crate) lease: Arc<LeaseKeeper>,
     pub(crate) failure: Arc<Failure>,
     pub(crate) disks: Arc<DiskWatch>,
+    pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) leaderless: LeaderlessReplicas,
 }
 
@@ -92,9 +97,13 @@ pub(crate) struct Lifecycle {
     node_context: Arc<NodeContext>,
     parts: LifecycleParts,
     registration: Registration,
+    isolation: Arc<IsolationWatch>,
+    reachability: Arc<Reachability>,
     standing: watch::Sender<BrokerState>,
     /// The ids of the failed log directories, which heartbeats report to the controller.
     offline: Mutex<BTreeSet<DirectoryId>>,
+    /// The reason why this broker asks to stay fenced, if it does.
+    fence_reason: Mutex<Option<String>>,
     /// Notifying this makes the broker send a heartbeat to the controller immediately.
     wake: Notify,
     /// Cancelled when controlled shutdown begins. Regular heartbeats must then stop.
@@ -110,11 +119,14 @@ impl Lifecycle {
             logs: Arc::clone(&parts.logs),
         };
         Self {
+            isolation: IsolationWatch::new(parts.writer.clone(), Arc::clone(&parts.listeners)),
+            reachability: Reachability::new(&node_context, Arc::clone(&parts.fetchers)),
             node_context,
             parts,
             registration,
             standing: watch::Sender::new(BrokerState::Starting),
             offline: Mutex::default(),
+            fence_reason: Mutex::default(),
             wake: Notify::new(),
             leaving: CancellationToken::new(),
         }
@@ -137,6 +149,16 @@ impl Lifecycle {
     fn offline(&self) -> Vec<DirectoryId> {
         let offline = self.offline.lock().unwrap_or_else(PoisonError::into_inner);
         offline.iter().copied().collect()
+    }
+
+    /// Keeps this broker fenced for `reason`, or with `None` lets the controller unfence it.
+    pub(crate) fn set_fence_reason(&self, reason: Option<String>) {
+        *self.fence_reason.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        self.wake.notify_one();
+    }
+
+    pub(crate) fn fence_reason(&self) -> Option<String> {
+        self.fence_reason.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns a receiver that observes each change of this broker's lifecycle state.
@@ -196,6 +218,9 @@ impl Lifecycle {
         }
         let watch_disks = Arc::clone(&self.parts.disks).run();
         self.node_context.env.spawn.spawn("disk watch", Box::pin(watch_disks));
+        let spawn = &self.node_context.env.spawn;
+        spawn.spawn("isolation watch", Box::pin(Arc::clone(&self.isolation).run()));
+        spawn.spawn("reachability", Box::pin(Arc::clone(&self.reachability).run()));
         self.keep_session(is_new).await;
     }
 
@@ -254,22 +279,24 @@ impl Lifecycle {
     }
 
     /// Registers this broker with the controller, with retries, and returns whether that succeeded.
-    /// Reports a fatal error after `initial.broker.registration.timeout.ms`.
+    /// Reports a fatal error once controllers have rejected it for
+    /// `initial.broker.registration.timeout.ms`. It waits for an unreachable quorum without a limit.
     async fn register_broker(self: &Arc<Self>) -> bool {
         let clock = Arc::clone(&self.node_context.env.clock);
         let config = self.node_context.config();
         let timeout_ms = config.replication.initial_broker_registration_timeout_ms;
         let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-        let deadline = clock.monotonic() + timeout;
+        let mut rejected_since = None;
         loop {
             let request = self.registration.broker();
-            let left = deadline.saturating_sub(clock.monotonic());
-            let asked = self.parts.controller.decide_within(Command::RegisterBroker(request), left);
+            let asked = self.parts.controller.decide(Command::RegisterBroker(request));
             let reply = tokio::select! {
                 biased;
                 () = self.node_context.stopped() => return false,
                 reply = asked => reply,
             };
+            let is_unanswered = matches!(&reply, Reply::Refused(error)
+                if [ErrorCode::NOT_CONTROLLER, ErrorCode::REQUEST_TIMED_OUT].contains(&error.code));
             let error = match reply {
                 Reply::Registered(epoch) => {
                     tracing::info!(epoch = epoch.get(), "broker registered");
@@ -279,8 +306,10 @@ impl Lifecycle {
                 Reply::Refused(error) => error.to_string(),
                 other => format!("{other:?}"),
             };
-            // An attempt with no time left would hide the real error behind a timeout.
-            if clock.monotonic() + REGISTRATION_BACKOFF >= deadline {
+            let now = clock.monotonic();
+            if is_unanswered {
+                rejected_since = None;
+            } else if now >= *rejected_since.get_or_insert(now) + timeout {
                 self.parts
                     .failure
                     .fail(format!("the broker was not registered within {timeout:?}: {error}"));
@@ -350,7 +379,8 @@ impl Lifecycle {
                         true => BrokerState::CaughtUp,
                         false => BrokerState::Fenced,
                     });
-                    FAST_HEARTBEAT_INTERVAL
+                    let is_held = answer.is_caught_up && self.fence_reason().is_some();
+                    if is_held { interval } else { FAST_HEARTBEAT_INTERVAL }
                 }
                 HeartbeatResult::Answered(_) => {
                     self.set(BrokerState::Running);
@@ -395,6 +425,7 @@ impl Lifecycle {
                 biased;
                 () = self.leaving.cancelled() => return false,
                 () = self.wake.notified() => return true,
+                () = self.reachability.changed() => return true,
                 _ = triggers.controllers.changed() => return true,
                 () = clock.sleep_until(until) => return true,
                 // The controller is now probing whether this process is alive.
@@ -442,7 +473,7 @@ impl Lifecycle {
             broker_id: broker.id.get(),
             broker_epoch: broker.epoch.get(),
             current_metadata_offset: image.provenance.offset.get(),
-            want_fence: false,
+            want_fence: self.fence_reason().is_some(),
             want_shut_down,
             offline_log_dirs: self.offline().into_iter().map(|id| id.uuid()).collect(),
             cordoned_log_dirs: has_cordoned.then(cordoned),
@@ -453,12 +484,14 @@ impl Lifecycle {
             self.parts.leaderless.update(&image);
             let is_short_of_space = self.parts.disks.is_short_of_space();
             let replicas = self.parts.leaderless.reports();
-            BrokerReport { is_short_of_space, replicas }.add_to(&mut request);
+            let unreachable = self.reachability.unreachable();
+            BrokerReport { is_short_of_space, replicas, unreachable }.add_to(&mut request);
         }
         let sent_at = self.node_context.env.clock.monotonic();
         match self.parts.controller.decide_within(Command::Heartbeat(request), timeout).await {
             Reply::Heartbeat(answer) => {
                 self.parts.lease.heartbeat_acknowledged(sent_at);
+                self.isolation.note_heartbeat();
                 HeartbeatResult::Answered(answer)
             }
             Reply::Refused(error) if error.code == ErrorCode::STALE_BROKER_EPOCH => {

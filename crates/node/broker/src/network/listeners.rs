@@ -84,6 +84,13 @@ impl Listeners {
         }
     }
 
+    /// Closes the open connections of all but the controller listeners.
+    pub(crate) fn disconnect_clients(&self) {
+        if let Some(server) = self.server() {
+            server.disconnect_clients();
+        }
+    }
+
     /// Applies the node's current configuration to the listeners. Changed limits apply to the
     /// running server, and changed certificates and credentials apply to new connections.
     pub(crate) fn configure(&self) {

@@ -12,6 +12,7 @@ use crate::common::fatal_error::Failure;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::retention::ReplicaExpiry;
 use crate::membership::lifecycle::Lifecycle;
 use keld_log::{LogError, PartitionLog, SegmentRemoval};
 use keld_replication::{DirtyPartitions, Partition};
@@ -152,7 +153,9 @@ impl Maintenance {
         let (this, is_purging) = (Arc::clone(self), Arc::clone(is_purging));
         let work = move || {
             if may_release {
-                this.parts.logs.release_deleted_topics(&config);
+                this.parts
+                    .logs
+                    .release_deleted_topics(&config, this.parts.node_context.expiry().now_ms());
             }
             this.parts.logs.remove_due_directories();
             is_purging.store(false, Ordering::Release);
@@ -198,7 +201,8 @@ impl Maintenance {
     /// Runs log maintenance on one partition and returns when each kind of maintenance is next due
     /// for it. Returns `None` if it has no log.
     fn keep(&self, partition: &Arc<Partition>, checks: Checks, now_ms: i64) -> Option<DueTimes> {
-        let look = partition.keep(|log| self.inspect_log(log, checks, now_ms))?;
+        let expiry = ReplicaExpiry::new(&self.parts.node_context, partition);
+        let look = partition.keep(|log| self.inspect_log(log, &expiry, checks, now_ms))?;
         let name = partition.topic_partition();
         match look.deleted {
             Ok(0) => {}
@@ -221,10 +225,17 @@ impl Maintenance {
 
     /// Runs the part of a partition's log maintenance that needs the partition's lock. `checks`
     /// selects the periodic checks to include.
-    fn inspect_log(&self, log: &mut PartitionLog, checks: Checks, now_ms: i64) -> Inspection {
+    fn inspect_log(
+        &self,
+        log: &mut PartitionLog,
+        expiry: &ReplicaExpiry,
+        checks: Checks,
+        now_ms: i64,
+    ) -> Inspection {
         if checks.expiry {
-            log.expire_producers(now_ms);
+            expiry.expire_producers(log);
         }
+        log.spill_indexes();
         let mut checkpoint = NextDue::Never;
         if checks.checkpoint {
             if log.close_idle_file() {
@@ -235,11 +246,13 @@ impl Maintenance {
         // The cleaner applies retention to compacted logs, to avoid conflicts with compaction.
         let is_cleaners = log.config().compact && self.parts.node_context.config().cleaner.runs();
         let deleted = match checks.retention && !is_cleaners {
-            true => log.take_old_segments(now_ms),
+            true => log.take_segments(expiry.retention(log, now_ms), now_ms),
             false => Ok(0),
         };
         let retention = match &deleted {
             Ok(_) if is_cleaners => NextDue::Never,
+            // Another broker's setting can change while this log does not.
+            Ok(_) if checks.retention && expiry.is_held_back(log, now_ms) => NextDue::Soon,
             Ok(_) => log.next_deletion_ms().into(),
             Err(_) => NextDue::Soon,
         };

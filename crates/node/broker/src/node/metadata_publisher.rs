@@ -252,9 +252,12 @@ impl Publisher {
     async fn delete_topics(self: &Arc<Self>, loaded: &LoadedDelta, progress: RegistrationProgress) {
         // Until this process is registered, the deletions are old ones that are being replayed.
         let mut records = match progress {
-            RegistrationProgress::Registered => {
-                undelete::describe_deleted(&self.node_context, &self.parts.groups, loaded)
-            }
+            RegistrationProgress::Registered => undelete::describe_deleted(
+                &self.node_context,
+                &self.parts.groups,
+                &self.parts.share_states,
+                loaded,
+            ),
             _ => BTreeMap::new(),
         };
         let mut deleted = Vec::new();
@@ -390,7 +393,7 @@ impl Publisher {
         }
         let opened = self.open_in_parallel(jobs).await;
         let mut entries: BTreeMap<TopicId, TopicEntry> = BTreeMap::new();
-        for partition in opened {
+        for partition in &opened {
             let id = partition.topic_id();
             let entry = entries.entry(id).or_insert_with(|| TopicEntry {
                 name: partition.topic_partition().topic.clone(),
@@ -402,10 +405,16 @@ impl Publisher {
                     .map(|held| held.partitions.clone())
                     .unwrap_or_default(),
             });
-            entry.partitions.insert(partition.topic_partition().partition, partition);
+            entry.partitions.insert(partition.topic_partition().partition, Arc::clone(partition));
         }
         for entry in entries.into_values() {
             self.parts.partitions.put(entry);
+        }
+
+        // Only now, because maintenance forgets a listed partition that is not in the table. Its
+        // flag would stay set, so it would get no retention or flush until the next start.
+        for partition in opened {
+            partition.report_to(&self.parts.touched);
         }
     }
 
@@ -458,7 +467,6 @@ impl Publisher {
             Partition::new(&self.parts.committers, partition, topic_id, local, settings, log);
         error.into_iter().for_each(|error| opened.set_offline(error));
         opened.enable_tail_cache(&self.parts.tails);
-        opened.report_to(&self.parts.touched);
         Some(opened)
     }
 
@@ -503,6 +511,7 @@ impl Publisher {
             let settings = settings_of(&config, image, &topic.name);
             for partition in topic.partitions.values() {
                 partition.configure(settings.clone());
+                self.parts.fetchers.reassign(partition);
             }
         }
         self.parts.throttles.wake();
@@ -523,7 +532,6 @@ impl Publisher {
                 self.parts.throttles.configure(&config);
                 self.node_context.peers.configure(&config);
                 self.parts.writer.set_config(layers, config);
-                self.parts.fetchers.configure(&self.parts.partitions.partitions());
                 self.parts.cleaner.configure();
                 self.parts.listeners.configure();
                 self.parts.request_metrics.configure();

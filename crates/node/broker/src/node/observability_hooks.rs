@@ -167,7 +167,11 @@ impl Node {
             ReplicaStats {
                 name: partition.topic_partition().clone(),
                 led,
-                min_isr: partition.settings().min_insync_replicas,
+                // Writes need no more replicas than the partition has.
+                min_isr: partition
+                    .settings()
+                    .min_insync_replicas
+                    .min(led.map_or(usize::MAX, |it| it.1)),
                 is_online: partition.is_online(),
                 start,
                 end,
@@ -237,7 +241,14 @@ impl Node {
         }
         match image.broker(id) {
             None => Some("not registered with the controller yet".to_owned()),
-            Some(broker) if broker.fenced => Some("fenced by the controller".to_owned()),
+            Some(broker) if broker.fenced => Some(
+                self.lifecycle
+                    .fence_reason()
+                    .unwrap_or_else(|| "fenced by the controller".to_owned()),
+            ),
+            Some(_) if self.node_context.is_cut_off() => {
+                Some("fenced, and cannot reach the active controller".to_owned())
+            }
             Some(_) if !self.logs.dirs.iter().any(|dir| dir.is_online()) => {
                 Some("every log directory is offline: see the log for the failed one".to_owned())
             }
@@ -269,6 +280,12 @@ impl Node {
             Role::Follower { .. } => false,
         };
         let under_replicated_partitions = partitions.iter().filter(lacks_replicas).count();
+        let refuses_writes = |partition: &&Arc<Partition>| match partition.role() {
+            Role::Leader(leadership) => {
+                leadership.isr.len() < partition.settings().min_insync_replicas
+            }
+            Role::Follower { .. } => false,
+        };
         let directories = self.logs.dirs.iter().map(|dir| {
             let space = self.node_context.env.disk.space(&dir.path).ok();
             (
@@ -302,6 +319,12 @@ impl Node {
             leaders,
             offline_partitions: offline,
             under_replicated_partitions,
+            under_min_isr_partitions: partitions
+                .iter()
+                .filter(lacks_replicas)
+                .filter(refuses_writes)
+                .count(),
+            has_quorum_leader: self.quorum.status().is_some_and(|it| it.has_working_leader),
             unclean_truncations: self.fetchers.unclean_truncations(),
             producer_states: partitions.iter().map(|partition| partition.producer_count()).sum(),
             metadata_offset: image.provenance.offset.get(),

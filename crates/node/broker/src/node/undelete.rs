@@ -1,8 +1,10 @@
 //! Records what `keld topic undelete` needs when a topic is deleted, and restores the committed
 //! offsets when it comes back (`docs/design/undelete.md`).
 
+use crate::common::expiry::Limit;
 use crate::common::node_context::NodeContext;
 use crate::coordinators::coordinator_runtime::Groups;
+use crate::coordinators::share_state::ShareStates;
 use keld_coordinator::{GroupShard, OffsetOrigin, StoredOffset};
 use keld_diagnostics::{DeletedPartition, DeletedTopic, DeletedTopicSummary, KeptOffset};
 use keld_metadata::{ConfigResource, LoadedDelta, PartitionRegistration};
@@ -18,16 +20,19 @@ use std::collections::BTreeMap;
 pub(super) fn describe_deleted(
     node_context: &NodeContext,
     groups: &Groups,
+    share_states: &ShareStates,
     loaded: &LoadedDelta,
 ) -> BTreeMap<TopicId, DeletedTopic> {
-    let grace_ms = node_context.config().topics.delete_grace_ms;
+    let own_ms = node_context.config().topics.delete_grace_ms;
+    let grace_ms = node_context.expiry().of_cluster(Limit::DeletedTopicsMs, own_ms);
     if grace_ms == 0 || loaded.delta.deleted_topics.is_empty() {
         return BTreeMap::new();
     }
     let ids = loaded.delta.deleted_topics.iter().map(|(id, name)| (name, *id)).collect();
     let mut offsets = BTreeMap::new();
     let read = groups.read_all_shards(|shard| collect_offsets(shard, &ids, &mut offsets));
-    let deleted_ms = node_context.env.clock.wall_ms();
+    let mut share_offsets = share_offsets(share_states);
+    let deleted_ms = node_context.stamp_ms();
     let topics = loaded.delta.deleted_topics.keys().filter_map(|id| loaded.before.topic_by_id(*id));
     let described = topics.filter(|topic| !topic.name.is_internal()).map(|topic| {
         let configs = loaded.before.config(&ConfigResource::topic(topic.name.as_str()));
@@ -48,10 +53,25 @@ pub(super) fn describe_deleted(
             partitions: topic.partitions.values().map(|it| describe_partition(it)).collect(),
             replicas: BTreeMap::new(),
             offsets: offsets.remove(&topic.name).unwrap_or_default(),
+            share_offsets: share_offsets.remove(&topic.id).unwrap_or_default(),
         };
         (topic.id, record)
     });
     described.collect()
+}
+
+fn share_offsets(share_states: &ShareStates) -> BTreeMap<TopicId, Vec<KeptOffset>> {
+    let mut by_topic: BTreeMap<TopicId, Vec<KeptOffset>> = BTreeMap::new();
+    for (of, start) in share_states.start_offsets().into_values().flatten() {
+        by_topic.entry(of.partition.topic_id).or_default().push(KeptOffset {
+            group: of.group.to_string(),
+            partition: of.partition.partition.get(),
+            offset: start.get(),
+            leader_epoch: LeaderEpoch::NONE.get(),
+            metadata: String::new(),
+        });
+    }
+    by_topic
 }
 
 fn describe_partition(partition: &PartitionRegistration) -> DeletedPartition {

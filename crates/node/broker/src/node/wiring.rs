@@ -42,6 +42,7 @@ use crate::request_handling::apis::cluster::{ClusterApi, EncodedTopics, Telemetr
 use crate::request_handling::apis::groups::GroupsApi;
 use crate::request_handling::apis::quorum::QuorumApi;
 use crate::request_handling::apis::records::RecordsApi;
+use crate::request_handling::apis::relay::Relay;
 use crate::request_handling::apis::shares::SharesApi;
 use crate::request_handling::apis::transactions::TransactionsApi;
 use crate::request_handling::apis::{APIS, Apis};
@@ -200,7 +201,9 @@ impl DataPlane {
         let schemas = Arc::new(SchemaRules::default());
         let committers = GroupCommitters::new(base.node_context.env.clone());
         let journals = logs.start_journals(base.node_context.config().log.journal_bytes);
-        journals.into_iter().for_each(|journal| committers.use_journal(journal));
+        let period_ms = base.node_context.config().log.journal_checkpoint_ms.unsigned_abs();
+        let period = std::time::Duration::from_millis(period_ms.into());
+        journals.into_iter().for_each(|journal| committers.use_journal(journal, period));
         let manager =
             |(remote, reader)| TieringManager::new(remote, reader, &partitions, &base.quorum);
         let tiering = base.remote.as_ref().zip(reader.clone()).map(manager);
@@ -272,6 +275,7 @@ impl Coordinators {
                 node_context: Arc::clone(&base.node_context),
                 partitions: Arc::clone(&data_plane.partitions),
                 groups: Arc::clone(&groups),
+                share_states: Arc::clone(&share_states),
                 transactions: Arc::clone(&transactions),
                 remote,
                 reader,
@@ -314,6 +318,7 @@ impl Membership {
         let local = base.node_context.config().node_id;
         let lifecycle = Arc::new(Lifecycle::new(LifecycleParts {
             disks,
+            fetchers: Arc::clone(&data_plane.fetchers),
             leaderless: LeaderlessReplicas::new(local, Arc::clone(&data_plane.partitions)),
             writer: base.writer.clone(),
             controller: Arc::clone(&base.controller),
@@ -417,6 +422,7 @@ impl Components {
                 brokers: BrokerClient::new(Arc::clone(&base.node_context), "groups", 1),
                 topics: Arc::clone(&base.topics),
             }),
+            relay: Relay::new(&base.node_context),
             transactions: Arc::new(TransactionsApi {
                 node_context: Arc::clone(&base.node_context),
                 transactions: Arc::clone(&coordinators.transactions),

@@ -81,6 +81,8 @@ pub(crate) struct Snapshot {
     pub(crate) leaders: usize,
     pub(crate) offline_partitions: usize,
     pub(crate) under_replicated_partitions: usize,
+    pub(crate) under_min_isr_partitions: usize,
+    pub(crate) has_quorum_leader: bool,
     pub(crate) unclean_truncations: u64,
     pub(crate) producer_states: usize,
     pub(crate) metadata_offset: i64,
@@ -131,6 +133,8 @@ struct Gauges {
     leaders: Gauge,
     offline_partitions: Gauge,
     under_replicated_partitions: Gauge,
+    under_min_isr_partitions: Gauge,
+    quorum_has_leader: Gauge,
     metadata_offset: Gauge,
     directory_online: Family<DirectoryLabel, Gauge>,
     directory_total: Family<DirectoryLabel, Gauge>,
@@ -200,10 +204,7 @@ impl Metrics {
         let mut text = String::new();
         // Writing to a string does not fail.
         encode(&mut text, &self.registry).ok();
-        match format {
-            MetricsFormat::OpenMetrics => text,
-            MetricsFormat::Plain => prometheus_text::plain(&text),
-        }
+        format.convert(text)
     }
 
     /// Renders the Kafka-compatible metrics in the Prometheus text format.
@@ -222,6 +223,16 @@ pub enum MetricsFormat {
     OpenMetrics,
     /// The Prometheus text format, version 0.0.4, which predates OpenMetrics.
     Plain,
+}
+
+impl MetricsFormat {
+    /// Converts OpenMetrics text to this format.
+    pub fn convert(self, open_metrics: String) -> String {
+        match self {
+            Self::OpenMetrics => open_metrics,
+            Self::Plain => prometheus_text::plain(&open_metrics),
+        }
+    }
 }
 
 impl Gauges {
@@ -259,6 +270,16 @@ impl Gauges {
             "under_replicated_partitions",
             "Partitions this node leads that have out-of-sync replicas",
             &self.under_replicated_partitions,
+        );
+        plain(
+            "under_min_isr_partitions",
+            "Partitions this node leads that refuse writes with acks=all",
+            &self.under_min_isr_partitions,
+        );
+        plain(
+            "quorum_has_leader",
+            "1 if this node reaches the active controller, otherwise 0",
+            &self.quorum_has_leader,
         );
         plain(
             "metadata_offset",
@@ -321,6 +342,8 @@ impl Gauges {
         count(&self.leaders, snapshot.leaders);
         count(&self.offline_partitions, snapshot.offline_partitions);
         count(&self.under_replicated_partitions, snapshot.under_replicated_partitions);
+        count(&self.under_min_isr_partitions, snapshot.under_min_isr_partitions);
+        self.quorum_has_leader.set(snapshot.has_quorum_leader.into());
         self.metadata_offset.set(snapshot.metadata_offset);
         let bytes = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         for (directory, is_online, total, usable) in &snapshot.directories {
@@ -485,6 +508,14 @@ mod tests {
         }
         assert!(!text.contains("limit_bytes_per_second{throttle=\"follower\"}"), "no limit");
         assert!(text.ends_with("# EOF\n"));
+    }
+
+    #[test]
+    fn the_plain_format_describes_a_counter_by_the_name_of_its_series() {
+        let text = |name| format!("# HELP {name} Moves\n# TYPE {name} counter\nmoves_total 1\n");
+        for name in ["moves", "moves_total"] {
+            assert_eq!(MetricsFormat::Plain.convert(text(name)), text("moves_total"));
+        }
     }
 
     #[test]

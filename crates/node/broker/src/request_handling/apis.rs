@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod groups;
 pub(crate) mod quorum;
 pub(crate) mod records;
+pub(crate) mod relay;
 pub(crate) mod share_state;
 pub(crate) mod shares;
 pub(crate) mod transactions;
@@ -52,6 +53,7 @@ use records::{
     RecordsApi, delete_records, describe_producers, filtered_fetch, list_offsets,
     offset_for_leader_epoch, produce,
 };
+use relay::Relay;
 use shares::{SharesApi, share_acknowledge, share_fetch};
 use std::sync::Arc;
 use transactions::{
@@ -65,6 +67,7 @@ pub(crate) struct Apis {
     pub(crate) records: Arc<RecordsApi>,
     pub(crate) groups: Arc<GroupsApi>,
     pub(crate) transactions: Arc<TransactionsApi>,
+    pub(crate) relay: Relay,
     pub(crate) share_states: Arc<ShareStates>,
     pub(crate) shares: Arc<SharesApi>,
     pub(crate) cluster: Arc<ClusterApi>,
@@ -105,10 +108,10 @@ pub(crate) static APIS: &[Api] = &[
     Api { key: ApiKey::DeleteRecords, required_acl: RequiredAcl::Topic(Operation::Delete), serve: |a, c, i| serve_listing(a, &a.records, c, i, delete_records::handle) },
     Api { key: ApiKey::InitProducerId, required_acl: RequiredAcl::Cluster(Operation::IdempotentWrite), serve: |a, c, i| serve(&a.transactions, c, i, init_producer_id::handle) },
     Api { key: ApiKey::OffsetForLeaderEpoch, required_acl: RequiredAcl::Topic(Operation::Describe), serve: |a, c, i| serve_listing(a, &a.records, c, i, offset_for_leader_epoch::handle) },
-    Api { key: ApiKey::AddPartitionsToTxn, required_acl: RequiredAcl::TransactionalId(Operation::Write), serve: |a, c, i| serve_listing(a, &a.transactions, c, i, add_partitions_to_txn::handle) },
+    Api { key: ApiKey::AddPartitionsToTxn, required_acl: RequiredAcl::TransactionalId(Operation::Write), serve: |a, c, i| serve_listing(a, &a.transactions, c, i, a.relay.or(add_partitions_to_txn::handle)) },
     Api { key: ApiKey::AddOffsetsToTxn, required_acl: RequiredAcl::TransactionalId(Operation::Write), serve: |a, c, i| serve(&a.transactions, c, i, add_offsets_to_txn::handle) },
     Api { key: ApiKey::EndTxn, required_acl: RequiredAcl::TransactionalId(Operation::Write), serve: |a, c, i| serve(&a.transactions, c, i, end_txn::handle) },
-    Api { key: ApiKey::WriteTxnMarkers, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve_listing(a, &a.transactions, c, i, write_txn_markers::handle) },
+    Api { key: ApiKey::WriteTxnMarkers, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve_listing(a, &a.transactions, c, i, a.relay.or(write_txn_markers::handle)) },
     Api { key: ApiKey::TxnOffsetCommit, required_acl: RequiredAcl::TransactionalId(Operation::Write), serve: |a, c, i| serve_listing(a, &a.transactions, c, i, txn_offset_commit::handle) },
     Api { key: ApiKey::DescribeAcls, required_acl: RequiredAcl::Cluster(Operation::Describe), serve: |a, c, i| serve(&a.admin, c, i, describe_acls::handle) },
     Api { key: ApiKey::CreateAcls, required_acl: RequiredAcl::Cluster(Operation::Alter), serve: |a, c, i| serve(&a.admin, c, i, create_acls::handle) },
@@ -164,11 +167,11 @@ pub(crate) static APIS: &[Api] = &[
     Api { key: ApiKey::UpdateRaftVoter, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, raft_voters::update) },
     Api { key: ApiKey::ShareFetch, required_acl: RequiredAcl::Group(Operation::Read), serve: |a, c, i| serve(&a.shares, c, i, share_fetch::handle) },
     Api { key: ApiKey::ShareAcknowledge, required_acl: RequiredAcl::Group(Operation::Read), serve: |a, c, i| serve(&a.shares, c, i, share_acknowledge::handle) },
-    Api { key: ApiKey::InitializeShareGroupState, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, share_state::handle::<InitializeShareGroupStateRequest>) },
-    Api { key: ApiKey::ReadShareGroupState, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, share_state::handle::<ReadShareGroupStateRequest>) },
-    Api { key: ApiKey::WriteShareGroupState, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, share_state::handle::<WriteShareGroupStateRequest>) },
-    Api { key: ApiKey::DeleteShareGroupState, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, share_state::handle::<DeleteShareGroupStateRequest>) },
-    Api { key: ApiKey::ReadShareGroupStateSummary, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, share_state::handle::<ReadShareGroupStateSummaryRequest>) },
+    Api { key: ApiKey::InitializeShareGroupState, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, a.relay.or(share_state::handle::<InitializeShareGroupStateRequest>)) },
+    Api { key: ApiKey::ReadShareGroupState, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, a.relay.or(share_state::handle::<ReadShareGroupStateRequest>)) },
+    Api { key: ApiKey::WriteShareGroupState, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, a.relay.or(share_state::handle::<WriteShareGroupStateRequest>)) },
+    Api { key: ApiKey::DeleteShareGroupState, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, a.relay.or(share_state::handle::<DeleteShareGroupStateRequest>)) },
+    Api { key: ApiKey::ReadShareGroupStateSummary, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.share_states, c, i, a.relay.or(share_state::handle::<ReadShareGroupStateSummaryRequest>)) },
     Api { key: ApiKey::DescribeShareGroupOffsets, required_acl: RequiredAcl::Group(Operation::Describe), serve: |a, c, i| serve_listing(a, &a.groups, c, i, describe_share_group_offsets::handle) },
     Api { key: ApiKey::AlterShareGroupOffsets, required_acl: RequiredAcl::Group(Operation::Read), serve: |a, c, i| serve_listing(a, &a.groups, c, i, alter_share_group_offsets::handle) },
     Api { key: ApiKey::DeleteShareGroupOffsets, required_acl: RequiredAcl::Group(Operation::Delete), serve: |a, c, i| serve_listing(a, &a.groups, c, i, delete_share_group_offsets::handle) },
@@ -193,7 +196,7 @@ fn serve<A, R: Authorize>(
     api: &Arc<A>,
     context: &RequestContext,
     input: &mut Decoder,
-    handler: fn(&Arc<A>, &RequestContext, R) -> Reply,
+    handler: impl FnOnce(&Arc<A>, &RequestContext, R) -> Reply,
 ) -> Result<Reply, DecodeError> {
     let request = R::decode(input, context.version)?;
     Ok(answer(api, context, request, handler))
@@ -205,7 +208,7 @@ fn serve_listing<A, R: Authorize + Listing>(
     api: &Arc<A>,
     context: &RequestContext,
     input: &mut Decoder,
-    handler: fn(&Arc<A>, &RequestContext, R) -> Reply,
+    handler: impl FnOnce(&Arc<A>, &RequestContext, R) -> Reply,
 ) -> Result<Reply, DecodeError> {
     let mut request = R::decode(input, context.version)?;
     expansion::bound(&mut request, &apis.quorum.node_context)?;

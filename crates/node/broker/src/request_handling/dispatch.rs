@@ -72,6 +72,8 @@ enum Reason {
     Body { name: &'static str, version: i16, error: DecodeError },
     #[error(transparent)]
     Restricted(Box<HostRestriction>),
+    #[error("this broker is fenced and cannot reach the active controller")]
+    CutOff,
 }
 
 /// A request with a parsed header and an undecoded body.
@@ -97,12 +99,15 @@ impl RequestHandler for Dispatch {
         self.quotas.connect(peer)
     }
 
+    fn is_client(&self, session: &Session) -> bool {
+        !self.node_context.is_controller_listener(&session.listener)
+    }
+
     fn sent(&self, session: &Session, took: Duration) {
         self.request_metrics.sent(session.connection_id, took);
     }
 
     fn closed(&self, session: &Session) {
-        self.apis.records.closed(session.connection_id);
         self.apis.shares.closed(session.connection_id);
         if self.node_context.is_controller_listener(&session.listener) {
             self.liveness.closed(session.connection_id);
@@ -183,6 +188,13 @@ impl Dispatch {
                 client_id,
                 reason: Reason::Body { name, version, error },
             });
+        }
+        // Metadata leads a client that knows only this broker to the others.
+        if self.node_context.is_cut_off()
+            && !is_controller_listener
+            && !matches!(api_key, ApiKey::ApiVersions | ApiKey::Metadata)
+        {
+            return Err(InvalidRequest { client_id, reason: Reason::CutOff });
         }
         // ApiVersions is exempt, because it may bring the proof of the address.
         if session.claimed_address.is_some()

@@ -1,7 +1,9 @@
 //! The broker components that the restore catalog's tasks use.
 
+use crate::common::expiry::Limit;
 use crate::common::node_context::NodeContext;
 use crate::coordinators::coordinator_runtime::Groups;
+use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::tiering::planner_input::topic_config;
@@ -23,6 +25,7 @@ pub(crate) struct CatalogParts {
     pub(crate) node_context: Arc<NodeContext>,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) share_states: Arc<ShareStates>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) remote: Arc<RemoteStorage>,
     pub(crate) reader: Arc<RemoteReader>,
@@ -45,10 +48,13 @@ impl CatalogParts {
         (ms > 0).then(|| Duration::from_millis(ms))
     }
 
-    /// How long replaced versions of the catalog and of compacted topics' copies stay. A restore
-    /// needs them to bring back the segments whose deletion is delayed.
-    pub(super) fn retention_ms(&self) -> i64 {
-        self.remote.deletion_delay_ms(self.node_context.config().catalog.retention_ms)
+    /// The time before which replaced versions of the catalog and of compacted topics' copies are
+    /// deleted. A restore needs them to bring back the segments whose deletion is delayed.
+    pub(super) fn expired_before_ms(&self) -> i64 {
+        let expiry = self.node_context.expiry();
+        let retention_ms =
+            expiry.of_cluster(Limit::CatalogMs, self.node_context.config().catalog.retention_ms);
+        expiry.now_ms().saturating_sub(self.remote.deletion_delay_ms(retention_ms))
     }
 
     /// The id of this cluster's restore catalog. It is the topic id of `__remote_log_metadata`, so

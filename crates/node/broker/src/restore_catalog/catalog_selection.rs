@@ -3,7 +3,7 @@
 use super::broker_handles::{CatalogParts, overrides};
 use super::object_io::{read_marker, read_version, store_problem, versions};
 use keld_catalog::{
-    History, Id, Mark, Metadata, PlanRequest, Problem, Source, Storage, TopicEntry,
+    History, Id, Mark, Metadata, PartitionMarks, PlanRequest, Problem, Source, Storage, TopicEntry,
     current_histories, object_keys,
 };
 use keld_links::Origins;
@@ -28,6 +28,10 @@ pub(super) struct Selection {
     pub(super) alternatives: usize,
     /// Whether later topics with the selected names were passed over, because they are empty.
     pub(super) has_empty_successor: bool,
+    /// Whether one of the selected topics was deleted later.
+    pub(super) is_deleted: bool,
+    /// The offsets in the mark to restore.
+    pub(super) partitions: PartitionMarks,
     /// The number of offsets in each selected topic that has some and keeps them in the store.
     /// `None` if the mark cannot be read.
     records: Option<BTreeMap<Id, i64>>,
@@ -84,7 +88,7 @@ pub(super) async fn select(
     let mut filled = Vec::new();
     let mut empty = Vec::new();
     for catalog in all.iter().filter(|catalog| may_be_own || Some(catalog.id) != own) {
-        let Some(mut selection) = catalog.select(parts, request).await? else { continue };
+        let Some(mut selection) = catalog.select(parts, request, None).await? else { continue };
         let others = all.iter().filter(|it| it.id != catalog.id && Some(it.id) != own);
         selection.alternatives = others.count();
         if selection.is_empty() { empty.push(selection) } else { filled.push(selection) }
@@ -102,6 +106,20 @@ pub(super) async fn select(
     let best =
         empty.into_iter().min_by_key(|it| Reverse(it.metadata.topics.iter().map(worth).max()));
     best.ok_or_else(|| not_found(parts, request, &all))
+}
+
+/// Selects the newest version of any catalog in which the requested topics have the `ids`.
+pub(super) async fn select_ids(
+    parts: &CatalogParts,
+    request: &PlanRequest,
+    ids: &[Id],
+) -> Result<Option<Selection>, Problem> {
+    for catalog in catalogs(parts, request.source).await? {
+        if let Some(selection) = catalog.select(parts, request, Some(ids)).await? {
+            return Ok(Some(selection));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the one of `candidates` that no other supersedes, or lists those for the user.
@@ -252,6 +270,7 @@ impl CatalogVersions {
         &self,
         parts: &CatalogParts,
         request: &PlanRequest,
+        only_ids: Option<&[Id]>,
     ) -> Result<Option<Selection>, Problem> {
         let at_ms = request.at_ms.unwrap_or(i64::MAX);
         let searched =
@@ -266,6 +285,7 @@ impl CatalogVersions {
             let source = self.source(parts, &metadata);
             if !request.topics.is_empty() {
                 metadata.topics.retain(|topic| is_requested(parts, request, topic));
+                metadata.topics.retain(|topic| only_ids.is_none_or(|ids| ids.contains(&topic.id)));
             }
             let until_ms = self.metadata.get(version + 1).map_or(at_ms, |next| at_ms.min(next - 1));
             let mark_times =
@@ -273,17 +293,23 @@ impl CatalogVersions {
             let ids: Vec<Id> = metadata.topics.iter().map(|topic| topic.id).collect();
             let is_new = ids.len() >= request.topics.len() && !counted.contains(&ids);
             let Some(mark_ms) = mark_times.last().copied().filter(|_| is_new) else { continue };
+            // This cluster's catalog can be a moment behind its metadata.
+            let is_gone = |id: &Id| parts.node_context.image().topic_by_id(id.topic_id()).is_none();
+            let is_deleted =
+                version + 1 < self.metadata.len() || (source.is_current && ids.iter().any(is_gone));
             counted.push(ids);
 
             let mark =
                 read_version::<Mark>(parts.store(), &object_keys::marks(self.id), mark_ms).await?;
-            let records = mark.ok().map(|it| count_records(&metadata.topics, &it, request));
+            let records = mark.as_ref().ok().map(|it| count_records(&metadata.topics, it, request));
             let selection = Selection {
                 source,
                 metadata,
                 mark_times,
                 alternatives: 0,
                 has_empty_successor: newest_empty.is_some(),
+                is_deleted,
+                partitions: mark.map(|it| it.partitions).unwrap_or_default(),
                 records,
             };
             if !selection.is_empty() {

@@ -49,7 +49,7 @@ const LOCAL_BROKER_OPTIONS: [&str; 11] = [
 const UNCOPIED_TOPICS: [(&str, &str); 3] = [
     (AUDIT_TOPIC, "the audit log"),
     (keld_definitions::PIPES_TOPIC, "pipes"),
-    (SHARE_STATE_TOPIC, "the state of share groups"),
+    (SHARE_STATE_TOPIC, "the acknowledgements of share groups after their start offsets"),
 ];
 
 /// Whether a restore is filling the topic.
@@ -227,6 +227,7 @@ fn is_portable(scope: Scope, name: &str) -> bool {
     // An unknown option counts as a secret.
     !describe_configs::is_secret(scope, name)
         && !is_link_option(name)
+        && name != keld_config::SHUTDOWN_QUEUE
         && !name.ends_with(".throttled.rate")
         && !LOCAL_BROKER_OPTIONS.iter().any(|prefix| name.starts_with(prefix))
 }

@@ -9,21 +9,24 @@
 use super::broker_handles::{CatalogParts, cluster_problem};
 use super::cluster_description::{SCHEMAS_TOPIC, storage_of};
 use super::copy_audit::{self, REQUEST_BYTES};
+use super::copy_objects::{delete, list, prune};
 use super::object_io::store_problem;
 use crate::tiering::shared_handles::BackupPart;
 use bytes::{Bytes, BytesMut};
+use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
-    Chunk, DeletedTopic, Generation, Id, PartitionKey, Problem, Storage, generations, object_keys,
+    Chunk, Generation, Id, PartitionKey, Problem, Storage, generations, object_keys,
 };
 use keld_log::ReadBounds;
 use keld_object_store::ObjectStore;
 use keld_record::stored_batches;
 use keld_replication::{Partition, Role};
-use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use keld_tiering::StoreRole;
+use keld_types::{LeaderEpoch, Offset, PartitionIndex};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// The size in bytes at which one object of a compacted partition's copy in the store ends and the
 /// next begins.
@@ -31,8 +34,10 @@ const CHUNK_BYTES: usize = 16 << 20;
 /// The number of small objects after which a compacted partition's copy in the store is replaced by
 /// a new full copy. This bounds the number of requests in a restore.
 const SMALL_CHUNKS_MAX: u64 = 1_500;
-/// The most renames in a row, without a copy in between, across which a topic's copies are found.
-const RENAMES_MAX: usize = 32;
+/// The number of partitions that are copied or audited at once.
+const CONCURRENT_PARTITIONS: usize = 16;
+/// The memory for their chunks, in bytes. `_schemas` does not count, so that it never waits.
+const BUFFER_BYTES_MAX: usize = 4 * CHUNK_BYTES;
 /// How often new schemas are copied. They must reach the store before the records that use them,
 /// or a restored registry would give their IDs to other schemas.
 const SCHEMAS_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,6 +54,9 @@ pub(super) struct Copier {
     /// Held while partitions are being copied to the object store, so that only one run is in
     /// progress.
     turn: tokio::sync::Mutex<()>,
+    /// Held while `_schemas` is being copied, which also happens during a run.
+    schemas_turn: tokio::sync::Mutex<()>,
+    buffer_bytes: Semaphore,
     copies: Mutex<BTreeMap<PartitionKey, CopyState>>,
 }
 
@@ -80,7 +88,14 @@ struct LogState {
 
 impl Copier {
     pub(super) fn new(parts: Arc<CatalogParts>) -> Self {
-        Self { parts, wanted: Notify::new(), turn: Default::default(), copies: Mutex::default() }
+        Self {
+            parts,
+            wanted: Notify::new(),
+            turn: Default::default(),
+            schemas_turn: Default::default(),
+            buffer_bytes: Semaphore::new(BUFFER_BYTES_MAX),
+            copies: Mutex::default(),
+        }
     }
 
     fn copies(&self) -> MutexGuard<'_, BTreeMap<PartitionKey, CopyState>> {
@@ -100,25 +115,25 @@ impl Copier {
     }
 
     pub(super) async fn run(&self) {
-        if self.parts.interval().is_none() {
-            return;
+        if self.parts.interval().is_some() {
+            tokio::join!(biased; self.follow_schemas(), self.follow_marks());
         }
+    }
 
+    async fn follow_schemas(&self) {
+        loop {
+            // The next run for all partitions reports a failure.
+            let is_copied = self.copy_schemas().await.is_ok();
+            self.parts.sleep(if is_copied { SCHEMAS_INTERVAL } else { SCHEMAS_BACKOFF }).await;
+        }
+    }
+
+    async fn follow_marks(&self) {
         let clock = &self.parts.node_context.env.clock;
         let mut audit_at = clock.monotonic() + AUDIT_INTERVAL;
         let mut is_failing = false;
-        let mut schemas_interval = SCHEMAS_INTERVAL;
         loop {
-            tokio::select! {
-                biased;
-                () = self.wanted.notified() => {}
-                () = self.parts.sleep(schemas_interval) => {
-                    // The next run for all partitions reports a failure.
-                    let is_copied = self.copy_schemas().await.is_ok();
-                    schemas_interval = if is_copied { SCHEMAS_INTERVAL } else { SCHEMAS_BACKOFF };
-                    continue;
-                }
-            }
+            self.wanted.notified().await;
 
             let is_audit_due = clock.monotonic() >= audit_at;
             let result = match is_audit_due {
@@ -151,7 +166,6 @@ impl Copier {
             return Ok(());
         }
 
-        let _turn = self.turn.lock().await;
         self.copy(key, &replica, leadership.epoch).await
     }
 
@@ -177,11 +191,14 @@ impl Copier {
         }
         self.copies()
             .retain(|key, state| led.get(key).is_some_and(|it| it.1 == state.leader_epoch));
-        let mut result = Ok(());
-        for (key, (partition, leader_epoch)) in led {
-            result = result.and(self.copy(key, &partition, leader_epoch).await);
-        }
-        result
+
+        let copies: Vec<_> = led
+            .iter()
+            .map(|(key, (partition, epoch))| self.copy(*key, partition, *epoch))
+            .collect();
+        let results: Vec<_> =
+            stream::iter(copies).buffer_unordered(CONCURRENT_PARTITIONS).collect().await;
+        results.into_iter().collect()
     }
 
     /// Like [`Self::copy_all`], but also replaces the copies that have a missing or damaged object.
@@ -192,52 +209,71 @@ impl Copier {
         let states = self.copies().clone();
         let total_bytes = states.values().map(|it| it.bytes + it.chunks * REQUEST_BYTES).sum();
 
-        let mut faults = Vec::new();
-        for (key, state) in states {
-            let Some(last) = state.last.filter(|last| last.end >= 0) else { continue };
-            let listed = list(self.parts.store(), key).await?;
-            let found = copy_audit::find_fault(&self.parts, key, listed, last, total_bytes).await?;
-            let Some(fault) = found else { continue };
-            self.parts.remote.store.may_write_records().await.map_err(store_problem)?;
-            tracing::warn!(
-                error = fault,
-                "copying a compacted partition to the object store again"
-            );
-            self.copies().insert(key, CopyState::discontinued(state.leader_epoch, last));
-            faults.push(fault);
-        }
+        let audits: Vec<_> = states
+            .into_iter()
+            .map(|(key, state)| self.audit_copy(key, state, total_bytes))
+            .collect();
+        let results: Vec<_> = stream::iter(audits).buffered(CONCURRENT_PARTITIONS).collect().await;
+        let faults: Vec<String> =
+            results.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
 
         drop(turn);
         let copied = if faults.is_empty() { copied } else { self.copy_all().await };
         copied.map(|()| faults)
     }
 
-    /// Begins a new generation, and deletes all earlier ones, also those under the topic's earlier
-    /// IDs. They can hold erased records at offsets that compaction has removed from every replica.
+    /// Returns the fault of one partition's copy, after which its next copy is a full one.
+    async fn audit_copy(
+        &self,
+        key: PartitionKey,
+        state: CopyState,
+        total_bytes: u64,
+    ) -> Result<Option<String>, Problem> {
+        let Some(last) = state.last.filter(|last| last.end >= 0) else { return Ok(None) };
+        let listed = list(self.parts.store(), key).await?;
+        let _buffer = self.buffer_bytes.acquire_many(chunk_bytes(state.bytes)).await;
+        let found = copy_audit::find_fault(&self.parts, key, listed, last, total_bytes).await?;
+        let Some(fault) = found else { return Ok(None) };
+
+        self.parts.remote.store.may_write_records().await.map_err(store_problem)?;
+        tracing::warn!(error = fault, "copying a compacted partition to the object store again");
+        let _turn = self.schemas_turn.lock().await;
+        self.copies().insert(key, CopyState::discontinued(state.leader_epoch, last));
+        Ok(Some(fault))
+    }
+
+    /// Begins a new generation, and deletes all earlier ones. They can hold erased records at
+    /// offsets that compaction has removed from every replica.
     pub(super) async fn replace(&self, partition: &Arc<Partition>) -> Result<(), Problem> {
         let _turn = self.turn.lock().await;
         let store = self.parts.store();
         let key = Id::of_partition(partition.id());
         let image = self.parts.node_context.image();
         let topic = &partition.topic_partition().topic;
-        let listed = store.list_directories(object_keys::COPIES).await.map_err(store_problem)?;
-        let stored = listed.iter().filter_map(|name| name.parse::<Id>().ok()).map(Id::topic_id);
-        for id in earlier_ids(partition.topic_id(), stored.collect()) {
-            let earlier = (id.into(), key.1);
-            delete(store, earlier, list(store, earlier).await?).await?;
-        }
 
         // The topic may have had another cleanup policy, so the store is asked in any case.
         let old = list(store, key).await?;
-        let Some(newest) = old.iter().max().copied() else { return Ok(()) };
+
         let Role::Leader(leadership) = partition.role() else {
             return Err(cluster_problem("the partition's leader changed"));
         };
 
         let node = self.parts.node_context.config();
         let storage = storage_of(&node, &image, topic);
+        let is_copied = storage == Some(Storage::Copied) && node.catalog.interval_ms > 0;
+        let Some(newest) = old.iter().max().copied() else {
+            // The only copy may be under an earlier ID, which the erasure deletes next.
+            if is_copied
+                && self.parts.remote.store.current_role().await.map_err(store_problem)?
+                    != StoreRole::Reader
+            {
+                self.copy(key, partition, leadership.epoch).await?;
+            }
+            return Ok(());
+        };
+
         self.parts.remote.store.may_write().await.map_err(store_problem)?;
-        if storage == Some(Storage::Copied) && node.catalog.interval_ms > 0 {
+        if is_copied {
             self.copies().insert(key, CopyState::discontinued(leadership.epoch, newest));
             let copied = self.copy(key, partition, leadership.epoch).await;
             if copied.is_err() {
@@ -249,6 +285,22 @@ impl Copier {
     }
 
     async fn copy(
+        &self,
+        key: PartitionKey,
+        partition: &Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), Problem> {
+        if partition.topic_partition().topic.as_str() == SCHEMAS_TOPIC {
+            let _turn = self.schemas_turn.lock().await;
+            return Box::pin(self.upload(key, partition, leader_epoch)).await;
+        }
+
+        let log_bytes = partition.with_log(|log| log.size_bytes()).unwrap_or(0);
+        let _buffer = self.buffer_bytes.acquire_many(chunk_bytes(log_bytes)).await;
+        Box::pin(self.upload(key, partition, leader_epoch)).await
+    }
+
+    async fn upload(
         &self,
         key: PartitionKey,
         partition: &Arc<Partition>,
@@ -315,7 +367,7 @@ impl Copier {
         }
         match continued {
             Some(_) => Ok(()),
-            None => prune(store, key, now_ms.saturating_sub(self.parts.retention_ms())).await,
+            None => prune(store, key, self.parts.expired_before_ms()).await,
         }
     }
 }
@@ -394,6 +446,7 @@ fn read(
         for batch in stored_batches(found.read_all().map_err(|error| failed(&error))?) {
             let batch = batch
                 .and_then(|it| it.verify_crc().map(|()| it))
+                .inspect_err(|_| partition.report_damage(next))
                 .map_err(|error| failed(&error))?;
             chunk.extend_from_slice(batch.bytes());
             next = batch.header().next_offset();
@@ -406,21 +459,9 @@ fn read(
     Ok((chunk.freeze(), next.get(), epoch))
 }
 
-/// Those of `stored` that the topic `id` had before it was renamed or undeleted.
-fn earlier_ids(id: TopicId, mut stored: Vec<TopicId>) -> Vec<TopicId> {
-    // A name that the topic had only briefly may have no copy.
-    let precedes = |earlier: TopicId, later: TopicId| {
-        let renamed = std::iter::successors(Some(earlier), |id| Some(id.after_rename()));
-        renamed.take(RENAMES_MAX).any(|id| later.continues(id))
-    };
-
-    let mut found = vec![id];
-    while let Some(index) =
-        stored.iter().position(|earlier| found.iter().any(|later| precedes(*earlier, *later)))
-    {
-        found.push(stored.swap_remove(index));
-    }
-    found.split_off(1)
+/// The size of the largest chunk of a log that has `log_bytes`.
+fn chunk_bytes(log_bytes: u64) -> u32 {
+    u32::try_from(log_bytes.min(CHUNK_BYTES as u64)).expect("a chunk has less than 4 GiB")
 }
 
 /// Batches of the oldest formats have no leader epoch.
@@ -446,49 +487,4 @@ async fn last_epoch(
     let bytes = store.get(&name, None).await.map_err(store_problem)?;
     let batch = stored_batches(bytes.unwrap_or_default()).last().and_then(Result::ok);
     Ok(batch.and_then(|batch| known(batch.header().partition_leader_epoch)))
-}
-
-/// Lists the chunk objects in which a compacted partition has been copied to the object store.
-pub(super) async fn list(
-    store: &dyn ObjectStore,
-    key: PartitionKey,
-) -> Result<Vec<Chunk>, Problem> {
-    let objects = store.list(&object_keys::copies(key), "").await.map_err(store_problem)?;
-    Ok(objects.iter().filter_map(|object| Chunk::parse(&object.name, object.bytes)).collect())
-}
-
-/// Deletes the old generations (full copies) of a compacted partition from the object store. Keeps
-/// the newest complete one that began by `before_ms`, and all later ones.
-async fn prune(store: &dyn ObjectStore, key: PartitionKey, before_ms: i64) -> Result<(), Problem> {
-    let mut chunks = list(store, key).await?;
-    let all = generations(chunks.clone());
-    let oldest = all.iter().rfind(|it| it.is_complete() && it.started_ms <= before_ms);
-    chunks.retain(|chunk| oldest.is_some_and(|oldest| chunk.generation_ms < oldest.started_ms));
-    delete(store, key, chunks).await
-}
-
-/// Deletes the object store copies of all partitions of a compacted topic.
-pub(super) async fn delete_topic(
-    store: &dyn ObjectStore,
-    topic: &DeletedTopic,
-) -> Result<(), Problem> {
-    for index in 0..topic.partitions {
-        let key = (topic.id, index);
-        delete(store, key, list(store, key).await?).await?;
-    }
-    Ok(())
-}
-
-async fn delete(
-    store: &dyn ObjectStore,
-    key: PartitionKey,
-    chunks: Vec<Chunk>,
-) -> Result<(), Problem> {
-    for chunk in chunks {
-        store
-            .delete(&format!("{}/{}", object_keys::copies(key), chunk.name()))
-            .await
-            .map_err(store_problem)?;
-    }
-    Ok(())
 }

@@ -5,18 +5,19 @@
 
 use super::catalog_selection::{Selection, VERSIONS_SEARCHED_MAX};
 use super::object_io::{read_version, store_problem, versions};
+use super::stored_history::StoredHistory;
 use keld_catalog::{Id, Mark, Metadata, Problem, object_keys};
-use keld_links::Origins;
 use keld_object_store::ObjectStore;
 use std::collections::BTreeSet;
 
 /// Returns a warning for each such topic of the selected catalog.
 pub(super) async fn warnings(
     store: &dyn ObjectStore,
+    history: &StoredHistory,
     selection: &Selection,
 ) -> Result<Vec<String>, Problem> {
     let mut warnings = Vec::new();
-    let mut wanted = candidates(store, &selection.metadata).await?;
+    let mut wanted = candidates(store, history, &selection.metadata).await?;
     if wanted.is_empty() {
         return Ok(warnings);
     }
@@ -56,20 +57,25 @@ pub(super) async fn warnings(
 
 /// The IDs of the topics that have objects in the store, may have had a name in `metadata`, and are
 /// not continued by one of its topics.
-async fn candidates(store: &dyn ObjectStore, metadata: &Metadata) -> Result<BTreeSet<Id>, Problem> {
-    let origins = metadata.topics.iter().flat_map(|topic| Origins::of(Some(&topic.configs)).0);
-    let mut used: BTreeSet<Id> = origins.map(|origin| origin.id.into()).collect();
-    used.extend(metadata.topics.iter().map(|topic| topic.id));
-    let is_used =
-        |id: Id| used.iter().any(|it| *it == id || it.topic_id().continues(id.topic_id()));
+async fn candidates(
+    store: &dyn ObjectStore,
+    history: &StoredHistory,
+    metadata: &Metadata,
+) -> Result<BTreeSet<Id>, Problem> {
+    let mut used = BTreeSet::new();
+    for topic in &metadata.topics {
+        used.insert(topic.id);
+        used.extend(history.topics.ancestors(topic.id.topic_id()).iter().map(|it| Id::from(it.id)));
+    }
 
     let copied = metadata.deleted_topics.iter().map(|topic| topic.id);
-    let mut found: BTreeSet<Id> = copied.filter(|id| !is_used(*id)).collect();
-    for directory in store.list_directories("").await.map_err(store_problem)? {
-        let id_after =
-            |name: &str| directory.strip_prefix(name)?.strip_prefix('-')?.parse::<Id>().ok();
-        let id = metadata.topics.iter().find_map(|topic| id_after(&topic.name));
-        let Some(id) = id.filter(|id| !is_used(*id)) else { continue };
+    let mut found: BTreeSet<Id> = copied.filter(|id| !used.contains(id)).collect();
+    for (id, name) in &history.tiered {
+        let id = Id::from(*id);
+        if used.contains(&id) || metadata.topics.iter().all(|it| it.name != name.as_str()) {
+            continue;
+        }
+        let directory = format!("{name}-{id}");
 
         // A directory store keeps the empty directories of deleted objects.
         for partition in store.list_directories(&directory).await.map_err(store_problem)? {

@@ -10,11 +10,12 @@ use keld_catalog::{
     CommitsReport, CommittedOffset, GroupOffsets, Id, JournalPosition, OffsetsReport,
     PartitionMark, Storage,
 };
-use keld_coordinator::GroupShard;
+use keld_coordinator::{GroupShard, SharePartition};
 use keld_metadata::ClusterImage;
 use keld_replication::{Partition, Role};
 use keld_tiering::Lineage;
-use keld_types::GroupId;
+use keld_types::{GroupId, Offset};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a broker's report for the restore catalog waits for transaction commits in progress.
@@ -53,8 +54,23 @@ pub(super) fn offsets(parts: &CatalogParts, copier: &Copier) -> OffsetsReport {
             |(group, offsets)| GroupOffsets { group, shard: index.get(), transactional, offsets };
         report.groups.extend(groups.into_iter().map(entry));
     }
+    for (shard, starts) in parts.share_states.start_offsets() {
+        report.share_groups.insert(shard.get(), share_groups(shard.get(), starts));
+    }
     copier.wake();
     report
+}
+
+fn share_groups(shard: i32, starts: Vec<(SharePartition, Offset)>) -> Vec<GroupOffsets> {
+    let mut by_group: BTreeMap<String, Vec<CommittedOffset>> = BTreeMap::new();
+    for (of, start) in starts {
+        let (topic, partition) = Id::of_partition(of.partition);
+        let position =
+            CommittedOffset { topic, partition, offset: start.get(), metadata: String::new() };
+        by_group.entry(of.group.to_string()).or_default().push(position);
+    }
+    let entry = |(group, offsets)| GroupOffsets { group, shard, transactional: false, offsets };
+    by_group.into_iter().map(entry).collect()
 }
 
 /// The partition's current offsets, for the restore catalog. `None` unless this broker leads the

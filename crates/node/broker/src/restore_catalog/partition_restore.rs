@@ -7,12 +7,12 @@
 //! partition.
 
 use super::broker_handles::{CatalogParts, cluster_problem};
-use super::compacted_log_copier;
+use super::copy_objects;
 use super::object_io::read;
 use super::segment_listing::{ListedSegment, Listing};
 use crate::tiering::planner_input::topic_config;
 use bytes::{Bytes, BytesMut};
-use keld_catalog::{Problem, generation_for, generations, object_keys};
+use keld_catalog::{Generation, Problem, generation_for, generations, object_keys};
 use keld_links::Origins;
 use keld_record::stored_batches;
 use keld_replication::{Fetched, MirrorPosition, Partition};
@@ -137,18 +137,33 @@ impl Replay<'_> {
         Ok(segments)
     }
 
+    /// Finds a copy that reaches `end`: that of `topic`, or else one that the plan has put in its
+    /// place. Returns it with its directory.
+    async fn find_copy(
+        &self,
+        topic: TopicId,
+        end: Offset,
+    ) -> Result<(String, Generation), Problem> {
+        let store = self.parts.store();
+        let index = self.partition.id().partition;
+        for origin in self.origins.0.iter().rev() {
+            if origin.ranges.is_none() || origin.range(index).is_none_or(|range| range.end < end) {
+                continue;
+            }
+            let key = (origin.id.into(), index.get());
+            let all = generations(copy_objects::list(store, key).await?);
+            if let Some(generation) = generation_for(&all, end.get()) {
+                return Ok((object_keys::copies(key), generation.clone()));
+            }
+        }
+
+        let location = store.location(&object_keys::copies((topic.into(), index.get())));
+        Err(lost(format!("{location} has no copy that reaches offset {end}")))
+    }
+
     async fn restore_copy(&self, topic: TopicId, range: Range<Offset>) -> Result<(), Problem> {
-        let (store, key) =
-            (self.parts.store(), (topic.into(), self.partition.id().partition.get()));
-        let (directory, all) =
-            (object_keys::copies(key), generations(compacted_log_copier::list(store, key).await?));
-        let generation = generation_for(&all, range.end.get()).ok_or_else(|| {
-            lost(format!(
-                "{} has no copy that reaches offset {}",
-                store.location(&directory),
-                range.end
-            ))
-        })?;
+        let store = self.parts.store();
+        let (directory, generation) = self.find_copy(topic, range.end).await?;
         self.start_at(range.start).await?;
         for chunk in generation.chunks.iter().filter(|chunk| chunk.start < range.end.get()) {
             if chunk.end <= self.position()?.fetch_offset.get() {

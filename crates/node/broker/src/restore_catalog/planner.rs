@@ -5,12 +5,15 @@ use super::broker_handles::{CatalogParts, overrides};
 use super::catalog_selection::{self, Selection, unreadable};
 use super::cluster_description::{self, MIN_ISR, SCHEMAS_TOPIC};
 use super::earlier_topics;
+use super::group_plan;
 use super::object_io::{read_marker, read_version};
+use super::repeated_restore;
 use super::restorable_offsets::{Survey, SurveyRequest};
+use super::stored_history::StoredHistory;
 use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
-    Configs, Cut, GroupOffsets, Id, Limit, Mark, PartitionKey, PartitionPlan, Plan, PlanRequest,
-    Problem, Settings, Storage, Target, TopicEntry, TopicPlan, object_keys,
+    Configs, Cut, Limit, Mark, PartitionKey, PartitionPlan, Plan, PlanRequest, Problem, Settings,
+    Storage, Target, TopicEntry, TopicPlan, object_keys,
 };
 use keld_links::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Origin, Origins, REMOTE_ORIGIN, RESTORE_LINK,
@@ -40,6 +43,8 @@ struct Draft<'a> {
     /// The topics whose object store directories hold this topic's segments: any that it was
     /// restored from, and last the topic itself.
     origins: Origins,
+    /// The related topics whose objects can stand in for missing ones, with the common offsets.
+    substitutes: Vec<Origin>,
     target: Target,
     /// If this restore is being repeated, the offset range that its earlier run chose for each
     /// partition.
@@ -53,6 +58,7 @@ struct Planner<'a> {
     parts: &'a CatalogParts,
     request: &'a PlanRequest,
     selection: &'a Selection,
+    history: &'a StoredHistory,
     image: Arc<ClusterImage>,
     /// The store, once the selection has shown that it works. A plan can need a request for every
     /// segment, and goes on where it was after a short outage.
@@ -70,11 +76,17 @@ pub(super) async fn plan(
     request: &PlanRequest,
     progress: &Progress,
 ) -> Result<Plan, Problem> {
-    let selection = &catalog_selection::select(parts, request).await?;
+    let mut warnings = Vec::new();
+    let selection = catalog_selection::select(parts, request).await?;
+    let selection = &repeated_restore::review(parts, request, selection, &mut warnings).await?;
     let (image, unread_marks) = (parts.node_context.image(), selection.mark_times.len());
     let clock = Arc::clone(&parts.node_context.env.clock);
     let store = &RetryingStore::new(parts.remote.store.clone(), clock);
+    let mut history = StoredHistory::read(parts, store).await?;
+    // An old version of the catalog can have topics that the newest one lacks.
+    history.add_catalog(&selection.metadata);
     let mut planner = Planner {
+        history: &history,
         parts,
         request,
         selection,
@@ -82,11 +94,16 @@ pub(super) async fn plan(
         store,
         marks: Vec::new(),
         unread_marks,
-        warnings: Vec::new(),
+        warnings,
     };
     planner.read_marks(1).await?;
+    for entry in &selection.metadata.topics {
+        for earlier in history.topics.earlier_ids(entry.id.topic_id()) {
+            planner.marks[0].follow_rename(earlier.into(), entry.id);
+        }
+    }
     let mark = planner.marks[0].clone();
-    let drafts = selection.metadata.topics.iter().map(|entry| planner.draft(entry));
+    let drafts = selection.metadata.topics.iter().map(|entry| planner.draft(entry, &mark));
     let mut drafts = drafts.collect::<Result<Vec<_>, _>>()?;
     planner.survey(&mut drafts, &mark, progress).await?;
     let limits = planner.limits(&drafts);
@@ -103,10 +120,18 @@ pub(super) async fn plan(
     let topics = topics.collect::<Result<Vec<_>, _>>()?;
     planner.warn(&drafts, &topics);
     if request.at_ms.is_none() && !request.is_check {
-        planner.warnings.extend(earlier_topics::warnings(store, selection).await?);
+        planner.warnings.extend(earlier_topics::warnings(store, &history, selection).await?);
     }
     if is_cluster && !metadata.omitted.is_empty() {
         planner.warnings.push(format!("the store does not have: {}", metadata.omitted.join(", ")));
+    }
+
+    let mut groups = Vec::new();
+    let mut share_groups = Vec::new();
+    if request.rename.is_none() {
+        groups = group_plan::groups(cut.groups, &topics);
+        share_groups = group_plan::share_groups(&mark, &topics);
+        planner.warnings.extend(group_plan::warning(metadata, &share_groups));
     }
 
     let has_user = |user: &&String| planner.image.scram.keys().any(|(_, known)| known == *user);
@@ -116,7 +141,8 @@ pub(super) async fn plan(
         location: parts.location(),
         source: selection.source.clone(),
         mark_ms: mark.time_ms,
-        groups: if request.rename.is_none() { groups(cut.groups, &topics) } else { Vec::new() },
+        groups,
+        share_groups,
         topics,
         acls: if is_cluster { metadata.acls.clone() } else { Vec::new() },
         settings,
@@ -124,6 +150,31 @@ pub(super) async fn plan(
         prefix_owner: prefix_owner(parts, selection.source.is_current).await?,
         warnings: planner.warnings,
     })
+}
+
+impl Draft<'_> {
+    /// The value of `keld.remote.origin` for the topic that is restored with `ranges`.
+    fn origins_after_restore(&self, ranges: Vec<Range<Offset>>) -> String {
+        let mut origins = self.origins.clone();
+        let source = origins.0.pop();
+        let inherited = origins.0.len();
+
+        for substitute in &self.substitutes {
+            if self.surveys.iter().any(|survey| survey.sources.contains(&substitute.id)) {
+                let pairs = substitute.ranges.iter().flatten().zip(&ranges);
+                let common =
+                    pairs.map(|(common, restored)| common.start..common.end.min(restored.end));
+                origins.0.push(Origin { ranges: Some(common.collect()), ..substitute.clone() });
+            }
+        }
+        origins.0.extend(source.map(|source| Origin { ranges: Some(ranges), ..source }));
+
+        // Only a tiered topic reads from its source's origins, and the catalog has them too.
+        if self.entry.storage != Storage::Tiered && origins.to_string().len() > VALUE_BYTES_MAX {
+            origins.0.drain(..inherited);
+        }
+        origins.to_string()
+    }
 }
 
 impl<'a> Planner<'a> {
@@ -154,14 +205,13 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    fn draft(&self, entry: &'a TopicEntry) -> Result<Draft<'a>, Problem> {
+    fn draft(&self, entry: &'a TopicEntry, mark: &Mark) -> Result<Draft<'a>, Problem> {
         let parse = |name: &str| {
             name.parse::<TopicName>()
                 .map_err(|error| Problem::new(error.to_string(), "choose another name with --as"))
         };
         let name = parse(self.request.rename.as_ref().unwrap_or(&entry.name))?;
-        let mut origins =
-            Origins::of(Some(&entry.configs).filter(|_| entry.storage == Storage::Tiered));
+        let mut origins = Origins::of(Some(&entry.configs));
         origins.0.push(Origin {
             topic: parse(&entry.name)?,
             id: entry.id.topic_id(),
@@ -178,7 +228,8 @@ impl<'a> Planner<'a> {
             }
             (Some(_), Some(_)) => Target::Restored,
         };
-        Ok(Draft { entry, name, origins, target, earlier, surveys: Vec::new() })
+        let substitutes = self.history.substitutes(entry, mark);
+        Ok(Draft { entry, name, origins, substitutes, target, earlier, surveys: Vec::new() })
     }
 
     async fn survey(
@@ -212,6 +263,7 @@ impl<'a> Planner<'a> {
                         key,
                         storage,
                         origins,
+                        substitutes: &draft.substitutes,
                         marked,
                         newest,
                         ends_at_mark,
@@ -311,11 +363,7 @@ impl<'a> Planner<'a> {
         let ranges: Vec<_> =
             partitions.iter().map(|it| Offset::new(it.start)..Offset::new(it.end)).collect();
         let is_other_restore = draft.earlier.as_ref().is_some_and(|earlier| *earlier != ranges);
-        let mut origins = draft.origins.clone();
-        if let Some(last) = origins.0.last_mut() {
-            last.ranges = Some(ranges);
-        }
-        let origins = origins.to_string();
+        let origins = draft.origins_after_restore(ranges);
         if origins.len() > VALUE_BYTES_MAX {
             let message = format!("topic {} has too many partitions to restore", entry.name);
             return Err(Problem::new(message, "name the other topics to restore them without it"));
@@ -443,24 +491,6 @@ impl<'a> Planner<'a> {
                 .push("the store has other catalogs too: see --list and --source".to_owned());
         }
     }
-}
-
-/// Selects the committed group offsets to restore. Keeps those on topics whose restore is not
-/// finished, and clamps each to its partition's restored offset range.
-fn groups(mut groups: Vec<GroupOffsets>, topics: &[TopicPlan]) -> Vec<GroupOffsets> {
-    let unfinished =
-        topics.iter().filter(|it| matches!(it.target, Target::Absent | Target::Restoring));
-    let topics: BTreeMap<Id, &TopicPlan> =
-        unfinished.map(|topic| (topic.source_id, topic)).collect();
-    for group in &mut groups {
-        group.offsets.retain_mut(|position| {
-            let partitions = topics.get(&position.topic).map_or(&[][..], |it| &it.partitions);
-            let found = usize::try_from(position.partition).ok().and_then(|it| partitions.get(it));
-            found.inspect(|it| position.offset = position.offset.clamp(it.start, it.end)).is_some()
-        });
-    }
-    groups.retain(|group| !group.offsets.is_empty());
-    groups
 }
 
 /// The cluster ID of the prefix's owner, if that is another cluster.

@@ -1,14 +1,15 @@
 //! Finds which offsets of one partition the store can restore.
 
-use super::compacted_log_copier;
+use super::copy_objects;
 use super::segment_listing::Listing;
 use keld_catalog::{
     Generation, PartitionKey, PartitionMark, Problem, Storage, generation_for, generations,
     history_at, object_keys,
 };
-use keld_links::Origins;
+use keld_links::{Origin, Origins};
 use keld_object_store::ObjectStore;
-use keld_types::PartitionIndex;
+use keld_types::{PartitionIndex, TopicId};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The inputs for finding which offsets of one partition can be restored from the object store.
@@ -18,6 +19,8 @@ pub(super) struct SurveyRequest<'a> {
     /// The topics whose object store directories hold the partition's segments: any that it was
     /// restored from, and last the topic itself.
     pub(super) origins: &'a Origins,
+    /// The related topics whose objects are used if the topic's own ones lack records.
+    pub(super) substitutes: &'a [Origin],
     /// The partition's offsets in the mark (offset snapshot) that is being restored.
     pub(super) marked: PartitionMark,
     /// The partition's offsets in the newest mark (offset snapshot). They show which records the
@@ -51,12 +54,18 @@ pub(super) struct Survey {
     /// snapshot to which it is being restored.
     pub(super) transactional: bool,
     pub(super) leader_epoch: i32,
+    /// The topics in whose directories the records are.
+    pub(super) sources: BTreeSet<TopicId>,
     /// The offset range and the size in bytes of each of the partition's remote segments.
     segments: Vec<(Range<i64>, u64)>,
     copies: Vec<Generation>,
 }
 
 impl Survey {
+    fn length(&self) -> i64 {
+        self.offsets.end - self.offsets.start
+    }
+
     /// The log start offset that the partition will have if it is restored up to offset `end`.
     pub(super) fn start(&self, end: i64) -> i64 {
         let base = generation_for(&self.copies, end).map_or(0, |it| it.offsets.start);
@@ -87,18 +96,46 @@ impl Survey {
 impl SurveyRequest<'_> {
     pub(super) async fn run(self, store: &dyn ObjectStore) -> Result<Survey, Problem> {
         let mut survey = match self.storage {
-            Storage::Tiered => self.segments(store).await?,
-            Storage::Copied => self.copies(store).await?,
+            Storage::Tiered => self.segments(store, self.origins).await?,
+            Storage::Copied => self.copies(store, self.key, i64::MAX).await?,
             Storage::Local => Survey::default(),
         };
+        let marked_end = if self.ends_at_mark { self.marked.stable } else { self.marked.end };
+        if survey.has_expired || !survey.losses.is_empty() || survey.offsets.end < marked_end {
+            for other in self.with_substitutes(store).await? {
+                if other.offsets.end >= survey.offsets.end && other.length() > survey.length() {
+                    survey = other;
+                }
+            }
+        }
+
         survey.leader_epoch = survey.leader_epoch.max(self.newest.leader_epoch);
         Ok(survey)
     }
 
-    async fn segments(&self, store: &dyn ObjectStore) -> Result<Survey, Problem> {
+    /// An erasure moves records to the topic's newest ID, and a copy under a new ID takes time.
+    async fn with_substitutes(&self, store: &dyn ObjectStore) -> Result<Vec<Survey>, Problem> {
+        if self.storage == Storage::Tiered && !self.substitutes.is_empty() {
+            let origins = Origins([self.substitutes, &self.origins.0].concat());
+            return Ok(vec![self.segments(store, &origins).await?]);
+        }
+
+        let mut surveys = Vec::new();
+        // The partition's leader tries them in the same order.
+        for topic in self.substitutes.iter().rev() {
+            let Some(range) = topic.range(PartitionIndex::new(self.key.1)) else { continue };
+            surveys.push(self.copies(store, (topic.id.into(), self.key.1), range.end.get()).await?);
+        }
+        Ok(surveys)
+    }
+
+    async fn segments(
+        &self,
+        store: &dyn ObjectStore,
+        origins: &Origins,
+    ) -> Result<Survey, Problem> {
         let limit = if self.ends_at_mark { self.marked.stable } else { i64::MAX };
-        let listing =
-            Listing::read(store, self.origins, PartitionIndex::new(self.key.1), limit).await?;
+        let listing = Listing::read(store, origins, PartitionIndex::new(self.key.1), limit).await?;
         let mut survey = Survey::default();
         let end = listing.chain.last().map_or(0, |it| it.offsets.end).max(self.marked.start);
         // A manifest proves that its segment was uploaded, even if no mark says so.
@@ -131,11 +168,18 @@ impl SurveyRequest<'_> {
         let sizes =
             listing.chain.iter().map(|it| (it.offsets.clone(), it.item.manifest.size_bytes()));
         survey.segments = sizes.collect();
+        survey.sources = listing.chain.iter().map(|it| it.item.owner.id.topic_id).collect();
         Ok(survey)
     }
 
-    async fn copies(&self, store: &dyn ObjectStore) -> Result<Survey, Problem> {
-        let copies = generations(compacted_log_copier::list(store, self.key).await?);
+    /// Surveys the copy of `source`, which has this partition's records below `common_end`.
+    async fn copies(
+        &self,
+        store: &dyn ObjectStore,
+        source: PartitionKey,
+        common_end: i64,
+    ) -> Result<Survey, Problem> {
+        let copies = generations(copy_objects::list(store, source).await?);
         // A copy follows its mark closely, so little is lost by ending at the mark.
         let limit = match (self.ends_at_mark, self.has_schemas) {
             (true, _) => self.marked.stable,
@@ -144,7 +188,7 @@ impl SurveyRequest<'_> {
         };
         let history = history_at(&copies, if self.ends_at_mark { self.mark_ms } else { i64::MAX });
         let copied = history.iter().filter(|it| it.is_complete()).map(|it| it.offsets.end).max();
-        let end = copied.unwrap_or(0).min(limit).max(self.marked.start);
+        let end = copied.unwrap_or(0).min(limit).min(common_end).max(self.marked.start);
         let resumed = copies.last().and_then(|it| it.resumes_at).unwrap_or(0);
         let expected_end = self.newest.stored.max(resumed).min(limit);
         let loss = (end < expected_end).then(|| {
@@ -162,6 +206,7 @@ impl SurveyRequest<'_> {
         });
         Ok(Survey {
             offsets: self.marked.start..end,
+            sources: [source.0.topic_id()].into(),
             losses: loss.into_iter().chain(replaced).collect(),
             copies,
             ..Survey::default()

@@ -16,22 +16,25 @@ pub(super) async fn upload(parts: &CatalogParts) -> Result<UploadReport, Problem
         let Some(storage) = storage_of(&node, &image, &topic.name) else { continue };
         let replica = |index| parts.partitions.partition(topic.name.as_str(), index);
         let tiering = topic_config(&parts.node_context, &image, &topic.name).tiering;
-        if storage == Storage::Local || (storage == Storage::Tiered && tiering.copy_disabled) {
+        let is_local =
+            storage == Storage::Local || (storage == Storage::Tiered && tiering.copy_disabled);
+        if is_local {
             let mut offsets = topic.partitions.keys().filter_map(|it| replica(*it)?.offsets());
             if offsets.any(|it| it.log_start < it.log_end) {
                 report.local_topics.push(topic.name.to_string());
             }
-            continue;
         }
 
+        // Another broker's `log.cleanup.policy` can differ, so it may expect a local partition here.
         for index in topic.partitions.keys() {
             let name = format!("{}-{index}", topic.name);
             let led = replica(*index).filter(|it| matches!(it.role(), Role::Leader(_)));
             match led.filter(|it| it.is_online()) {
+                None if is_local => {}
                 None => report.elsewhere.push(name),
                 Some(led) => {
                     report.led.push(name);
-                    tiered.extend((storage == Storage::Tiered).then_some(led));
+                    tiered.extend((storage == Storage::Tiered && !is_local).then_some(led));
                 }
             }
         }

@@ -1,7 +1,8 @@
-//! Answers the query with which `keld topic delete --purge` finds the versions that a bucket keeps.
+//! Answers the query with which a purge or an erasure finds the versions that a bucket keeps.
 
 use super::broker_handles::CatalogParts;
 use super::object_io::store_problem;
+use super::stored_history::StoredHistory;
 use keld_catalog::{DirectoryVersions, Id, Problem, object_keys};
 use keld_object_store::VersionCount;
 use std::collections::BTreeSet;
@@ -12,20 +13,31 @@ pub(super) async fn count(
     topics: &[(String, Id)],
 ) -> Result<Vec<DirectoryVersions>, Problem> {
     let mut directories = BTreeSet::<String>::new();
+    let history = StoredHistory::read(parts, parts.store()).await?;
     for (name, id) in topics {
         directories.insert(format!("{name}-{id}"));
         directories.insert(format!("{}/{id}", object_keys::COPIES));
         // A renamed, undeleted or restored topic also has objects in its origins' directories.
         directories.extend(parts.remote.topic_directories(id.topic_id()));
+        for ancestor in history.topics.ancestors(id.topic_id()) {
+            let id = ancestor.id;
+            directories.insert(format!("{}/{id}", object_keys::COPIES));
+            directories.extend(history.tiered.get(&id).map(|name| format!("{name}-{id}")));
+        }
     }
 
     let mut found = Vec::new();
     for directory in directories {
-        let VersionCount { versions, bytes } =
+        let VersionCount { versions, bytes, noncurrent } =
             parts.store().count_versions(&directory).await.map_err(store_problem)?;
-        if versions > 0 {
+        if versions > 0 || noncurrent > 0 {
             let location = parts.store().location(&directory);
-            found.push(DirectoryVersions { location, versions, bytes });
+            found.push(DirectoryVersions {
+                location,
+                versions,
+                bytes,
+                noncurrent: Some(noncurrent),
+            });
         }
     }
     Ok(found)

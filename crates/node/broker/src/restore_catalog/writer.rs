@@ -5,20 +5,22 @@
 //! has changed. It writes and deletes only in this cluster's own catalog, and only the copies of
 //! its own topics.
 
-use super::broker_handles::{CatalogParts, cluster_problem, overrides};
-use super::compacted_log_copier::{self, Copier};
+use super::broker_handles::{CatalogParts, cluster_problem};
+use super::compacted_log_copier::Copier;
+use super::deleted_copies::{DeletedCopies, is_restored};
 use super::object_io::{read_version, store_problem, versions, write_version};
 use super::{cluster_description, offset_reports};
 use crate::common::broker_client::BrokerClient;
+use crate::common::expiry::Limit;
 use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::tiering::shared_handles::BackupPart;
 use futures_util::future::join_all;
 use keld_catalog::{
     CatalogQuery, CatalogResponse, Coverage, DeletedTopic, Id, Mark, MarkBuilder, Metadata,
-    Problem, RestorePointTracker, Round, Storage, object_keys,
+    Problem, RestorePointTracker, Round, Storage, TopicEntry, object_keys,
 };
 use keld_diagnostics::RestorePoint;
-use keld_links::Origins;
+use keld_links::{Origins, REMOTE_ORIGIN};
 use keld_metadata::{ClusterImage, ConfigResourceType};
 use keld_types::{BrokerId, TopicName};
 use keld_wire::Str;
@@ -206,7 +208,8 @@ impl Writer {
             unknown => unknown.insert(self.load(builder).await?),
         };
         let time_ms = now_ms.max(stored.last_ms + 1);
-        let swept = self.sweep(&image, stored.metadata.as_ref(), &mut metadata).await;
+        let swept =
+            self.sweep(&image, builder.newest(), stored.metadata.as_ref(), &mut metadata).await;
         if stored.metadata.as_ref() != Some(&metadata) {
             stored.last_ms = time_ms;
             write_version(store, &object_keys::metadata(stored.id), time_ms, &metadata).await?;
@@ -234,7 +237,7 @@ impl Writer {
             return swept.map(|()| builder.is_complete());
         }
 
-        let before_ms = now_ms.saturating_sub(parts.retention_ms());
+        let before_ms = parts.expired_before_ms();
         self.prune(&object_keys::marks(stored.id), &mut stored.mark_times, before_ms).await?;
         self.prune(&object_keys::metadata(stored.id), &mut stored.metadata_times, before_ms)
             .await?;
@@ -350,12 +353,14 @@ impl Writer {
     async fn sweep(
         &self,
         image: &ClusterImage,
+        mark: Option<&Mark>,
         before: Option<&Metadata>,
         metadata: &mut Metadata,
     ) -> Result<(), Problem> {
         let Some(before) = before else { return Ok(()) };
-        let (node, store, now_ms) =
-            (self.parts.node_context.config(), self.parts.store(), self.parts.now_ms());
+        let node = self.parts.node_context.config();
+        let now_ms = self.parts.node_context.stamp_ms();
+        let expiry = self.parts.node_context.expiry();
         let copied = |metadata: &Metadata| -> BTreeSet<Id> {
             metadata
                 .topics
@@ -365,32 +370,36 @@ impl Writer {
                 .collect()
         };
         let (was_copied, is_copied) = (copied(before), copied(metadata));
-        let candidates =
-            before.topics.iter().filter(|it| was_copied.contains(&it.id)).map(|topic| {
-                // The topic may only seem gone, because this broker's image is behind the last writer's.
-                let grace_ms = topic.delete_grace_ms.max(node.catalog.interval_ms);
-                DeletedTopic {
-                    id: topic.id,
-                    partitions: topic.partitions,
-                    expires_ms: now_ms
-                        .saturating_add(self.parts.remote.deletion_delay_ms(grace_ms)),
-                }
-            });
+        // A tiered topic has no copies, but a purge must find the topics that it was restored from.
+        let is_listed = |topic: &&TopicEntry| {
+            // A broker whose file lacks the exclusion has copied the partitions that it leads.
+            let is_excluded = node.catalog.excluded_topics.contains(&topic.name);
+            let is_gone = image.topic_by_id(topic.id.topic_id()).is_none();
+            was_copied.contains(&topic.id) || (is_gone && (is_excluded || is_restored(topic)))
+        };
+        let candidates = before.topics.iter().filter(is_listed).map(|topic| {
+            // The topic may only seem gone, because this broker's image is behind the last writer's.
+            let own_ms = topic.delete_grace_ms.max(node.catalog.interval_ms);
+            let grace_ms = expiry.of_cluster(Limit::DeletedTopicsMs, own_ms);
+            DeletedTopic {
+                id: topic.id,
+                origins: topic.configs.get(REMOTE_ORIGIN).cloned().unwrap_or_default(),
+                keeps_source: Origins::of(Some(&topic.configs))
+                    .separate_source(&topic.name)
+                    .is_some(),
+                partitions: topic.partitions,
+                expires_ms: now_ms.saturating_add(self.parts.remote.deletion_delay_ms(grace_ms)),
+            }
+        });
         let candidates = before.deleted_topics.iter().cloned().chain(candidates);
         let deleted: Vec<DeletedTopic> =
             candidates.filter(|it| !is_copied.contains(&it.id)).collect();
-        let is_in_use = |id: Id| {
-            let restoring =
-                image.topic_ids.keys().filter(|it| cluster_description::is_restoring(image, it));
-            let mut origins = restoring.flat_map(|name| Origins::of(overrides(image, name)).0);
-            origins.any(|origin| origin.id == id.topic_id())
-        };
+        let copies = DeletedCopies::new(&self.parts, image, mark, &deleted);
         let mut result = Ok(());
         for topic in deleted {
-            let is_due = topic.expires_ms <= now_ms
-                || node.topics.purged_ids.contains(&topic.id.to_string());
-            if is_due && result.is_ok() && !is_in_use(topic.id) {
-                result = compacted_log_copier::delete_topic(store, &topic).await;
+            let is_due = topic.expires_ms <= expiry.now_ms() || copies.is_purged(topic.id);
+            if is_due && result.is_ok() && !copies.is_needed(topic.id) {
+                result = copies.delete(&topic).await;
                 if result.is_ok() {
                     continue;
                 }

@@ -9,7 +9,7 @@ use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
 use crate::security::audit::{AuditLog, Caller};
 use arc_swap::ArcSwap;
-use keld_config::AuthorizationConfig;
+use keld_config::{AclGap, AuthorizationConfig, acl_gaps};
 use keld_metadata::{ClusterImage, LoadedDelta};
 use keld_net::ClaimedAddress;
 use keld_security::acl::{
@@ -59,8 +59,8 @@ pub(crate) struct Authorizer {
     is_loaded: AtomicBool,
     current: ArcSwap<Current>,
     /// Held while the ACL lookup structure is rebuilt, so that older ACLs never overwrite newer
-    /// ones.
-    compiling: Mutex<()>,
+    /// ones. It holds the gaps of the previous ACLs, which have been logged.
+    compiling: Mutex<Vec<AclGap>>,
     refused: Arc<LogRateLimiter>,
     audit: Option<Arc<AuditLog>>,
 }
@@ -146,7 +146,7 @@ impl Authorizer {
     }
 
     fn compile(&self) {
-        let _compiling = self.compiling.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.compiling.lock().unwrap_or_else(PoisonError::into_inner);
         let image = self.node_context.image();
         let acls: Vec<Acl> = image.acls.values().filter_map(Acl::from_record).collect();
         if acls.len() < image.acls.len() {
@@ -156,6 +156,16 @@ impl Authorizer {
                 "ignoring ACLs that this release does not recognize; upgrade this node"
             );
         }
+
+        let entries = acls.iter().map(|acl| (acl.principal.as_str(), acl.host.as_str()));
+        let gaps = acl_gaps(&self.node_context.config(), entries);
+        for AclGap { acls, clients, remedy } in gaps.iter().filter(|gap| !logged.contains(gap)) {
+            tracing::warn!(
+                "{acls} are not fully enforced for {clients}: set {remedy}, as keld.edition=5 does"
+            );
+        }
+        *logged = gaps;
+
         self.current.store(Arc::new(Current {
             rules: CompiledAcls::new(&self.config, &acls),
             version: self.current.load().version + 1,

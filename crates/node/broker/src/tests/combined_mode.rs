@@ -10,7 +10,8 @@ use keld_env::{Address, Clock as _};
 use keld_quorum::ActiveController;
 use keld_transport::Peer;
 use keld_types::{BrokerId, ErrorCode, TopicId, TopicName};
-use keld_wire::messages::MetadataRequest;
+use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use keld_wire::messages::{FetchRequest, MetadataRequest};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -54,8 +55,12 @@ impl Trio {
     }
 
     fn start(&mut self, id: i32, disk: SimDisk) {
+        self.start_with(id, disk, properties(id));
+    }
+
+    fn start_with(&mut self, id: i32, disk: SimDisk, properties: Properties) {
         let process = self.simulation.process_on(&format!("node{id}"), disk);
-        let starting = Node::start(properties(id), process.env().clone());
+        let starting = Node::start(properties, process.env().clone());
         let node = self.simulation.run(&process, starting).unwrap().unwrap();
         self.nodes.insert(id, (process, node));
     }
@@ -254,4 +259,38 @@ fn writes_resume_after_all_nodes_were_paused() {
             assert!(gap < Duration::from_secs(5), "seed {seed}, partition {partition}: {gap:?}");
         }
     }
+}
+
+#[test]
+fn a_voter_names_the_leader_only_on_the_listener_of_the_request() {
+    let mut trio = Trio::new(1);
+    for id in 1..=3 {
+        let mut properties = properties(id);
+        let listeners = format!("PLAINTEXT://node{id}:9092,CONTROLLER://node{id}:9093");
+        properties.set("listeners", &*format!("{listeners},NEW://node{id}:9097"));
+        properties.set("controller.listener.names", "CONTROLLER,NEW");
+        let disk = trio.stop(id);
+        trio.start_with(id, disk, properties);
+        trio.run_for(5_000);
+    }
+
+    let leader = trio.controller().unwrap();
+    let standby = leader % 3 + 1;
+    let named_ports = |id: i32, port: u16| -> Vec<i32> {
+        let topic = FetchTopic {
+            topic_id: TopicId::METADATA.uuid(),
+            partitions: vec![FetchPartition::default()],
+            ..FetchTopic::default()
+        };
+        let request = FetchRequest { topics: vec![topic], ..FetchRequest::default() };
+        let peer =
+            Peer::new(trio.client.env(), "test", Address { host: format!("node{id}"), port });
+        let call = async move { peer.call(request, Duration::from_secs(5)).await };
+        let response = trio.simulation.run(&trio.client, call).unwrap().unwrap();
+        response.node_endpoints.iter().map(|endpoint| endpoint.port).collect()
+    };
+    assert_eq!(named_ports(leader, 9093), [9093]);
+    assert_eq!(named_ports(leader, 9097), [9097]);
+    assert_eq!(named_ports(standby, 9093), [9093]);
+    assert!(named_ports(standby, 9097).is_empty());
 }

@@ -70,7 +70,7 @@ pub(super) async fn found(client: &mut Client, group: &str) {
     panic!("no coordinator for {group}");
 }
 
-fn fetch_all(group: &str) -> OffsetFetchRequest {
+pub(super) fn fetch_all(group: &str) -> OffsetFetchRequest {
     let group = OffsetFetchRequestGroup {
         group_id: group.into(),
         topics: None,

@@ -1,10 +1,10 @@
 //! Tests that maintenance runs on time for idle logs and skips logs with nothing due.
 
 use super::data_path::{named, produce};
-use super::support::{Client, World, batch, batch_of, dir};
+use super::support::{Client, World, batch, batch_of, dir, format};
 use keld_controller::{Command, Reply};
-use keld_env::Disk;
-use keld_env::sim::{DiskFault, DiskOperation, FaultEffect, WALL_START_MS};
+use keld_env::sim::{DiskFault, DiskOperation, FaultEffect, SimDisk, WALL_START_MS};
+use keld_env::{BoxFuture, Disk, Env, Spawn, Wakeup};
 use keld_log::PartitionLog;
 use keld_record::{BatchProducer, Compression};
 use keld_types::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
@@ -13,6 +13,7 @@ use keld_wire::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use keld_wire::messages::{DeleteTopicsRequest, IncrementalAlterConfigsRequest, ProduceRequest};
+use std::sync::Arc;
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -87,6 +88,65 @@ fn idle_segments_expire_by_retention_and_their_files_are_removed_after_the_delay
     world.run_for(6 * MINUTE);
     assert_eq!(files(&world, ".log.deleted"), 0);
     assert_eq!(files(&world, "00000000000000000000.log"), 0);
+}
+
+/// A task spawner that reports opened partitions two maintenance rounds late, as when the last
+/// partition of a large topic is slow to open.
+#[derive(Debug)]
+struct SlowOpening(Env);
+
+impl Spawn for SlowOpening {
+    fn workers(&self) -> usize {
+        self.0.spawn.workers()
+    }
+
+    fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
+        self.0.spawn.spawn(name, task);
+    }
+
+    fn spawn_on(&self, worker: usize, name: &'static str, task: BoxFuture<()>) {
+        self.0.spawn.spawn_on(worker, name, task);
+    }
+
+    fn blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
+        let job = self.0.spawn.blocking(name, work);
+        if name != "open" {
+            return job;
+        }
+
+        let timer = self.0.clock.sleep_until(self.0.clock.monotonic() + Duration::from_secs(2));
+        Box::pin(async move {
+            job.await;
+            timer.await;
+        })
+    }
+
+    fn urgent(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
+        self.0.spawn.urgent(name, work);
+    }
+
+    fn pause(&self, duration: Duration) {
+        self.0.spawn.pause(duration);
+    }
+
+    fn bell(&self) -> Arc<dyn Wakeup> {
+        self.0.spawn.bell()
+    }
+}
+
+#[test]
+fn a_partition_that_opens_during_a_round_gets_retention() {
+    let disk = SimDisk::new();
+    format(&disk, &["/data"]);
+    let options = [("log.retention.check.interval.ms", "10000")];
+    let slow = |env: &Env| Env { spawn: Arc::new(SlowOpening(env.clone())), ..env.clone() };
+    let world = World::try_in(disk, &["/data"], &options, slow).unwrap();
+
+    world.create("t", 1, &[("retention.ms", "1000")]);
+    world.run_for(Duration::from_secs(3));
+    write(&world, named("t", batch(&["old"])));
+    world.run_for(2 * MINUTE);
+    assert_eq!(log_start(&world), Offset::new(1));
 }
 
 #[test]

@@ -2,11 +2,16 @@
 //! and controlled shutdown.
 
 mod audit;
+mod client_outages;
+mod conditional_append;
+mod cut_links;
 mod dedicated_controller;
 mod disk_loss;
 mod disk_simulation;
 mod dynamic_options;
 mod erasure;
+mod expiry;
+mod expiry_simulation;
 mod failover;
 mod follower_fetching;
 mod idle_partitions;
@@ -19,6 +24,7 @@ mod read_your_writes;
 mod registration;
 mod repair;
 mod replication;
+mod reported_damage;
 mod sick_disks;
 mod storage_queries;
 mod throttles;

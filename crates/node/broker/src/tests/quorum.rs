@@ -1,6 +1,8 @@
 //! Tests of three simulated controllers: elections, leader loss, lagging followers and voter
 //! changes.
 
+mod other_history;
+
 use crate::node::Node;
 use keld_config::{NodeConfig, Properties};
 use keld_controller::{Command, Reply};
@@ -28,6 +30,7 @@ struct Quorum {
     simulation: Simulation,
     nodes: BTreeMap<i32, (Process, Arc<Node>)>,
     is_static: bool,
+    /// `HOST` in a value stands for the node's own host.
     options: Vec<(&'static str, &'static str)>,
 }
 
@@ -73,7 +76,7 @@ impl Quorum {
             properties.set(name, value);
         }
         for (name, value) in &self.options {
-            properties.set(*name, *value);
+            properties.set(*name, value.replace("HOST", &host(id)));
         }
         properties
     }
@@ -314,8 +317,8 @@ fn voter(id: i32) -> Voter {
     }
 }
 
-#[test]
-fn voters_are_added_and_removed_and_the_quorum_keeps_committing() {
+/// Starts a dynamic quorum of one voter, and adds two more.
+fn grown_quorum() -> Quorum {
     let mut quorum = Quorum::new(11, false, &[]);
     // Node 1 starts as the only voter, and the others as observers.
     let disk = SimDisk::new();
@@ -341,6 +344,30 @@ fn voters_are_added_and_removed_and_the_quorum_keeps_committing() {
         quorum.change(VoterEdit::Add(voter(id)));
     }
     assert_eq!(quorum.status(1).voter_states.len(), 3);
+    quorum
+}
+
+#[test]
+fn standby_voters_announce_their_new_addresses() {
+    let mut quorum = grown_quorum();
+    for (id, listener) in [(2, "CONTROLLER://node2:9193"), (3, "CONTROLLER://node3:9193")] {
+        let disk = quorum.kill(id);
+        quorum.options = vec![("listeners", listener)];
+        quorum.start(id, disk);
+        quorum.wait("the voter set has the new port", |quorum| {
+            let voters = quorum.status(id).voters.clone().unwrap().voters;
+            voters.iter().any(|voter| voter.voter_id == id && voter.endpoints[0].port == 9193)
+        });
+    }
+
+    drop(quorum.kill(1));
+    quorum.decide("222222");
+    quorum.wait_for_all("222222");
+}
+
+#[test]
+fn voters_are_added_and_removed_and_the_quorum_keeps_committing() {
+    let quorum = grown_quorum();
     quorum.decide("222222");
     quorum.wait_for_all("222222");
     // The leader removes itself and becomes an observer of the new leader.

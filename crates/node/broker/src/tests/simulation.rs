@@ -93,6 +93,15 @@ fn five_nodes_keep_their_invariants_under_faults() {
     check_seeds(run::run, variable("KELD_SIM_SEEDS").unwrap_or(SEEDS));
 }
 
+#[test]
+fn clients_make_progress_while_a_name_or_a_link_is_faulty() {
+    const NETWORK_SEEDS: u64 = 5;
+    check_seeds(
+        run::network_faults::run,
+        variable("KELD_SIM_NETWORK_SEEDS").unwrap_or(NETWORK_SEEDS),
+    );
+}
+
 /// In this seed, a coordinator is paused between a transaction's markers and its completion record,
 /// and then keeps its leader epoch.
 #[test]

@@ -7,7 +7,9 @@ use keld_env::sim::{SimDisk, SlowReads, WALL_START_MS};
 use keld_types::ErrorCode;
 use keld_wire::messages::ListOffsetsRequest;
 use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use keld_wire::{ApiKey, messages::FetchResponse, messages::ListOffsetsResponse};
+use keld_wire::{
+    ApiKey, messages::FetchResponse, messages::ListOffsetsResponse, messages::ProduceResponse,
+};
 use std::time::Duration;
 
 const LATENCY: Duration = Duration::from_secs(2);
@@ -74,4 +76,82 @@ fn cold_reads_and_lookups_do_not_block_other_clients() {
     assert!(read["spent_ms"]["disk"].as_f64() >= Some(2_000.0), "{read}");
     assert_eq!(slow.stalls(), 0, "no read of the worker waited");
     assert!(slow.cold_reads() > 2);
+}
+
+/// Pipelines one request per value, and returns the offsets that they get.
+fn pipeline(world: &World, values: &[&str]) -> Vec<i64> {
+    let requests: Vec<_> = values.iter().map(|value| named("t", batch(&[value]))).collect();
+    world.talk(|env| async move {
+        let mut client = Client::connect(&env).await;
+        client.send_together(&requests, 9).await;
+        let mut offsets = Vec::new();
+        for _ in 0..requests.len() {
+            let (_, response): (i32, ProduceResponse) =
+                client.receive(ApiKey::Produce, 9).await.unwrap();
+            offsets.push(response.responses[0].partition_responses[0].base_offset);
+        }
+        offsets
+    })
+}
+
+#[test]
+fn first_appends_after_a_cold_restart_block_no_worker_and_keep_their_order() {
+    let world = World::new(&[]);
+    world.create("t", 1, &[]);
+    pipeline(&world, &["x".repeat(50_000).as_str(); 10]);
+    let mut made = None;
+    let restarted = World::try_in(world.stopped(), &["/data"], &[], |env| {
+        let (env, slow) = SlowReads::wrap(env, "/t-0/", Duration::from_millis(20));
+        made = Some(slow);
+        env
+    });
+    let world = restarted.unwrap();
+    let slow = made.unwrap();
+    world.run_for(Duration::from_secs(1));
+    slow.chill();
+    world.process.disk().take_worker_wait();
+
+    assert_eq!(pipeline(&world, &["a", "b", "c"]), [10, 11, 12]);
+
+    assert_eq!(slow.stalls(), 0);
+    assert!(slow.cold_reads() >= 3, "both indexes and the segment");
+    assert_eq!(world.process.disk().take_worker_wait(), None);
+}
+
+#[test]
+fn no_worker_waits_for_the_syncs_of_a_roll() {
+    let value = "x".repeat(600_000);
+    for durability in ["fsync", "replicated", "memory"] {
+        let world = World::new(&[]);
+        world.create("t", 1, &[("segment.bytes", "1048576"), ("keld.durability", durability)]);
+        world.process.disk().take_worker_wait();
+
+        for offset in 0..8 {
+            assert_eq!(pipeline(&world, &[&value]), [offset]);
+        }
+
+        assert_eq!(world.process.disk().take_worker_wait(), None, "{durability}");
+    }
+}
+
+#[test]
+fn a_small_batch_does_not_overtake_one_that_another_thread_recompresses() {
+    let disk = SimDisk::new();
+    format(&disk, &["/data"]);
+    let slow_threads = |env: &keld_env::Env| SlowReads::wrap(env, "/t-0/", LATENCY).0;
+    let world = World::try_in(disk, &["/data"], &[], slow_threads).unwrap();
+    world.create("t", 1, &[("compression.type", "zstd")]);
+    let began = world.simulation.clock().monotonic();
+
+    assert_eq!(pipeline(&world, &["a", &"x".repeat(100_000), "b", "c"]), [0, 1, 2, 3]);
+
+    assert!(world.simulation.clock().monotonic() - began >= LATENCY, "it ran on the worker");
+}
+
+#[test]
+fn the_simulator_reports_a_sync_on_a_worker() {
+    let world = World::new(&[]);
+    world.talk(|env| async move { env.disk.sync_dir("/".as_ref()).unwrap() });
+    let wait = world.client.disk().take_worker_wait();
+    assert_eq!(wait.as_deref(), Some("task `run` waited for SyncDir of /"));
 }

@@ -3,6 +3,7 @@
 //! Topic `t` keeps everything locally, so each test decides when segments are trimmed.
 
 mod audit;
+mod catalog_copies;
 mod corruption;
 mod followers;
 mod store_simulation;
@@ -301,12 +302,16 @@ fn the_size_limit_of_a_fetch_covers_remote_records() {
 fn an_object_store_outage_returns_a_retriable_error() {
     let tiered = Tiered::filled(&[]);
     for outage in [Outage::Down, Outage::Denied] {
-        tiered.set_outage(Some(outage));
+        // A fetch that ends while a retry is in flight is empty instead.
+        tiered.bucket.set_faults(SimFaults { outage: Some(outage), ..SimFaults::INSTANT });
         assert_eq!(tiered.offset(time(50)), Err(ErrorCode::KAFKA_STORAGE_ERROR));
         let (found, took) = tiered.timed(|| tiered.fetch(0));
         assert_eq!(found, Err(ErrorCode::KAFKA_STORAGE_ERROR));
         assert!(took >= Duration::from_millis(500), "clients must not spin: {took:?}");
         assert_eq!((tiered.offset(-2), tiered.offset(time(125))), (Ok(0), Ok(125)));
+
+        // Let the remembered failure expire, or the next fetch ends just as a retry starts.
+        tiered.world.run_for(Duration::from_secs(1));
     }
     tiered.bucket.set_faults(SimFaults {
         damage_percent: 30,

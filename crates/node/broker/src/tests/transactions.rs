@@ -1,7 +1,8 @@
 //! Tests of both transaction protocol versions against a whole node.
 
 use super::data_path::{fetch, partition};
-use super::support::{Client, World};
+use super::simulation::disk_and_clock::Machine;
+use super::support::{Client, World, formatted};
 use keld_env::sim::WALL_START_MS;
 use keld_record::{BatchBuilder, BatchProducer, Compression, ControlRecord, EndTxnMarker, batches};
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId};
@@ -9,6 +10,7 @@ use keld_wire::Rpc;
 use keld_wire::messages as wire;
 use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The Produce version used by transactional producers that add their partitions explicitly, with
@@ -523,4 +525,35 @@ fn a_batch_of_a_transaction_needs_a_transactional_id() {
     let code = answer.responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     assert_eq!(node.seen(), values(&[], 0));
+}
+
+#[test]
+fn pipelined_first_writes_of_a_transaction_share_their_syncs() {
+    const SYNC: Duration = Duration::from_millis(200);
+    let machine = Arc::new(Machine::default());
+    let world = World::try_in(formatted(1), &["/data"], &[], |env| machine.wrap(env)).unwrap();
+    world.create("t", 8, &[]);
+    let served = Served { world };
+    let producer = served.producer("wide", 60_000);
+    (0..8).for_each(|index| drop(served.ask(producer.announce(index), 3)));
+    let requests: Vec<_> = (0..8).map(|index| producer.write(index, 0, "x")).collect();
+    machine.slow_sync(SYNC);
+
+    let took = served.world.talk(|env| async move {
+        let mut client = Client::connect(&env).await;
+        let began = env.clock.monotonic();
+        client.send_together(&requests, ANNOUNCED).await;
+        for _ in 0..8 {
+            let answer = client
+                .receive::<wire::ProduceResponse>(keld_wire::ApiKey::Produce, ANNOUNCED)
+                .await;
+            assert_eq!(
+                answer.unwrap().1.responses[0].partition_responses[0].error_code,
+                ErrorCode::NONE
+            );
+        }
+        env.clock.monotonic() - began
+    });
+
+    assert!(took < SYNC * 4, "{took:?}");
 }

@@ -35,7 +35,7 @@ impl Deleter {
     /// request timeout.
     pub(super) fn is_settled(&self, segment: &RemoteSegment) -> bool {
         let timeout_ms = self.remote.option(|it| it.store.timeout.as_millis());
-        let now_ms = self.remote.node_context.env.clock.wall_ms();
+        let now_ms = self.remote.node_context.expiry().now_ms();
         let age_ms = u128::try_from(now_ms.saturating_sub(segment.event_timestamp_ms));
         segment.state == SegmentState::DeleteStarted && age_ms.is_ok_and(|age| age >= timeout_ms)
     }
@@ -120,7 +120,7 @@ impl Deleter {
     ) -> Vec<MetadataRecord> {
         let node_context = &self.remote.node_context;
         let broker = node_context.config().node_id;
-        let time_ms = node_context.env.clock.wall_ms().saturating_add(delay_ms);
+        let time_ms = node_context.stamp_ms().saturating_add(delay_ms);
         segments.map(|one| MetadataRecord::update(partition, one, state, broker, time_ms)).collect()
     }
 }

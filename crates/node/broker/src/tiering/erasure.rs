@@ -10,7 +10,7 @@ use super::task_error::TaskError;
 use super::upload::Uploader;
 use bytes::Bytes;
 use keld_env::{File, OpenMode};
-use keld_links::Origins;
+use keld_links::{Origins, TopicHistory};
 use keld_log::{EraseError, ExportedSegment, SegmentEraser};
 use keld_metadata::ConfigResource;
 use keld_object_store::{ObjectStore, StoreError};
@@ -119,9 +119,9 @@ impl ErasureRound<'_> {
     ) -> Result<(), RewriteError> {
         let image = self.remote.node_context.image();
         let options = image.config(&ConfigResource::topic(self.partition.topic.as_str()));
-        let origins = Origins::of(options.map(|options| &**options)).0;
+        let origins = Origins::of(options.map(|options| &**options));
         let own = self.partition.id;
-        let earlier = origins.iter().map(|origin| RemotePartition {
+        let earlier = origins.0.iter().map(|origin| RemotePartition {
             topic: origin.topic.clone(),
             id: TopicIdPartition { topic_id: origin.id, ..own },
         });
@@ -132,12 +132,15 @@ impl ErasureRound<'_> {
             all.filter(|it| it.id.partition == own.partition && it.id != own).cloned().collect()
         });
 
+        let mut history = TopicHistory::default();
+        history.add_topic(own.topic_id, origins);
+        let earlier_ids = history.earlier_ids(own.topic_id);
+
         for other in &others {
             let id = other.id.topic_id;
             let is_live = image.topic_by_id(id).is_some();
             // An undeleted topic's earlier self cannot be brought back, so it needs nothing.
-            let is_earlier_self =
-                !is_live && origins.iter().any(|it| it.id == id && it.ranges.is_none());
+            let is_earlier_self = !is_live && earlier_ids.contains(&id);
             for segment in self.segments(other.id) {
                 let key = segment.key(other, ObjectKind::Log);
                 let searched = if is_earlier_self { offsets } else { &*request.offsets };

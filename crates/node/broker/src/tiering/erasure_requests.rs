@@ -31,6 +31,7 @@ pub(crate) struct RemoteOutcome {
     pub(crate) waiting: Vec<String>,
     pub(crate) blocked: Vec<String>,
     pub(crate) unsearched: Vec<String>,
+    pub(crate) related_topics: Vec<String>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

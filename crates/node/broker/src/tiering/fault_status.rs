@@ -5,7 +5,7 @@
 
 use crate::common::node_context::NodeContext;
 use keld_diagnostics::{FaultKind, TieringFault};
-use keld_object_store::StoreError;
+use keld_object_store::{FailureKind, StoreError};
 use keld_types::{BrokerId, TopicIdPartition};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -141,20 +141,12 @@ impl Faults {
 pub(super) fn kind_of(error: &StoreError) -> FaultKind {
     match error {
         StoreError::Config(_) => FaultKind::Misconfigured,
-        StoreError::Denied { reason, .. }
-            if reason.to_lowercase().contains("expired") || reason.contains("TokenRefresh") =>
-        {
-            FaultKind::CredentialsExpired
-        }
+        StoreError::Denied { is_expired: true, .. } => FaultKind::CredentialsExpired,
         StoreError::Denied { .. } => FaultKind::AccessDenied,
         StoreError::Full { .. } => FaultKind::Full,
         StoreError::Timeout { .. } => FaultKind::Slow,
-        StoreError::Failed { reason, .. } if reason.contains("SlowDown") => FaultKind::Slow,
-        StoreError::Failed { reason, .. }
-            if reason.contains("NoSuchBucket") || reason.contains("ContainerNotFound") =>
-        {
-            FaultKind::Misconfigured
-        }
+        StoreError::Failed { kind: FailureKind::Throttled, .. } => FaultKind::Slow,
+        StoreError::Failed { kind: FailureKind::NoBucket, .. } => FaultKind::Misconfigured,
         StoreError::Failed { .. } => FaultKind::Unreachable,
     }
 }

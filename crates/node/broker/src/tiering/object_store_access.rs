@@ -10,8 +10,8 @@ use futures_util::FutureExt;
 use keld_config::{RemoteBackend, RemoteStoreOptions};
 use keld_env::Monotonic;
 use keld_object_store::{
-    HedgedStore, MeteredStore, ObjectInfo, ObjectStore, RequestCounts, StoreError, Upload,
-    VersionCount, open_remote,
+    FailureKind, HedgedStore, MeteredStore, ObjectInfo, ObjectStore, RequestCounts, StoreError,
+    Upload, VersionCount, open_remote,
 };
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -105,7 +105,7 @@ impl StoreClient {
         };
         // An archived object is a fault of its partition, which the reader reports.
         if let Err(error) = &result
-            && !error.is_archived()
+            && !error.is(FailureKind::Archived)
         {
             if let (StoreError::Denied { .. }, Some(client)) = (error, &mut self.state().client) {
                 client.is_denied = true;
@@ -153,7 +153,7 @@ impl StoreClient {
 
     fn interrupted(&self, key: &str) -> StoreError {
         let reason = "the request was interrupted".to_owned();
-        StoreError::Failed { location: self.location(key), reason }
+        StoreError::failed(self.location(key), reason)
     }
 
     /// Runs an object store request like [`Self::track`]. On success, also clears the fault that
@@ -261,7 +261,7 @@ impl StoreClient {
         let request = async {
             let client = self.client().await?;
             match client.put_if_absent(key, bytes.clone()).await {
-                Err(error) if error.is_unsupported() => {
+                Err(error) if error.is(FailureKind::Unsupported) => {
                     client.put(key, bytes).await?;
                     tracing::warn!(
                         %error,

@@ -11,6 +11,7 @@ use super::planner_input::has_turned_tiering_off;
 use super::segment_adoption::Heirs;
 use super::shared_handles::RemoteStorage;
 use super::task_error::TaskError;
+use crate::common::expiry::Limit;
 use keld_controller::{Command, Reply};
 use keld_env::Monotonic;
 use keld_metadata::ClusterImage;
@@ -78,7 +79,7 @@ impl Sweeper {
 
     /// Fixes the deadline of topics that were just deleted.
     pub(super) fn note_deleted(&self, topics: impl Iterator<Item = TopicId>) {
-        let now_ms = self.remote.node_context.env.clock.wall_ms();
+        let now_ms = self.remote.node_context.stamp_ms();
         let end_ms = now_ms.saturating_add(self.grace_ms());
         let mut ends = self.grace_ends_ms();
         ends.extend(topics.map(|id| (id, end_ms)));
@@ -87,7 +88,10 @@ impl Sweeper {
 
     /// How long the objects of a topic that is deleted now stay in the store.
     fn grace_ms(&self) -> i64 {
-        self.remote.deletion_delay_ms(self.remote.node_context.config().topics.delete_grace_ms)
+        let node_context = &self.remote.node_context;
+        let own_ms = node_context.config().topics.delete_grace_ms;
+        self.remote
+            .deletion_delay_ms(node_context.expiry().of_cluster(Limit::DeletedTopicsMs, own_ms))
     }
 
     fn grace_ends_ms(&self) -> MutexGuard<'_, BTreeMap<TopicId, i64>> {
@@ -164,7 +168,7 @@ impl Sweeper {
                     let mark = MetadataRecord::PartitionDelete {
                         partition: partition.clone(),
                         broker: node_context.config().node_id,
-                        event_timestamp_ms: node_context.env.clock.wall_ms(),
+                        event_timestamp_ms: node_context.stamp_ms(),
                         state: PartitionDeleteState::Marked,
                         expires_ms: Some(expires_ms),
                     };
@@ -182,7 +186,7 @@ impl Sweeper {
         }
 
         let topic_id = partition.id.topic_id;
-        let now_ms = node_context.env.clock.wall_ms();
+        let now_ms = node_context.stamp_ms();
         let is_purged = node_context.config().topics.purged_ids.contains(&topic_id.to_string());
         let noted_ms = self.grace_ends_ms().get(&topic_id).copied();
         let heirs = is_deleted.then(|| Heirs::of(image, partition.id));
@@ -194,7 +198,7 @@ impl Sweeper {
             if is_deleted && !is_purged {
                 let expires_ms =
                     entry.expires_ms.unwrap_or_else(|| self.grace_end_ms(entry, noted_ms, now_ms));
-                if now_ms < expires_ms {
+                if node_context.expiry().now_ms() < expires_ms {
                     return entry.expires_ms.is_none().then_some(SweepStep::Mark { expires_ms });
                 }
             }

@@ -2,6 +2,7 @@
 //! decides what to upload and delete.
 
 use super::metadata::{MetadataLoading, RemoteMetadata};
+use crate::common::expiry::{Expiry, FOREVER, Limit};
 use crate::common::node_context::NodeContext;
 use keld_config::TopicConfig;
 use keld_metadata::{ClusterImage, ConfigResource};
@@ -35,6 +36,22 @@ impl ReplicaView {
                 },
             });
         Self { id, segments: segments.collect(), state, policy, now_ms }
+    }
+
+    /// Extends the policy's total retention to what every replica and most clocks agree on. `time` and
+    /// `size` are the limits that it comes from.
+    pub(super) fn agree_on_retention(&mut self, expiry: &Expiry, (time, size): (Limit, Limit)) {
+        let id = self.id;
+        let agreed = |limit, own: Option<u64>| {
+            let value = expiry.of_replicas(limit, id, i64::try_from(own?).ok()?);
+            u64::try_from(value).ok().filter(|_| value < FOREVER)
+        };
+        let ahead_ms = u64::try_from(self.now_ms.saturating_sub(expiry.now_ms())).unwrap_or(0);
+
+        let policy = &mut self.policy;
+        policy.retention_ms =
+            agreed(time, policy.retention_ms).map(|ms| ms.saturating_add(ahead_ms));
+        policy.retention_bytes = agreed(size, policy.retention_bytes);
     }
 
     /// Calls `decide` with a tiering planner, which chooses what to upload or delete from this

@@ -17,6 +17,7 @@ use super::shared_handles::{RecoveryCause, RemoteStorage};
 use super::task_error::TaskError;
 use super::upload::Uploader;
 use crate::common::broker_client::BrokerClient;
+use crate::common::expiry::Limit;
 use keld_diagnostics::FaultKind;
 use keld_env::Monotonic;
 use keld_replication::{Partition, PartitionError};
@@ -192,7 +193,13 @@ impl ReplicaTasks {
             policy.copy_lag_ms = Some(0);
         }
 
-        let view = ReplicaView::new(id, state, policy, node_context.env.clock.wall_ms());
+        let mut view = ReplicaView::new(id, state, policy, node_context.env.clock.wall_ms());
+        let expiry = node_context.expiry();
+        if expiry.allows(Limit::Deletion, id) {
+            view.agree_on_retention(&expiry, (Limit::RetentionMs, Limit::RetentionBytes));
+        } else {
+            view.policy = Policy { retention_ms: None, retention_bytes: None, ..policy };
+        }
         let partition = RemotePartition { topic: topic.name.clone(), id };
         let is_enabled = config.tiering.enabled;
         let round = Round { replica, partition, view, is_enabled };

@@ -43,13 +43,14 @@ impl Heirs {
 
     /// Whether a partition that was restored or undeleted from this deleted partition may still
     /// take over the remote `segment`. Such a partition takes over segments in offset order, and
-    /// uploads its own only afterwards. So it no longer needs `segment` once it has that segment or
-    /// a later one.
+    /// uploads its own only afterwards. So it no longer needs `segment` once it has that segment, its
+    /// replacement or a later one.
     pub(super) fn may_adopt(&self, state: &MetadataState, segment: &RemoteSegment) -> bool {
         self.0.iter().any(|(heir, range)| {
             let is_past = state.get(*heir).is_some_and(|entry| {
                 entry.segments.get_same(segment).is_some()
                     || entry.segments.highest_start_or_deletion() > Some(segment.end_offset)
+                    || entry.segments.finished().any(|it| it.end_offset >= segment.end_offset)
             });
             segment.start_offset < range.end && segment.end_offset >= range.start && !is_past
         })

@@ -4,16 +4,17 @@
 use super::due_listings::DueListings;
 use super::erasure_requests::ErasureRequests;
 use super::fault_status::{FaultSlot, Faults, PartitionWork, StoreWork};
-use super::metadata::RemoteMetadata;
+use super::metadata::{MetadataError, RemoteMetadata};
 use super::object_store_access::StoreClient;
 use super::store_ownership::RemoteStore;
+use crate::common::expiry::Limit;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::TopicCreator;
 use keld_config::TieringOptions;
 use keld_diagnostics::{FaultKind, RestorePoint};
 use keld_object_store::ObjectStore;
 use keld_tiering::ObjectKind;
-use keld_types::{TopicId, TopicIdPartition, Uuid};
+use keld_types::{PartitionIndex, TopicId, TopicIdPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -99,7 +100,8 @@ impl RemoteStorage {
     /// `keld.remote.delete.delay.ms`, and at least for `least_ms`, such as a grace period. The
     /// caller stores the deadline with the entry, so that no later change of an option moves it.
     pub(crate) fn deletion_delay_ms(&self, least_ms: i64) -> i64 {
-        self.option(|it| it.delete_delay_ms).max(least_ms)
+        let own_ms = self.option(|it| it.delete_delay_ms);
+        self.node_context.expiry().of_cluster(Limit::RemoteDeletionMs, own_ms).max(least_ms)
     }
 
     /// Makes the tasks of all replicas run now.
@@ -112,6 +114,24 @@ impl RemoteStorage {
         self.metadata.with_state(|state| {
             state.partitions().flat_map(|it| it.segments.finished()).map(|it| it.id).collect()
         })
+    }
+
+    /// The keys of the `.log` objects that the segment metadata names for partition `index` of any
+    /// topic, in any state.
+    pub(crate) async fn log_keys(
+        &self,
+        index: PartitionIndex,
+    ) -> Result<BTreeSet<String>, MetadataError> {
+        if self.metadata.topic().is_some() {
+            self.metadata.catch_up_all().await?;
+        }
+        Ok(self.metadata.with_state(|state| {
+            let entries = state.partitions().filter(|it| it.partition.id.partition == index);
+            let keys = entries.flat_map(|entry| {
+                entry.segments.iter().map(|it| it.key(&entry.partition, ObjectKind::Log))
+            });
+            keys.collect()
+        }))
     }
 
     /// The top-level directories of the store that hold the segments of the topic `id`.

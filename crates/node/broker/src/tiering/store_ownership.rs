@@ -304,7 +304,7 @@ impl RemoteStore {
         let content = self.client.get(StoreWork::Marker, MARKER_KEY, None).await?;
         content.map(|bytes| ClusterMarker::parse(&bytes)).transpose().map_err(|error| {
             let reason = format!("{error}; if this lasts, delete the object");
-            let error = StoreError::Failed { location: self.location(MARKER_KEY), reason };
+            let error = StoreError::failed(self.location(MARKER_KEY), reason);
             self.faults.report(SLOT, FaultKind::ObjectDamaged, error.to_string());
             error
         })

@@ -45,7 +45,7 @@ impl TaskError {
     pub(super) fn into_store_error(self, location: String) -> StoreError {
         match self {
             Self::Store(error) | Self::ForeignPrefix(error) | Self::WrongStore(error) => error,
-            other => StoreError::Failed { location, reason: other.to_string() },
+            other => StoreError::failed(location, other.to_string()),
         }
     }
 

@@ -27,15 +27,27 @@ fn with_topic(elr: bool) -> Cluster {
 }
 
 #[test]
-fn alter_configs_cannot_remove_a_mirror_mark_that_the_broker_has_not_seen() {
+fn alter_configs_keeps_omitted_state_and_cannot_change_a_mark_that_the_broker_has_not_seen() {
     let mut cluster = with_topic(false);
-    alter(&mut cluster, 2, "t", &[("keld.mirror.link", 0, Some("west"))]);
+    alter(
+        &mut cluster,
+        2,
+        "t",
+        &[("keld.mirror.link", 0, Some("west")), ("keld.write.fence", 0, Some("moved"))],
+    );
     let resource = alter_configs_request::AlterConfigsResource {
         resource_type: 2,
         resource_name: "t".into(),
         ..Default::default()
     };
-    let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    let mut request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    assert_eq!(cluster.decide(Command::AlterConfigs(request.clone())).records, []);
+
+    request.resources[0].configs.push(alter_configs_request::AlterableConfig {
+        name: "keld.mirror.link".into(),
+        value: Some("".into()),
+        ..Default::default()
+    });
     let decision = cluster.decide(Command::AlterConfigsExceptLinks(request));
     assert_eq!(decision.records, []);
     let Reply::Refused(error) = decision.reply else { panic!("{:?}", decision.reply) };

@@ -17,6 +17,9 @@ use std::time::Duration;
 /// any sensible `max.message.bytes`.
 const TOMBSTONE_BYTES_MAX: usize = 256 * 1024;
 
+/// The interval at which offsets of a renamed topic are checked for the end of their transaction.
+const PENDING_MOVE_INTERVAL: Duration = Duration::from_millis(250);
+
 fn is_of_topic(committed: &CommittedOffset, id: TopicId) -> bool {
     committed.topic_id == id || committed.topic_id == TopicId::ZERO
 }
@@ -25,7 +28,8 @@ impl GroupShard {
     /// Schedules the move of offsets whose topic was renamed while no coordinator served them.
     pub(super) fn find_renamed_topics(&mut self, now: Now) {
         let mut stored = BTreeSet::new();
-        for (topic, partitions) in self.offsets.groups().flat_map(|(_, topics)| topics) {
+        let groups = self.offsets.groups().chain(self.offsets.pending());
+        for (topic, partitions) in groups.flat_map(|(_, topics)| topics) {
             stored.extend(partitions.values().map(|committed| (topic, committed.topic_id)));
         }
         let renamed =
@@ -35,6 +39,22 @@ impl GroupShard {
             self.deleted_topics.extend(renamed);
             self.schedule(TimerKey::TopicDeletion, Duration::ZERO, now);
         }
+    }
+
+    /// Whether a newer offset for `topic` may still be stored under the name that it had before.
+    pub(super) fn awaits_moved_offset(
+        &self,
+        group: &str,
+        topic: &TopicName,
+        partition: PartitionIndex,
+    ) -> bool {
+        self.deleted_topics.iter().any(|(from, id)| {
+            let committed =
+                self.offsets.of_group(group).and_then(|it| it.get(from)?.get(&partition));
+            let is_left = committed.is_some_and(|it| is_of_topic(it, *id))
+                || self.offsets.is_unstable(group, from, partition);
+            is_left && self.cluster.renamed_topic(*id).is_some_and(|(to, _)| to == *topic)
+        })
     }
 
     /// The records that move a committed offset of the topic `from` to its new name `to`. None yet
@@ -54,20 +74,25 @@ impl GroupShard {
             ..committed.clone()
         };
         let commit = record::offset_commit(group, to, partition, &moved);
+        // Any record under the old key would override what an open transaction is about to commit.
+        let is_stable = !self.offsets.is_unstable(group.as_str(), from, partition);
         if from == to {
-            return vec![commit];
+            return is_stable.then_some(commit).into_iter().collect();
         }
 
-        let tombstone = record::offset_tombstone(group, from, partition);
+        let tombstone = is_stable.then(|| record::offset_tombstone(group, from, partition));
         let is_leaving = |present: &CommittedOffset| {
             self.deleted_topics.iter().any(|(name, id)| name == to && is_of_topic(present, *id))
         };
         let topics = self.offsets.of_group(group.as_str());
-        match topics.and_then(|topics| topics.get(to)?.get(&partition)) {
-            Some(present) if present.topic_id == *topic_id => vec![tombstone],
-            Some(present) if is_leaving(present) => Vec::new(),
-            _ => vec![commit, tombstone],
-        }
+        let is_newest = match topics.and_then(|topics| topics.get(to)?.get(&partition)) {
+            Some(present) if present.topic_id == *topic_id => {
+                is_stable && committed.commit_timestamp_ms >= present.commit_timestamp_ms
+            }
+            Some(present) if is_leaving(present) => return Vec::new(),
+            _ => true,
+        };
+        is_newest.then_some(commit).into_iter().chain(tombstone).collect()
     }
 
     pub(super) fn remove_deleted_topics(&mut self, now: Now) {
@@ -78,13 +103,18 @@ impl GroupShard {
 
         let mut records = Vec::new();
         let mut length = 0;
+        let mut unfinished = BTreeSet::new();
         for ((group, topics), is_settled) in settled.chain(pending) {
             for ((topic, id), renamed) in self.deleted_topics.iter().zip(&renamed) {
                 for (partition, committed) in topics.get(topic).into_iter().flatten() {
                     if !is_of_topic(committed, *id) || length >= TOMBSTONE_BYTES_MAX {
                         continue;
                     }
-                    let more = match renamed.as_ref().filter(|_| is_settled) {
+                    if renamed.is_some() && !is_settled {
+                        unfinished.insert(*id);
+                        continue;
+                    }
+                    let more = match renamed {
                         Some(to) => self.moved_offset((group, *partition), committed, topic, to),
                         None => vec![record::offset_tombstone(group, topic, *partition)],
                     };
@@ -96,7 +126,10 @@ impl GroupShard {
         let deleted = self.deleted_topics.iter().map(|(_, id)| *id).collect();
         records.extend(self.without_shared_topics(&deleted, now));
         if records.is_empty() {
-            self.deleted_topics.clear();
+            self.deleted_topics.retain(|(_, id)| unfinished.contains(id));
+            if !unfinished.is_empty() {
+                self.schedule(TimerKey::TopicDeletion, PENDING_MOVE_INTERVAL, now);
+            }
         } else {
             // Run again for what did not fit, and to confirm that nothing is left.
             self.out.records.extend(records);
@@ -169,9 +202,10 @@ impl GroupShard {
             ExpiryBase::Commit => committed.commit_timestamp_ms,
             ExpiryBase::Since(timestamp_ms) => timestamp_ms,
         };
+        let now_ms = now.wall_ms.saturating_sub(self.expiry_delay_ms);
         match committed.expire_timestamp_ms {
-            Some(expiry) => now.wall_ms >= expiry,
-            None => now.wall_ms.saturating_sub(since) >= self.config.offsets_retention_ms,
+            Some(expiry) => now_ms >= expiry,
+            None => now_ms.saturating_sub(since) >= self.config.offsets_retention_ms,
         }
     }
 }

@@ -246,7 +246,10 @@ impl GroupShard {
             metadata: Some(Str::from("")),
             ..OffsetFetchResponsePartitions::default()
         };
-        if require_stable && self.offsets.is_unstable(group, topic, partition) {
+        if require_stable
+            && (self.offsets.is_unstable(group, topic, partition)
+                || self.awaits_moved_offset(group, topic, partition))
+        {
             response.error_code = ErrorCode::UNSTABLE_OFFSET_COMMIT;
             return response;
         }

@@ -221,6 +221,12 @@ impl ShareStateShard {
         self.step()
     }
 
+    /// The start offset of each share partition that has one.
+    pub fn start_offsets(&self) -> Vec<(SharePartition, Offset)> {
+        let starts = self.states.iter().map(|(of, state)| (of.clone(), state.now.start_offset));
+        starts.filter(|(_, start)| *start >= Offset::ZERO).collect()
+    }
+
     /// Replies with the offset before which all records of this `__share_group_state` partition are
     /// superseded and can be deleted.
     pub fn redundant(&mut self, token: ReplyToken, now: Now) -> ShareStateStep {

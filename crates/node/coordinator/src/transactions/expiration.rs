@@ -65,7 +65,8 @@ impl TransactionShard {
     /// Deletes expired transactional IDs, as many as fit in one log append. Returns `false` if more
     /// remain.
     fn remove_expired(&mut self, now: Now) -> bool {
-        let newest_ms = now.wall_ms.saturating_sub(self.config.id_expiration_ms);
+        let idle_ms = self.config.id_expiration_ms.saturating_add(self.expiry_delay_ms);
+        let newest_ms = now.wall_ms.saturating_sub(idle_ms);
         let is_expired = |status, updated_ms| {
             let is_silent = !matches!(
                 status,

@@ -62,6 +62,8 @@ pub struct TransactionShard {
     /// A spare producer ID, for aborting a timed-out transaction whose epochs are exhausted.
     pub(super) spare_producer_id: Option<ProducerId>,
     skipped_records: u64,
+    /// See [`CoordinatorMachine::delay_expiry`].
+    pub(super) expiry_delay_ms: i64,
 }
 
 /// The records that the transaction coordinator has produced but not yet appended, and the replies
@@ -121,6 +123,10 @@ impl CoordinatorMachine for TransactionShard {
 
     fn next_deadline(&self) -> Option<Duration> {
         self.deadlines.earliest(!self.ongoing.is_empty(), !self.transactions.is_empty())
+    }
+
+    fn delay_expiry(&mut self, delay_ms: i64) {
+        self.expiry_delay_ms = delay_ms;
     }
 
     fn fire(&mut self, now: Now) -> Option<TransactionStep> {
@@ -222,6 +228,7 @@ impl TransactionShard {
             marker_request: None,
             spare_producer_id: None,
             skipped_records: 0,
+            expiry_delay_ms: 0,
         }
     }
 

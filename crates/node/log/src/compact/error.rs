@@ -1,7 +1,7 @@
 //! Compaction errors.
 
 use crate::error::LogError;
-use keld_types::TopicPartition;
+use keld_types::{Offset, TopicPartition};
 
 /// A compaction ended early. Completed work is kept and no data is lost.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +20,8 @@ pub enum CompactError {
         partition: TopicPartition,
         /// Why the log cannot be compacted.
         reason: String,
+        /// The base offset of the segment with a corrupt batch, if that is the reason.
+        corrupt_segment: Option<Offset>,
     },
     /// The disk is full, or failed.
     #[error(transparent)]

@@ -133,6 +133,12 @@ impl Compaction {
         self.rules.expirable_end = offset;
     }
 
+    /// Replaces `delete.retention.ms` for the tombstones and markers that get their delete horizon in
+    /// this compaction. Call it before the first step.
+    pub fn keep_deletions_for(&mut self, retention_ms: i64) {
+        self.rules.delete_retention_ms = retention_ms;
+    }
+
     /// The partition whose log is being compacted.
     pub fn partition(&self) -> &TopicPartition {
         &self.plan.partition

@@ -65,12 +65,20 @@ impl CompactionPlan {
     }
 
     pub(crate) fn uncleanable(&self, reason: String) -> CompactError {
-        CompactError::Uncleanable { partition: self.partition.clone(), reason }
+        CompactError::Uncleanable {
+            partition: self.partition.clone(),
+            reason,
+            corrupt_segment: None,
+        }
     }
 
     pub(crate) fn corrupt(&self, at: BatchLocation, reason: &str) -> CompactError {
         let name = SegmentFile::Log.name(at.base);
-        self.uncleanable(format!("batch at byte {} of {name}: {reason}", at.position))
+        CompactError::Uncleanable {
+            partition: self.partition.clone(),
+            reason: format!("batch at byte {} of {name}: {reason}", at.position),
+            corrupt_segment: Some(at.base),
+        }
     }
 
     pub(crate) fn bad_records(&self, at: BatchLocation) -> CompactError {

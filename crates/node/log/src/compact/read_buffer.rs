@@ -62,8 +62,10 @@ impl ReadBuffer {
     fn fill(&mut self, file: &dyn File, at: u64, least: usize, end: u64) -> io::Result<()> {
         let leaps = at > self.held.end + PEEK_BYTES as u64;
         let wanted = least.max(if leaps { PEEK_BYTES.min(self.chunk) } else { self.chunk });
-        if self.buffer.len() < wanted {
-            self.buffer.resize(wanted, 0);
+        let room = usize::try_from(end.saturating_sub(at)).unwrap_or(usize::MAX);
+        let stop = room.min(wanted);
+        if self.buffer.len() < stop {
+            self.buffer.resize(stop, 0);
         }
         // Move the part that is already buffered to the front.
         let mut filled = 0;
@@ -73,8 +75,6 @@ impl ReadBuffer {
             self.buffer.copy_within(from..to, 0);
             filled = to - from;
         }
-        let room = usize::try_from(end.saturating_sub(at)).unwrap_or(usize::MAX);
-        let stop = room.min(wanted);
         if let Some(free) = self.buffer.get_mut(filled..stop) {
             let read = file.read_at(free, at + filled as u64)?;
             self.read += read as u64;

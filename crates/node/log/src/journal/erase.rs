@@ -12,11 +12,12 @@ impl Journal {
         self.sync_segments()?;
 
         let mut writer = locked(&self.writer);
-        let is_closed = locked(&self.is_closed);
-        if *is_closed {
+        let mut background = locked(&self.background);
+        if background.is_closed {
             return Ok(());
         }
-        self.sync_unsynced()?;
+        self.sync_unsynced(&mut background)?;
+        background.covered_files = 0;
 
         *writer = Writer::default();
         let mut pool = locked(&self.pool);

@@ -84,6 +84,10 @@ impl JournalFile {
         if self.file.is_some() { self.size - self.position } else { 0 }
     }
 
+    pub(super) fn is_mostly_used(&self) -> bool {
+        self.room() < self.size / 2
+    }
+
     /// Assigns the next position to an encoded journal record. `None` if the file has not been
     /// created.
     pub(super) fn place(&mut self, bytes: Bytes) -> Option<RecordWrite> {
@@ -101,7 +105,7 @@ impl JournalFile {
         bytes_max: u64,
     ) -> Result<(), LogError> {
         self.position = 0;
-        let size = (self.size * GROWTH).clamp(FIRST_BYTES, bytes_max);
+        let size = (self.size * GROWTH).min(bytes_max).max(self.size).max(FIRST_BYTES);
         let needed = (size - self.size) * FREE_SPACE_FACTOR;
         let has_space = || shared.disk.space(&shared.path).is_ok_and(|it| it.fits(needed));
         if size == self.size || !has_space() {

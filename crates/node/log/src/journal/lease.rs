@@ -20,7 +20,7 @@ const ID_MIN: u64 = 1 << 62;
 
 /// If at least this many segments need a sync, the whole file system is synced once instead of each
 /// segment file.
-const VOLUME_SYNC_MIN: usize = 16;
+pub(super) const VOLUME_SYNC_MIN: usize = 16;
 
 /// The ID of a journal lease, which permits the write-ahead journal to be replayed into one
 /// segment. Journal entries refer to their segment by this ID. No ID is used twice.
@@ -137,6 +137,7 @@ pub(crate) fn sync_all(shared: &DirectoryState, leases: &[Arc<Lease>]) -> Result
     };
     match &files {
         Some(files) => {
+            files.iter().for_each(|file| file.start_write_back());
             for file in files {
                 file.sync_data().map_err(|error| shared.failure("sync", &shared.path, error))?;
             }

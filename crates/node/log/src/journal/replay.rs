@@ -197,7 +197,9 @@ fn replay_segment(
     let mut size = file.len().map_err(unreadable)?;
     let mut matching: Vec<Range<u64>> = Vec::new();
     let mut missing = Vec::new();
-    let mut found = Vec::new();
+    // One large read, because each entry's small one would wait for the disk.
+    let mut found = vec![0; size.saturating_sub(first.position).min(REWRITE_BYTES as u64) as usize];
+    file.read_at(&mut found, first.position).map_err(unreadable)?;
     for (entry, data) in entries.values() {
         found.resize(entry.length as usize, 0);
         let read = file.read_at(&mut found, entry.position).map_err(unreadable)?;

@@ -115,6 +115,11 @@ impl PartitionLog {
             AppendOrigin::Client => ProducerChecks::Client,
             AppendOrigin::Coordinator => ProducerChecks::Coordinator,
         };
+        if leader_epoch.get() >= self.config.append.sequence_scope.rename_step
+            && rules == ProducerChecks::Client
+        {
+            self.forget_renamed_producers(batches, leader_epoch);
+        }
         if rules == ProducerChecks::Client
             && let Some(duplicate) = self.find_duplicate(batches)
             && !self.is_false_duplicate(batches, &duplicate, leader_epoch)?
@@ -502,6 +507,9 @@ impl PartitionLog {
                 None => self.shared.open(&path, OpenMode::Create)?,
             };
             let length = file.len().map_err(|error| self.shared.failure("stat", &path, error))?;
+            if length == 0 {
+                self.note_missing_txn_index(base);
+            }
             // Overwrite a trailing partial entry.
             let position = length / crate::txn_index::ENTRY_BYTES * crate::txn_index::ENTRY_BYTES;
             file.write_all_at(&mut [IoSlice::new(&entry.encode())], position)
@@ -510,6 +518,7 @@ impl PartitionLog {
             if let Some(segment) = self.segments.get_mut(&base) {
                 segment.has_no_txn_index = false;
             }
+            self.list_txn_index(base, true);
         }
         self.producers.complete(completed);
         Ok(())
@@ -518,6 +527,7 @@ impl PartitionLog {
     /// Removes from the transaction index of the segment at `base` the aborted transactions whose
     /// marker is at or above the offset `end`.
     pub(super) fn cut_txn_index(&mut self, base: Offset, end: Offset) -> Result<(), LogError> {
+        self.load_txn_index_list();
         let kind = SegmentFile::TxnIndex;
         let Some(file) = self.cached_file_if_there(kind, base)? else { return Ok(()) };
         let path = kind.path(&self.dir, base);
@@ -527,6 +537,7 @@ impl PartitionLog {
         if length < file.len().map_err(failure)? {
             let file = self.shared.open(&path, OpenMode::Write)?;
             file.truncate(length).map_err(failure)?;
+            self.list_txn_index(base, length > 0);
         }
         Ok(())
     }

@@ -131,6 +131,12 @@ impl PartitionLog {
         if is_overdue { self.roll(now_ms) } else { Ok(()) }
     }
 
+    /// Keeps segments with a timestamp above `after_ms` from compaction, in addition to those within
+    /// `min.compaction.lag.ms`. Erasures ignore it.
+    pub fn protect_from_compaction(&mut self, after_ms: Option<i64>) {
+        self.protected_after_ms = after_ms;
+    }
+
     /// Returns the offset range and size of the data that compaction could process now, or `None`
     /// if the log cannot be compacted.
     pub fn compactable(&mut self, now_ms: i64) -> Result<Option<Compactable>, LogError> {
@@ -227,11 +233,12 @@ impl PartitionLog {
         now_ms: i64,
     ) -> Result<Option<Offset>, LogError> {
         let lag_ms = self.config.min_compaction_lag_ms;
-        if lag_ms <= 0 {
+        let own_ms = (lag_ms > 0).then(|| now_ms.saturating_sub(lag_ms));
+        let Some(after_ms) = own_ms.into_iter().chain(self.protected_after_ms).min() else {
             return Ok(None);
-        }
+        };
         for base in self.dirty_bases(first_dirty) {
-            if self.load_max_timestamp(base)?.timestamp > now_ms.saturating_sub(lag_ms) {
+            if self.load_max_timestamp(base)?.timestamp > after_ms {
                 return Ok(Some(base));
             }
         }
@@ -330,6 +337,10 @@ impl PartitionLog {
         sources: Vec<SourceSegment>,
         dirty: Range<Offset>,
     ) -> Result<CompactionPlan, LogError> {
+        // Without an index, aborted records would replace committed ones.
+        self.find_lost_txn_indexes(..);
+        self.restore_txn_indexes()?;
+
         // The swap syncs the directory, and so this removal, before it replaces a segment.
         let removed = self.remove_leases(|base| base < dirty.end);
         self.note(removed)?;
@@ -420,6 +431,7 @@ impl PartitionLog {
         }
         self.revision += 1;
         self.segments.insert(base, cleaned.segment.clone());
+        self.list_txn_index(base, cleaned.kinds.contains(&SegmentFile::TxnIndex));
         if let Some(swap) = &mut self.compacting.swap {
             swap.files.clone_from(&cleaned.files);
         }

@@ -89,6 +89,11 @@ impl PartitionLog {
         log.names.is_own_unsynced = is_new;
         log.load_topic_id(topic_id)?;
         let oldest_deleted = log.load_segments(now_ms)?;
+        log.has_txn_index_list = is_new;
+        if !is_new {
+            log.load_log_start_copy();
+            log.load_txn_index_list();
+        }
         if log.config.replicated {
             log.load_losses()?;
             log.check_oldest_segment(oldest_deleted);
@@ -115,6 +120,15 @@ impl PartitionLog {
             log.unsynced.since_ms = Some(now_ms);
         }
         log.load_findings()?;
+        match log.restore_txn_indexes() {
+            Err(error) if error.is_fatal() => return Err(error),
+            // Reads that need a lost index fail, and have it rebuilt later.
+            Ok(()) | Err(_) => {}
+        }
+        if shutdown == Shutdown::Unclean {
+            // Otherwise the rebuilt indexes of all logs would be in memory at once.
+            log.spill_indexes();
+        }
         Ok(log)
     }
 
@@ -159,6 +173,10 @@ impl PartitionLog {
             recovery_state: Default::default(),
             is_patch_refused: false,
             scrub_findings: Vec::new(),
+            suspicions: Default::default(),
+            txn_indexes: Default::default(),
+            has_txn_index_list: false,
+            protected_after_ms: None,
         }
     }
 

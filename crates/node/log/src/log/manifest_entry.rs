@@ -39,6 +39,7 @@ impl PartitionLog {
             && !self.has_lasting_loss()
             && self.finding_offsets().next().is_none()
             && !self.origin.is_suspect
+            && !self.has_lost_txn_index()
             && self.durable == self.log_end
             && self.unsynced.sealed.is_empty()
             && self.metadata_files.has_topic_id

@@ -4,7 +4,7 @@ use super::PartitionLog;
 use crate::directory_state::FileKey;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
-use crate::index::{self, Index, OffsetEntry};
+use crate::index::{self, OffsetEntry};
 use crate::nonblocking_read::NonBlockingFile;
 use crate::segment::Segment;
 use crate::segment_scan::{HeaderScan, LOOKUP_WINDOW, ScanError, scan_window};
@@ -193,7 +193,13 @@ impl PartitionLog {
         let entry = self.search_offsets(base, below)?;
         let behind = self.position_behind_damage(base, target);
         let Some(entry) = entry else { return Ok(behind) };
-        let is_built = self.segments.get(&base).is_some_and(|segment| segment.is_index_built);
+        let is_built = self.segments.get(&base).is_some_and(|segment| {
+            // A spilled entry is verified like any other that comes from a file.
+            let spilled = segment.spilled_offsets;
+            segment.is_index_built
+                && (spilled == 0
+                    || segment.offsets.covering(spilled, |first| below(segment, first)).is_some())
+        });
         if is_built || self.is_entry_good(base, &entry)? {
             return Ok(behind.max(entry.position.into()));
         }
@@ -223,8 +229,9 @@ impl PartitionLog {
         below: impl Fn(&Segment, &OffsetEntry) -> bool,
     ) -> Result<Option<OffsetEntry>, LogError> {
         let Some(segment) = self.segments.get(&base) else { return Ok(None) };
-        if let Index::Memory(entries) = &segment.offsets {
-            return Ok(index::last_where(entries, |entry| below(segment, entry)));
+        let is_below = |entry: &OffsetEntry| below(segment, entry);
+        if let Some(entries) = segment.offsets.covering(segment.spilled_offsets, is_below) {
+            return Ok(index::last_where(entries, is_below));
         }
         let Some(file) = self.index_file(SegmentFile::OffsetIndex, base)? else {
             if segment.size > 0 {

@@ -28,6 +28,11 @@ pub(super) struct Preallocation {
 }
 
 impl Preallocation {
+    /// Whether this process has appended to the log.
+    pub(super) fn has_appends(&self) -> bool {
+        self.base.is_some()
+    }
+
     /// Whether disk space preallocation is being tracked for the segment at `base`. If so, this
     /// process has appended to that segment.
     fn is_of(&self, base: Offset) -> bool {

@@ -6,7 +6,7 @@
 use super::PartitionLog;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
-use crate::index::{self, Index, OffsetEntry};
+use crate::index::{self, OffsetEntry};
 use crate::producers::{BatchMetadata, MARKER_BYTES_MAX, Marker, RecentBatches, marker_of};
 use crate::segment_scan::{HeaderScan, ScanError, scan_window};
 use bytes::Bytes;
@@ -70,6 +70,7 @@ impl PartitionLog {
         for (base, _) in self.segments.range(first..end.max(first)) {
             self.shared.sync_file(&SegmentFile::TxnIndex.path(&self.dir, *base))?;
         }
+        self.note_restored_txn_index(base, !self.lacks_txn_index(base));
         Ok(())
     }
 
@@ -151,9 +152,9 @@ impl PartitionLog {
         let Some(segment) = self.segments.get(&base) else { return Ok(0) };
         let Some(wanted) = stop.checked_sub(WINDOW_BYTES) else { return Ok(0) };
         let below = |entry: &OffsetEntry| u64::from(entry.position) <= wanted;
-        let entry = match &segment.offsets {
-            Index::Memory(entries) => index::last_where(entries, below),
-            Index::File => match self.index_file(SegmentFile::OffsetIndex, base)? {
+        let entry = match segment.offsets.covering(segment.spilled_offsets, below) {
+            Some(entries) => index::last_where(entries, below),
+            None => match self.index_file(SegmentFile::OffsetIndex, base)? {
                 None => None,
                 Some(file) => index::last_where_in_file(file.as_ref(), below).map_err(|error| {
                     let path = SegmentFile::OffsetIndex.path(&self.dir, base);

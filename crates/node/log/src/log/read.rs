@@ -211,6 +211,7 @@ impl PartitionLog {
             if offset >= offset_max {
                 return Ok(FetchData::empty(offset, bounds));
             }
+            log.suspicions.note_read(offset);
             log.read_segments(offset, offset_max, bounds)
         })
     }
@@ -360,9 +361,9 @@ impl PartitionLog {
         let fallback = next.unwrap_or(self.log_end);
         let Some(segment) = self.segments.get(&base) else { return Ok(fallback) };
         let below = |entry: &OffsetEntry| u64::from(entry.position) < end;
-        let entry = match &segment.offsets {
-            Index::Memory(entries) => entries.get(entries.partition_point(below)).copied(),
-            Index::File => match self.index_file(SegmentFile::OffsetIndex, base)? {
+        let entry = match segment.offsets.covering(segment.spilled_offsets, below) {
+            Some(entries) => entries.get(entries.partition_point(below)).copied(),
+            None => match self.index_file(SegmentFile::OffsetIndex, base)? {
                 None => None,
                 Some(file) => first_not_where_in_file(file.as_ref(), below).map_err(|error| {
                     let path = SegmentFile::OffsetIndex.path(&self.dir, base);
@@ -370,6 +371,11 @@ impl PartitionLog {
                 })?,
             },
         };
+        let entry = entry.or_else(|| match &segment.offsets {
+            // The entry that follows the last spilled one.
+            Index::Memory(entries) => entries.first().copied().filter(|first| !below(first)),
+            Index::File => None,
+        });
         Ok(entry.map_or(fallback, |entry| segment.absolute(entry.relative_offset)))
     }
 
@@ -399,10 +405,15 @@ impl PartitionLog {
         let bases: SmallVec<[Offset; 8]> =
             self.segments.range(first..).map(|(base, _)| *base).collect();
         for base in bases {
-            if self.segments.get(&base).is_some_and(|segment| segment.has_no_txn_index) {
-                continue;
-            }
-            let Some(file) = self.cached_file_if_there(SegmentFile::TxnIndex, base)? else {
+            let is_absent =
+                self.segments.get(&base).is_some_and(|segment| segment.has_no_txn_index);
+            let file = if is_absent {
+                None
+            } else {
+                self.cached_file_if_there(SegmentFile::TxnIndex, base)?
+            };
+            self.check_txn_index(base, file.is_some())?;
+            let Some(file) = file else {
                 if let Some(segment) = self.segments.get_mut(&base) {
                     segment.has_no_txn_index = true;
                 }

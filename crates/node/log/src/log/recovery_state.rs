@@ -21,6 +21,7 @@
 
 use super::PartitionLog;
 use crate::error::LogError;
+use crate::file_names::SegmentFile;
 use crate::index::{Index, IndexEntry};
 use crate::producers::{self, Producers};
 use crate::segment::{MaxTimestamp, Segment};
@@ -115,8 +116,21 @@ impl PartitionLog {
         body.put_i64(max_timestamp.offset.get());
         body.put_u64(last_position);
         body.put_slice(&last_header);
-        put_entries(&mut body, offsets.get(state.offset_entries..)?)?;
-        put_entries(&mut body, times.get(state.time_entries..)?)?;
+        let Segment { base_offset: base, spilled_offsets, spilled_times, .. } = *segment;
+        let new_offsets = self.entries_from(
+            SegmentFile::OffsetIndex,
+            base,
+            (spilled_offsets, &offsets[..]),
+            state.offset_entries,
+        )?;
+        let new_times = self.entries_from(
+            SegmentFile::TimeIndex,
+            base,
+            (spilled_times, &times[..]),
+            state.time_entries,
+        )?;
+        put_entries(&mut body, &new_offsets)?;
+        put_entries(&mut body, &new_times)?;
         body.put_slice(snapshot);
         let head = [crc32c(&body), u32::try_from(body.len()).ok()?].map(u32::to_be_bytes).concat();
 
@@ -126,8 +140,8 @@ impl PartitionLog {
 
         let state = &mut self.recovery_state;
         state.length += (head.len() + body.len()) as u64;
-        state.offset_entries = offsets.len();
-        state.time_entries = times.len();
+        state.offset_entries = spilled_offsets + offsets.len();
+        state.time_entries = spilled_times + times.len();
         Some(())
     }
 

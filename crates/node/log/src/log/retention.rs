@@ -15,6 +15,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// The limits by which retention deletes a log's oldest segments.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Retention {
+    /// The size that the log keeps at least. `None` is unlimited.
+    pub bytes: Option<u64>,
+    /// Segments whose newest record is older than this time, in Unix milliseconds, are deleted.
+    pub expired_before_ms: Option<i64>,
+    /// Only segments that end at or below this offset are deleted.
+    pub end_max: Offset,
+}
+
 impl PartitionLog {
     /// Advances the log start offset, for DeleteRecords or to follow the leader. Returns whether it
     /// moved. Rejects an offset above the high watermark.
@@ -68,8 +79,24 @@ impl PartitionLog {
     /// their number. Their files stay until [`SegmentRemoval::run`] renames them, which does not
     /// need the partition lock.
     pub fn take_old_segments(&mut self, now_ms: i64) -> Result<usize, LogError> {
+        self.take_segments(self.own_retention(now_ms), now_ms)
+    }
+
+    /// The retention that follows from this log's configuration at `now_ms`.
+    pub fn own_retention(&self, now_ms: i64) -> Retention {
+        let applies = self.config.delete && !self.config.tiered;
+        let age_ms = Some(self.config.retention_ms).filter(|age_ms| applies && *age_ms >= 0);
+        Retention {
+            bytes: u64::try_from(self.config.retention_bytes).ok().filter(|_| applies),
+            expired_before_ms: age_ms.map(|age_ms| now_ms.saturating_sub(age_ms)),
+            end_max: self.high_watermark,
+        }
+    }
+
+    /// Like [`take_old_segments`](Self::take_old_segments), with limits that the caller chooses.
+    pub fn take_segments(&mut self, retention: Retention, now_ms: i64) -> Result<usize, LogError> {
         self.check_usable()?;
-        self.skipping_missing_segments(|log| log.delete_by_rules(now_ms))
+        self.skipping_missing_segments(|log| log.delete_by_rules(retention, now_ms))
     }
 
     /// Whether any file of a removed segment is due to be renamed to `.deleted` or unlinked.
@@ -83,27 +110,25 @@ impl PartitionLog {
         SegmentRemoval { shared, dir: self.dir.to_path_buf(), removed: Arc::clone(&self.removed) }
     }
 
-    fn delete_by_rules(&mut self, now_ms: i64) -> Result<usize, LogError> {
+    fn delete_by_rules(&mut self, retention: Retention, now_ms: i64) -> Result<usize, LogError> {
         if !self.damaged.is_empty() {
             return Ok(0);
         }
         let mut deleted = self.delete_below_log_start(now_ms)?;
-        if self.config.delete && !self.config.tiered {
-            deleted += self.delete_by_size(now_ms)?;
-            deleted += self.delete_by_time(now_ms)?;
-        }
+        deleted += self.delete_by_size(retention, now_ms)?;
+        deleted += self.delete_by_time(retention, now_ms)?;
         Ok(deleted)
     }
 
     fn delete_below_log_start(&mut self, now_ms: i64) -> Result<usize, LogError> {
         let log_start = self.log_start;
-        self.delete_while(now_ms, |_, _, next| Ok(next.is_some_and(|next| next <= log_start)))
+        self.delete_while(log_start, now_ms, |_, _, next| Ok(next.is_some()))
     }
 
-    fn delete_by_size(&mut self, now_ms: i64) -> Result<usize, LogError> {
-        let Ok(retention) = u64::try_from(self.config.retention_bytes) else { return Ok(0) };
-        let Some(mut excess) = self.size_bytes().checked_sub(retention) else { return Ok(0) };
-        self.delete_while(now_ms, |log, base, _| {
+    fn delete_by_size(&mut self, retention: Retention, now_ms: i64) -> Result<usize, LogError> {
+        let Some(bytes) = retention.bytes else { return Ok(0) };
+        let Some(mut excess) = self.size_bytes().checked_sub(bytes) else { return Ok(0) };
+        self.delete_while(retention.end_max, now_ms, |log, base, _| {
             let size = log.segment_size(base);
             match excess.checked_sub(size) {
                 Some(rest) => {
@@ -115,17 +140,14 @@ impl PartitionLog {
         })
     }
 
-    fn delete_by_time(&mut self, now_ms: i64) -> Result<usize, LogError> {
-        let retention = self.config.retention_ms;
-        if retention < 0 {
-            return Ok(0);
-        }
-        self.delete_while(now_ms, |log, base, _| {
+    fn delete_by_time(&mut self, retention: Retention, now_ms: i64) -> Result<usize, LogError> {
+        let Some(before_ms) = retention.expired_before_ms else { return Ok(0) };
+        self.delete_while(retention.end_max, now_ms, |log, base, _| {
             let max = log.load_max_timestamp(base)?.timestamp;
             // Without timestamps, use the time when the segment was created or loaded.
             let created_ms = log.segments.get(&base).map_or(now_ms, |segment| segment.created_ms);
             let since = if max >= 0 { max } else { created_ms };
-            Ok(now_ms.saturating_sub(since) > retention)
+            Ok(since < before_ms)
         })
     }
 
@@ -133,6 +155,7 @@ impl PartitionLog {
     /// It is called with the log, the segment's base offset and the next segment's base offset.
     fn delete_while(
         &mut self,
+        end_max: Offset,
         now_ms: i64,
         mut goes: impl FnMut(&mut Self, Offset, Option<Offset>) -> Result<bool, LogError>,
     ) -> Result<usize, LogError> {
@@ -141,7 +164,7 @@ impl PartitionLog {
         for (index, base) in bases.iter().enumerate() {
             let next = bases.get(index + 1).copied();
             let end = next.unwrap_or(self.log_end);
-            if self.high_watermark < end
+            if self.high_watermark.min(end_max) < end
                 || (next.is_none() && self.segment_size(*base) == 0)
                 || !goes(self, *base, next)?
             {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Maximum number of rolled segments that are not synced yet. If there are more, rolling a segment
 /// also flushes the log synchronously. This limits open files and the data that a power loss can
 /// destroy.
-const UNSYNCED_SEALED_MAX: usize = 4;
+pub(super) const UNSYNCED_SEALED_MAX: usize = 4;
 
 impl PartitionLog {
     /// Rolls a new segment at the log end offset, unless the active one is empty.
@@ -75,15 +75,21 @@ impl PartitionLog {
         let Some(segment) = self.segments.get_mut(&base) else { return Ok(()) };
         segment.offsets = Index::Memory(offsets);
         segment.times = Index::Memory(times);
+        segment.spilled_offsets = 0;
+        segment.spilled_times = 0;
         segment.bytes_since_entry =
             segment.size.saturating_sub(last.map_or(0, |entry| entry.position.into()));
         // Rebuild the indexes if they are out of order or their last entries do not match the log.
         let good = increasing && self.load_max_timestamp(base).is_ok();
         let good = good && self.floor_position(base, self.log_end).is_ok();
-        if good { Ok(()) } else { self.rebuild_indexes(base) }
+        if !good {
+            return self.rebuild_indexes(base);
+        }
+        self.forget_loaded_entries(base);
+        Ok(())
     }
 
-    fn read_index<E: IndexEntry>(
+    pub(super) fn read_index<E: IndexEntry>(
         &self,
         kind: SegmentFile,
         base: Offset,
@@ -134,7 +140,9 @@ impl PartitionLog {
             }
         }
         // The old segment's directory entry must be durable before the new one can be.
-        self.sync_names()?;
+        if !self.has_durable_entry(old_base) {
+            self.sync_names()?;
+        }
         let old_file = self.active_log()?;
         self.release_preallocated(old_file.as_ref(), old_base, self.segment_size(old_base))?;
         let new_file = self.create_segment_file(base)?;
@@ -146,6 +154,14 @@ impl PartitionLog {
         self.keep_active(new_file);
         tracing::debug!(partition = %self.partition, base_offset = %base, "rolled a new segment");
         Ok(())
+    }
+
+    /// Whether the directory entry of the active segment at `base` is known to be durable. It is if
+    /// one of the segment's records is. Deleted records count as durable without a sync.
+    pub(super) fn has_durable_entry(&self, base: Offset) -> bool {
+        !self.names.is_own_unsynced
+            && (self.durable > base.max(self.local_start)
+                || self.names.synced_segment == Some((base, self.truncations)))
     }
 
     /// Replaces the empty active segment at `old_base` with an empty one at `base`. Used instead of
@@ -193,27 +209,33 @@ impl PartitionLog {
     /// memory. On a full disk the indexes stay in memory, which is safe because they can be rebuilt
     /// from the log.
     pub(super) fn seal(&mut self, base: Offset) -> Result<SmallVec<[Arc<dyn File>; 4]>, LogError> {
+        self.check_spilled_entries(base)?;
         let mut files = SmallVec::new();
         let Some(segment) = self.segments.get_mut(&base) else { return Ok(files) };
         segment.index_max_timestamp();
         let (offsets, times) = (segment.offsets.clone(), segment.times.clone());
+        let Segment { spilled_offsets, spilled_times, .. } = *segment;
         self.names.inside.made += 1;
         if let Index::Memory(entries) = &offsets
-            && let Some(file) = self.write_index(SegmentFile::OffsetIndex, base, entries)?
+            && let Some(file) =
+                self.write_index(SegmentFile::OffsetIndex, base, spilled_offsets, entries)?
         {
             files.push(file);
             self.set_on_disk(base, |segment| {
                 segment.offsets = Index::File;
+                segment.spilled_offsets = 0;
                 segment.has_no_index_files = false;
                 segment.is_index_built = false;
             });
         }
         if let Index::Memory(entries) = &times
-            && let Some(file) = self.write_index(SegmentFile::TimeIndex, base, entries)?
+            && let Some(file) =
+                self.write_index(SegmentFile::TimeIndex, base, spilled_times, entries)?
         {
             files.push(file);
             self.set_on_disk(base, |segment| {
                 segment.times = Index::File;
+                segment.spilled_times = 0;
                 segment.has_no_index_files = false;
             });
         }
@@ -229,20 +251,16 @@ impl PartitionLog {
         }
     }
 
-    /// Writes one index file of a segment and returns it. Returns `None` if the disk is full.
+    /// Writes the `entries` that follow the `spilled` ones to an index file of a segment, and returns
+    /// it. Returns `None` if the disk is full.
     fn write_index<E: IndexEntry>(
         &mut self,
         kind: SegmentFile,
         base: Offset,
+        spilled: usize,
         entries: &[E],
     ) -> Result<Option<Arc<dyn File>>, LogError> {
-        self.shared.forget(self.number, |name| name == kind.name(base));
-        let written = self.open_truncated(kind, base).and_then(|file| {
-            let result = index::write_all(file.as_ref(), entries);
-            result.map_err(|error| self.write_failure(kind, base, error))?;
-            Ok(file)
-        });
-        match written {
+        match self.write_entries(kind, base, spilled, entries) {
             Ok(file) => Ok(Some(file)),
             Err(LogError::NoSpace { path }) => {
                 tracing::warn!(path = %path.display(), "disk full: index stays in memory");

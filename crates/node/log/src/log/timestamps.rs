@@ -209,9 +209,9 @@ impl PartitionLog {
     fn search_times(&mut self, base: Offset, timestamp: i64) -> Result<Option<Offset>, LogError> {
         let Some(segment) = self.segments.get(&base) else { return Ok(None) };
         let below = |entry: &TimeEntry| entry.timestamp <= timestamp;
-        let entry = match &segment.times {
-            Index::Memory(entries) => index::last_where(entries, below),
-            Index::File => match self.index_file(SegmentFile::TimeIndex, base)? {
+        let entry = match segment.times.covering(segment.spilled_times, below) {
+            Some(entries) => index::last_where(entries, below),
+            None => match self.index_file(SegmentFile::TimeIndex, base)? {
                 None => None,
                 Some(file) => index::last_where_in_file(file.as_ref(), below).map_err(|error| {
                     let path = SegmentFile::TimeIndex.path(&self.dir, base);

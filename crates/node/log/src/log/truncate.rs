@@ -107,6 +107,7 @@ impl PartitionLog {
     /// Truncates the segment at `base`, which has become the active segment, at the file position
     /// `position`.
     fn cut_segment(&mut self, base: Offset, position: u64, now_ms: i64) -> Result<(), LogError> {
+        self.unspill_indexes(base);
         self.active_file.close();
         self.cut_file(base, position)?;
         self.cut_txn_index(base, self.log_end)?;
@@ -164,6 +165,7 @@ impl PartitionLog {
     fn finish_truncation(&mut self, now_ms: i64) -> Result<(), LogError> {
         let end = self.log_end;
         self.durable = self.durable.min(end);
+        self.remove_log_start_copy_above(end)?;
         self.log_start = self.log_start.min(end);
         self.local_start = self.local_start.min(end);
         if self.epochs.truncate_from_end(end) {
@@ -222,6 +224,7 @@ impl PartitionLog {
         self.damage_locations.clear();
         self.write_damage_mark()?;
         self.producers = Default::default();
+        self.remove_log_start_copy_above(offset)?;
         self.log_start = offset;
         self.local_start = offset;
         self.log_end = offset;

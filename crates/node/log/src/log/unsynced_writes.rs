@@ -72,6 +72,9 @@ pub(super) struct DirEntrySync {
     pub(super) inside: ChangeCounter,
     /// Whether the partition directory's own entry in its parent directory still needs a sync.
     pub(super) is_own_unsynced: bool,
+    /// The base offset of a segment whose entry was synced ahead of its roll, with the log's
+    /// truncation count at that time.
+    pub(super) synced_segment: Option<(Offset, u64)>,
 }
 
 /// Tracks whether `partition.metadata` and `leader-epoch-checkpoint` still need to be written or

@@ -49,6 +49,13 @@ impl RecentBatches {
     pub(crate) const EMPTY: Self = Self { batches: [BatchMetadata::EMPTY; BATCHES_MAX], length: 0 };
 
     pub(crate) fn push(&mut self, batch: BatchMetadata) {
+        // The leader had forgotten the producer, so the earlier sequence numbers will be used again.
+        if self
+            .last()
+            .is_some_and(|last| (batch.first_sequence()..i32::MAX).contains(&last.last_sequence))
+        {
+            *self = Self::EMPTY;
+        }
         if self.length == BATCHES_MAX {
             self.batches.rotate_left(1);
             self.length -= 1;

@@ -442,3 +442,28 @@ fn a_journal_that_is_kept_for_an_inaccessible_partition_is_not_reported_as_erase
     disk.heal();
     assert_eq!(values(&disk), "s0 s1 j2 j3 j4");
 }
+
+#[test]
+fn a_checkpoint_does_not_free_a_file_that_was_spent_after_it_began() {
+    let mut node = Node::journaled();
+    assert!(node.journal.claim_checkpoint());
+    node.journal.begin_checkpoint();
+    assert!(!node.journal.continue_checkpoint().unwrap());
+    // A file holds 32 records.
+    (0..40).for_each(|_| node.write("during"));
+
+    node.journal.finish_checkpoint(u64::MAX).unwrap();
+
+    assert!(node.journal.start_recycling(), "the spent file needs a checkpoint of its own");
+}
+
+#[test]
+fn a_sync_of_all_segments_includes_those_of_an_unfinished_checkpoint() {
+    let node = Node::journaled();
+    node.journal.begin_checkpoint();
+
+    node.journal.sync_segments().unwrap();
+
+    let synced = node.disk.crashed(Crash::PowerLossAll).content(&file(SEGMENT)).unwrap();
+    assert_eq!(synced, node.disk.content(&file(SEGMENT)).unwrap());
+}

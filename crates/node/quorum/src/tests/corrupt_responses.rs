@@ -2,7 +2,7 @@
 
 use super::{DIR, create, created, formatted, layers, open, register_and_unfence, round};
 use crate::driver_state::Core;
-use crate::event::{Event, InboundRequest, PeerResponse, ServedResponse};
+use crate::event::{Event, InboundRequest, PeerResponse, PendingResponse, ServedResponse};
 use bytes::{Bytes, BytesMut};
 use keld_env::Disk;
 use keld_env::sim::{Process, Simulation};
@@ -75,9 +75,12 @@ impl Pair {
                 requests.push(Event::InboundRequest(InboundRequest {
                     from: OBSERVER,
                     request: sent.request,
-                    bytes_max: 1 << 20,
                     located: None,
-                    reply,
+                    pending: PendingResponse {
+                        listener: "CONTROLLER".into(),
+                        bytes_max: 1 << 20,
+                        reply,
+                    },
                 }));
             }
             self.leader.turn(requests, Vec::new(), NOW).expect("the disk works");

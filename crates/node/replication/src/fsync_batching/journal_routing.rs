@@ -1,18 +1,17 @@
 //! Connects a log directory's two committers with its journal: decides which partitions commit
 //! through the journal, and runs the journal's background work (`docs/design/journal.md`).
 
+use super::checkpoints::Checkpoints;
+use super::journal_bypass::JournalBypass;
+use super::journal_linger::JournalLinger;
 use super::worker_choice::WorkerChoice;
 use super::write_cost::WriteCost;
 use super::{Committer, PreparedFlush, PreparedRound, locked};
-use keld_env::{Env, Monotonic};
+use keld_env::{Device, Env, Monotonic};
 use keld_log::{FinishedRecord, Journal, JournalWrite, JournaledFlush, LogError, PartitionLog};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
-
-/// How long after a journal write the segments are synced. This bounds the records that another
-/// broker would miss after a power loss without a replay, and keeps each background sync small.
-const SEGMENT_SYNC_DELAY: Duration = Duration::from_secs(1);
 
 /// A log directory's journal, with the state that its two committers share.
 #[derive(Debug)]
@@ -24,11 +23,14 @@ pub(super) struct SharedJournal {
     /// directory's round with it.
     has_several_dirs: Arc<AtomicBool>,
     cost: Mutex<WriteCost>,
-    /// The most bytes of one log that a round writes to the journal. Taken from `cost`.
+    bypass: Mutex<JournalBypass>,
+    pub(super) linger: Mutex<JournalLinger>,
+    device: Option<Arc<Device>>,
+    /// The most bytes of one log that a round writes to the journal. From `cost` and `bypass`.
     entry_bytes_max: AtomicU32,
     /// Whether a log has qualified for the journal since the last background sync was scheduled.
     is_in_use: AtomicBool,
-    is_sync_scheduled: AtomicBool,
+    checkpoints: Arc<Checkpoints>,
 }
 
 /// Whether a group committer syncs segment files or writes the journal. Each variant also refers to
@@ -57,6 +59,12 @@ impl Committer {
         }
     }
 
+    /// How long the next journal round should wait for the appends that it expects, if at all.
+    pub(super) fn journal_linger(&self, shared: &SharedJournal) -> Option<Duration> {
+        let linger_time = locked(&shared.linger).linger_time()?;
+        (!locked(&self.queue).is_complete()).then_some(linger_time)
+    }
+
     pub(super) fn prepare_journal_round(
         self: &Arc<Self>,
         mut record: JournalWrite<'_>,
@@ -75,7 +83,7 @@ impl Committer {
         let JournalRound { record, begun, partitions } = round;
         let bytes = record.bytes();
         let result = write(record);
-        shared.note_write(bytes, begun);
+        shared.note_write(bytes, partitions.journaled.len(), begun);
 
         let done = |(partition, flush): (_, JournaledFlush)| (partition, flush.finish(&result));
         let outcomes = partitions.journaled.into_iter().map(done).collect();
@@ -89,18 +97,22 @@ impl SharedJournal {
         segments: &Arc<Committer>,
         writer: Arc<Committer>,
         journal: Arc<Journal>,
+        checkpoint_period: Duration,
         has_several_dirs: Arc<AtomicBool>,
     ) {
         let cost = WriteCost::default();
         let shared = Arc::new(Self {
             env: segments.env.clone(),
+            checkpoints: Checkpoints::new(&segments.env, &journal, checkpoint_period),
             journal,
             entry_bytes_max: AtomicU32::new(cost.entry_bytes_max()),
             worker_choice: Mutex::default(),
             has_several_dirs,
             cost: Mutex::new(cost),
             is_in_use: AtomicBool::new(false),
-            is_sync_scheduled: AtomicBool::new(false),
+            bypass: Mutex::default(),
+            linger: Mutex::default(),
+            device: segments.volume.as_ref().and_then(|volume| volume.device()).cloned(),
         });
         writer
             .role
@@ -114,25 +126,30 @@ impl SharedJournal {
             && locked(&self.worker_choice).is_allowed(self.env.clock.monotonic())
     }
 
-    /// Records that the write of a record of `bytes`, which started at `begun`, has ended.
-    fn note_write(&self, bytes: u64, begun: Monotonic) {
-        if bytes > 0 {
-            let mut cost = locked(&self.cost);
-            cost.note_write(bytes, self.env.clock.monotonic() - begun);
-            self.entry_bytes_max.store(cost.entry_bytes_max(), Ordering::Relaxed);
-            locked(&self.worker_choice).note_write(begun, bytes);
-        }
+    /// Records the end of a write that started at `begun`, with `bytes` from a number of `logs`.
+    fn note_write(&self, bytes: u64, logs: usize, begun: Monotonic) {
         self.is_in_use.store(true, Ordering::Relaxed);
+        if bytes == 0 {
+            return;
+        }
+
+        let now = self.env.clock.monotonic();
+        let latency = now - begun;
+        locked(&self.cost).note_write(bytes, latency);
+        locked(&self.worker_choice).note_write(begun, bytes);
+        locked(&self.linger).note_write(bytes, latency);
+        self.update_bypass(|bypass| bypass.note_record(now, bytes, logs, latency));
+        if let Some(device) = &self.device {
+            device.note_write(latency);
+        }
     }
 
-    /// Runs `work` on the journal on a blocking thread, unless the node has dropped the journal.
-    fn in_background(self: &Arc<Self>, work: fn(&Journal) -> Result<(), LogError>) {
-        let journal = Arc::downgrade(&self.journal);
-        let work = move || {
-            // A failure has been logged and has taken the log directory offline.
-            journal.upgrade().map(|journal| work(&journal));
-        };
-        drop(self.env.spawn.blocking("journal", Box::new(work)));
+    fn update_bypass(&self, update: impl FnOnce(&mut JournalBypass)) {
+        let mut bypass = locked(&self.bypass);
+        update(&mut bypass);
+        let bytes_max =
+            bypass.entry_bytes_max().unwrap_or_else(|| locked(&self.cost).entry_bytes_max());
+        self.entry_bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 }
 
@@ -172,42 +189,38 @@ impl CommitterRole {
         log: &mut PartitionLog,
         was_handed_over: bool,
     ) -> Option<Arc<Committer>> {
+        let bytes = log.journal_bytes()?;
+        let writer = self.admit(log, bytes).filter(|_| !was_handed_over);
+        if writer.is_none() {
+            let now = self.shared().env.clock.monotonic();
+            self.shared().update_bypass(|bypass| bypass.note_segment_sync(now, bytes.into()));
+        }
+        writer
+    }
+
+    fn admit(&self, log: &mut PartitionLog, bytes: u32) -> Option<Arc<Committer>> {
         let shared = self.shared();
         // The lower limit keeps a log whose flushes vary in size from moving in every round.
         let bytes_max = shared.entry_bytes_max.load(Ordering::Relaxed) / 2;
-        log.journal_bytes().filter(|bytes| *bytes <= bytes_max)?;
+        if bytes > bytes_max {
+            return None;
+        }
+
         shared.is_in_use.store(true, Ordering::Relaxed);
         if !log.has_journal_lease() {
             // Without a lease the log keeps syncing its segment. A disk failure fails that sync.
             log.create_journal_lease(&shared.journal).ok();
             return None;
         }
-        self.other().filter(|_| !was_handed_over && shared.journal.is_usable())
+        self.other().filter(|_| shared.journal.is_usable())
     }
 
     /// Starts the background work that the last round made necessary: recycling a journal file, and
     /// the delayed sync of the journaled segments.
     pub(super) fn schedule_maintenance(&self) {
         let shared = self.shared();
-        if !shared.is_in_use.swap(false, Ordering::Relaxed) {
-            return;
+        if shared.is_in_use.swap(false, Ordering::Relaxed) {
+            shared.checkpoints.schedule(&shared.journal);
         }
-        if shared.journal.start_recycling() {
-            shared.in_background(Journal::recycle);
-        }
-        if shared.is_sync_scheduled.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        let Env { clock, spawn, .. } = &shared.env;
-        let due = clock.sleep_until(clock.monotonic() + SEGMENT_SYNC_DELAY);
-        let shared = Arc::downgrade(shared);
-        let sync = async move {
-            due.await;
-            if let Some(shared) = shared.upgrade() {
-                shared.is_sync_scheduled.store(false, Ordering::Release);
-                shared.in_background(Journal::sync_segments);
-            }
-        };
-        spawn.spawn("journal", Box::pin(sync));
     }
 }

@@ -14,7 +14,7 @@ pub(super) const VOLUME_SYNCS_MIN: usize = 16;
 
 /// The maximum number of concurrent file syncs in one group commit round. The file system lets
 /// concurrent syncs share journal commits.
-const SYNC_THREADS_MAX: usize = 16;
+pub(super) const SYNC_THREADS_MAX: usize = 16;
 
 /// The initial estimate of the time that one file sync adds to a group commit round of many syncs.
 const SYNC_COST: Duration = Duration::from_micros(100);

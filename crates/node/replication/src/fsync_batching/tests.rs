@@ -1,6 +1,7 @@
 //! Group commit tests: committed records survive every possible crash, however the partitions
 //! shared their rounds.
 
+mod checkpoints;
 mod write_paths;
 
 use super::segment_syncs::VOLUME_SYNCS_MIN;
@@ -86,6 +87,10 @@ fn world(seed: u64, partitions: usize) -> World {
 }
 
 fn world_with(seed: u64, partitions: usize, uses_journal: bool) -> World {
+    world_with_period(seed, partitions, uses_journal.then_some(Duration::from_secs(1)))
+}
+
+fn world_with_period(seed: u64, partitions: usize, checkpoint_period: Option<Duration>) -> World {
     let mut simulation = Simulation::new(seed);
     let process = simulation.process("one");
     let env = process.env().clone();
@@ -99,8 +104,8 @@ fn world_with(seed: u64, partitions: usize, uses_journal: bool) -> World {
     let directory = LogDirectory::open(Arc::clone(&env.disk), PathBuf::from(DIR)).unwrap();
     let starts = CountingSpawn::new(Arc::clone(&env.spawn));
     let committers = GroupCommitters::new(Env { spawn: Arc::clone(&starts) as _, ..env });
-    if uses_journal {
-        committers.use_journal(directory.start_journal(1, seed).unwrap());
+    if let Some(period) = checkpoint_period {
+        committers.use_journal(directory.start_journal(1, seed).unwrap(), period);
     }
     let partitions = (0..partitions)
         .map(|index| {

@@ -38,7 +38,9 @@ impl Committer {
     }
 
     fn try_prepare(self: &Arc<Self>, shared: &SharedJournal) -> Option<JournalRound> {
-        let record = shared.allows_worker().then(|| shared.journal.try_begin())??;
+        // A worker's timers are too coarse for lingering.
+        let is_allowed = shared.allows_worker() && self.journal_linger(shared).is_none();
+        let record = is_allowed.then(|| shared.journal.try_begin())??;
         Some(self.prepare_journal_round(record))
     }
 

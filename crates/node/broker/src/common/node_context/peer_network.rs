@@ -55,6 +55,10 @@ impl Network for PeerNetwork {
         self.plain.network.listen(address, backlog)
     }
 
+    fn avoid_last_address(&self, address: &Address) {
+        self.plain.network.avoid_last_address(address);
+    }
+
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).1.connect(address)
     }

@@ -1,12 +1,14 @@
 //! State shared by the shards of one coordinator.
 
+use crate::common::expiry::Limit;
 use crate::common::log_rate_limit::LogRateLimiter;
+use crate::common::node_context::NodeContext;
 use keld_coordinator::Now;
 use keld_env::Env;
 use keld_record::Compression;
-use keld_types::{BrokerId, TopicName};
+use keld_types::{BrokerId, TopicIdPartition, TopicName};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -21,6 +23,8 @@ pub(crate) struct DriverOptions<M> {
     pub(crate) compression: Compression,
     /// The number of bytes per read while a coordinator replays a partition of its internal topic.
     pub(crate) load_bytes: usize,
+    /// The limit by which idle state expires, with its local value in milliseconds.
+    pub(crate) retention: Option<(Limit, i64)>,
     /// Creates an empty coordinator state machine for one partition of the coordinator's internal
     /// topic.
     pub(crate) make: Box<dyn Fn() -> M + Send + Sync>,
@@ -30,6 +34,7 @@ pub(crate) struct DriverOptions<M> {
 /// one partition of the coordinator's internal topic.
 pub(crate) struct Common<M> {
     pub(super) env: Env,
+    node_context: Arc<NodeContext>,
     pub(super) options: DriverOptions<M>,
     /// The next unused reply token. A reply token is a number that matches a coordinator's reply to
     /// the request that waits for it.
@@ -66,9 +71,10 @@ impl TimerSignal {
 }
 
 impl<M> Common<M> {
-    pub(super) fn new(env: Env, options: DriverOptions<M>) -> Self {
+    pub(super) fn new(node_context: Arc<NodeContext>, options: DriverOptions<M>) -> Self {
         Self {
-            env,
+            env: node_context.env.clone(),
+            node_context,
             options,
             next_token: AtomicU64::default(),
             timer: TimerSignal::default(),
@@ -77,9 +83,17 @@ impl<M> Common<M> {
         }
     }
 
-    /// The current wall-clock and monotonic time.
+    /// The time for which the shard of `partition` keeps idle state beyond its own retention, so that
+    /// every replica agrees.
+    pub(super) fn expiry_delay_ms(&self, partition: TopicIdPartition, now: Now) -> i64 {
+        let Some((limit, own_ms)) = self.options.retention else { return 0 };
+        let cutoff_ms = self.node_context.expiry().cutoff_ms(limit, partition, own_ms);
+        now.wall_ms.saturating_sub(own_ms).saturating_sub(cutoff_ms).max(0)
+    }
+
+    /// The monotonic time, and the wall-clock time that the brokers agree on.
     pub(super) fn now(&self) -> Now {
-        Now { wall_ms: self.env.clock.wall_ms(), monotonic: self.env.clock.monotonic() }
+        Now { wall_ms: self.node_context.stamp_ms(), monotonic: self.env.clock.monotonic() }
     }
 }
 

@@ -86,6 +86,8 @@ fn load_one<M: CoordinatorMachine>(common: &Arc<Common<M>>, shard: &Arc<Shard<M>
     match load(common, shard) {
         Ok(loaded) => {
             let skipped = loaded.skipped_records();
+            // A shard appends under its mutex, where it cannot wait for another thread.
+            shard.partition().prepare_append_blocking();
             shard.loaded(common, loaded);
             common.timer.changed.notify_one();
             common.loaded.notify_one();
@@ -106,6 +108,9 @@ fn load_one<M: CoordinatorMachine>(common: &Arc<Common<M>>, shard: &Arc<Shard<M>
             shard.cannot_load();
         }
         Err(error) => {
+            if let LoadError::Batch { offset, .. } = &error {
+                shard.partition().report_damage(*offset);
+            }
             if failures == 0 {
                 tracing::error!(%partition, %error, "cannot load the coordinator; retrying");
             }

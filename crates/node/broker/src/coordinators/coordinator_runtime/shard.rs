@@ -221,7 +221,11 @@ impl<M: CoordinatorMachine> Shard<M> {
     pub(super) fn fire_due(self: &Arc<Self>, common: &Arc<Common<M>>) -> Option<Duration> {
         let mut state = self.state();
         let State::Serving(serving) = &mut *state else { return None };
-        while let Some(step) = serving.machine.fire(common.now()) {
+        let mut now = common.now();
+        while serving.machine.next_deadline().is_some_and(|due| due <= now.monotonic) {
+            serving.machine.delay_expiry(common.expiry_delay_ms(self.partition.id(), now));
+            let Some(step) = serving.machine.fire(now) else { break };
+            now = common.now();
             self.drive(common, serving, step);
         }
         serving.machine.next_deadline()
@@ -257,7 +261,9 @@ impl<M: CoordinatorMachine> Shard<M> {
         now: Now,
     ) -> Step<M::Reply> {
         let compression = common.options.compression;
-        match append(&self.partition, self.leader_epoch, records, now.wall_ms, compression) {
+        // The log validates a batch's timestamp against the local clock.
+        let local_ms = common.env.clock.wall_ms();
+        match append(&self.partition, self.leader_epoch, records, local_ms, compression) {
             Ok(appended) => serving.machine.appended(appended.info.first_offset, now),
             Err(AppendFailure { code, reason }) => {
                 let partition = self.partition.topic_partition();

@@ -3,9 +3,9 @@
 use super::common::{Common, DriverOptions};
 use super::load;
 use super::shard::{Shard, ShardReply};
+use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_coordinator::{CoordinatorMachine, Now, ReplyToken, Step};
-use keld_env::Env;
 use keld_metadata::{ClusterImage, LoadedDelta};
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -26,8 +26,11 @@ impl<M: CoordinatorMachine> fmt::Debug for Shards<M> {
 }
 
 impl<M: CoordinatorMachine> Shards<M> {
-    pub(crate) fn new(env: Env, options: DriverOptions<M>) -> Arc<Self> {
-        Arc::new(Self { common: Arc::new(Common::new(env, options)), by_index: RwLock::default() })
+    pub(crate) fn new(node_context: Arc<NodeContext>, options: DriverOptions<M>) -> Arc<Self> {
+        Arc::new(Self {
+            common: Arc::new(Common::new(node_context, options)),
+            by_index: RwLock::default(),
+        })
     }
 
     pub(crate) fn get(&self, index: PartitionIndex) -> Option<Arc<Shard<M>>> {

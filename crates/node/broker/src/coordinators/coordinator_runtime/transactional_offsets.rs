@@ -55,7 +55,8 @@ impl Groups {
             }
             let builder = BatchBuilder::new(common.options.compression);
             let builder = builder.producer(producer).transactional(true);
-            let appended = batch(builder, &staged.records, now.wall_ms).and_then(|batch| {
+            let local_ms = common.env.clock.wall_ms();
+            let appended = batch(builder, &staged.records, local_ms).and_then(|batch| {
                 let append = Append {
                     batch: &batch,
                     origin: AppendOrigin::Coordinator,

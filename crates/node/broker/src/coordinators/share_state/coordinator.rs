@@ -12,7 +12,7 @@ use keld_coordinator::{
     ShareStateShard,
 };
 use keld_metadata::LoadedDelta;
-use keld_types::{ErrorCode, GroupId, PartitionIndex, TopicIdPartition, TopicName};
+use keld_types::{ErrorCode, GroupId, Offset, PartitionIndex, TopicIdPartition, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,15 +49,24 @@ impl ShareStates {
             local: config.node_id,
             compression: compression_of(options.topic_compression_codec),
             load_bytes: usize::try_from(options.load_buffer_size).unwrap_or(1).max(1),
+            retention: None,
             make: Box::new(move || ShareStateShard::new(shard.clone())),
         };
-        let shards = Shards::new(node_context.env.clone(), driver);
+        let shards = Shards::new(Arc::clone(&node_context), driver);
         Self { node_context, partitions, shards }
     }
 
     /// Applies leadership changes and topic deletions from a metadata update.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         self.shards.follow(loaded, &self.partitions);
+    }
+
+    /// The start offsets in each partition of `__share_group_state` that this node has loaded.
+    pub(crate) fn start_offsets(&self) -> BTreeMap<PartitionIndex, Vec<(SharePartition, Offset)>> {
+        let topic = self.partitions.topic(SHARE_STATE_TOPIC);
+        let indexes = topic.iter().flat_map(|topic| topic.partitions.keys().copied());
+        let read = |index| self.shards.read_shard(index, ShareStateShard::start_offsets).ok();
+        indexes.filter_map(|index| Some((index, read(index)?))).collect()
     }
 
     /// Runs the share coordinator's timers and deletes its redundant records until the node stops,

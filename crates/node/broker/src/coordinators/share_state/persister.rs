@@ -6,8 +6,8 @@
 
 use super::coordinator::{ShareStates, why};
 use super::request_interface::StateApi;
-use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;
+use crate::common::routed_client::RoutedClient;
 use crate::controller_client::{SHARE_STATE_TOPIC, TopicCreator};
 use futures_util::future::join_all;
 use keld_coordinator::{SharePartition, ShareStateResult};
@@ -38,7 +38,7 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 pub(crate) struct Persister {
     node_context: Arc<NodeContext>,
     states: Arc<ShareStates>,
-    brokers: BrokerClient,
+    brokers: Arc<RoutedClient>,
     topics: Arc<TopicCreator>,
 }
 
@@ -48,7 +48,7 @@ impl Persister {
         states: Arc<ShareStates>,
         topics: Arc<TopicCreator>,
     ) -> Self {
-        let brokers = BrokerClient::new(Arc::clone(&node_context), "share-state", CONNECTIONS);
+        let brokers = RoutedClient::new(&node_context, "share-state", CONNECTIONS);
         Self { node_context, states, brokers, topics }
     }
 

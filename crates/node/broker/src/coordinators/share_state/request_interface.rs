@@ -1,8 +1,10 @@
 //! One interface for the five share coordinator APIs: a group, its partitions and an operation on
 //! each.
 
+use crate::common::routed_client::Relayable;
 use keld_coordinator::{ShareStateOperation, ShareStateResult, StateBatch};
 use keld_types::{Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid};
+use keld_wire::Str;
 use keld_wire::messages::{
     delete_share_group_state_request as delete, delete_share_group_state_response as deleted,
     initialize_share_group_state_request as initialize,
@@ -11,11 +13,10 @@ use keld_wire::messages::{
     read_share_group_state_summary_response as summarized,
     write_share_group_state_request as write, write_share_group_state_response as written,
 };
-use keld_wire::{Rpc, Str};
 
 /// A request to the share coordinator, such as ReadShareGroupState or WriteShareGroupState, with
 /// conversions to and from its per-partition data.
-pub(crate) trait StateApi: Rpc + Send {
+pub(crate) trait StateApi: Relayable {
     /// The part of a share coordinator request that concerns one partition.
     type PartitionRequest: Clone + Send + Sync + 'static;
 

@@ -84,6 +84,7 @@ pub(super) fn read(
     let mut batches = Vec::new();
     for batch in stored_batches(bytes_of(&data)?) {
         let batch = batch.map_err(|error| {
+            partition.report_damage(request.offset);
             let partition = partition.topic_partition();
             tracing::error!(%partition, offset = %request.offset, %error, "cannot read a batch");
             ReadError::Refused(ErrorCode::CORRUPT_MESSAGE)

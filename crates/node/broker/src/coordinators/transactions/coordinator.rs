@@ -5,8 +5,9 @@
 
 use super::completion::CompletionTask;
 use super::markers::Markers;
-use crate::common::broker_client::BrokerClient;
+use crate::common::expiry::Limit;
 use crate::common::node_context::NodeContext;
+use crate::common::routed_client::RoutedClient;
 use crate::controller_client::{ProducerIds, TRANSACTIONS_TOPIC};
 use crate::coordinators::coordinator_runtime::{DriverOptions, Groups, Shards, run_timer};
 use crate::data_plane::replicas::partitions::PartitionTable;
@@ -33,7 +34,7 @@ const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub(crate) struct Transactions {
     pub(super) node_context: Arc<NodeContext>,
-    pub(super) brokers: Arc<BrokerClient>,
+    pub(super) brokers: Arc<RoutedClient>,
     partitions: Arc<PartitionTable>,
     shards: Arc<Shards<TransactionShard>>,
     producer_ids: Arc<ProducerIds>,
@@ -57,10 +58,14 @@ impl Transactions {
             local: config.node_id,
             compression: Compression::None,
             load_bytes: usize::try_from(load_bytes).unwrap_or(1).max(1),
+            retention: Some((
+                Limit::TransactionalIdsMs,
+                shard_config(&node_context).id_expiration_ms,
+            )),
             make: Box::new(move || TransactionShard::new(shard_config(&of_shards))),
         };
-        let shards = Shards::new(node_context.env.clone(), options);
-        let brokers = Arc::new(BrokerClient::new(Arc::clone(&node_context), "transactions", 1));
+        let shards = Shards::new(Arc::clone(&node_context), options);
+        let brokers = RoutedClient::new(&node_context, "transactions", 1);
         let markers = Arc::new(Markers::new(
             Arc::clone(&node_context),
             Arc::clone(&partitions),

@@ -3,13 +3,14 @@
 //! That broker handles one request per connection at a time and responds once the markers are
 //! committed. So one request is in flight, and the next carries all markers queued meanwhile.
 
+use super::marker_order::MarkerOrder;
 use super::partitions_by_topic::{MarkerResults, partition_of};
-use crate::common::broker_client::BrokerClient;
+use crate::common::routed_client::RoutedClient;
 use keld_types::BrokerId;
 use keld_wire::messages::WriteTxnMarkersRequest;
 use keld_wire::messages::write_txn_markers_request::WritableTxnMarker;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::oneshot;
 
 /// The maximum number of transaction markers per WriteTxnMarkers request, which bounds the cost of
@@ -40,7 +41,8 @@ impl MarkerChannel {
     /// Partitions without a response are omitted.
     pub(super) async fn send(
         &self,
-        brokers: &BrokerClient,
+        brokers: &Arc<RoutedClient>,
+        order: &MarkerOrder,
         marker: WritableTxnMarker,
     ) -> MarkerResults {
         let (written, mut answer) = oneshot::channel();
@@ -55,11 +57,11 @@ impl MarkerChannel {
                 written = &mut answer => return written.unwrap_or_default(),
                 turn = self.turn.lock() => turn,
             };
-            self.send_waiting(brokers).await;
+            self.send_waiting(brokers, order).await;
         }
     }
 
-    async fn send_waiting(&self, brokers: &BrokerClient) {
+    async fn send_waiting(&self, brokers: &Arc<RoutedClient>, order: &MarkerOrder) {
         let queued: Vec<QueuedMarker> = {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             let count = waiting.len().min(MARKERS_MAX);
@@ -69,7 +71,8 @@ impl MarkerChannel {
             return;
         }
         let markers = queued.iter().map(|item| item.marker.clone()).collect();
-        let request = WriteTxnMarkersRequest { markers, ..WriteTxnMarkersRequest::default() };
+        let mut request = WriteTxnMarkersRequest { markers, ..WriteTxnMarkersRequest::default() };
+        order.stamp(&mut request);
         let answered = brokers.call(self.broker, request).await;
         let mut by_producer: BTreeMap<i64, MarkerResults> = BTreeMap::new();
         for marker in answered.map(|response| response.markers).unwrap_or_default() {

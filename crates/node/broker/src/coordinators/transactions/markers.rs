@@ -2,10 +2,11 @@
 
 use super::commit_journal::CommitJournal;
 use super::marker_channel::MarkerChannel;
+use super::marker_order::MarkerOrder;
 use super::partitions_by_topic::{MarkerResults, by_topic};
-use crate::common::broker_client::BrokerClient;
 use crate::common::error_codes::{error_code, missing_partition_code};
 use crate::common::node_context::NodeContext;
+use crate::common::routed_client::RoutedClient;
 use crate::controller_client::OFFSETS_TOPIC;
 use crate::coordinators::coordinator_runtime::{Groups, ShardReply};
 use crate::data_plane::replicas::partitions::PartitionTable;
@@ -37,9 +38,10 @@ pub(crate) struct Markers {
     node_context: Arc<NodeContext>,
     partitions: Arc<PartitionTable>,
     groups: Arc<Groups>,
-    brokers: Arc<BrokerClient>,
+    brokers: Arc<RoutedClient>,
     channels: Mutex<BTreeMap<BrokerId, Arc<MarkerChannel>>>,
     pub(crate) journal: CommitJournal,
+    pub(crate) order: MarkerOrder,
 }
 
 impl Markers {
@@ -47,10 +49,30 @@ impl Markers {
         node_context: Arc<NodeContext>,
         partitions: Arc<PartitionTable>,
         groups: Arc<Groups>,
-        brokers: Arc<BrokerClient>,
+        brokers: Arc<RoutedClient>,
     ) -> Self {
         let (channels, journal) = (Mutex::default(), CommitJournal::default());
-        Self { node_context, partitions, groups, brokers, channels, journal }
+        let order = MarkerOrder::new(Arc::clone(&node_context));
+        Self { node_context, partitions, groups, brokers, channels, journal, order }
+    }
+
+    /// Waits until markers can be appended to `partitions` without blocking the worker. Returns
+    /// `false` if a disk needs longer than `request.timeout.ms`.
+    pub(crate) async fn prepare_here(&self, partitions: &[TopicPartition]) -> bool {
+        let prepare = |it: &TopicPartition| {
+            self.partitions.partition(it.topic.as_str(), it.partition)?.prepare_append(None)
+        };
+        let preparations: Vec<_> = partitions.iter().filter_map(prepare).collect();
+        if preparations.is_empty() {
+            return true;
+        }
+
+        let clock = &self.node_context.env.clock;
+        tokio::select! {
+            biased;
+            _ = join_all(preparations) => true,
+            () = clock.sleep_until(clock.monotonic() + self.brokers.timeout()) => false,
+        }
     }
 
     /// Writes a transaction marker to partitions that this broker leads, and waits up to
@@ -193,6 +215,10 @@ impl Markers {
         partitions: Vec<TopicPartition>,
     ) -> MarkerResults {
         if leader == self.node_context.config().node_id {
+            if !self.prepare_here(&partitions).await {
+                // A partition without a result is tried again.
+                return MarkerResults::new();
+            }
             return self.write_here(marker, partitions).await;
         }
         let channel = {
@@ -201,7 +227,7 @@ impl Markers {
                 channels.entry(leader).or_insert_with(|| Arc::new(MarkerChannel::new(leader))),
             )
         };
-        channel.send(&self.brokers, writable(marker, &partitions)).await
+        channel.send(&self.brokers, &self.order, writable(marker, &partitions)).await
     }
 }
 

@@ -86,6 +86,18 @@ impl Transactions {
         unknown.is_empty().then_some(begun)
     }
 
+    /// Like [`verify_now`](Self::verify_now), but also accepts the partitions that the coordinator
+    /// has verified `earlier`, unless a marker has arrived since.
+    pub(crate) fn confirm(
+        &self,
+        writer: &TransactionalProducer,
+        partitions: &[(Arc<Partition>, i32)],
+        earlier: &[VerificationResult],
+    ) -> Option<Vec<VerificationResult>> {
+        let (now, _) = self.begin(writer, partitions);
+        (!is_invalidated(earlier, &now)).then_some(now)
+    }
+
     /// Starts verifying a transactional write. Returns each partition's result from local state,
     /// and the partitions that the transaction coordinator must still verify.
     fn begin(

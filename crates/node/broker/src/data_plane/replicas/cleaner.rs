@@ -19,6 +19,7 @@ pub(crate) use metrics::CleanerMetrics;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
 use crate::data_plane::replicas::peer_fetch::PeerFetcher;
+use crate::data_plane::replicas::retention::ReplicaExpiry;
 use keld_config::CleanerConfig;
 use keld_env::Monotonic;
 use keld_log::{
@@ -204,6 +205,7 @@ impl Cleaner {
     /// (not yet compacted) portion and its minimum cleanable ratio. Returns `None` if the topic is
     /// not compacted or the log fails.
     fn inspect_log(&self, partition: &Partition, now_ms: i64) -> Option<(Compactable, f64)> {
+        let expiry = ReplicaExpiry::new(&self.node_context, partition);
         let looked = partition.with_log(|log| {
             if !log.config().compact {
                 return Ok(None);
@@ -213,8 +215,9 @@ impl Cleaner {
                 let partition = log.partition();
                 tracing::warn!(%partition, %error, "cannot roll a segment for compaction");
             }
-            let deleted = log.take_old_segments(now_ms)?;
+            let deleted = log.take_segments(expiry.retention(log, now_ms), now_ms)?;
             let removal = log.is_removal_due(now_ms).then(|| log.removal());
+            expiry.limit_compaction(log);
             let found = log.compactable(now_ms)?;
             Ok::<_, LogError>(Some((
                 deleted,
@@ -322,7 +325,9 @@ impl Cleaner {
         let expirable_end = self.compacted_by_peers(partition).await;
         let options = self.compact_options(partition, config);
         let begun = Arc::clone(partition);
-        let begin = move || begun.with_log(|log| log.start_compaction(&options));
+        let node_context = Arc::clone(&self.node_context);
+        let begin =
+            move || ReplicaExpiry::new(&node_context, &begun).start_compaction(&begun, &options);
         let begun = self.node_context.env.block("begin compaction", begin).await.flatten();
         let Some(mut compaction) = begun.transpose()?.flatten() else { return Ok(None) };
         compaction.keep_deletions_from(expirable_end);
@@ -347,9 +352,13 @@ impl Cleaner {
                 return Err(CompactError::Uncleanable {
                     partition: partition.topic_partition().clone(),
                     reason: "the compaction panicked".to_owned(),
+                    corrupt_segment: None,
                 });
             };
             compaction = back;
+            if let Err(CompactError::Uncleanable { corrupt_segment: Some(base), .. }) = &stepped {
+                partition.report_damage(*base);
+            }
             match stepped {
                 Ok(Some(bytes)) if !self.node_context.is_stopping() => {
                     on_step(bytes);
@@ -455,8 +464,10 @@ impl Cleaner {
             buffer_bytes: usize::try_from(bytes(config.io_buffer_size.into()) / 2).unwrap_or(0),
             step_bytes,
             secret: self.node_context.env.random.bytes16(),
-            now_ms: self.node_context.env.clock.wall_ms(),
-            replicated_as_of_ms: self.replicated_as_of_ms(partition),
+            now_ms: self.node_context.stamp_ms(),
+            replicated_as_of_ms: self
+                .replicated_as_of_ms(partition)
+                .min(self.node_context.expiry().now_ms()),
         }
     }
 

@@ -183,6 +183,9 @@ impl DirectoryMoves {
             let found = image.partition(TopicIdPartition { topic_id, partition });
             found.is_some_and(|it| !it.replicas.contains(&local))
         });
+        self.parts.logs.note_orphans(|id| {
+            image.topic_by_id(id).is_none() && image.renamed_topic(id).is_none()
+        });
     }
 
     /// Restarts the replica moves between log directories that a shutdown interrupted, and removes

@@ -1,12 +1,13 @@
 //! Replica fetchers, which replicate partitions from their leaders, and the ISR changes that this
 //! node proposes as a leader.
 //!
-//! A partition belongs to one fetcher at a time, chosen by its leader and shard. The publisher
-//! reassigns it whenever the leader epoch increases or `num.replica.fetchers` changes.
+//! A partition belongs to one fetcher at a time, chosen by [`FetcherId`]. The publisher reassigns it
+//! whenever the leader epoch increases, or its settings or log directory change.
 
 mod bootstrap;
 mod broker_state;
 mod fetcher;
+mod fetcher_id;
 mod isr_changes;
 mod request;
 pub(crate) mod session;
@@ -22,6 +23,7 @@ use crate::data_plane::replicas::throttles::Throttles;
 use bootstrap::Bootstraps;
 use broker_state::NodeReplicationContext;
 use fetcher::Fetcher;
+use fetcher_id::FetcherId;
 use keld_metadata::ClusterImage;
 use keld_replication::{Applied, Lease, Partition, ReplicationContext};
 use keld_types::BrokerId;
@@ -42,8 +44,8 @@ pub(crate) struct Fetchers {
 
 #[derive(Debug, Default)]
 struct State {
-    fetchers: BTreeMap<(BrokerId, usize), Arc<Fetcher>>,
-    places: BTreeMap<Key, (BrokerId, usize)>,
+    fetchers: BTreeMap<FetcherId, Arc<Fetcher>>,
+    places: BTreeMap<Key, FetcherId>,
 }
 
 impl Fetchers {
@@ -83,7 +85,8 @@ impl Fetchers {
             Applied::Follower { leader, is_new_epoch: true } => leader,
             // The fetcher of an idle partition would not notice damage that made the replica step aside.
             Applied::Follower { leader, .. } if partition.is_damaged() => leader,
-            Applied::Follower { is_new_epoch: false, .. } | Applied::Stale => return,
+            Applied::Follower { is_new_epoch: false, .. } => return self.reassign(partition),
+            Applied::Stale => return,
             Applied::Leader { is_new_epoch } => {
                 if is_new_epoch {
                     self.stop(partition);
@@ -93,41 +96,36 @@ impl Fetchers {
         };
         let key = key_of(partition);
         let config = self.shared.node_context.config();
+        let place = FetcherId::of(&self.shared.node_context, partition, leader);
         let mut state = self.state();
         if leader == BrokerId::NONE || leader == config.node_id {
             state.remove(&key);
             return;
         }
-        let shard = self.shard_of(&key);
-        let place = (leader, shard);
         if state.places.get(&key).is_some_and(|held| *held != place) {
             state.remove(&key);
         }
-        state.places.insert(key, place);
+        state.places.insert(key, place.clone());
+        // Fetchers never end, so this takes the workers in turn.
+        let worker = state.fetchers.len();
         let fetcher = state.fetchers.entry(place).or_insert_with(|| {
             let fetcher = Arc::new(Fetcher::new(leader));
             let bootstraps = self.bootstraps.clone();
             let task = fetcher::run(Arc::clone(&self.shared), Arc::clone(&fetcher), bootstraps);
-            self.shared.node_context.env.spawn.spawn_on(shard, "fetcher", Box::pin(task));
+            self.shared.node_context.env.spawn.spawn_on(worker, "fetcher", Box::pin(task));
             fetcher
         });
         fetcher.add(Arc::clone(partition));
     }
 
-    fn shard_of(&self, key: &Key) -> usize {
-        let shards = self.shared.node_context.config().replication.num_replica_fetchers;
-        usize::try_from(key.1.get()).unwrap_or(0) % usize::try_from(shards).unwrap_or(1).max(1)
-    }
-
-    /// Moves those of `partitions` that belong to another fetcher after a change of
-    /// `num.replica.fetchers`.
-    pub(crate) fn configure(&self, partitions: &[Arc<Partition>]) {
-        for partition in partitions {
-            let key = key_of(partition);
-            let place = self.state().places.get(&key).copied();
-            if let Some((leader, _)) = place.filter(|(_, shard)| *shard != self.shard_of(&key)) {
-                self.follow(partition, Applied::Follower { leader, is_new_epoch: true });
-            }
+    /// Moves a followed partition if it now belongs to another fetcher of the same leader.
+    pub(crate) fn reassign(&self, partition: &Arc<Partition>) {
+        let Some(place) = self.state().places.get(&key_of(partition)).cloned() else { return };
+        let leader = place.leader;
+        if partition.is_online()
+            && place != FetcherId::of(&self.shared.node_context, partition, leader)
+        {
+            self.follow(partition, Applied::Follower { leader, is_new_epoch: true });
         }
     }
 
@@ -152,6 +150,19 @@ impl Fetchers {
     /// last fetch.
     pub(crate) fn lag_max(&self) -> i64 {
         self.state().fetchers.values().map(|fetcher| fetcher.lag_max()).max().unwrap_or(0)
+    }
+
+    /// The leaders that this node fetches from, each with whether it has answered since the last
+    /// call.
+    pub(crate) fn take_leader_contact(&self) -> BTreeMap<BrokerId, bool> {
+        let mut leaders = BTreeMap::new();
+        for (FetcherId { leader, .. }, fetcher) in &self.state().fetchers {
+            let has_response = fetcher.has_response.swap(false, Ordering::Relaxed);
+            if has_response || fetcher.is_waiting.load(Ordering::Relaxed) {
+                *leaders.entry(*leader).or_insert(false) |= has_response;
+            }
+        }
+        leaders
     }
 
     /// Leaders of local partitions that currently refuse connections.

@@ -7,6 +7,7 @@
 mod deleted_topics;
 pub(crate) mod directory_selection;
 mod opening;
+mod orphans;
 mod renamed_topics;
 mod undelete_state;
 mod unopened;
@@ -61,6 +62,8 @@ struct State {
     /// Partition directories found at startup and not yet opened. A partition can have several
     /// after a crash during a move.
     found: BTreeMap<TopicPartition, Vec<(usize, Option<TopicId>)>>,
+    /// The topics in `found` that no longer existed when the startup ended.
+    orphans: BTreeSet<TopicId>,
     /// The number of partitions in each log directory, by the directory's index.
     counts: Vec<usize>,
     /// Replicas whose log directory is missing.

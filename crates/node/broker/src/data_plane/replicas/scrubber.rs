@@ -209,7 +209,14 @@ async fn scrub_segment(
     }
 }
 
-/// Verifies the batches that a follower gets for a fetch at `offset`. Blocks.
+/// Verifies the segment at `base` and its indexes at full speed. Blocks.
+pub(super) fn verify_segment(partition: &Partition, base: Offset) {
+    if let Some(mut scrub) = partition.with_log(|log| log.start_scrub(base)).flatten() {
+        while step(partition, &mut scrub, STEP_BYTES).is_continue() {}
+    }
+}
+
+/// Verifies the batches that a reader gets for a fetch at `offset`. Blocks.
 pub(super) fn verify_at(partition: &Partition, offset: Offset) {
     let Some(mut scrub) = partition.with_log(|log| log.start_scrub_at(offset)).flatten() else {
         return;

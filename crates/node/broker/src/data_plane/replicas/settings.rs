@@ -4,8 +4,8 @@ use keld_config::{
     Durability, NodeConfig, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
     WRITE_FENCE,
 };
-use keld_links::MirrorOptions;
-use keld_log::{AppendRules, LogConfig};
+use keld_links::{EPOCHS_PER_CLUSTER, MirrorOptions, Origins, RENAME_EPOCH_STEP};
+use keld_log::{AppendRules, LogConfig, SequenceScope};
 use keld_metadata::{ClusterImage, ConfigResource};
 use keld_record::{Compression, CompressionTarget, CompressionWithLevel};
 use keld_replication::{AckPolicy, Mirror, Settings, ThrottledPartitions};
@@ -34,6 +34,11 @@ pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &Topic
     };
     let first = image.topic(topic).and_then(|topic| topic.partitions.values().next());
     settings.log.replicated = first.is_some_and(|partition| partition.replicas.len() > 1);
+    let origins = Origins::of(image.config(&ConfigResource::topic(topic.as_str())).map(|it| &**it));
+    if origins.0.iter().any(|origin| origin.ranges.is_some()) {
+        // A restored topic has the leader epochs of a mirror, but no producer continues in it.
+        settings.log.append.sequence_scope.epochs_per_cluster = i32::MAX;
+    }
     if topic.as_str() == METADATA_TOPIC {
         // Replicas delete their local segments on the strength of these records.
         (settings.ack_policy, settings.log.flush_sealed) = (AckPolicy::Durable, true);
@@ -114,6 +119,10 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
                     .max_decompressed_message_bytes
                     .unsigned_abs(),
                 is_conditional: config.conditional_append,
+                sequence_scope: SequenceScope {
+                    rename_step: RENAME_EPOCH_STEP,
+                    epochs_per_cluster: EPOCHS_PER_CLUSTER,
+                },
             },
         },
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),

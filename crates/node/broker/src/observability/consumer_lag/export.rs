@@ -1,8 +1,8 @@
 //! Renders consumer lag as the `keld_group_*` metrics, within a limit on the number of series.
 
 use super::measurement::{GroupLag, Measurement};
+use keld_metrics::{Labels, MetricFamily, encode};
 use std::cmp::Reverse;
-use std::fmt::{Display, Write as _};
 
 /// Groups with a longer ID are not exported, because every series repeats it.
 const GROUP_ID_BYTES_MAX: usize = 1_024;
@@ -11,38 +11,9 @@ const GROUP_ID_BYTES_MAX: usize = 1_024;
 /// seconds, and whether the group is active.
 const SERIES_PER_TOPIC: usize = 3;
 
-/// A gauge and its series in Prometheus' text format.
-#[derive(Debug)]
-pub(super) struct GaugeFamily {
-    name: &'static str,
-    text: String,
-}
-
-impl GaugeFamily {
-    pub(super) fn new(name: &'static str, help: &str) -> Self {
-        Self { name, text: format!("# HELP {name} {help}.\n# TYPE {name} gauge\n") }
-    }
-
-    /// Adds a series. `labels` is the text between the braces.
-    pub(super) fn add(&mut self, labels: impl Display, value: impl Display) {
-        // Writing to a string does not fail.
-        writeln!(self.text, "{}{{{labels}}} {value}", self.name).ok();
-    }
-
-    /// Adds the only series of a gauge without labels.
-    pub(super) fn with_value(mut self, value: usize) -> Self {
-        writeln!(self.text, "{} {value}", self.name).ok();
-        self
-    }
-}
-
-pub(super) fn join(families: &[GaugeFamily]) -> String {
-    families.iter().map(|family| family.text.as_str()).collect()
-}
-
-/// Escapes a label value. Group IDs may contain any character.
-pub(super) fn escape(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+/// A gauge whose help ends with a full stop, like that of the node's registered metrics.
+pub(super) fn gauge(name: &str, help: &str) -> MetricFamily {
+    MetricFamily::gauge(name, &format!("{help}."))
 }
 
 /// Counts how many more consumer lag series fit in one Prometheus scrape, and how many were
@@ -70,9 +41,9 @@ impl SeriesBudget {
         fits
     }
 
-    pub(super) fn gauge(&self) -> GaugeFamily {
+    pub(super) fn gauge(&self) -> MetricFamily {
         let help = "Consumer lag series that were left out because of keld.metrics.lag.max.series";
-        GaugeFamily::new("keld_group_lag_omitted_series", help).with_value(self.omitted)
+        gauge("keld_group_lag_omitted_series", help).with_value(self.omitted)
     }
 }
 
@@ -91,20 +62,20 @@ pub(super) fn by_priority(lag: &Measurement) -> Vec<&GroupLag> {
 }
 
 pub(super) fn render(lag: &Measurement, series_max: usize) -> String {
-    let mut members = GaugeFamily::new("keld_group_members", "Members of the group");
-    let mut records = GaugeFamily::new(
+    let mut members = gauge("keld_group_members", "Members of the group");
+    let mut records = gauge(
         "keld_group_lag_records",
         "Offsets between the group's position and the end of the topic; absent if unknown",
     );
-    let mut seconds = GaugeFamily::new(
+    let mut seconds = gauge(
         "keld_group_lag_seconds",
         "Age of the group's oldest unread record in the topic; absent if unknown",
     );
-    let mut active = GaugeFamily::new(
+    let mut active = gauge(
         "keld_group_active",
         "1 if the group subscribes to the topic or committed an offset for it in the last 5 minutes",
     );
-    let mut uncommitted = GaugeFamily::new(
+    let mut uncommitted = gauge(
         "keld_group_uncommitted_end_offsets",
         "Sum of the end offsets of the subscribed partitions in which the group has never committed",
     );
@@ -114,32 +85,31 @@ pub(super) fn render(lag: &Measurement, series_max: usize) -> String {
         if !budget.admits(group, series) {
             continue;
         }
-        let labels =
-            format!("group=\"{}\",type=\"{}\"", escape(group.id.as_str()), group.group_type);
-        members.add(&labels, group.members);
+        let labels = Labels::of("group", group.id.as_str()).and("type", group.group_type);
+        members.add(labels.clone(), group.members);
         for topic in &group.topics {
-            let labels = format!("{labels},topic=\"{}\"", topic.name);
+            let labels = labels.and("topic", &topic.name);
             if let Some(value) = topic.records() {
-                records.add(&labels, value);
+                records.add(labels.clone(), value);
             }
             if let Some(ms) = topic.age_ms() {
-                seconds.add(&labels, ms / 1000);
+                seconds.add(labels.clone(), ms / 1000);
             }
-            active.add(&labels, u8::from(topic.is_active(lag.wall_ms)));
+            active.add(labels, topic.is_active(lag.wall_ms));
         }
         for (topic, indexes) in &group.uncommitted {
             if let Some(sum) = lag.end_sum(topic, indexes) {
-                uncommitted.add(format_args!("{labels},topic=\"{topic}\""), sum);
+                uncommitted.add(labels.and("topic", topic), sum);
             }
         }
     }
     let partitions = lag.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
-    let unknown = GaugeFamily::new(
+    let unknown = gauge(
         "keld_group_lag_unknown_partitions",
         "Group offsets whose lag could not be measured, for example because the leader is down",
     );
     let unknown = unknown.with_value(partitions.filter(|it| it.age_ms.is_none()).count());
-    join(&[members, records, seconds, active, uncommitted, unknown, budget.gauge()])
+    encode([members, records, seconds, active, uncommitted, unknown, budget.gauge()])
 }
 
 #[cfg(test)]

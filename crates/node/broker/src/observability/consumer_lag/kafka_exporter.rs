@@ -4,10 +4,11 @@
 //! group's from its coordinator, a partition's from its leader, and the rest from the unfenced
 //! broker with the lowest ID.
 
-use super::export::{GaugeFamily, SeriesBudget, by_priority, escape, join};
+use super::export::{SeriesBudget, by_priority, gauge};
 use super::measurement::{GroupLag, Measurement, TopicLag};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_metadata::ClusterImage;
+use keld_metrics::{Labels, encode};
 use keld_types::BrokerId;
 
 /// The offset and lag that `kafka_exporter` reports for a partition without a committed offset.
@@ -19,12 +20,10 @@ pub(super) fn groups(lag: &Measurement, series_max: usize, has_partitions: bool)
     if series_max == 0 {
         return String::new();
     }
-    let mut members = GaugeFamily::new("kafka_consumergroup_members", "Members of the group");
-    let mut lag_sum = GaugeFamily::new(
-        "kafka_consumergroup_lag_sum",
-        "Lag of the group in the topic, in offsets",
-    );
-    let mut offset_sum = GaugeFamily::new(
+    let mut members = gauge("kafka_consumergroup_members", "Members of the group");
+    let mut lag_sum =
+        gauge("kafka_consumergroup_lag_sum", "Lag of the group in the topic, in offsets");
+    let mut offset_sum = gauge(
         "kafka_consumergroup_current_offset_sum",
         "Sum of the group's committed offsets in the topic",
     );
@@ -34,24 +33,22 @@ pub(super) fn groups(lag: &Measurement, series_max: usize, has_partitions: bool)
         if !budget.admits(group, 1 + 2 * group.topics.len()) {
             continue;
         }
-        members.add(format_args!("consumergroup=\"{}\"", escape(group.id.as_str())), group.members);
+        members.add(Labels::of("consumergroup", group.id.as_str()), group.members);
         for topic in &group.topics {
             let labels = topic_labels(group, topic);
             if let Some(records) = topic.records() {
-                lag_sum.add(&labels, records);
+                lag_sum.add(labels.clone(), records);
             }
             let mut positions = topic.partitions.iter().map(|partition| partition.position);
             let sum = positions.try_fold(0_i64, |sum, it| Some(sum.saturating_add(it?.offset)));
             if let Some(sum) = sum {
-                offset_sum.add(&labels, sum);
+                offset_sum.add(labels, sum);
             }
         }
     }
-    let mut lags = GaugeFamily::new(
-        "kafka_consumergroup_lag",
-        "Lag of the group in the partition, in offsets",
-    );
-    let mut offsets = GaugeFamily::new(
+    let mut lags =
+        gauge("kafka_consumergroup_lag", "Lag of the group in the partition, in offsets");
+    let mut offsets = gauge(
         "kafka_consumergroup_current_offset",
         "Committed offset of the group in the partition",
     );
@@ -66,17 +63,17 @@ pub(super) fn groups(lag: &Measurement, series_max: usize, has_partitions: bool)
                 };
                 for (family, value) in [(&mut offsets, offset), (&mut lags, records)] {
                     if let Some(value) = value {
-                        family.add(format_args!("{labels},partition=\"{index}\""), value);
+                        family.add(labels.and("partition", index), value);
                     }
                 }
             }
         }
     }
-    join(&[members, lag_sum, offset_sum, lags, offsets, budget.gauge()])
+    encode([members, lag_sum, offset_sum, lags, offsets, budget.gauge()])
 }
 
-fn topic_labels(group: &GroupLag, topic: &TopicLag) -> String {
-    format!("consumergroup=\"{}\",topic=\"{}\"", escape(group.id.as_str()), topic.name)
+fn topic_labels(group: &GroupLag, topic: &TopicLag) -> Labels {
+    Labels::of("consumergroup", group.id.as_str()).and("topic", &topic.name)
 }
 
 /// Renders the `kafka_brokers` and `kafka_topic_*` series that this node is responsible for. Each
@@ -89,12 +86,12 @@ pub(super) fn topics(
 ) -> String {
     let unfenced = || image.brokers.iter().filter(|(_, broker)| !broker.fenced);
     let is_first = unfenced().next().is_some_and(|(id, _)| *id == node);
-    let mut brokers = GaugeFamily::new("kafka_brokers", "Brokers that are not fenced");
-    let mut counts = GaugeFamily::new("kafka_topic_partitions", "Partitions of the topic");
+    let mut brokers = gauge("kafka_brokers", "Brokers that are not fenced");
+    let mut counts = gauge("kafka_topic_partitions", "Partitions of the topic");
     if is_first {
         brokers = brokers.with_value(unfenced().count());
         for topic in image.topics_by_name() {
-            counts.add(format_args!("topic=\"{}\"", topic.name), topic.partitions.len());
+            counts.add(Labels::of("topic", &topic.name), topic.partitions.len());
         }
     }
     let mut families = [
@@ -106,7 +103,7 @@ pub(super) fn topics(
         ("kafka_topic_partition_in_sync_replica", "In-sync replicas"),
         ("kafka_topic_partition_under_replicated_partition", "1 if a replica is out of sync"),
     ]
-    .map(|(name, help)| GaugeFamily::new(name, help));
+    .map(|(name, help)| gauge(name, help));
     for topic in image.topics_by_name().filter(|_| has_partitions) {
         for (index, partition) in &*topic.partitions {
             let is_led = partition.leader == node;
@@ -126,13 +123,12 @@ pub(super) fn topics(
             ];
             for (family, value) in families.iter_mut().zip(values) {
                 if let Some(value) = value {
-                    family
-                        .add(format_args!("topic=\"{}\",partition=\"{index}\"", topic.name), value);
+                    family.add(Labels::of("topic", &topic.name).and("partition", index), value);
                 }
             }
         }
     }
-    join(&[brokers, counts]) + &join(&families)
+    encode([brokers, counts].into_iter().chain(families))
 }
 
 #[cfg(test)]

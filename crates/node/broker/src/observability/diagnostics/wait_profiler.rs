@@ -4,11 +4,13 @@
 use super::Diagnostics;
 use crate::network::quotas::{QuotaOwner, QuotaStats, SampleKey, SampleTotals};
 use keld_diagnostics::{
-    ClientProfile, DiskProfile, PartitionProfile, Profile, QuotaProfile, Subject,
+    ClientProfile, DiskLoad, DiskProfile, PartitionProfile, Profile, QuotaProfile, Subject,
 };
+use keld_env::DeviceCounters;
 use keld_replication::{Partition, PartitionStats};
 use keld_types::BrokerId;
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,6 +92,10 @@ impl Diagnostics {
             Subject::Cluster | Subject::Group(_) | Subject::Client(_) => Vec::new(),
         };
         let sampling = self.parts.quotas.watch(about.clone());
+        let directories = self.parts.committers.rounds().into_iter();
+        let counters: BTreeMap<PathBuf, DeviceCounters> = directories
+            .filter_map(|(directory, _)| self.disk_counters(&directory).map(|it| (directory, it)))
+            .collect();
         let began = clock.monotonic();
         let until = began + Duration::from_millis(ms.min(PROFILE_MS_MAX).into());
         loop {
@@ -107,6 +113,9 @@ impl Diagnostics {
             self.parts.committers.rounds().into_iter().map(|(directory, round)| DiskProfile {
                 disk: directory.display().to_string(),
                 round_us: u64::try_from(round.as_micros()).unwrap_or(u64::MAX),
+                load: counters.get(&directory).and_then(|before| {
+                    disk_load(self.disk_counters(&directory)?.since(before)?, watched_ms)
+                }),
             });
         let quotas = self.parts.quotas.stats().into_iter();
         let quotas = quotas.filter(|stats| stats.used_ratio >= QUOTA_RATIO_MIN);
@@ -118,6 +127,20 @@ impl Diagnostics {
             quotas: quotas.map(quota_profile).collect(),
         }
     }
+
+    fn disk_counters(&self, directory: &Path) -> Option<DeviceCounters> {
+        self.parts.committers.device(directory)?.counters()
+    }
+}
+
+/// `None` if no time has passed, or no operation has completed.
+fn disk_load(counters: DeviceCounters, watched_ms: u64) -> Option<DiskLoad> {
+    Some(DiskLoad {
+        iops: (counters.operations * 1_000).checked_div(watched_ms)?,
+        bytes_per_second: (counters.bytes * 1_000).checked_div(watched_ms)?,
+        latency_us: (counters.waited_ms * 1_000).checked_div(counters.operations)?,
+        busy_percent: (counters.busy_ms * 100).checked_div(watched_ms)?.min(100),
+    })
 }
 
 fn client_profile((key, totals): (SampleKey, SampleTotals)) -> ClientProfile {

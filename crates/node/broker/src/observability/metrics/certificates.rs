@@ -18,6 +18,7 @@ struct CertificateLabel {
 #[derive(Debug, Default)]
 pub(super) struct CertificateGauges {
     expiry: Family<CertificateLabel, Gauge>,
+    notice: Family<CertificateLabel, Gauge>,
 }
 
 impl CertificateGauges {
@@ -29,11 +30,18 @@ impl CertificateGauges {
             Unit::Seconds,
             self.expiry.clone(),
         );
+        registry.register_with_unit(
+            "certificate_notice",
+            "Time before a certificate's expiry from which health reports it",
+            Unit::Seconds,
+            self.notice.clone(),
+        );
     }
 
     pub(super) fn set(&self, entries: &BTreeSet<StoreEntry>) {
         // Drop the series of certificates that have been replaced.
         self.expiry.clear();
+        self.notice.clear();
         for entry in entries {
             let StoreEntry::Certificate(certificate) = entry else { continue };
             let label = CertificateLabel {
@@ -43,6 +51,7 @@ impl CertificateGauges {
                 source: certificate.source.clone(),
             };
             self.expiry.get_or_create(&label).set(certificate.until_ms / 1000);
+            self.notice.get_or_create(&label).set(certificate.notice_ms() / 1000);
         }
     }
 }

@@ -8,10 +8,11 @@ use crate::common::topic_metrics::{Counts, Errors};
 use crate::network::request_metrics::{ApiLatency, BUCKETS, Latency};
 use keld_env::Monotonic;
 use keld_metadata::ClusterImage;
+use keld_metrics::MetricKind::{self, Gauge, PlainCounter};
+use keld_metrics::{Labels, MetricFamily};
 use keld_quorum::QuorumMetrics;
 use keld_types::{BrokerId, TopicName, TopicPartition};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 /// The quantiles that are exported for each latency in the Kafka-compatible metrics. Dashboards
@@ -169,44 +170,41 @@ impl PreviousScrape {
     }
 }
 
-/// The samples of one Prometheus metric: each a formatted label set and a value.
-type Series = Vec<(String, f64)>;
+/// The samples of one Prometheus metric: each a label set and a value.
+type Series = Vec<(Labels, f64)>;
 
-/// A writer for the Prometheus text format.
+/// The metrics of one scrape.
 #[derive(Debug, Default)]
-struct TextWriter(String);
+struct Scrape(Vec<MetricFamily>);
 
-impl TextWriter {
-    /// Writes `series` as a Prometheus metric family once under each of `names`, prefixed with
+impl Scrape {
+    /// Adds `series` as a Prometheus metric family once under each of `names`, prefixed with
     /// `kafka_`.
-    fn family(&mut self, names: &[&str], kind: &str, help: &str, series: &Series) {
+    fn family(&mut self, names: &[&str], kind: MetricKind, help: &str, series: &Series) {
         for name in names.iter().filter(|_| !series.is_empty()) {
-            // Writing to a string does not fail.
-            writeln!(self.0, "# HELP kafka_{name} {help}\n# TYPE kafka_{name} {kind}").ok();
-            for (labels, value) in series {
-                writeln!(self.0, "kafka_{name}{labels} {value}").ok();
-            }
+            let family = MetricFamily::new(kind, &format!("kafka_{name}"), help);
+            self.0.push(family.with_series(series.iter().cloned()));
         }
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: usize) {
-        self.family(&[name], "gauge", help, &unlabelled(value as f64));
+        self.family(&[name], Gauge, help, &unlabelled(value as f64));
     }
 
-    /// Writes a Prometheus counter twice: under the name that Strimzi's dashboards use and under
+    /// Adds a Prometheus counter twice: under the name that Strimzi's dashboards use and under
     /// the one that Confluent's use.
     fn counter(&mut self, name: &str, help: &str, series: &Series) {
         let names = [format!("{name}_total"), format!("{name}persec")];
-        self.family(&[&names[0], &names[1]], "counter", help, series);
+        self.family(&[&names[0], &names[1]], PlainCounter, help, series);
     }
 }
 
 fn unlabelled(value: f64) -> Series {
-    vec![(String::new(), value)]
+    vec![(Labels::default(), value)]
 }
 
-fn of_partition(name: &TopicPartition) -> String {
-    format!("{{topic=\"{}\",partition=\"{}\"}}", name.topic, name.partition)
+fn of_partition(name: &TopicPartition) -> Labels {
+    Labels::of("topic", &name.topic).and("partition", name.partition)
 }
 
 /// Renders all Kafka-compatible metrics.
@@ -216,31 +214,31 @@ pub(super) fn render(
     apis: &[&ApiLatency],
 ) -> String {
     seen.look(snapshot);
-    let mut text = TextWriter::default();
-    node(&mut text, seen, snapshot);
+    let mut scrape = Scrape::default();
+    node(&mut scrape, seen, snapshot);
     if let Some(is_active) = snapshot.controller {
-        controller(&mut text, seen, snapshot, is_active);
+        controller(&mut scrape, seen, snapshot, is_active);
     }
     if let Some(raft) = snapshot.raft {
         let before = std::mem::replace(&mut seen.tally, raft.tally);
-        quorum(&mut text, raft, seen.quorum_rate(snapshot.now, raft.end), before);
+        quorum(&mut scrape, raft, seen.quorum_rate(snapshot.now, raft.end), before);
     }
-    traffic(&mut text, snapshot);
-    requests(&mut text, seen, apis);
+    traffic(&mut scrape, snapshot);
+    requests(&mut scrape, seen, apis);
     if snapshot.has_partitions {
-        partitions(&mut text, &snapshot.replicas);
+        partitions(&mut scrape, &snapshot.replicas);
     }
-    text.0
+    keld_metrics::encode(scrape.0)
 }
 
-fn node(text: &mut TextWriter, seen: &PreviousScrape, snapshot: &KafkaSnapshot) {
+fn node(scrape: &mut Scrape, seen: &PreviousScrape, snapshot: &KafkaSnapshot) {
     let replicas = &snapshot.replicas;
     let led = || replicas.iter().filter_map(|it| Some((it, it.led?)));
     let lacking = |wanted: fn(usize, usize, usize) -> bool| {
         led().filter(|(it, (isr, all))| wanted(*isr, *all, it.min_isr)).count()
     };
     let mut manager = |name: &str, help: &str, value: usize| {
-        text.gauge(&format!("server_replicamanager_{name}"), help, value);
+        scrape.gauge(&format!("server_replicamanager_{name}"), help, value);
     };
     manager("leadercount", "Partitions this node leads", led().count());
     manager("partitioncount", "Partitions with a replica on this node", replicas.len());
@@ -267,28 +265,28 @@ fn node(text: &mut TextWriter, seen: &PreviousScrape, snapshot: &KafkaSnapshot) 
     let changes = [("isrshrinks", seen.shrinks), ("isrexpands", seen.expands)];
     for (name, value) in changes {
         let help = "ISR changes of partitions this node leads, as seen between scrapes";
-        text.counter(&format!("server_replicamanager_{name}"), help, &unlabelled(value as f64));
+        scrape.counter(&format!("server_replicamanager_{name}"), help, &unlabelled(value as f64));
     }
-    text.gauge("server_kafkaserver_brokerstate", "Broker state; 3 means running", 3);
+    scrape.gauge("server_kafkaserver_brokerstate", "Broker state; 3 means running", 3);
     let connections = unlabelled(snapshot.connections as f64);
     let names = [
         "server_socket_server_metrics_connection_count",
         "server_socketservermetrics_connection_count",
     ];
-    text.family(&names, "gauge", "Open connections", &connections);
+    scrape.family(&names, Gauge, "Open connections", &connections);
 
     let topics = |of: fn(&Written) -> u64| -> Series {
         let each = seen.written.iter();
-        each.map(|(topic, it)| (format!("{{topic=\"{topic}\"}}"), of(it) as f64)).collect()
+        each.map(|(topic, it)| (Labels::of("topic", topic), of(it) as f64)).collect()
     };
     let records = topics(|written| written.records);
-    text.counter("server_brokertopicmetrics_messagesin", "Records written, by topic", &records);
+    scrape.counter("server_brokertopicmetrics_messagesin", "Records written, by topic", &records);
     let bytes = topics(|written| written.bytes);
-    text.counter("server_brokertopicmetrics_bytesin", "Bytes written, by topic", &bytes);
+    scrape.counter("server_brokertopicmetrics_bytesin", "Bytes written, by topic", &bytes);
 
     let mut groups = |name: &str, count: usize| {
         let name = format!("coordinator_group_groupmetadatamanager_numgroups{name}");
-        text.gauge(&name, "Groups that this node coordinates", count);
+        scrape.gauge(&name, "Groups that this node coordinates", count);
     };
     groups("", snapshot.groups.values().sum());
     for state in ["PreparingRebalance", "CompletingRebalance", "Stable", "Empty", "Dead"] {
@@ -297,11 +295,11 @@ fn node(text: &mut TextWriter, seen: &PreviousScrape, snapshot: &KafkaSnapshot) 
     }
 }
 
-fn traffic(text: &mut TextWriter, snapshot: &KafkaSnapshot) {
+fn traffic(scrape: &mut Scrape, snapshot: &KafkaSnapshot) {
     let mut topics = |name: &str, help: &str, of: fn(&Counts) -> u64| {
         let each = snapshot.topics.iter();
-        let each = each.map(|(topic, it)| (format!("{{topic=\"{topic}\"}}"), of(it) as f64));
-        text.counter(&format!("server_brokertopicmetrics_{name}"), help, &each.collect());
+        let each = each.map(|(topic, it)| (Labels::of("topic", topic), of(it) as f64));
+        scrape.counter(&format!("server_brokertopicmetrics_{name}"), help, &each.collect());
     };
     topics("bytesout", "Record bytes sent to clients, by topic", |it| it.bytes_out);
     topics("totalproducerequests", "Produce requests, counted per partition, by topic", |it| {
@@ -318,20 +316,20 @@ fn traffic(text: &mut TextWriter, snapshot: &KafkaSnapshot) {
     });
     let errors = snapshot.errors.iter().map(|((api, code), count)| {
         let error = code.name().unwrap_or("UNKNOWN");
-        (format!("{{request=\"{api}\",error=\"{error}\"}}"), *count as f64)
+        (Labels::of("request", api).and("error", error), *count as f64)
     });
-    text.counter(
+    scrape.counter(
         "network_requestmetrics_errors",
         "Error codes in responses, by API",
         &errors.collect(),
     );
-    let lag = vec![("{clientId=\"Replica\"}".to_owned(), snapshot.lag_max as f64)];
+    let lag = vec![(Labels::of("clientId", "Replica"), snapshot.lag_max as f64)];
     let help = "Highest lag of a follower on this node at its last fetch, in records";
-    text.family(&["server_replicafetchermanager_maxlag"], "gauge", help, &lag);
+    scrape.family(&["server_replicafetchermanager_maxlag"], Gauge, help, &lag);
 }
 
 fn controller(
-    text: &mut TextWriter,
+    scrape: &mut Scrape,
     seen: &PreviousScrape,
     snapshot: &KafkaSnapshot,
     is_active: bool,
@@ -339,7 +337,7 @@ fn controller(
     let image = &snapshot.image;
     let all = || image.topics.values().flat_map(|topic| topic.partitions.values());
     let mut own = |name: &str, help: &str, value: usize| {
-        text.gauge(&format!("controller_kafkacontroller_{name}"), help, value);
+        scrape.gauge(&format!("controller_kafkacontroller_{name}"), help, value);
     };
     own(
         "activecontrollercount",
@@ -365,14 +363,14 @@ fn controller(
     own("fencedbrokercount", "Fenced brokers", fenced);
     let help = "Unclean leader elections, as seen between scrapes";
     let unclean = unlabelled(seen.unclean as f64);
-    text.counter("controller_controllerstats_uncleanleaderelections", help, &unclean);
+    scrape.counter("controller_controllerstats_uncleanleaderelections", help, &unclean);
 }
 
-fn quorum(text: &mut TextWriter, raft: RaftStats, rate: Option<f64>, before: QuorumMetrics) {
+fn quorum(scrape: &mut Scrape, raft: RaftStats, rate: Option<f64>, before: QuorumMetrics) {
     let QuorumMetrics { vote, fetched_bytes, commits, commits_ms } = raft.tally;
     let name = "server_raftchannelmetrics_incoming_byte_total";
     let help = "Bytes of metadata records and snapshots fetched from the quorum leader";
-    text.family(&[name], "counter", help, &unlabelled(fetched_bytes as f64));
+    scrape.family(&[name], PlainCounter, help, &unlabelled(fetched_bytes as f64));
     let commit_ms = commits_ms.saturating_sub(before.commits_ms) as f64
         / commits.saturating_sub(before.commits).max(1) as f64;
     // The leader appends what all others fetch.
@@ -380,7 +378,7 @@ fn quorum(text: &mut TextWriter, raft: RaftStats, rate: Option<f64>, before: Quo
         Some(rate) => unlabelled(if is_leader == (raft.state == "leader") { rate } else { 0.0 }),
         None => Series::new(),
     };
-    let state = vec![(format!("{{current_state=\"{}\"}}", raft.state), 1.0)];
+    let state = vec![(Labels::of("current_state", raft.state), 1.0)];
     for (name, help, series) in [
         ("current_state", "This node's role in the metadata quorum", state),
         ("current_leader", "Node id of the quorum leader, or -1", unlabelled(raft.leader.into())),
@@ -413,14 +411,14 @@ fn quorum(text: &mut TextWriter, raft: RaftStats, rate: Option<f64>, before: Quo
         ),
     ] {
         let names = [format!("server_raftmetrics_{name}"), format!("server_raft_metrics_{name}")];
-        text.family(&[&names[0], &names[1]], "gauge", help, &series);
+        scrape.family(&[&names[0], &names[1]], Gauge, help, &series);
     }
 }
 
-fn partitions(text: &mut TextWriter, replicas: &[ReplicaStats]) {
+fn partitions(scrape: &mut Scrape, replicas: &[ReplicaStats]) {
     let mut logs = |name: &str, help: &str, of: fn(&ReplicaStats) -> f64| {
         let series = replicas.iter().map(|it| (of_partition(&it.name), of(it))).collect();
-        text.family(&[&format!("log_log_{name}")], "gauge", help, &series);
+        scrape.family(&[&format!("log_log_{name}")], Gauge, help, &series);
     };
     logs("size", "Size of the replica, in bytes", |it| it.bytes as f64);
     logs("logstartoffset", "Log start offset", |it| it.start as f64);
@@ -431,7 +429,7 @@ fn partitions(text: &mut TextWriter, replicas: &[ReplicaStats]) {
             let (isr, all) = it.led?;
             Some((of_partition(&it.name), of(isr, all, it.min_isr)))
         });
-        text.family(&[&format!("cluster_partition_{name}")], "gauge", help, &each.collect());
+        scrape.family(&[&format!("cluster_partition_{name}")], Gauge, help, &each.collect());
     };
     led("replicascount", "Replicas", |_, all, _| all as f64);
     led("insyncreplicascount", "In-sync replicas", |isr, _, _| isr as f64);
@@ -448,11 +446,10 @@ fn partitions(text: &mut TextWriter, replicas: &[ReplicaStats]) {
     });
 }
 
-fn requests(text: &mut TextWriter, seen: &mut PreviousScrape, apis: &[&ApiLatency]) {
-    let count =
-        |api: &&ApiLatency| (format!("{{request=\"{}\"}}", api.name()), api.total.count() as f64);
+fn requests(scrape: &mut Scrape, seen: &mut PreviousScrape, apis: &[&ApiLatency]) {
+    let count = |api: &&ApiLatency| (Labels::of("request", api.name()), api.total.count() as f64);
     let counts = apis.iter().map(count).collect();
-    text.counter("network_requestmetrics_requests", "Completed requests", &counts);
+    scrape.counter("network_requestmetrics_requests", "Completed requests", &counts);
     for (part, help) in [
         ("total", "Total request latency in milliseconds"),
         ("local", "Milliseconds spent processing a request on this node"),
@@ -472,12 +469,14 @@ fn requests(text: &mut TextWriter, seen: &mut PreviousScrape, apis: &[&ApiLatenc
                 _ => &api.total,
             };
             let found = seen.latencies((name, part), latency).into_iter();
-            times.extend(found.map(|(quantile, ms)| {
-                (format!("{{request=\"{name}\",quantile=\"{quantile}\"}}"), ms)
-            }));
+            times.extend(
+                found.map(|(quantile, ms)| {
+                    (Labels::of("request", name).and("quantile", quantile), ms)
+                }),
+            );
         }
         let name = format!("network_requestmetrics_{part}timems");
-        text.family(&[&name], "gauge", &format!("{help}, since the last scrape"), &times);
+        scrape.family(&[&name], Gauge, &format!("{help}, since the last scrape"), &times);
     }
 }
 

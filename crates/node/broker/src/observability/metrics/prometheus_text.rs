@@ -16,7 +16,7 @@ pub(super) fn plain(open_metrics: &str) -> String {
         } else if let Some((name, kind)) =
             line.strip_prefix("# TYPE ").and_then(|described| described.split_once(' '))
         {
-            let suffix = if kind == "counter" { "_total" } else { "" };
+            let suffix = if kind == "counter" && !name.ends_with("_total") { "_total" } else { "" };
             let text = help.strip_prefix(name).unwrap_or_default();
             // Writing to a string does not fail.
             write!(out, "# HELP {name}{suffix}{text}\n# TYPE {name}{suffix} {kind}\n").ok();

@@ -36,7 +36,7 @@ pub(crate) struct RecordsApi {
     throttles: Arc<Throttles>,
     transactions: Arc<Transactions>,
     /// Per-connection queues that keep waiting produce requests in order.
-    ordering_queues: OrderingQueues,
+    ordering_queues: Arc<OrderingQueues>,
     schemas: Arc<SchemaRules>,
     fetch_sessions: FetchSessions,
     cold_reads: Arc<ColdReads>,
@@ -64,14 +64,9 @@ impl RecordsApi {
             partitions,
             throttles,
             transactions,
-            ordering_queues: OrderingQueues::default(),
+            ordering_queues: Arc::default(),
             schemas,
             remote,
         }
-    }
-
-    /// Discards the queue of waiting Produce requests of a client connection that has closed.
-    pub(crate) fn closed(&self, connection_id: u64) {
-        self.ordering_queues.forget(connection_id);
     }
 }

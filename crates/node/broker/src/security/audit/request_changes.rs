@@ -329,7 +329,8 @@ impl Changes {
 
 /// Describes one config change for the audit log, with secret values redacted.
 fn config_change(scope: Scope, name: &str, before: Option<&str>, after: Option<&str>) -> Value {
-    let is_operation = [Undelete::OPTION, RENAME_OPTION].contains(&name);
+    let is_operation =
+        [Undelete::OPTION, RENAME_OPTION, keld_links::Lineage::OPTION].contains(&name);
     let is_secret = !is_operation && is_secret(scope, name);
     let show = |text| if is_secret { HIDDEN } else { text };
     value(name, before.map(show), after.map(show))

@@ -57,11 +57,12 @@ fn confirms(cluster: &Cluster, broker: i32) -> bool {
 }
 
 fn record_list(cluster: &Cluster, list: String) {
-    let config = AlterableConfig {
-        name: "keld.erasure.a".into(),
-        value: Some(list.into()),
-        ..Default::default()
-    };
+    set_option(cluster, "keld.erasure.a", list);
+}
+
+pub(super) fn set_option(cluster: &Cluster, name: &str, value: String) {
+    let config =
+        AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
     let resources = vec![AlterConfigsResource {
         resource_type: ConfigResourceType::Topic.id(),
         resource_name: "t".into(),
@@ -139,6 +140,33 @@ fn a_returning_replica_serves_no_listed_record() {
     cluster.wait("the others confirm", |cluster| (1..=2).all(|id| confirms(cluster, id)));
 
     cluster.start(3, disk);
+    await_reads_without_erased(&cluster);
+}
+
+#[test]
+fn a_replica_from_an_old_snapshot_serves_no_record_of_a_confirmed_list() {
+    let mut cluster = Cluster::new(3);
+    cluster.create(1, &[&[1, 2, 3]]);
+    write(&cluster, "personal", Some("value"));
+    write(&cluster, "last", Some("value"));
+    let epoch = cluster.known(1, 0).leader_epoch;
+    let disk = cluster.stop(3);
+    let snapshot = disk.crashed(Crash::PowerLossAll);
+    assert!(holds(&snapshot, Path::new("/data/t-0"), "personal"));
+    cluster.start(3, disk);
+
+    record_list(&cluster, format!("0@{epoch}:0"));
+    cluster.wait("all confirm", |cluster| (1..=3).all(|id| confirms(cluster, id)));
+    set_option(&cluster, "keld.erasure.a.confirmed", "true".to_owned());
+    cluster.stop(3);
+    cluster.wait("broker 3 is fenced", |cluster| !cluster.active().contains(&3));
+
+    cluster.start(3, snapshot);
+    await_reads_without_erased(&cluster);
+    assert!(!holds(cluster.disk(3), Path::new("/data"), "personal"));
+}
+
+fn await_reads_without_erased(cluster: &Cluster) {
     cluster.wait("broker 3 serves consumers", |cluster| {
         if !cluster.active().contains(&3) {
             return false;

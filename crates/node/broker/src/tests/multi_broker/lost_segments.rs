@@ -186,7 +186,7 @@ fn compacting_first(id: i32) -> Vec<(&'static str, String)> {
     options.push(("keld.journal.bytes", "0".to_owned()));
     options.push(("keld.scrub.interval.ms", "5000".to_owned()));
     if id != 1 {
-        options.push(("log.cleaner.min.compaction.lag.ms", "3600000".to_owned()));
+        options.push(("log.cleaner.min.cleanable.ratio", "1".to_owned()));
     }
     options
 }

@@ -2,8 +2,9 @@
 
 use super::replication::{ALL, produce_request};
 use super::{Arc, BrokerId, Cluster, Duration, ErrorCode, Node, host, properties, wire};
+use crate::tests::data_path::named;
 use crate::tests::simulation::disk_and_clock::Machine;
-use crate::tests::support::{formatted, topic_on};
+use crate::tests::support::{batch, formatted, topic_on};
 use keld_env::Disk as _;
 use keld_log::{LogDirectory, MetaProperties};
 use keld_types::{ClusterId, DirectoryId, TopicName, Uuid};
@@ -34,7 +35,7 @@ impl Cluster {
         self.partition(&self.controller.1, 0).unwrap().isr
     }
 
-    fn fill_disk(&self, broker: i32) {
+    pub(super) fn fill_disk(&self, broker: i32) {
         let space = self.disk(broker).space(Path::new("/data")).unwrap();
         self.disk(broker).set_capacity(space.total_bytes - space.usable_bytes + (32 << 10));
     }
@@ -62,6 +63,29 @@ fn writes_do_not_wait_for_a_follower_on_a_hung_disk() {
     assert_eq!(cluster.produce(1, "delayed", ALL).0, ErrorCode::NONE);
     assert!(cluster.now() - began < Duration::from_secs(10), "{:?}", cluster.now() - began);
     assert_eq!(cluster.isr().len(), 2);
+}
+
+#[test]
+fn a_replicated_topic_does_not_wait_for_a_followers_sync_of_another_topic() {
+    let (cluster, machines) = cluster("2");
+    let mut create = topic_on([&[1, 2, 3][..]].into_iter());
+    create.topics[0].name = "quotes".into();
+    create.topics[0].configs.push(wire::create_topics_request::CreatableTopicConfig {
+        name: "keld.durability".into(),
+        value: Some("replicated".into()),
+        ..Default::default()
+    });
+    assert_eq!(cluster.ask(1, create, 7).topics[0].error_code, ErrorCode::NONE);
+    cluster.run_for(2_000);
+
+    machines[2].slow_sync(Duration::from_secs(3));
+    assert_eq!(cluster.produce(1, "syncing", 1).0, ErrorCode::NONE);
+    cluster.run_for(100);
+    let began = cluster.now();
+    let response = cluster.ask(1, named("quotes", batch(&["quick"])), 9);
+
+    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+    assert!(cluster.now() - began < Duration::from_millis(100), "{:?}", cluster.now() - began);
 }
 
 #[test]

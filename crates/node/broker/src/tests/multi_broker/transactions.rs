@@ -1,6 +1,7 @@
 //! Tests of transactions across brokers: leaders verify with the coordinator, which sends them
 //! markers.
 
+mod cut_links;
 mod mirrors;
 
 use super::{Cluster, ErrorCode};
@@ -20,7 +21,7 @@ fn options(_: i32) -> Vec<(&'static str, String)> {
 
 impl Cluster {
     /// Initializes a transactional producer whose transaction coordinator is `broker`.
-    fn producer_at(&self, broker: i32) -> Producer {
+    pub(super) fn producer_at(&self, broker: i32) -> Producer {
         for index in 0..1_000 {
             let name = format!("p{}", index % 20);
             let found = self.ask(broker, find(1, &name), 6);
@@ -38,17 +39,17 @@ impl Cluster {
     }
 
     /// Writes one record to the partition that this broker leads.
-    fn write_at(&self, broker: i32, producer: &Producer, value: &str) {
+    pub(super) fn write_at(&self, broker: i32, producer: &Producer, value: &str) {
         let answer = self.ask(broker, producer.write(broker - 1, 0, value), JOINING);
         assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
     }
 
-    fn seen_at(&self, broker: i32) -> Seen {
+    pub(super) fn seen_at(&self, broker: i32) -> Seen {
         let answer = self.ask(broker, read_committed(broker - 1), 12);
         seen(&answer.responses[0].partitions[0])
     }
 
-    fn state_at(&self, broker: i32, name: &str) -> String {
+    pub(super) fn state_at(&self, broker: i32, name: &str) -> String {
         let answer = self.ask(broker, describe(name), 0);
         answer.transaction_states[0].transaction_state.to_string()
     }

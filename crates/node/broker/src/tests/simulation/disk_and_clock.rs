@@ -1,7 +1,7 @@
 //! The machine of one simulated node: a disk that can be slow, and a wall clock that can be wrong.
 
 use futures_util::FutureExt as _;
-use keld_env::sim::Process;
+use keld_env::sim::{Process, off_worker};
 use keld_env::{BoxFuture, Clock, Env, Monotonic, Spawn, Wakeup};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -38,7 +38,11 @@ impl Machine {
     /// The environment for a process on this simulated machine, with the machine's clock skew and
     /// disk delay applied.
     pub(in crate::tests) fn env(self: &Arc<Self>, process: &Process) -> Env {
-        let mut env = process.env().clone();
+        self.wrap(process.env())
+    }
+
+    pub(in crate::tests) fn wrap(self: &Arc<Self>, env: &Env) -> Env {
+        let mut env = env.clone();
         env.clock = Arc::new(ShiftedClock { clock: env.clock, machine: Arc::clone(self) });
         env.spawn = Arc::new(SlowSpawn {
             spawn: env.spawn,
@@ -61,7 +65,7 @@ impl Machine {
         self.hangs_next_repair.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn shift_wall(&self, milliseconds: i64) {
+    pub(in crate::tests) fn shift_wall(&self, milliseconds: i64) {
         self.wall_shift_ms.store(milliseconds, Ordering::Relaxed);
     }
 }
@@ -126,7 +130,7 @@ impl Spawn for SlowSpawn {
         let (done, finished) = tokio::sync::oneshot::channel();
         let task = async move {
             wait.await;
-            work();
+            off_worker(work);
             // The receiver is gone if the future was dropped.
             done.send(()).ok();
         };
@@ -140,7 +144,7 @@ impl Spawn for SlowSpawn {
         let Some(wait) = self.wait(name) else { return self.spawn.urgent(name, work) };
         let task = async move {
             wait.await;
-            work();
+            off_worker(work);
         };
         self.spawn.spawn(name, Box::pin(task));
     }

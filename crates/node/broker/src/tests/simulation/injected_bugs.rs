@@ -9,10 +9,10 @@ use std::sync::{Mutex, PoisonError};
 
 /// The bugs to inject into the simulation, each with the first seed to try: one that has detected
 /// the bug before.
-const INJECTED_BUGS: [(InjectedBug, u64); 16] = [
+const INJECTED_BUGS: [(InjectedBug, u64); 14] = [
     (InjectedBug::MinIsrIgnored, 15),
     (InjectedBug::AcknowledgedUncommitted, 1),
-    (InjectedBug::AcknowledgedAfterDeposed, 15),
+    (InjectedBug::AcknowledgedAfterDeposed, 30),
     (InjectedBug::DivergenceNotReported, 56),
     (InjectedBug::ShrinkCountsEarly, 2),
     (InjectedBug::AnyFollowerCommits, 2),
@@ -24,8 +24,18 @@ const INJECTED_BUGS: [(InjectedBug, u64); 16] = [
     (InjectedBug::VotesTwice, 20),
     (InjectedBug::VoteNotSynced, 3),
     (InjectedBug::ControllerCountsUnsynced, 3),
-    (InjectedBug::AbortedNotReported, 9),
-    (InjectedBug::MarkerGivenUp, 49),
+];
+
+/// The bugs that only a seed with transactions can detect, each with the first seed to try.
+const INJECTED_TRANSACTION_BUGS: [(InjectedBug, u64); 2] =
+    [(InjectedBug::AbortedNotReported, 9), (InjectedBug::MarkerGivenUp, 209)];
+
+/// The bugs to inject into the simulation of network faults, each with the first seed to try.
+const INJECTED_NETWORK_BUGS: [(InjectedBug, u64); 4] = [
+    (InjectedBug::OnlyFirstAddressTried, 2),
+    (InjectedBug::AnyNodeAccepted, 3),
+    (InjectedBug::CutOffBrokerKeepsClients, 4),
+    (InjectedBug::PeerReportsIgnored, 2),
 ];
 
 /// The bugs to inject into the cluster link simulation, each with the first seed to try.
@@ -55,6 +65,16 @@ const LINK_SEEDS_IN_CI: u64 = 40;
 #[test]
 fn injected_bugs_are_detected() {
     search(run::run, &INJECTED_BUGS, SEEDS_PER_BUG);
+}
+
+#[test]
+fn injected_transaction_bugs_are_detected() {
+    search(run::run_if_transactional, &INJECTED_TRANSACTION_BUGS, SEEDS_PER_BUG);
+}
+
+#[test]
+fn injected_network_bugs_are_detected() {
+    search(run::network_faults::run, &INJECTED_NETWORK_BUGS, SEEDS_PER_BUG);
 }
 
 #[test]

@@ -92,6 +92,8 @@ pub(super) fn properties(id: i32, voters: RangeInclusive<i32>) -> Properties {
         ("log.dirs", "/data"),
         // The smallest journal, so that it is recycled many times in a run.
         ("keld.journal.bytes", "262144"),
+        // Every other node runs its checkpoints in steps.
+        ("keld.journal.checkpoint.ms", if id % 2 == 0 { "30000" } else { "1000" }),
         // Timeouts are a third of the defaults or less, so that more happens per simulated second.
         ("broker.session.timeout.ms", "3000"),
         ("broker.heartbeat.interval.ms", "600"),
@@ -199,6 +201,7 @@ impl Slot {
         let (properties, starts, fails) =
             (self.properties.clone(), Arc::clone(&started), Arc::clone(&failed));
         let store = self.bucket.as_ref().map(|bucket| bucket.client(Arc::clone(&env.clock)));
+        let disk = process.disk().clone();
         let main = async move {
             let node = match store {
                 Some(store) => Node::start_with_store(properties, env, store).await,
@@ -206,6 +209,8 @@ impl Slot {
             };
             match node {
                 Ok(node) => {
+                    // No client waits for a node that is starting.
+                    disk.take_worker_wait();
                     starts.set(Arc::clone(&node)).ok();
                     fails.set(node.failed().await).ok();
                 }
@@ -266,13 +271,19 @@ impl Slot {
         stopping.is_some_and(|(stopped, at_most)| stopped.get().is_some() || *at_most <= now)
     }
 
-    /// The error that ended the node, and whether it was expected.
+    /// The error that ended the node, and whether it was expected. A worker thread that waits for
+    /// the disk counts as an unexpected one.
     pub(super) fn failure(&self) -> Option<(String, bool)> {
         let life = self.life()?;
+        if life.node().is_some()
+            && !life.is_stopping()
+            && let Some(wait) = life.process.disk().take_worker_wait()
+        {
+            return Some((format!("a worker was blocked: {wait}"), false));
+        }
+
         let reason = life.failed.get()?;
-        // The controller did not answer for a minute. A service manager would restart the node.
-        let gave_up = reason.starts_with("the broker was not registered within");
-        Some((reason.clone(), life.may_fail || gave_up))
+        Some((reason.clone(), life.may_fail))
     }
 
     /// Makes one disk operation of the kind `operation` fail, on a file whose path contains `path`,

@@ -1,6 +1,8 @@
 //! Runs the five-node simulation for one random seed. The cluster starts, and clients work while
 //! faults are injected. Once the faults end, the cluster must converge.
 
+pub(super) mod network_faults;
+
 use super::clients::{Clients, Topic};
 use super::mirror::Mirror;
 use super::nodes::{SECOND, Slot, State, host, slots};
@@ -79,6 +81,15 @@ pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
     report
 }
 
+/// Like [`run`], but passes over a seed without transactions.
+pub(super) fn run_if_transactional(seed: u64) -> Result<Report, Box<Failure>> {
+    if has_transactions(seed) { run(seed) } else { Ok(Report::default()) }
+}
+
+fn has_transactions(seed: u64) -> bool {
+    seed % TRANSACTIONS_EVERY == TRANSACTIONS_EVERY - 1
+}
+
 /// Whether the controllers run on their own nodes: for a third of the seeds, unless
 /// `KELD_TEST_LAYOUT` names the layout of all.
 fn is_dedicated(seed: u64) -> bool {
@@ -125,7 +136,7 @@ impl World {
 
     fn new(seed: u64) -> Self {
         let mut random = SplitMix::new(seed ^ 0x6b65_6c64);
-        let plan = Plan::new(&mut random, seed % TRANSACTIONS_EVERY == TRANSACTIONS_EVERY - 1);
+        let plan = Plan::new(&mut random, has_transactions(seed));
         let plan = if is_dedicated(seed) { plan.with_dedicated_controllers() } else { plan };
         let mut simulation = Simulation::new(seed);
         let client = simulation.process("client");
@@ -186,6 +197,11 @@ impl World {
             self.end_mirror();
         }
         self.heal();
+        self.finish()
+    }
+
+    /// Stops the clients, and checks all records once the cluster has converged.
+    fn finish(&mut self) -> Result<(), String> {
         if let Some(clients) = &self.clients {
             clients.end();
         }

@@ -107,6 +107,13 @@ impl TransactionalProducers {
         self.ledger().ends.len()
     }
 
+    /// The number of transactions that each producer has ended so far.
+    pub(super) fn ended_by_producer(&self) -> Vec<usize> {
+        let ledger = self.ledger();
+        let count = |number| ledger.ends.range((number, 0)..=(number, i32::MAX)).count();
+        (0..TRANSACTIONAL_PRODUCERS).map(count).collect()
+    }
+
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -13,7 +13,7 @@ use crate::tiering::shared_handles::RemoteStorage;
 use bytes::Bytes;
 use keld_diagnostics::FaultKind;
 use keld_env::{File, OpenMode};
-use keld_object_store::ObjectStore;
+use keld_object_store::{FailureKind, ObjectStore};
 use keld_tiering::{
     FormatError, Manifest, ObjectKind, RemotePartition, RemoteSegment, SegmentIndex,
     SegmentIndexes, SegmentSpan, SegmentState,
@@ -28,10 +28,6 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 /// The size limit of a chunk in bytes. A chunk is in memory while it is verified, and grows beyond
 /// `keld.remote.cache.chunk.bytes` only by one batch or one interval of the offset index.
 const CHUNK_BYTES_MAX: u64 = 256 << 20;
-
-/// The error texts with which an HTTP object store and a local directory store reject a byte range
-/// that starts after the end of an object.
-const PAST_END: [&str; 2] = ["HTTP 416", "Wanted range starting at"];
 
 /// The part of a fully uploaded remote segment that matches a replica's leader epoch history.
 #[derive(Clone, Debug)]
@@ -87,9 +83,13 @@ impl Downloader {
     }
 
     async fn get(&self, key: String, range: Option<Range<u64>>) -> Result<Bytes, ReadFault> {
+        let start = range.as_ref().map_or(0, |range| range.start);
         match self.storage.store.get(&key, range).await {
             Ok(found) => found.ok_or(ReadFault::Missing { key }),
-            Err(error) if error.is_archived() => Err(ReadFault::Archived { key }),
+            Err(error) if error.is(FailureKind::Archived) => Err(ReadFault::Archived { key }),
+            Err(error) if error.is(FailureKind::PastEnd) => {
+                Err(ReadFault::Damaged { key, reason: format!("it ends before byte {start}") })
+            }
             Err(error) => Err(ReadFault::Store(error.to_string())),
         }
     }
@@ -202,13 +202,7 @@ impl Downloader {
     }
 
     async fn exact(&self, span: &Span, range: Range<u64>) -> Result<Bytes, ReadFault> {
-        let bytes = match self.get(span.log_key(), Some(range.clone())).await {
-            Err(ReadFault::Store(reason)) if PAST_END.iter().any(|text| reason.contains(text)) => {
-                let reason = format!("it ends before byte {}", range.start);
-                return Err(span.damaged(ObjectKind::Log, reason));
-            }
-            found => found?,
-        };
+        let bytes = self.get(span.log_key(), Some(range.clone())).await?;
         let end = range.start + bytes.len() as u64;
         if end != range.end {
             let reason = format!("it ends at byte {end}, before byte {}", range.end);

@@ -6,6 +6,7 @@
 //! the partition reads from both tiers.
 
 use super::{ReplicaTasks, Round, RoundOutcome, TaskMemory};
+use crate::common::expiry::Limit;
 use crate::tiering::deletion::ROUND_SEGMENTS_MAX;
 use crate::tiering::planner_input::topic_config;
 use crate::tiering::task_error::TaskError;
@@ -47,6 +48,10 @@ impl ReplicaTasks {
             retention_bytes: policy.local_retention_bytes,
             ..Policy::default()
         };
+        let expiry = self.remote.node_context.expiry();
+        round
+            .view
+            .agree_on_retention(&expiry, (Limit::LocalRetentionMs, Limit::LocalRetentionBytes));
         let expired = self.plan(&round, |planner| planner.next_log_start()).ok().flatten();
         // Trimmed records are wanted again if the local retention was raised, unless that was only
         // to satisfy `remote.log.copy.disable`.

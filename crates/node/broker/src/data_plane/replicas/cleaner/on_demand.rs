@@ -3,6 +3,7 @@
 //! is reported.
 
 use super::{Cleaner, Task};
+use crate::data_plane::replicas::retention::ReplicaExpiry;
 use crate::data_plane::replicas::task_runs::TaskRun;
 use keld_log::{CompactError, Compactable, LogError, PartitionLog};
 use keld_replication::Partition;
@@ -26,7 +27,8 @@ pub(super) enum Incomplete {
     OutOfSync,
     #[error(
         "offsets from {0} on are not compacted: they share a segment with records that are \
-         younger than min.compaction.lag.ms or in an open transaction"
+         younger than min.compaction.lag.ms or in an open transaction, or another replica has \
+         other settings; see `keld cluster health`"
     )]
     Protected(Offset),
     #[error("offsets from {0} on are not synced and committed yet; run the command again")]
@@ -179,8 +181,11 @@ impl Cleaner {
     ) -> Result<T, Incomplete> {
         let partition = Arc::clone(partition);
         let now_ms = self.node_context.env.clock.wall_ms();
+        let node_context = Arc::clone(&self.node_context);
         let locked = move || {
+            let expiry = ReplicaExpiry::new(&node_context, &partition);
             let result = partition.with_log(|log| {
+                expiry.limit_compaction(log);
                 let is_whole = log.damaged().is_empty() && !log.awaits_lost_records();
                 (log.config().compact && is_whole).then(|| work(log, now_ms))
             });

@@ -18,14 +18,14 @@ use super::shared::{Key, Shared, key_of};
 use super::tiered_followers::TieredFollowers;
 use crate::common::node_context::NodeContext;
 use futures_util::future::join_all;
-use keld_env::{Address, Monotonic};
+use keld_env::{Address, BoxFuture, Monotonic};
 use keld_replication::{FollowerPosition, Partition, PartitionError};
 use keld_transport::{Peer, PeerError};
-use keld_types::{Backoff, BrokerId, ErrorCode, LeaderEpoch};
+use keld_types::{Backoff, BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -47,6 +47,10 @@ pub(super) struct Fetcher {
     /// The largest number of committed records that any of this fetcher's partitions lacked at the
     /// last fetch.
     lag_max: AtomicI64,
+    /// Whether the leader has not answered the latest request.
+    pub(super) is_waiting: AtomicBool,
+    /// Whether the leader has answered since `Fetchers::take_leader_contact` last ran.
+    pub(super) has_response: AtomicBool,
 }
 
 /// A change to the set of partitions that a replica fetcher replicates.
@@ -69,6 +73,8 @@ impl Fetcher {
             inbox: Mutex::default(),
             has_moves: Notify::new(),
             lag_max: AtomicI64::new(0),
+            is_waiting: AtomicBool::new(false),
+            has_response: AtomicBool::new(false),
         }
     }
 
@@ -209,6 +215,9 @@ impl Task {
             return false;
         }
         self.take_moves();
+        if self.tracked.is_empty() {
+            self.fetcher.is_waiting.store(false, Ordering::Relaxed);
+        }
         if !self.refetches.is_empty() {
             Box::pin(self.truncate_damaged()).await;
         }
@@ -234,6 +243,7 @@ impl Task {
         let is_unsettled = |key: &Key| self.tracked.get(key).is_some_and(|it| !it.is_settled(now));
         self.unsettled.retain(is_unsettled);
         let limits = self.limits(&wanted);
+        self.fetcher.is_waiting.store(true, Ordering::Relaxed);
         match self.ask(&peer, update, limits).await {
             Outcome::Stopping => return false,
             Outcome::Interrupted => {
@@ -248,6 +258,8 @@ impl Task {
                 self.delay_all(&wanted.left_out);
             }
             Outcome::Answered(response) => {
+                self.fetcher.is_waiting.store(false, Ordering::Relaxed);
+                self.fetcher.has_response.store(true, Ordering::Relaxed);
                 if std::mem::take(&mut self.is_refused) {
                     self.shared.unreachable.note_answered(self.fetcher.leader);
                 }
@@ -421,8 +433,8 @@ impl Task {
         let endpoint = broker.endpoint(config.inter_broker_listener_name.as_str())?;
         let address = Address { host: endpoint.host.clone(), port: endpoint.port };
         if self.peer.as_ref().is_none_or(|held| *held.address() != address) {
-            let client = format!("broker-{}-fetcher", config.node_id);
-            self.peer = Some(Peer::new(&self.node_context.to_brokers, &client, address));
+            self.peer =
+                Some(self.node_context.broker_peer(self.fetcher.leader, address, "fetcher"));
             self.session = Session::default();
         }
         self.peer.clone()
@@ -481,6 +493,7 @@ impl Task {
             }
             return;
         }
+        join_all(self.prepare_appends(&response)).await;
         for (key, data) in request::partitions(response) {
             // Ignore partitions that were not requested.
             let Some(asked) = self.session.sent(&key).copied() else { continue };
@@ -517,6 +530,21 @@ impl Task {
                 }
             }
         }
+    }
+
+    /// The disk work that the appends of a response would otherwise do on this worker.
+    fn prepare_appends(&self, response: &FetchResponse) -> Vec<BoxFuture<()>> {
+        let prepare = |topic_id, data: &PartitionData| {
+            let records = data.records.as_ref()?.to_bytes().filter(|it| !it.is_empty())?;
+            let key = (TopicId::new(topic_id), PartitionIndex::new(data.partition_index));
+            self.tracked.get(&key)?.partition.prepare_fetched(&records)
+        };
+        let mut preparations = Vec::new();
+        for topic in &response.responses {
+            preparations
+                .extend(topic.partitions.iter().filter_map(|data| prepare(topic.topic_id, data)));
+        }
+        preparations
     }
 
     fn append(

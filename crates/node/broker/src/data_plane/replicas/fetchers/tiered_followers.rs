@@ -84,8 +84,7 @@ impl TieredFollowers {
         }
         self.leader.take_if(|leader| leader.address() != address);
         let leader = self.leader.get_or_insert_with(|| {
-            let client = format!("broker-{}-bootstrap", self.node_context.config().node_id);
-            Peer::new(&self.node_context.to_brokers, &client, address.clone())
+            self.node_context.broker_peer(position.leader, address.clone(), "bootstrap")
         });
         let follower = Follower { partition, position, leader: leader.clone() };
         let task = async move { on_end(bootstraps.run(&follower, reason).await) };

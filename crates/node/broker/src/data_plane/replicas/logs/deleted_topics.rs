@@ -101,7 +101,9 @@ impl LogDirectories {
 
     /// Whether a topic was purged after the journals were last erased. Does not block.
     pub(crate) fn has_new_purge(&self, config: &NodeConfig) -> bool {
-        self.last_purge().ids != config.topics.purged_ids
+        let purged = &config.topics.purged_ids;
+        self.last_purge().ids != *purged
+            || (!purged.is_empty() && self.kept.is_purge_due.load(Ordering::Acquire))
     }
 
     /// Whether this broker keeps any deleted topic on disk for undelete. Does not block.
@@ -289,15 +291,15 @@ impl LogDirectories {
     }
 
     /// Schedules the removal of the topics whose grace period has ended or that are purged, and of
-    /// the oldest topics on a disk that is filling.
-    pub(crate) fn release_deleted_topics(&self, config: &NodeConfig) {
+    /// the oldest topics on a disk that is filling. `expiry_ms` is the time that the brokers agree on.
+    pub(crate) fn release_deleted_topics(&self, config: &NodeConfig, expiry_ms: i64) {
         let purged: BTreeSet<TopicId> =
             config.topics.purged_ids.iter().filter_map(|id| parse_id(id)).collect();
         let now_ms = self.env.clock.wall_ms();
         let mut kept = self.kept();
         let over = kept
             .iter()
-            .filter(|(id, it)| it.record.summary.expires_ms <= now_ms || purged.contains(*id));
+            .filter(|(id, it)| it.record.summary.expires_ms <= expiry_ms || purged.contains(*id));
         for id in over.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.erase(&mut kept, id);
         }
@@ -330,7 +332,13 @@ impl LogDirectories {
 
     /// Erases the records of `purged` topics from the journals and from former replicas.
     fn erase_other_copies(&self, config: &NodeConfig, purged: &BTreeSet<TopicId>) {
+        self.kept.is_purge_due.store(false, Ordering::SeqCst);
         let mut has_failed = false;
+        if let Err(error) = self.release_orphans(purged) {
+            tracing::error!(%error, "cannot remove the replica of a purged topic");
+            has_failed = true;
+        }
+
         for (index, dir) in self.dirs.iter().enumerate() {
             let erased = self.directory_at(index).and_then(|directory| {
                 let removed = remove_former_replicas(directory, purged);

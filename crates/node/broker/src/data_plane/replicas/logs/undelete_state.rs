@@ -13,6 +13,8 @@ pub(super) struct KeptTopics {
     pub(super) topics: Mutex<BTreeMap<TopicId, KeptTopic>>,
     /// Whether `topics` has an entry. Read without the lock, which is held during I/O.
     pub(super) has_any: AtomicBool,
+    /// Whether the startup has ended since the last purge, which may have missed its leftovers.
+    pub(super) is_purge_due: AtomicBool,
     /// Never locked during I/O.
     pub(super) last_purge: Mutex<JournalPurge>,
 }

@@ -1,6 +1,6 @@
 //! AlterConfigs: submitted to the controller.
 
-use super::{AdminApi, local_config_validation};
+use super::{AdminApi, local_config_validation, mirror_retention};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::authorization::links::may_manage_links;
@@ -17,6 +17,7 @@ pub(crate) fn handle(
     mut request: AlterConfigsRequest,
 ) -> Reply {
     let rejected = local_config_validation::reject_replacement(&api.node_context, &mut request);
+    mirror_retention::keep_omitted(&api.node_context.image(), &mut request);
     let resources: Vec<_> = request
         .resources
         .iter()

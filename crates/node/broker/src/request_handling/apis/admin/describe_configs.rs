@@ -1,7 +1,7 @@
 //! DescribeConfigs: every option of a topic, broker, group or client-metrics subscription.
 
 use super::AdminApi;
-use super::{group_count, schema_query};
+use super::{group_count, mirror_sightings, schema_query, topic_lease};
 use crate::common::error_codes::INVALID_REQUEST;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
@@ -11,8 +11,8 @@ use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use keld_config::GROUP_COUNT_QUERY;
 use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{
-    DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse, ErasureStatus,
-    StorageQuery, StorageTask,
+    CLOCK_QUERY, DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse,
+    ErasureStatus, StorageQuery, StorageTask,
 };
 use keld_links::{LinkQuery, LinkResponse};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
@@ -36,6 +36,9 @@ const EXTRA_ENTRIES_MAX: usize = 32_768;
 /// group need not exist to have configs.
 const GROUPS_MAX: usize = 10_000;
 
+/// The software name of Keld's clients in every release. They know which options hold state.
+const OWN_SOFTWARE: &str = "keld";
+
 /// The error code and message for one config resource of a DescribeConfigs request.
 type ResourceError = (ErrorCode, String);
 
@@ -52,6 +55,10 @@ pub(crate) fn handle(
             let values = schema_query::run(query, &api, &context).await;
             respond(&request, entries(&key, values.into_iter()))
         });
+    }
+    mirror_sightings::note(api, context, &request);
+    if let Some((name, holder)) = topic_lease::answer(api, context, &request) {
+        return respond(&request, entries(name, holder.into_iter())).into();
     }
     if let Some(count) = group_count::answer(api, context, &request) {
         let found = entries(GROUP_COUNT_QUERY, std::iter::once(count.to_string()));
@@ -121,7 +128,7 @@ pub(crate) fn handle(
             None if is_extra && extra_entries >= EXTRA_ENTRIES_MAX => {
                 Err(invalid("Too many resources in one request".to_owned()))
             }
-            None => describe_resource(api, resource),
+            None => describe_resource(api, context, resource),
         };
         let result =
             result(resource, described, request.include_synonyms, request.include_documentation);
@@ -162,6 +169,7 @@ fn catalog_task(query: &CatalogQuery) -> Option<String> {
         | CatalogQuery::Commits(_)
         | CatalogQuery::Sources
         | CatalogQuery::Versions(_)
+        | CatalogQuery::RelatedBackups(_)
         | CatalogQuery::Plan(_)
         | CatalogQuery::CheckOwner => return None,
     };
@@ -252,6 +260,7 @@ fn respond(request: &DescribeConfigsRequest, found: Vec<ConfigEntry>) -> Describ
 
 fn describe_resource(
     api: &AdminApi,
+    context: &RequestContext,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<ConfigEntry>, ResourceError> {
     let name = resource.resource_name.as_str();
@@ -282,6 +291,9 @@ fn describe_resource(
                 |option: &str| names.is_empty() || names.iter().any(|name| name.as_str() == option);
             let overrides = overrides();
             let mut described = describe_configs::topic(&layers, &config, &overrides, is_wanted);
+            if context.software.as_ref().is_none_or(|software| &*software.name != OWN_SOFTWARE) {
+                described.iter_mut().for_each(ConfigEntry::hide_topic_state);
+            }
             described.extend(erasure_lists(&overrides, names));
             Ok(described)
         }
@@ -294,7 +306,12 @@ fn describe_resource(
             if let Some(report) = link_report(api, resource) {
                 return Ok(report);
             }
-            Ok(describe_configs::broker(&layers))
+            let mut described = describe_configs::broker(&layers);
+            if resource.configuration_keys.iter().flatten().any(|key| key.as_str() == CLOCK_QUERY) {
+                let time = api.node_context.env.clock.wall_ms().to_string();
+                described.extend(entries(CLOCK_QUERY, std::iter::once(time)));
+            }
+            Ok(described)
         }
         ConfigResourceType::BrokerLogger if name.is_empty() => {
             Err(invalid("Broker id must not be empty".to_owned()))

@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs: submitted to the controller.
 
-use super::{AdminApi, local_config_validation};
+use super::{AdminApi, local_config_validation, mirror_retention};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use keld_controller::{ApiError, Command, Reply as ControllerReply};
@@ -16,6 +16,7 @@ pub(crate) fn handle(
     mut request: IncrementalAlterConfigsRequest,
 ) -> Reply {
     let rejected = local_config_validation::reject_incremental(&api.node_context, &mut request);
+    mirror_retention::keep_deleted(&api.node_context.image(), &mut request);
     let resources: Vec<_> = request
         .resources
         .iter()

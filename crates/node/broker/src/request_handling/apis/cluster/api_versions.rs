@@ -7,6 +7,7 @@ use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use keld_metadata::{ClusterImage, Feature, MetadataVersion};
 use keld_net::{ClientSoftware, Session};
+use keld_transport::NodeIdentity;
 use keld_types::{ErrorCode, Uuid};
 use keld_wire::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -107,6 +108,10 @@ pub(crate) fn handle(
     }
     let mut response = ApiVersionsResponse { api_keys, ..ApiVersionsResponse::default() };
     describe_features(&image, &mut response, context.version);
+    if NodeIdentity::is_requested(&request) {
+        let node = &api.node_context;
+        NodeIdentity::new(node.config().node_id, node.cluster_id.as_str()).add_to(&mut response);
+    }
     let kraft_version = api.quorum.status().map_or(0, |status| status.kraft_version);
     if kraft_version > 0 {
         // This level is stored in the quorum's control records, not in the metadata image.

@@ -26,7 +26,9 @@ pub(crate) fn handle(
 ) -> Reply {
     let image = api.node_context.image();
     let view = ClusterView { image: &image, listener: &context.listener };
-    let unreachable = api.fetchers.unreachable_leaders(&image);
+    let cut_off = api.node_context.is_cut_off().then(|| api.node_context.config().node_id);
+    let mut unreachable = api.fetchers.unreachable_leaders(&image);
+    unreachable.extend(cut_off);
     let fenced_ids = api.recently_fenced.fenced_ids();
     if unreachable.is_empty()
         && fenced_ids.is_empty()
@@ -58,7 +60,23 @@ pub(crate) fn handle(
         }
     }
     topics.append(&mut named);
-    MetadataResponse { topics, ..without_topics(api, view, &fenced_ids, &request) }.into()
+    let mut response =
+        MetadataResponse { topics, ..without_topics(api, view, &fenced_ids, &request) };
+    if let Some(local) = cut_off {
+        refer_to_other_brokers(&mut response, local);
+    }
+    response.into()
+}
+
+/// Removes a broker that is cut off from its own response. It cannot know that a topic is absent.
+fn refer_to_other_brokers(response: &mut MetadataResponse, local: BrokerId) {
+    response.brokers.retain(|broker| broker.node_id != local.get());
+    response.controller_id = response.brokers.first().map_or(NO_CONTROLLER, |it| it.node_id);
+    for topic in &mut response.topics {
+        if topic.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+            topic.error_code = ErrorCode::LEADER_NOT_AVAILABLE;
+        }
+    }
 }
 
 /// Builds a Metadata response from cached, encoded topics. Returns `None` unless the request is the

@@ -11,7 +11,8 @@ use std::sync::Arc;
 /// Handles a Vote request by passing it to the Raft quorum.
 pub(crate) fn vote(api: &Arc<QuorumApi>, context: &RequestContext, request: VoteRequest) -> Reply {
     let (quorum, version) = (api.quorum.clone(), context.version);
-    Reply::later(async move { quorum.vote(version, request).await })
+    let listener = Arc::clone(&context.listener);
+    Reply::later(async move { quorum.vote(listener, version, request).await })
 }
 
 /// Handles a BeginQuorumEpoch request by passing it to the Raft quorum.
@@ -21,7 +22,8 @@ pub(crate) fn begin_epoch(
     request: BeginQuorumEpochRequest,
 ) -> Reply {
     let (quorum, version) = (api.quorum.clone(), context.version);
-    Reply::later(async move { quorum.begin_quorum_epoch(version, request).await })
+    let listener = Arc::clone(&context.listener);
+    Reply::later(async move { quorum.begin_quorum_epoch(listener, version, request).await })
 }
 
 /// Handles an EndQuorumEpoch request by passing it to the Raft quorum.
@@ -31,7 +33,8 @@ pub(crate) fn end_epoch(
     request: EndQuorumEpochRequest,
 ) -> Reply {
     let (quorum, version) = (api.quorum.clone(), context.version);
-    Reply::later(async move { quorum.end_quorum_epoch(version, request).await })
+    let listener = Arc::clone(&context.listener);
+    Reply::later(async move { quorum.end_quorum_epoch(listener, version, request).await })
 }
 
 /// Handles a Fetch request for the metadata log by passing it to the Raft quorum.
@@ -41,7 +44,8 @@ pub(crate) fn fetch(
     request: FetchRequest,
 ) -> Reply {
     let (quorum, version) = (api.quorum.clone(), context.version);
-    Reply::later(async move { quorum.fetch(version, request).await })
+    let listener = Arc::clone(&context.listener);
+    Reply::later(async move { quorum.fetch(listener, version, request).await })
 }
 
 /// Handles a FetchSnapshot request by passing it to the Raft quorum.
@@ -51,5 +55,6 @@ pub(crate) fn fetch_snapshot(
     request: FetchSnapshotRequest,
 ) -> Reply {
     let (quorum, version) = (api.quorum.clone(), context.version);
-    Reply::later(async move { quorum.fetch_snapshot(version, request).await })
+    let listener = Arc::clone(&context.listener);
+    Reply::later(async move { quorum.fetch_snapshot(listener, version, request).await })
 }

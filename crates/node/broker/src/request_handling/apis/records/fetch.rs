@@ -404,6 +404,14 @@ impl Fetch {
             }
             Err(error) => return Ok(refused(&error)),
         };
+        // A consumer would wait here for as long as this replica cannot reach its leader.
+        if request.offset >= read.seen.end
+            && self.may_wait
+            && self.from != ReadFrom::Replica
+            && partition.is_out_of_sync()
+        {
+            return Ok((Err(ErrorCode::NOT_LEADER_OR_FOLLOWER), None));
+        }
         if let Some(data) = &mut read.data
             && data.is_first_batch_incomplete
         {

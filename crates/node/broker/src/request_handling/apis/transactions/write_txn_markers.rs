@@ -2,6 +2,7 @@
 //! transaction coordinator or an administrator.
 
 use super::TransactionsApi;
+use crate::common::routed_client::answer_probe;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::security::audit::AuditedClient;
@@ -25,16 +26,31 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> Reply {
-    let client = context.audited().filter(|_| !is_coordinator(api, context));
+    if let Some(response) = answer_probe(&request) {
+        return response.into();
+    }
+
+    let is_from_coordinator = is_coordinator(api, context);
+    let client = context.audited().filter(|_| !is_from_coordinator);
     let is_audited = client.is_some();
     let writer = Arc::clone(api);
-    Reply::later(async move {
+    Reply::Eventually(Box::pin(async move {
+        // First, because nothing may wait between a request's admission and its appends.
+        let partitions: Vec<_> = request.markers.iter().flat_map(partitions_of).collect();
+        if !writer.markers.prepare_here(&partitions).await {
+            return Reply::Close;
+        }
+        if is_from_coordinator && !writer.markers.order.admit(&request) {
+            return WriteTxnMarkersResponse::default().into();
+        }
+
         let markers = request.markers.into_iter().map(|it| write(&writer, it, client.as_ref()));
         WriteTxnMarkersResponse {
             markers: join_all(markers).await,
             ..WriteTxnMarkersResponse::default()
         }
-    })
+        .into()
+    }))
     .detached_if(is_audited, &api.node_context.env)
 }
 
@@ -43,9 +59,20 @@ pub(crate) fn handle(
 fn is_coordinator(api: &TransactionsApi, context: &RequestContext) -> bool {
     let client_id = context.client_id();
     client_id.starts_with("broker-")
-        && (client_id.ends_with("-transactions") || client_id.ends_with("-txn-marker-sender"))
+        && ["-transactions", "-relay", "-txn-marker-sender"]
+            .iter()
+            .any(|it| client_id.ends_with(it))
         && *context.listener == *api.node_context.config().inter_broker_listener_name.as_str()
         && context.permits(AclOperation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+}
+
+fn partitions_of(marker: &WritableTxnMarker) -> Vec<TopicPartition> {
+    let partitions = marker.topics.iter().flat_map(|topic| {
+        let name = TopicName::new(&*topic.name);
+        let partitions = topic.partition_indexes.iter();
+        partitions.map(move |index| TopicPartition::new(name.clone(), PartitionIndex::new(*index)))
+    });
+    partitions.collect()
 }
 
 async fn write(
@@ -60,13 +87,8 @@ async fn write(
         coordinator_epoch: asked.coordinator_epoch,
         has_own_epoch: asked.transaction_version >= OWN_EPOCH,
     };
-    let partitions = asked.topics.iter().flat_map(|topic| {
-        let name = TopicName::new(&*topic.name);
-        let partitions = topic.partition_indexes.iter();
-        partitions.map(move |index| TopicPartition::new(name.clone(), PartitionIndex::new(*index)))
-    });
     // The results are in request order.
-    let written = api.markers.write_here(marker, partitions.collect()).await;
+    let written = api.markers.write_here(marker, partitions_of(&asked)).await;
     if let Some(client) = client {
         let outcome = if asked.transaction_result { "committed" } else { "aborted" };
         for (partition, ..) in written.iter().filter(|(_, code, _)| code.is_none()) {

@@ -57,6 +57,10 @@ fn pipe_event(record: &Record) -> Option<Event> {
     };
     match key.split_once('/').unwrap_or((key, "")) {
         ("pipe", name) => Some(event("PIPE", name, "definition", outcome)),
+        ("resync", request) if record.value.is_some() => {
+            let (name, topic) = request.split_once('/')?;
+            Some(event("PIPE", name, &format!("resync of {topic}"), "requested"))
+        }
         ("classes", _) => Some(event("EVENT_CLASSES", "*", "definition", outcome)),
         _status => None,
     }

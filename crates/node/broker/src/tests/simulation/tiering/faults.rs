@@ -51,7 +51,9 @@ impl Faults {
         if kinds.is_empty() {
             kinds.push(Fault::Kill);
         }
-        let delay_max = Duration::from_millis([0, 20, 60][random.below(3) as usize]);
+        // A store that responds at once, such as a directory, gives other interleavings.
+        let SimFaults { delay_max, .. } =
+            if random.below(3) == 0 { SimFaults::INSTANT } else { SimFaults::default() };
         let mut percent = || [0, 0, 3, 12][random.below(4) as usize];
         let store = SimFaults {
             delay_max,

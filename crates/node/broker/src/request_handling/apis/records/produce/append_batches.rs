@@ -8,13 +8,12 @@ use crate::network::request_metrics::WaitKind;
 use crate::request_handling::apis::records::RecordsApi;
 use crate::request_handling::apis::records::leader_hint::{LeaderEndpoints, LeaderHint};
 use futures_util::FutureExt;
-use keld_log::AppendOrigin;
 use keld_record::{BatchError, RecordBatch, ValidateError, check_produce_records};
-use keld_replication::{Append, Appended, CommitBottleneck, Committed, Partition, PartitionError};
+use keld_replication::{Appended, CommitBottleneck, Committed, Partition, PartitionError};
 use keld_types::{
-    ErrorCode, PartitionIndex, RequiredAcks, TopicId, TopicName, TopicPartition, Uuid,
+    ErrorCode, Offset, PartitionIndex, RequiredAcks, TopicId, TopicName, TopicPartition, Uuid,
 };
-use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use keld_wire::messages::produce_request::PartitionProduceData;
 use keld_wire::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
@@ -46,6 +45,8 @@ pub(super) struct Prepared {
     pub(super) held: Arc<Partition>,
     pub(super) batch: RecordBatch,
     pub(super) acks: RequiredAcks,
+    /// The log end offset that a conditional append requires.
+    pub(super) expected_offset: Option<Offset>,
 }
 
 /// Builds the current-leader information (KIP-951) in a Produce response, for clients that support
@@ -121,30 +122,6 @@ impl<'a> Producer<'a> {
         }))
     }
 
-    pub(super) fn topic(&self, topic: TopicProduceData, answer: &mut ResponseBuilder) {
-        let mut entry = TopicProduceResponse {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partition_responses: Vec::with_capacity(topic.partition_data.len()),
-            ..TopicProduceResponse::default()
-        };
-        for partition in topic.partition_data {
-            let index = PartitionIndex::new(partition.index);
-            let expected = partition.expected_offset();
-            let prepared = self.prepare(&topic.name, topic.topic_id, partition);
-            let result = prepared.and_then(|ready| {
-                let Prepared { held, batch, acks } = ready;
-                let origin = AppendOrigin::Client;
-                let append = Append { batch: &batch, origin, acks, leader_epoch: None };
-                let result = held.append_at(&append, expected);
-                outcome(held, result).inspect(|(held, _)| self.audit_append(held, &batch))
-            });
-            let response = self.respond(&entry, index, result, answer);
-            entry.partition_responses.push(response);
-        }
-        answer.response.responses.push(entry);
-    }
-
     /// Tells the audit log about a batch that was appended, because it may define pipes or schemas.
     #[inline]
     pub(super) fn audit_append(&self, partition: &Partition, batch: &RecordBatch) {
@@ -182,8 +159,17 @@ impl<'a> Producer<'a> {
                     ..PartitionProduceResponse::default()
                 }
             }
-            Err(refused) => {
+            Err(mut refused) => {
                 answer.has_errors = true;
+                if self.acks == Some(RequiredAcks::AllInSync)
+                    && let Some(committed) = refused.final_after.take()
+                {
+                    answer.waiting.push(PendingAppend {
+                        topic: answer.response.responses.len(),
+                        partition: entry.partition_responses.len(),
+                        committed: *committed,
+                    });
+                }
                 let name = self.topic_name(&entry.name, TopicId::new(entry.topic_id));
                 self.refuse(name.as_ref(), index, refused, answer)
             }
@@ -231,6 +217,7 @@ impl<'a> Producer<'a> {
                 (held, TopicPartition::new(topic, index))
             }
         };
+        let expected_offset = data.expected_offset();
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
         let batch =
             check_produce_records(self.context.version, &records, &partition).map_err(|error| {
@@ -251,7 +238,7 @@ impl<'a> Producer<'a> {
         let batch = definition_topics::admit(self.context, &partition.topic, batch)
             .map_err(ProduceError::code)?;
         match held {
-            Some(held) => Ok(Prepared { held, batch, acks }),
+            Some(held) => Ok(Prepared { held, batch, acks, expected_offset }),
             None => Err(ProduceError::code(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
         }
     }
@@ -306,16 +293,25 @@ pub(super) struct ProduceError {
     pub(super) message: Option<String>,
     pub(super) record_errors: Vec<BatchIndexAndErrorMessage>,
     pub(super) log_start_offset: i64,
+    /// The commit of the records that made a conditional append fail. Until then another leader can
+    /// replace them with an earlier attempt of the refused batch.
+    pub(super) final_after: Option<Box<Committed>>,
 }
 
 impl ProduceError {
     pub(super) fn code(code: ErrorCode) -> Self {
-        Self { code, message: None, record_errors: Vec::new(), log_start_offset: -1 }
+        Self {
+            code,
+            message: None,
+            record_errors: Vec::new(),
+            log_start_offset: -1,
+            final_after: None,
+        }
     }
 
     /// Converts a failed append to the error for a Produce response. As in Kafka, it has a message
     /// only for per-record errors, and the log start offset only for uncommon errors.
-    pub(super) fn by(partition: &Partition, error: PartitionError) -> Self {
+    pub(super) fn by(partition: &Arc<Partition>, error: PartitionError) -> Self {
         let mut refused = Self::code(error_code(&error));
         let is_routine = matches!(
             refused.code,
@@ -352,12 +348,15 @@ impl ProduceError {
         if matches!(error, PartitionError::Mirror { .. } | PartitionError::WriteFenced { .. }) {
             refused.message = Some(error.to_string());
         }
+        let is_conflict = refused.code == ErrorCode::INVALID_RECORD
+            && partition.settings().log.append.is_conditional;
+        if is_conflict {
+            let (_, leader_epoch) = partition.leader_and_epoch();
+            let log_end = partition.offsets().map_or(Offset::ZERO, |offsets| offsets.log_end);
+            refused.final_after = Some(Box::new(partition.committed(log_end, leader_epoch)));
+        }
         // Competing writers fail conditional appends all the time.
-        let is_conflict = || {
-            refused.code == ErrorCode::INVALID_RECORD
-                && partition.settings().log.append.is_conditional
-        };
-        if is_routine || is_conflict() {
+        if is_routine || is_conflict {
             tracing::debug!(partition = %partition.topic_partition(), %error, "append refused");
         } else {
             tracing::info!(partition = %partition.topic_partition(), %error, "append refused");
@@ -422,6 +421,8 @@ impl ResponseBuilder {
             let hint = hints.and_then(|hints| hints.hint(entry, index));
             if let Some(slot) = entry.partition_responses.get_mut(partition) {
                 slot.error_code = code;
+                slot.error_message = None;
+                slot.record_errors.clear();
                 if let Some(hint) = hint {
                     slot.current_leader = self.endpoints.add_hint(hint);
                 }

@@ -1,6 +1,7 @@
 //! Coalesces single-batch produce requests that arrived together into one append per partition.
 
 use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
+use super::request_batches::{Batches, Topic};
 use super::schema_validation;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
@@ -21,6 +22,8 @@ struct CoalescedRequest<'a> {
     entry: TopicProduceResponse,
     index: PartitionIndex,
     state: State,
+    /// Whether the batch must wait, and is therefore appended on its own.
+    is_deferred: bool,
 }
 
 enum State {
@@ -65,9 +68,11 @@ pub(crate) fn handle_coalescable(
 }
 
 /// Appends the batch of the request at index `first`, together with the batches of all later
-/// requests for the same partition. Does nothing if that request already has a result.
+/// requests for the same partition. Does nothing if that request has a result or is deferred.
 fn append_from(singles: &mut [CoalescedRequest<'_>], first: usize) {
-    let Some(CoalescedRequest { state: State::Prepared(ready), .. }) = singles.get(first) else {
+    let Some(CoalescedRequest { state: State::Prepared(ready), is_deferred: false, .. }) =
+        singles.get(first)
+    else {
         return;
     };
     let partition = Arc::clone(&ready.held);
@@ -84,6 +89,13 @@ fn append_from(singles: &mut [CoalescedRequest<'_>], first: usize) {
             State::Done(_) => None,
         })
         .collect();
+    if !partition.can_append_now(batches.iter().map(|(batch, _)| *batch.header())) {
+        for single in singles.iter_mut().skip(first) {
+            single.is_deferred |= is_same(single);
+        }
+        return;
+    }
+
     let results = partition.append_each(&batches);
     let same = singles.iter_mut().skip(first).filter(|single| is_same(single));
     for (single, result) in same.zip(results) {
@@ -110,6 +122,7 @@ impl<'a> CoalescedRequest<'a> {
             Ok(ready) => State::Prepared(ready),
             Err(refused) => State::Done(Err(refused)),
         };
+        let is_deferred = api.ordering_queues.has_waiting(context.connection_id);
         let partition_responses = Vec::with_capacity(1);
         let entry = TopicProduceResponse {
             name,
@@ -117,14 +130,17 @@ impl<'a> CoalescedRequest<'a> {
             partition_responses,
             ..TopicProduceResponse::default()
         };
-        Some(Self { producer, timeout_ms, entry, index, state })
+        Some(Self { producer, timeout_ms, entry, index, state, is_deferred })
     }
 
     fn reply(mut self) -> Reply {
         let result = match self.state {
             State::Done(result) => result,
-            // Unreachable: every batch has been appended.
-            State::Prepared(_) => return Reply::Close,
+            State::Prepared(ready) => {
+                let topic = Topic { entry: self.entry, batches: vec![(self.index, Ok(ready))] };
+                return Batches::plain(self.timeout_ms, vec![topic])
+                    .append_in_order(&self.producer);
+            }
         };
         let mut answer = ResponseBuilder::with_capacity(1);
         let response = self.producer.respond(&self.entry, self.index, result, &mut answer);

@@ -1,142 +1,124 @@
-//! Keeps a connection's requests in order when one must wait before it is applied.
+//! Keeps a connection's appends in order while some of its Produce requests must wait.
 //!
-//! A connection polls only its next response. So a waiting request, once applied, also applies the
-//! requests queued behind it, and only their responses wait for their turn. All of this runs
-//! sequentially on the connection's task.
+//! A connection polls only its next response, so each waiting request gets a task. It prepares on
+//! arrival, and appends as soon as its predecessor has appended. The requests therefore share syncs.
 
 use crate::network::reply::Reply;
-use keld_env::BoxFuture;
-use std::collections::{BTreeMap, HashMap};
-use std::fmt;
+use keld_env::Env;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
 
-/// A Produce request that may have to wait, for schema validation or transaction verification,
-/// before it is applied.
-pub(super) trait DeferredRequest: Send {
-    /// Appends the Produce request's batches and returns its reply, if that is possible without
-    /// waiting. Returns `None` if the request must wait.
-    fn now(&mut self) -> Option<Reply>;
+/// How long a request may still wait after its connection has failed. A producer with `acks=0` may
+/// disconnect at once, but the request's memory is no longer accounted for.
+const ORPHAN_TIMEOUT: Duration = Duration::from_secs(5);
 
-    /// Returns a future that waits until the Produce request can proceed, then appends its batches
-    /// and yields the reply.
-    fn later(self: Box<Self>) -> BoxFuture<Reply>;
+/// A Produce request that must wait before it is applied.
+pub(super) trait DeferredRequest: Send + 'static {
+    /// Does the work that does not depend on the earlier requests, while they are still waiting.
+    fn prepare(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Does the remaining work, and appends the batches.
+    fn apply(self) -> impl Future<Output = Reply> + Send;
 }
 
-/// The queues that keep each connection's waiting Produce requests in order, by connection id.
+/// The newest waiting Produce request of each connection that has one.
 #[derive(Debug, Default)]
 pub(crate) struct OrderingQueues {
-    by_connection: Mutex<HashMap<u64, Arc<OrderingQueue>>>,
+    by_connection: Mutex<BTreeMap<u64, QueueTail>>,
+    /// Whether `by_connection` has entries. Usually it has none, and a request takes no lock.
+    is_any_waiting: AtomicBool,
 }
 
-/// Keeps one connection's Produce requests in order while one of them has to wait.
-#[derive(Default)]
-pub(super) struct OrderingQueue {
-    places: Mutex<Slots>,
+#[derive(Debug)]
+struct QueueTail {
+    number: u64,
+    /// Fails if the connection is to be closed, after which nothing may be appended.
+    applied: oneshot::Receiver<()>,
 }
 
-#[derive(Default)]
-struct Slots {
-    next: u64,
-    by_number: BTreeMap<u64, Slot>,
-}
-
-enum Slot {
-    /// A queued Produce request whose batches have not been appended yet.
-    DeferredRequest(Box<dyn DeferredRequest>),
-    /// This Produce request is being processed. No later request of the connection may overtake it.
-    Begun,
-    /// This Produce request has been processed, and its reply is waiting to be sent.
-    Done(Box<Reply>),
-}
-
-/// A Produce request's place in its connection's ordering queue. It is released when the request is
-/// answered or the connection closes.
+/// A request's place in its connection's queue. Dropping the last one removes the queue.
 struct QueueTicket {
-    line: Arc<OrderingQueue>,
+    queues: Arc<OrderingQueues>,
+    connection_id: u64,
     number: u64,
 }
 
-impl fmt::Debug for OrderingQueue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OrderingQueue").field("length", &self.places().by_number.len()).finish()
-    }
-}
-
 impl OrderingQueues {
-    fn ordering_queues(&self) -> MutexGuard<'_, HashMap<u64, Arc<OrderingQueue>>> {
-        self.by_connection.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Whether the connection has a request that a new one must not overtake.
+    pub(super) fn has_waiting(&self, connection_id: u64) -> bool {
+        self.is_any_waiting.load(Ordering::Acquire) && self.tails().contains_key(&connection_id)
     }
 
-    pub(super) fn of(&self, connection_id: u64) -> Arc<OrderingQueue> {
-        Arc::clone(self.ordering_queues().entry(connection_id).or_default())
-    }
-
-    /// Removes the queue of waiting Produce requests for a connection that has closed.
-    pub(crate) fn forget(&self, connection_id: u64) {
-        self.ordering_queues().remove(&connection_id);
-    }
-}
-
-impl OrderingQueue {
-    fn places(&self) -> MutexGuard<'_, Slots> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Processes a Produce request once all earlier Produce requests of the same connection have
-    /// been processed.
-    pub(super) fn handle(self: &Arc<Self>, mut request: Box<dyn DeferredRequest>) -> Reply {
-        let mut places = self.places();
-        let has_waiting = places.by_number.values().any(|place| !matches!(place, Slot::Done(_)));
-        if !has_waiting && let Some(reply) = request.now() {
-            return reply;
-        }
-        let number = places.next;
-        places.next += 1;
-        places.by_number.insert(number, Slot::DeferredRequest(request));
-        let turn = QueueTicket { line: Arc::clone(self), number };
-        Reply::Eventually(Box::pin(turn.answer()))
-    }
-
-    /// Removes the finished Produce request numbered `done` from the connection's queue. Then
-    /// processes the following requests, up to the first that must wait.
-    fn advance(&self, done: u64) {
-        let mut places = self.places();
-        places.by_number.remove(&done);
-        for place in places.by_number.values_mut() {
-            if let Slot::DeferredRequest(request) = place {
-                let Some(reply) = request.now() else { return };
-                *place = Slot::Done(Box::new(reply));
+    /// Applies `request` after the connection's earlier ones.
+    pub(super) fn defer(
+        self: &Arc<Self>,
+        env: &Env,
+        connection_id: u64,
+        mut request: impl DeferredRequest,
+    ) -> Reply {
+        let (next_turn, applied) = oneshot::channel();
+        let (ticket, predecessor) = self.enter(connection_id, applied);
+        let in_turn = async move {
+            let _ticket = ticket;
+            if let Some(predecessor) = predecessor {
+                request.prepare().await;
+                if predecessor.applied.await.is_err() {
+                    return Reply::Close;
+                }
             }
-        }
-    }
-}
 
-impl QueueTicket {
-    /// Processes this queued Produce request, unless that has already happened, and returns its
-    /// reply. The connection polls this only when the response is the next to send, so all earlier
-    /// requests have been processed.
-    async fn answer(self) -> Reply {
-        let place = {
-            let mut places = self.line.places();
-            let place = places.by_number.get_mut(&self.number);
-            place.map(|place| std::mem::replace(place, Slot::Begun))
+            let reply = request.apply().await;
+            if !matches!(reply, Reply::Close) {
+                next_turn.send(()).ok();
+            }
+            reply
         };
-        match place {
-            Some(Slot::Done(reply)) => *reply,
-            Some(Slot::DeferredRequest(request)) => {
-                let reply = request.later().await;
-                self.line.advance(self.number);
-                reply
-            }
-            // Unreachable: only this ticket takes the slot.
-            Some(Slot::Begun) | None => Reply::Close,
-        }
+
+        let (mut sender, receiver) = oneshot::channel();
+        let clock = Arc::clone(&env.clock);
+        let task = async move {
+            let abandoned = async {
+                sender.closed().await;
+                clock.sleep_until(clock.monotonic() + ORPHAN_TIMEOUT).await;
+            };
+            let reply = tokio::select! {
+                biased;
+                reply = in_turn => reply,
+                () = abandoned => return,
+            };
+            sender.send(reply).ok();
+        };
+        env.spawn.spawn("deferred produce", Box::pin(task));
+        Reply::Eventually(Box::pin(async move { receiver.await.unwrap_or(Reply::Close) }))
+    }
+
+    fn enter(
+        self: &Arc<Self>,
+        connection_id: u64,
+        applied: oneshot::Receiver<()>,
+    ) -> (QueueTicket, Option<QueueTail>) {
+        let mut tails = self.tails();
+        let number = tails.get(&connection_id).map_or(0, |tail| tail.number + 1);
+        let predecessor = tails.insert(connection_id, QueueTail { number, applied });
+        self.is_any_waiting.store(true, Ordering::Release);
+        (QueueTicket { queues: Arc::clone(self), connection_id, number }, predecessor)
+    }
+
+    fn tails(&self) -> MutexGuard<'_, BTreeMap<u64, QueueTail>> {
+        self.by_connection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for QueueTicket {
     fn drop(&mut self) {
-        self.line.places().by_number.remove(&self.number);
+        let mut tails = self.queues.tails();
+        if tails.get(&self.connection_id).is_some_and(|tail| tail.number == self.number) {
+            tails.remove(&self.connection_id);
+            self.queues.is_any_waiting.store(!tails.is_empty(), Ordering::Release);
+        }
     }
 }
 

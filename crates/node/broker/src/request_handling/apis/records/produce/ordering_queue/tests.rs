@@ -1,67 +1,65 @@
 //! Tests of the order in which queued requests are applied.
 
 use super::*;
-use futures_util::FutureExt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::sync::Notify;
+use keld_env::sim::Simulation;
 
-/// State shared by the fake Produce requests of these tests: which of them have been processed, and
-/// whether the waiting ones may proceed.
-#[derive(Default)]
-struct World {
-    is_open: AtomicBool,
-    opened: Notify,
-    done: Mutex<Vec<u32>>,
-}
+/// The number of each applied request, and the second at which that happened.
+type Applied = Vec<(usize, u64)>;
 
 struct Request {
-    number: u32,
-    world: Arc<World>,
+    env: Env,
+    number: usize,
+    wait_s: u64,
+    fails: bool,
+    applied: Arc<Mutex<Applied>>,
 }
 
 impl DeferredRequest for Request {
-    fn now(&mut self) -> Option<Reply> {
-        if !self.world.is_open.load(Ordering::Relaxed) {
-            return None;
-        }
-        self.world.done.lock().unwrap().push(self.number);
-        Some(Reply::Nothing)
+    async fn prepare(&mut self) {
+        let wait = Duration::from_secs(std::mem::take(&mut self.wait_s));
+        self.env.clock.sleep_until(self.env.clock.monotonic() + wait).await;
     }
 
-    fn later(mut self: Box<Self>) -> BoxFuture<Reply> {
-        Box::pin(async move {
-            loop {
-                if let Some(reply) = self.now() {
-                    return reply;
-                }
-                let world = Arc::clone(&self.world);
-                world.opened.notified().await;
-            }
-        })
+    async fn apply(mut self) -> Reply {
+        self.prepare().await;
+        self.applied.lock().unwrap().push((self.number, self.env.clock.monotonic().as_secs()));
+        if self.fails { Reply::Close } else { Reply::Nothing }
     }
 }
 
+/// Queues requests with the given waits on one connection, and never polls a reply.
+fn run(waits_s: &[u64], failing: Option<usize>, disconnects: bool) -> Applied {
+    let mut simulation = Simulation::new(1);
+    let env = simulation.process("node").env().clone();
+    let queues = Arc::new(OrderingQueues::default());
+    let applied = Arc::new(Mutex::new(Applied::new()));
+
+    let mut replies = Vec::new();
+    for (number, wait_s) in waits_s.iter().copied().enumerate() {
+        let fails = failing == Some(number);
+        let request =
+            Request { env: env.clone(), number, wait_s, fails, applied: Arc::clone(&applied) };
+        replies.push(queues.defer(&env, 7, request));
+    }
+    replies.retain(|_| !disconnects);
+    assert!(queues.has_waiting(7) && !queues.has_waiting(8));
+
+    simulation.run_for(Duration::from_secs(60)).unwrap();
+    assert!(!queues.has_waiting(7));
+    applied.lock().unwrap().clone()
+}
+
 #[test]
-fn requests_queued_behind_a_blocked_request_run_in_order_when_it_resumes() {
-    let world = Arc::new(World::default());
-    let ordering_queues = OrderingQueues::default();
-    let send = |number| {
-        let request = Request { number, world: Arc::clone(&world) };
-        match ordering_queues.of(7).handle(Box::new(request)) {
-            Reply::Eventually(answer) => Some(answer),
-            _now => None,
-        }
-    };
-    let (mut first, second) = (send(1).unwrap(), send(2).unwrap());
-    assert!((&mut first).now_or_never().is_none());
-    world.is_open.store(true, Ordering::Relaxed);
-    let third = send(3).expect("it must not overtake the second");
-    assert!(world.done.lock().unwrap().is_empty());
-    world.opened.notify_one();
-    assert!(first.now_or_never().is_some());
-    assert_eq!(*world.done.lock().unwrap(), [1, 2, 3]);
-    assert!(send(4).is_none(), "nobody waits any more");
-    assert!(second.now_or_never().is_some() && third.now_or_never().is_some());
-    assert_eq!(*world.done.lock().unwrap(), [1, 2, 3, 4]);
-    assert!(ordering_queues.of(7).places().by_number.is_empty());
+fn requests_wait_at_the_same_time_and_are_applied_in_order() {
+    assert_eq!(run(&[3, 0, 9, 2], None, false), [(0, 3), (1, 3), (2, 9), (3, 9)]);
+}
+
+#[test]
+fn nothing_is_applied_after_a_request_that_closes_the_connection() {
+    assert_eq!(run(&[1, 0, 0, 0], Some(1), false), [(0, 1), (1, 1)]);
+}
+
+#[test]
+fn a_request_outlives_its_connection_only_briefly() {
+    assert_eq!(run(&[3, 9, 0], None, true), [(0, 3)]);
 }

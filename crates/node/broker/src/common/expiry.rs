@@ -1,0 +1,117 @@
+//! Decides the time and the limits by which data expires, so that one broker's wrong clock or
+//! setting deletes nothing (`docs/design/expiry.md`). No I/O happens here.
+
+mod limit;
+mod peer_reports;
+
+pub(crate) use self::limit::{FOREVER, Limit};
+pub(crate) use self::peer_reports::{PeerClock, PeerReport, PeerReports};
+
+use self::peer_reports::corrected_ms;
+use keld_env::Monotonic;
+use keld_metadata::{ClusterImage, ConfigResource};
+use keld_types::{BrokerId, InjectedBug, TopicIdPartition};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long after its start a broker waits for a second clock. It covers a restart of all nodes.
+const CLOCK_WAIT: Duration = Duration::from_secs(30);
+/// How long after its start a broker waits for unknown settings. It is bounded, because a broker that
+/// never returns must not fill the others' disks.
+const SETTINGS_WAIT: Duration = Duration::from_mins(15);
+
+/// The inputs of expiry decisions at one moment.
+#[derive(Debug)]
+pub(crate) struct Expiry {
+    pub(super) local: BrokerId,
+    pub(super) image: Arc<ClusterImage>,
+    pub(super) reports: Arc<PeerReports>,
+    /// The active controller's clock, if that is another node.
+    pub(super) controller_clock: Option<PeerClock>,
+    pub(super) own_ms: i64,
+    pub(super) now: Monotonic,
+    pub(super) uptime: Duration,
+}
+
+impl Expiry {
+    /// The time up to which data may expire. It is never ahead of the local clock, and 0 while unknown.
+    pub(crate) fn now_ms(&self) -> i64 {
+        let of_controller = || Some(corrected_ms(self.own_ms, self.controller_clock?.at(self.now)));
+        if let Some(time_ms) = self.reports.reached_ms(self.own_ms, self.now).or_else(of_controller)
+        {
+            return time_ms.min(self.own_ms);
+        }
+
+        let is_waiting = self.uptime < CLOCK_WAIT
+            && self.reports.by_broker.values().all(|report| report.epoch.is_none())
+            && self.other_brokers().next().is_some();
+        if is_waiting { 0 } else { self.own_ms }
+    }
+
+    /// The largest value of `limit` among the replicas of `partition`, of which `own` is the local one.
+    /// [`FOREVER`] while it is unknown.
+    pub(crate) fn of_replicas(&self, limit: Limit, partition: TopicIdPartition, own: i64) -> i64 {
+        if InjectedBug::OwnRetentionTrusted.is_injected() {
+            return own;
+        }
+        let Some(registration) = self.image.partition(partition) else { return FOREVER };
+        if let Some(value) = self.of_topic(limit, partition) {
+            // A log gets a changed setting shortly before the image does.
+            return own.max(value);
+        }
+
+        let others = registration.replicas.iter().filter(|id| **id != self.local);
+        others
+            .map(|id| self.of_broker(limit, *id).unwrap_or_else(|| self.of_unknown(limit, *id)))
+            .fold(own, i64::max)
+    }
+
+    /// The largest known value of `limit` among all brokers, of which `own` is the local one.
+    pub(crate) fn of_cluster(&self, limit: Limit, own: i64) -> i64 {
+        if InjectedBug::OwnRetentionTrusted.is_injected() {
+            return own;
+        }
+        self.other_brokers().filter_map(|id| self.of_broker(limit, id)).fold(own, i64::max)
+    }
+
+    /// Whether the cleanup policy of every other replica of `partition` includes `policy`.
+    pub(crate) fn allows(&self, policy: Limit, partition: TopicIdPartition) -> bool {
+        self.of_replicas(policy, partition, 0) == 0
+    }
+
+    /// The time before which data of `partition` is older than the age `limit` on every replica.
+    pub(crate) fn cutoff_ms(&self, limit: Limit, partition: TopicIdPartition, own_ms: i64) -> i64 {
+        self.now_ms().saturating_sub(self.of_replicas(limit, partition, own_ms))
+    }
+
+    fn other_brokers(&self) -> impl Iterator<Item = BrokerId> {
+        self.image.brokers.values().map(|broker| broker.id).filter(|id| *id != self.local)
+    }
+
+    fn of_topic(&self, limit: Limit, partition: TopicIdPartition) -> Option<i64> {
+        let name = limit.topic_option()?;
+        let topic = self.image.topic_by_id(partition.topic_id)?;
+        limit
+            .parse(name, self.image.config(&ConfigResource::topic(topic.name.as_str()))?.get(name)?)
+    }
+
+    /// Stored values come from the image, so they apply at once, also to a broker that is down. A broker
+    /// that reports no value has no objection.
+    fn of_broker(&self, limit: Limit, id: BrokerId) -> Option<i64> {
+        let stored = |resource: ConfigResource| limit.of_broker(self.image.config(&resource)?);
+        stored(ConfigResource::broker(id))
+            .or_else(|| stored(ConfigResource::broker_default()))
+            .or_else(|| {
+                Some(limit.of_broker(&self.reports.by_broker.get(&id)?.options).unwrap_or(0))
+            })
+    }
+
+    /// The other brokers stand in for one that has not reported.
+    fn of_unknown(&self, limit: Limit, id: BrokerId) -> i64 {
+        let is_running = self.image.broker(id).is_some_and(|broker| !broker.fenced);
+        if self.uptime < SETTINGS_WAIT && (is_running || self.reports.by_broker.is_empty()) {
+            return FOREVER;
+        }
+        self.of_cluster(limit, 0)
+    }
+}

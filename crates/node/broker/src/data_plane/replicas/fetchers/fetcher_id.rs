@@ -1,0 +1,40 @@
+//! Decides which partitions share a replica fetcher.
+
+use crate::common::node_context::NodeContext;
+use keld_replication::{AckPolicy, Partition};
+use keld_types::BrokerId;
+use std::path::PathBuf;
+
+/// The most shards that `keld.replica.fetchers.auto.enable` chooses. Each has a connection and a
+/// fetch session on every leader.
+const AUTO_SHARDS_MAX: usize = 8;
+
+/// A fetcher waits for the syncs of all its partitions before it fetches again. Partitions that need
+/// no sync, or are on another disk, therefore have their own.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct FetcherId {
+    pub(super) leader: BrokerId,
+    ack_policy: AckPolicy,
+    log_dir: Option<PathBuf>,
+    shard: usize,
+}
+
+impl FetcherId {
+    pub(super) fn of(node_context: &NodeContext, partition: &Partition, leader: BrokerId) -> Self {
+        let config = node_context.config();
+        let mut shards = usize::try_from(config.replication.num_replica_fetchers).unwrap_or(1);
+        if config.replication.scales_replica_fetchers {
+            shards = shards.max((node_context.env.spawn.workers() / 2).min(AUTO_SHARDS_MAX));
+        }
+
+        // The random topic ID spreads topics that have a single partition.
+        let [.., first_shard] = *partition.topic_id().uuid().as_bytes();
+        let index = usize::try_from(partition.topic_partition().partition.get()).unwrap_or(0);
+        Self {
+            leader,
+            ack_policy: partition.settings().ack_policy,
+            log_dir: partition.log_dir(),
+            shard: (usize::from(first_shard) + index) % shards.max(1),
+        }
+    }
+}

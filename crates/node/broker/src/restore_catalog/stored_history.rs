@@ -1,0 +1,177 @@
+//! Reads the [`TopicHistory`] of a whole store (`docs/design/topic-history.md`).
+//!
+//! It uses only what every release has written: the names of directories, and the topics' options
+//! in the catalogs and in the cluster's metadata.
+
+use super::broker_handles::{CatalogParts, overrides};
+use super::object_io::{read_version, store_problem, versions};
+use keld_catalog::{
+    Chunk, Id, Mark, Metadata, PartitionMarks, Problem, Storage, TopicEntry, object_keys,
+};
+use keld_links::{Origin, Origins, RelatedTopic, TopicHistory};
+use keld_metadata::ClusterImage;
+use keld_object_store::ObjectStore;
+use keld_tiering::parse_directory;
+use keld_types::{Offset, PartitionIndex, TopicId, TopicName};
+use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The topics that have directories in the store, and how they are related.
+#[derive(Debug, Default)]
+pub(crate) struct StoredHistory {
+    pub(super) topics: TopicHistory,
+    descendants: BTreeMap<TopicId, Vec<RelatedTopic>>,
+    /// The topics that have a directory of segments, with the name in it.
+    pub(super) tiered: BTreeMap<TopicId, TopicName>,
+    /// The topics that have a directory of copies.
+    pub(super) copied: BTreeSet<TopicId>,
+    /// The newest offsets in the catalogs of other clusters.
+    foreign_marks: PartitionMarks,
+    /// The live topics of every catalog and of this cluster, and the deleted ones of its own catalog.
+    tracked: BTreeSet<TopicId>,
+}
+
+impl StoredHistory {
+    pub(super) async fn read(
+        parts: &CatalogParts,
+        store: &dyn ObjectStore,
+    ) -> Result<Self, Problem> {
+        let mut history = Self::default();
+        let directories = store.list_directories("").await.map_err(store_problem)?;
+        history.tiered.extend(
+            directories.iter().filter_map(|it| parse_directory(it)).map(|(name, id)| (id, name)),
+        );
+        history
+            .copied
+            .extend(ids_in(store, object_keys::COPIES).await?.into_iter().map(Id::topic_id));
+        for id in history.tiered.keys().chain(&history.copied) {
+            history.topics.add_id(*id);
+        }
+
+        for catalog in ids_in(store, object_keys::CATALOGS).await? {
+            if let Some(metadata) = newest(store, &object_keys::metadata(catalog)).await? {
+                history.add_catalog(&metadata);
+                history.tracked.extend(metadata.topics.iter().map(|it| it.id.topic_id()));
+                if Some(catalog) == parts.catalog_id() {
+                    history
+                        .tracked
+                        .extend(metadata.deleted_topics.iter().map(|it| it.id.topic_id()));
+                }
+            }
+            if Some(catalog) != parts.catalog_id()
+                && let Some(mark) = newest::<Mark>(store, &object_keys::marks(catalog)).await?
+            {
+                history.foreign_marks.extend(mark.partitions);
+            }
+        }
+
+        let image = parts.node_context.image();
+        for topic in image.topics.values() {
+            history.tracked.insert(topic.id);
+            history.topics.add_topic(topic.id, Origins::of(overrides(&image, &topic.name)));
+        }
+        history.descendants = history.topics.descendants();
+        Ok(history)
+    }
+
+    pub(super) fn add_catalog(&mut self, metadata: &Metadata) {
+        for topic in &metadata.topics {
+            self.topics.add_topic(topic.id.topic_id(), Origins::of(Some(&topic.configs)));
+        }
+        for topic in &metadata.deleted_topics {
+            let origins = Origins::parse(&topic.origins).unwrap_or_default();
+            self.topics.add_topic(topic.id.topic_id(), origins);
+        }
+        self.descendants = self.topics.descendants();
+    }
+
+    pub(super) fn descendants(&self, id: TopicId) -> &[RelatedTopic] {
+        self.descendants.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether the topic `id` is in the catalog of another cluster.
+    pub(super) fn is_foreign(&self, id: TopicId) -> bool {
+        self.foreign_marks.contains_key(&Id::from(id))
+    }
+
+    /// The topics with a directory that a lost cluster had deleted, but not removed yet.
+    pub(super) fn abandoned(&self, parts: &CatalogParts) -> BTreeSet<TopicId> {
+        let is_tracked = |id: TopicId| {
+            self.tracked.contains(&id) || !parts.remote.topic_directories(id).is_empty()
+        };
+        let stored = self.tiered.keys().chain(&self.copied).copied();
+        stored
+            .filter(|id| {
+                !is_tracked(*id) && !self.descendants(*id).iter().any(|it| is_tracked(it.id))
+            })
+            .collect()
+    }
+
+    /// The name that the topic `id` has in `image`, also after renames and undeletes.
+    pub(super) fn live_name(&self, image: &ClusterImage, id: TopicId) -> Option<TopicName> {
+        let later = self.descendants(id).iter().filter(|it| it.is_same_topic());
+        let mut ids = later.map(|it| it.id).chain([id]);
+        let topic = ids.find_map(|id| image.topic_by_id(id).or_else(|| image.renamed_topic(id)));
+        topic.map(|topic| topic.name.clone())
+    }
+
+    /// Whether the topic that came from `ancestor` got everything that can be restored from the
+    /// `chunks` of its partition `index`. No restore goes beyond the last mark.
+    pub(super) fn is_restored_whole(
+        &self,
+        ancestor: &RelatedTopic,
+        index: i32,
+        chunks: &[Chunk],
+    ) -> bool {
+        let common_end = ancestor.common_end(PartitionIndex::new(index)).get();
+        let marked = self.foreign_marks.get(&ancestor.id.into()).and_then(|it| it.get(&index));
+        marked.is_some_and(|it| it.end <= common_end)
+            || chunks.iter().all(|it| it.end <= common_end)
+    }
+
+    /// The topics whose objects can stand in for those that `entry` lacks at `mark`.
+    pub(super) fn substitutes(&self, entry: &TopicEntry, mark: &Mark) -> Vec<Origin> {
+        let id = entry.id.topic_id();
+        let mut topics = self.descendants(id).to_vec();
+        match entry.storage {
+            // The segments of its ancestors are among its origins already.
+            Storage::Tiered => topics.retain(|it| self.tiered.contains_key(&it.id)),
+            Storage::Copied => {
+                topics.extend(self.topics.ancestors(id));
+                topics.retain(|it| self.copied.contains(&it.id));
+            }
+            Storage::Local => topics.clear(),
+        }
+
+        let origin = |topic: &RelatedTopic| {
+            let ranges = (0..entry.partitions).map(|index| {
+                let marked_end =
+                    Offset::new(mark.partition((entry.id, index)).map_or(0, |it| it.end));
+                Offset::ZERO..topic.common_end(PartitionIndex::new(index)).min(marked_end)
+            });
+            // The directory of a copy has no name.
+            let name = self.tiered.get(&topic.id).cloned();
+            let name = name.unwrap_or_else(|| TopicName::new(entry.name.as_str()));
+            Origin { topic: name, id: topic.id, ranges: Some(ranges.collect()) }
+        };
+        topics.iter().map(origin).collect()
+    }
+}
+
+async fn ids_in(store: &dyn ObjectStore, directory: &str) -> Result<Vec<Id>, Problem> {
+    let names = store.list_directories(directory).await.map_err(store_problem)?;
+    Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+}
+
+/// The newest version in `directory`, or the one before it if that is damaged.
+async fn newest<T: DeserializeOwned>(
+    store: &dyn ObjectStore,
+    directory: &str,
+) -> Result<Option<T>, Problem> {
+    for time_ms in versions(store, directory).await?.into_iter().rev().take(2) {
+        if let Ok(version) = read_version(store, directory, time_ms).await? {
+            return Ok(Some(version));
+        }
+    }
+    Ok(None)
+}

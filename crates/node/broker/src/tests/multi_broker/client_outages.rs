@@ -1,0 +1,120 @@
+//! Tests of the admin client while a node is frozen, slow or stopped.
+
+use super::{Address, BrokerId, Cluster, Duration, ErrorCode, PartitionIndex, TopicName, host};
+use keld_client::{Admin, Client, ClientConfig, OffsetSpec, OutagePolicy};
+use keld_types::{IsolationLevel, TopicPartition};
+
+/// The time within which a read-only command must print its result.
+const RESULT_TIMEOUT: Duration = Duration::from_secs(15);
+
+impl Cluster {
+    fn admin_under(&self, policy: Option<OutagePolicy>) -> Admin {
+        let bootstrap = (1..=3).map(|id| Address { host: host(id), port: 9092 });
+        let client =
+            Client::lazy(self.client.env().clone(), ClientConfig::new(bootstrap.collect()));
+        Admin::new(client.with_outage_policy(policy))
+    }
+
+    #[track_caller]
+    fn in_time<T: Send + 'static>(&self, calls: impl Future<Output = T> + Send + 'static) -> T {
+        let began = self.now();
+        let result = self.simulation.run(&self.client, calls).unwrap();
+        assert!(self.now() - began < RESULT_TIMEOUT, "{:?}", self.now() - began);
+        result
+    }
+
+    fn brokers_with_log_dirs(&self, admin: Admin) -> Result<Vec<i32>, String> {
+        let result = self.in_time(async move { admin.describe_log_dirs(&[], None).await });
+        Ok(result.map_err(|error| error.to_string())?.keys().map(|id| id.get()).collect())
+    }
+}
+
+fn policy() -> OutagePolicy {
+    OutagePolicy::default().with_timeout(OutagePolicy::TIMEOUT)
+}
+
+#[test]
+fn all_calls_share_one_wait_for_a_frozen_broker_and_its_partition() {
+    let cluster = Cluster::new(3);
+    cluster.create(1, &[&[1], &[2]]);
+    cluster.brokers[&1].0.stop();
+
+    let admin = cluster.admin_under(Some(policy()));
+    cluster.in_time(async move {
+        let partitions = [0, 1]
+            .map(|index| TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index)));
+        for spec in [OffsetSpec::Earliest, OffsetSpec::Latest] {
+            let wanted = partitions.clone().map(|partition| (partition, spec)).into();
+            let offsets = admin.list_offsets(&wanted, IsolationLevel::default()).await.unwrap();
+            assert_eq!(
+                offsets[&partitions[0]].as_ref().unwrap_err().code,
+                ErrorCode::LEADER_NOT_AVAILABLE
+            );
+            assert_eq!(offsets[&partitions[1]].as_ref().unwrap().offset.get(), 0);
+        }
+        assert!(admin.list_groups(&[], &[]).await.unwrap().is_empty());
+    });
+}
+
+#[test]
+fn a_result_lacks_a_live_broker_only_if_the_policy_allows_it() {
+    let cluster = Cluster::new(3);
+    cluster.simulation.net().partition("client", &host(2));
+    let error = cluster.brokers_with_log_dirs(cluster.admin_under(Some(policy()))).unwrap_err();
+    assert!(error.contains("node2:9092"), "{error}");
+
+    let partial = policy().with_partial_results();
+    let admin = cluster.admin_under(Some(partial.clone()));
+    assert_eq!(cluster.brokers_with_log_dirs(admin), Ok(vec![1, 3]));
+    assert_eq!(partial.omitted_brokers(), [BrokerId::new(2)].into());
+}
+
+#[test]
+fn no_client_waits_for_a_broker_that_has_just_stopped() {
+    let mut cluster = Cluster::new(3);
+    cluster.stop(3);
+    assert_eq!(cluster.brokers_with_log_dirs(cluster.admin_under(None)), Ok(vec![1, 2]));
+}
+
+#[test]
+fn a_frozen_controller_is_named_and_delays_no_other_call() {
+    let cluster = Cluster::new(1);
+    cluster.controller.0.stop();
+    let admin = cluster.admin_under(Some(policy()));
+    let (quorum, topics) = cluster.in_time(async move {
+        let topics = async {
+            // The second call is certain to follow the query of the quorum.
+            admin.list_topics(false).await?;
+            admin.list_topics(false).await
+        };
+        futures_util::future::join(admin.describe_quorum(), topics).await
+    });
+    assert!(topics.unwrap().is_empty());
+    let error = quorum.unwrap_err();
+    assert!(error.to_string().contains("the active controller"), "{error}");
+}
+
+#[test]
+fn a_request_may_outlast_the_timeout_while_its_broker_answers_probes() {
+    let cluster = Cluster::new(3);
+    cluster.create(1, &[&[1]]);
+    let client = cluster.admin_under(Some(policy())).client().clone();
+    let mut fetch = super::follower_fetching::fetch("", 0);
+    fetch.max_wait_ms = 25_000;
+    fetch.min_bytes = 1;
+
+    let began = cluster.now();
+    let timeout = client.config().request_timeout;
+    let call = async move { client.call_broker(BrokerId::new(1), fetch, 11, timeout).await };
+    cluster.simulation.run(&cluster.client, call).unwrap().unwrap();
+    assert!(cluster.now() - began >= Duration::from_secs(25));
+}
+
+#[test]
+fn a_diagnosis_does_not_wait_for_the_only_broker() {
+    let cluster = Cluster::new(1);
+    cluster.brokers[&1].0.stop();
+    let client = cluster.admin_under(Some(policy())).client().for_diagnosis(Duration::ZERO);
+    let error = cluster.brokers_with_log_dirs(Admin::new(client)).unwrap_err();
+    assert!(error.contains("node1:9092"), "{error}");
+}
