@@ -2,13 +2,17 @@
 
 mod connection_pool;
 mod coordinators;
+mod diagnosis;
+mod every_broker;
 pub(crate) mod leader_hints;
+pub(crate) mod waits;
 
 use crate::config::ClientConfig;
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::external_registry::ExternalRegistry;
 use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
+use crate::outage_policy::OutagePolicy;
 use connection_pool::{Outage, Slot};
 pub(crate) use coordinators::CoordinatorKey;
 use futures_util::future::BoxFuture;
@@ -23,6 +27,7 @@ use std::future::Future;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use waits::{Awaited, Wait};
 
 /// A handle to a cluster: a connection pool and a metadata cache. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -38,6 +43,7 @@ pub struct Client {
     heartbeat_client: Option<Arc<Client>>,
     /// Runs the heartbeat tasks of classic consumer groups, instead of the client's environment.
     heartbeat_spawner: Option<Arc<dyn Spawn>>,
+    outage_policy: Option<OutagePolicy>,
 }
 
 #[derive(Debug)]
@@ -65,6 +71,8 @@ struct State {
     /// A round-robin counter that picks the broker for requests that may go to any broker.
     turn: usize,
     outage: Option<Outage>,
+    /// Empty without an outage policy.
+    waits: BTreeMap<Awaited, Wait>,
     /// The latest end of a throttle that a Produce response has announced.
     throttled_until: Monotonic,
 }
@@ -130,6 +138,7 @@ impl Client {
                     transactions: TransactionLevel { epoch: -1, level: 0 },
                     turn: 0,
                     outage: None,
+                    waits: BTreeMap::new(),
                     throttled_until: refreshed,
                 }),
             }),
@@ -138,6 +147,7 @@ impl Client {
             schema_registry: None,
             heartbeat_client: None,
             heartbeat_spawner: None,
+            outage_policy: None,
         }
     }
 
@@ -325,19 +335,46 @@ impl Client {
     }
 
     /// Sends a request to any reachable broker, at an API version no higher than `version_max`.
-    pub(crate) async fn call_any_up_to<R: Rpc + Clone>(
+    /// Retries until `api_timeout`.
+    pub async fn call_any_up_to<R: Rpc + Clone>(
         &self,
         request: R,
         version_max: i16,
     ) -> Result<R::Response, ClientError> {
+        let pool = self.pool_for(R::API_KEY);
         self.retrying(R::NAME, || async {
-            let (address, connection) = self.any().await?;
-            let timeout = self.config().request_timeout;
-            let answer = connection.call_up_to(request.clone(), version_max, timeout).await;
-            let answer = self.drop_if_lost(&address, &connection, answer);
-            self.check_sasl(&address, answer).await
+            let (address, connection) = pool.any().await?;
+            let answer = pool.call_on(&address, &connection, request.clone(), version_max).await;
+            if matches!(answer, Err(ClientError::Disconnected { .. })) && self.is_bootstrapping() {
+                // A broker that is cut off from the controller answers only Metadata requests.
+                self.refresh(Topics::None, false).await.ok();
+            }
+            answer
         })
         .await
+    }
+
+    /// Sends a request that any broker can answer, without retries.
+    async fn call_on<R: Rpc>(
+        &self,
+        address: &Address,
+        connection: &Connection,
+        request: R,
+        version_max: i16,
+    ) -> Result<R::Response, ClientError> {
+        let receiver = self.receiver_of(R::API_KEY, address);
+        if let Some(error) = receiver.and_then(|subject| self.abandoned(subject)) {
+            return Err(error);
+        }
+
+        let timeout = self.config().request_timeout;
+        let answer = tokio::select! {
+            biased;
+            answer = connection.call_up_to(request, version_max, timeout) => answer,
+            error = self.watch(receiver, address) => Err(error),
+        };
+        let answer = self.drop_if_lost(address, connection, answer);
+        self.check_sasl(address, answer).await
     }
 
     /// Sends a request to `broker`, without retries, at a version no higher than `version_max`.
@@ -350,11 +387,15 @@ impl Client {
     ) -> Result<R::Response, ClientError> {
         let shared = self.heartbeat_client.as_deref().filter(|_| R::API_KEY == ApiKey::Heartbeat);
         let pool = shared.unwrap_or(self);
-        let address = self.address(broker).await?;
-        let connection = pool.open(&address).await?;
+        let (address, connection) = self.connect_to(broker, pool).await?;
 
-        let answer = connection.call_up_to(request, version_max, timeout).await;
-        pool.drop_if_lost(&address, &connection, answer)
+        let answer = tokio::select! {
+            biased;
+            answer = connection.call_up_to(request, version_max, timeout) => answer,
+            error = self.watch(Some(Awaited::Broker(broker)), &address) => Err(error),
+        };
+        let answer = pool.drop_if_lost(&address, &connection, answer);
+        self.note_outcome(broker, answer.as_ref().err()).map_or(answer, Err)
     }
 
     /// Sends a request that has no response (Produce with `acks=0`).
@@ -375,7 +416,7 @@ impl Client {
         broker: Option<BrokerId>,
     ) -> Result<ApiVersionsResponse, ClientError> {
         let address = match broker {
-            Some(id) => self.address(id).await?,
+            Some(id) => self.broker(id).await?.0,
             None => self.any().await?.0,
         };
         let (_, versions) =
@@ -426,9 +467,7 @@ impl Client {
                 ..MetadataRequest::default()
             };
             let (address, connection) = self.any().await?;
-            let answer = connection.call(request, self.config().request_timeout).await;
-            let answer = self.drop_if_lost(&address, &connection, answer);
-            let response = self.check_sasl(&address, answer).await?;
+            let response = self.call_on(&address, &connection, request, i16::MAX).await?;
             let now = self.env().clock.monotonic();
             let mut state = self.state();
             Arc::make_mut(&mut state.metadata).merge(&response, is_all);
@@ -474,6 +513,7 @@ impl Client {
         let deadline = clock.monotonic() + after;
         let mut attempt = 0;
         let mut last_error = None;
+        let mut is_last_attempt = false;
         loop {
             let error = match timer::until(clock, deadline, call()).await {
                 Ok(Ok(value)) => return Ok(value),
@@ -485,6 +525,15 @@ impl Client {
                     return Err(last_error.unwrap_or(timeout));
                 }
             };
+
+            // One more attempt, at once, finds a leader or coordinator that has moved meanwhile.
+            if self.has_abandoned(&error) {
+                if std::mem::replace(&mut is_last_attempt, true) {
+                    return Err(error);
+                }
+                continue;
+            }
+
             attempt += 1;
             let pause = self.config().backoff(attempt);
             if clock.monotonic() + pause >= deadline {

@@ -7,7 +7,8 @@ use crate::listener_probe::unexpected_plaintext;
 use keld_env::{Address, Clock, Env};
 use keld_transport::timer::{Elapsed, until};
 use keld_transport::tls::Refused;
-use keld_transport::{CallError, ConnectionSettings};
+use keld_transport::{CallError, ConnectionSettings, NodeIdentity};
+use keld_types::BrokerId;
 use keld_wire::messages::ApiVersionsResponse;
 use keld_wire::{ApiKey, Rpc, Str, VersionRange};
 use std::future::Future;
@@ -70,6 +71,12 @@ impl Connection {
     /// Whether the connection to the broker is still open, so that requests can be sent on it.
     pub(crate) fn is_alive(&self) -> bool {
         self.transport.is_alive()
+    }
+
+    /// Says which node has answered, if that is known not to be broker `id`. The cluster may
+    /// differ, as after a failover to a mirror.
+    pub(crate) fn wrong_broker(&self, id: BrokerId) -> Option<String> {
+        self.transport.wrong_node(NodeIdentity::in_any_cluster(id))
     }
 
     /// Whether `self` and `other` are handles to the same connection.

@@ -20,6 +20,7 @@ mod reconcile_assignment;
 mod record_stream;
 mod revocation;
 mod rewinds;
+mod state_reader;
 mod subscription;
 
 pub use conditional_append_log::Append;
@@ -30,6 +31,7 @@ pub use config::{
 pub(crate) use fetch_buffer::Buffer;
 pub use partition_reader::{LogRead, SharedLog, StoredBatches};
 pub use rewinds::{Rewind, RewindCause};
+pub use state_reader::StateRead;
 
 use crate::admin::{Admin, ApiResult, GroupOffset, OffsetSpec, fetch_offsets};
 use crate::client::Client;
@@ -139,6 +141,8 @@ pub struct Consumer {
     /// topic ID in its assignment.
     resolve_not_before: Monotonic,
     fails_on_data_loss: bool,
+    /// The result of the next [`Self::take_out_of_range`].
+    out_of_range: BTreeMap<TopicPartition, Offset>,
     /// The cluster that the topic IDs in `assigned` belong to.
     cluster_id: Option<String>,
     /// The metadata that those topic IDs agree with. Empty when they must be compared again.
@@ -199,6 +203,7 @@ impl Consumer {
             retry_at: None,
             resolve_not_before: Monotonic::ZERO,
             fails_on_data_loss: false,
+            out_of_range: BTreeMap::new(),
             cluster_id: None,
             checked_metadata: Weak::new(),
             may_have_failure: false,
@@ -213,6 +218,12 @@ impl Consumer {
     /// `auto.offset.reset` then applies only to partitions without a committed offset.
     pub fn fail_on_data_loss(&mut self) {
         self.fails_on_data_loss = true;
+    }
+
+    /// Returns the positions that `auto.offset.reset` has replaced since the last call, because the
+    /// log no longer had them. One below the log start offset means that records were skipped.
+    pub fn take_out_of_range(&mut self) -> BTreeMap<TopicPartition, Offset> {
+        std::mem::take(&mut self.out_of_range)
     }
 
     /// Subscribes to `topics`, replacing the previous subscription at the next poll. Requires a

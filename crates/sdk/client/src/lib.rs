@@ -59,6 +59,7 @@ mod external_registry;
 mod heartbeats;
 mod listener_probe;
 mod metadata;
+mod outage_policy;
 mod producer;
 pub mod runtime;
 mod schemas;
@@ -84,11 +85,13 @@ pub use client::Client;
 pub use config::{ClientConfig, InvalidAddress, parse_addresses};
 pub use consumer::{
     Append, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata, GroupProtocol, LogRead,
-    OffsetAndMetadata, OffsetReset, RebalanceEvent, Rewind, RewindCause, SharedLog, StoredBatches,
+    OffsetAndMetadata, OffsetReset, RebalanceEvent, Rewind, RewindCause, SharedLog, StateRead,
+    StoredBatches,
 };
 pub use error::{ApiError, ClientError};
 pub use external_registry::{ExternalRegistry, RegistryCallError, RegistryRequest};
 pub use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
+pub use outage_policy::OutagePolicy;
 pub use producer::{
     Delivery, Producer, ProducerConfig, ProducerRecord, RecordMetadata, partition_for_key,
 };
@@ -99,7 +102,7 @@ pub use transactions::{TransactionConfig, TransactionError, TransactionalProduce
 
 pub use bytes::Bytes;
 pub use futures_util::stream::{Stream, StreamExt};
-pub use keld_config::ConnectionProtection;
+pub use keld_config::{ConnectionProtection, Edition};
 pub use keld_env::{Address, Env};
 pub use keld_record::{
     Compression, CompressionLevel, CompressionWithLevel, Header, RecordBatch, TimestampType,

@@ -24,7 +24,7 @@ use serde_json::Value;
 
 use crate::broker_registry::BrokerRegistry;
 use crate::external_registry::{ExternalRegistry, RegistryCallError, fetch};
-use crate::{Client, ClientError, SharedLog};
+use crate::{Client, ClientError, SharedLog, StateRead};
 
 /// An error from looking up a schema or decoding a value with it.
 #[derive(Debug, thiserror::Error)]
@@ -142,8 +142,21 @@ impl Schemas {
     fn read_topic(&mut self) -> BoxFuture<'_, Result<(), ClientError>> {
         Box::pin(async move {
             let end = self.log.end().await?;
-            while self.next < end {
-                let read = self.log.read(self.next, Duration::ZERO).await?;
+            // A read shows whether a position past the end is that of an earlier topic.
+            let mut is_past_end = self.next > end;
+            while std::mem::take(&mut is_past_end) || self.next < end {
+                let read = match self.log.read_state(self.next, Duration::ZERO).await? {
+                    StateRead::Records(read) => read,
+                    StateRead::StartOver(start) if start != self.next => {
+                        // Only a recreated topic can give an ID to another schema.
+                        if start < self.next {
+                            *self = Self::new(&self.client);
+                        }
+                        self.next = start;
+                        continue;
+                    }
+                    StateRead::StartOver(_) | StateRead::Missing => break,
+                };
                 self.next = read.next;
                 for record in read.records {
                     let json = |bytes: &Option<Bytes>| -> Option<Value> {

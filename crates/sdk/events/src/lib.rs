@@ -19,6 +19,7 @@
 //! are dropped, and their count is sent with the next batch.
 
 mod builder;
+mod connector;
 mod queue;
 mod sender;
 mod tracing_layer;

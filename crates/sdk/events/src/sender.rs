@@ -2,12 +2,12 @@
 //! built-in connector), and retries until the endpoint responds.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 
+use crate::connector::Connector;
 use crate::queue::Queue;
 
 /// The initial and the maximum backoff before a failed HTTP request with log events is retried.
@@ -18,6 +18,7 @@ const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_
 #[derive(Debug)]
 pub(crate) struct PipeEndpoint {
     authority: String,
+    connector: Connector,
     path: String,
     /// The timeout for connecting to the HTTP endpoint, and for each read and write.
     timeout: Duration,
@@ -40,42 +41,33 @@ impl PipeEndpoint {
             Some(_) => authority.to_owned(),
             None => format!("{authority}:80"),
         };
-        Ok(Self { authority, path: format!("/{path}"), timeout })
+        let connector = Connector::new(authority.clone());
+        Ok(Self { authority, connector, path: format!("/{path}"), timeout })
     }
 
     /// Posts `body` and returns the HTTP status.
-    fn post(&self, body: &str) -> io::Result<u16> {
-        let mut error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-        for address in self.authority.to_socket_addrs()? {
-            let mut stream = match TcpStream::connect_timeout(&address, self.timeout) {
-                Ok(stream) => stream,
-                Err(refused) => {
-                    error = refused;
-                    continue;
-                }
-            };
-            stream.set_read_timeout(Some(self.timeout))?;
-            stream.set_write_timeout(Some(self.timeout))?;
-            let head = format!(
-                "POST {} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/x-ndjson\r\n\
-                 Content-Length: {}\r\nConnection: close\r\n\r\n",
-                self.path,
-                self.authority,
-                body.len()
-            );
-            stream.write_all(&[head.as_bytes(), body.as_bytes()].concat())?;
-            let mut line = String::new();
-            BufReader::new(stream).read_line(&mut line)?;
-            let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
-            return status.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, line));
-        }
-        Err(error)
+    fn post(&mut self, body: &str) -> io::Result<u16> {
+        let mut stream = self.connector.connect(self.timeout)?;
+        stream.set_read_timeout(Some(self.timeout))?;
+        stream.set_write_timeout(Some(self.timeout))?;
+        let head = format!(
+            "POST {} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/x-ndjson\r\n\
+             Content-Length: {}\r\nConnection: close\r\n\r\n",
+            self.path,
+            self.authority,
+            body.len()
+        );
+        stream.write_all(&[head.as_bytes(), body.as_bytes()].concat())?;
+        let mut line = String::new();
+        BufReader::new(stream).read_line(&mut line)?;
+        let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
+        status.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, line))
     }
 }
 
 /// Starts the sender thread, which runs until the process exits.
 #[allow(clippy::disallowed_methods, reason = "applications have no `Env`")]
-pub(crate) fn start(endpoint: PipeEndpoint, queue: Arc<Queue>) -> io::Result<()> {
+pub(crate) fn start(mut endpoint: PipeEndpoint, queue: Arc<Queue>) -> io::Result<()> {
     let run = move || {
         loop {
             let (mut lines, count, lost) = queue.take();

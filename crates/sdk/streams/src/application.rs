@@ -13,6 +13,7 @@ mod host;
 mod http_server;
 mod idleness;
 mod input_ids;
+mod input_outages;
 mod instance_state;
 mod manifest;
 mod offset_metadata;
@@ -21,6 +22,7 @@ mod pattern_inputs;
 mod queries;
 mod reset;
 mod restore;
+mod resume_check;
 mod settings;
 mod start_position;
 mod topic_configs;
@@ -83,6 +85,15 @@ pub enum ApplicationError {
     TopicAdded {
         /// The new topic.
         topic: String,
+    },
+    /// The group's offsets or a changelog are gone, so the state no longer fits the input.
+    #[error("{cause}. If you know the right offsets, set them. To start over, {advice}")]
+    #[non_exhaustive]
+    CannotResume {
+        /// The missing offset or changelog.
+        cause: String,
+        /// How to reset the application.
+        advice: String,
     },
     /// The topology has chosen to stop, for example in [`Topology::on_error`]. The next start
     /// processes the same records again.
@@ -344,6 +355,12 @@ impl Application {
     /// without [`Topology::use_watermarks`], and until every input has reported.
     pub fn watermark(&self) -> Option<i64> {
         self.router.process.watermark()
+    }
+
+    /// Like [`watermark`](Self::watermark), but it also follows the clock while the application is
+    /// [idle](Self::is_idle). It is −1 while unknown, and `None` if this process has no task.
+    pub fn event_time_progress(&self) -> Option<i64> {
+        self.router.process.event_time_progress()
     }
 
     /// Whether all threads are asleep until they have work. That needs a [`Host`].

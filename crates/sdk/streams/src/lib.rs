@@ -64,8 +64,8 @@ pub use topology_graph::Every;
 pub use window::{JoinWindows, Sessions, Window, Windowed, Windows};
 
 pub use keld_client::{
-    self as client, Address, Bytes, ClientConfig, ClientError, Compression, Header, InvalidAddress,
-    TransactionError,
+    self as client, Address, Bytes, ClientConfig, ClientError, Compression, Edition, Header,
+    InvalidAddress, TransactionError,
 };
 pub use {serde, serde_json};
 

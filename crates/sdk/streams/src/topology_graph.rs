@@ -9,8 +9,10 @@ use crate::serdes::{BadData, Data, encode, schema_headers};
 use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
 use crate::task_state::{Failure, GlobalId, SinkId, State, StoreId};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use keld_record::Header;
 use keld_schemas::{KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER};
+use keld_types::TopicName;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -241,6 +243,16 @@ pub(crate) struct FixedWindowPlan {
     pub(crate) close: Arc<CloseWindows>,
 }
 
+/// The function of `Topology::await_writer`.
+pub(crate) type AwaitWriter = dyn Fn() -> BoxFuture<'static, Option<i64>> + Send + Sync;
+
+/// The arguments of `Topology::save_late_inputs`.
+pub(crate) struct LateInputs {
+    pub(crate) topic: TopicName,
+    pub(crate) grace_ms: i64,
+    pub(crate) alignment_ms: i64,
+}
+
 /// The complete topology graph, shared by all tasks.
 #[derive(Default)]
 pub(crate) struct Plan {
@@ -271,6 +283,9 @@ pub(crate) struct Plan {
     pub(crate) needs_watermarks: Vec<String>,
     /// Whether windows may follow other windows although watermarks close them.
     pub(crate) chains_windows: bool,
+    /// The input topics whose watermarks wait for another application.
+    pub(crate) writers: BTreeMap<String, Arc<AwaitWriter>>,
+    pub(crate) late_inputs: Option<LateInputs>,
     /// The names of the stores that other members of the group may lack.
     pub(crate) added_stores: BTreeSet<String>,
     pub(crate) error_handler: ErrorHandler,

@@ -68,6 +68,14 @@ struct InputPartition {
     watermark: i64,
     /// The wall-clock time of the last record, or of the task's start, in Unix milliseconds.
     active_ms: i64,
+    /// The watermark up to which the topic's writer has delivered, or `i64::MAX` if none is awaited.
+    released: i64,
+}
+
+impl InputPartition {
+    fn effective(&self) -> i64 {
+        self.watermark.min(self.released)
+    }
 }
 
 /// Computes one task's watermark from its inputs.
@@ -86,7 +94,26 @@ impl WatermarkTracker {
     }
 
     pub(crate) fn add_input(&mut self, topic: TopicName, wall_ms: i64) {
-        self.partitions.insert(topic, InputPartition { watermark: UNKNOWN, active_ms: wall_ms });
+        let input = InputPartition { watermark: UNKNOWN, active_ms: wall_ms, released: i64::MAX };
+        self.partitions.insert(topic, input);
+    }
+
+    /// Holds the watermark of the input `topic` back until [`release`](Self::release).
+    pub(crate) fn hold(&mut self, topic: &TopicName) {
+        if let Some(partition) = self.partitions.get_mut(topic) {
+            partition.released = UNKNOWN;
+        }
+    }
+
+    /// The watermark that the input `topic` would have if it were not held back.
+    pub(crate) fn held(&self, topic: &TopicName) -> Option<i64> {
+        self.partitions.get(topic).filter(|it| it.watermark > it.released).map(|it| it.watermark)
+    }
+
+    pub(crate) fn release(&mut self, topic: &TopicName, watermark: i64) {
+        if let Some(partition) = self.partitions.get_mut(topic) {
+            partition.released = partition.released.max(watermark);
+        }
     }
 
     pub(crate) fn add_upstream(&mut self, topic: TopicName, task: UpstreamTask) {
@@ -95,7 +122,7 @@ impl WatermarkTracker {
 
     /// Returns the task's watermark in Unix milliseconds, or [`UNKNOWN`].
     pub(crate) fn watermark(&self) -> i64 {
-        let inputs = self.partitions.values().map(|partition| partition.watermark);
+        let inputs = self.partitions.values().map(InputPartition::effective);
         let upstream = self.upstream.values().flat_map(BTreeMap::values).copied();
         inputs.chain(upstream).min().unwrap_or(UNKNOWN)
     }
@@ -152,7 +179,12 @@ impl WatermarkTracker {
     /// The watermark of the input `topic`, or those of the tasks that write it.
     pub(crate) fn values(&self, topic: &TopicName) -> Vec<i64> {
         let upstream = self.upstream.get(topic).into_iter().flat_map(BTreeMap::values).copied();
-        self.partitions.get(topic).map(|it| it.watermark).into_iter().chain(upstream).collect()
+        self.partitions
+            .get(topic)
+            .map(InputPartition::effective)
+            .into_iter()
+            .chain(upstream)
+            .collect()
     }
 
     /// Continues from earlier [`values`](Self::values) of `topic`, unless it has other writers now.
@@ -166,6 +198,7 @@ impl WatermarkTracker {
         for (watermark, value) in partition.into_iter().chain(upstream).zip(values) {
             *watermark = *value;
         }
+        self.release(topic, values.first().copied().unwrap_or(UNKNOWN));
     }
 
     /// Restarts the idle timeouts, because the task will read its uncommitted records again.
@@ -216,6 +249,22 @@ mod tests {
         tracker.note_activity(1030);
         tracker.observe_end(&topic, 1029);
         assert_eq!(tracker.watermark(), 1005);
+    }
+
+    #[test]
+    fn neither_records_nor_the_clock_overtake_an_awaited_writer() {
+        let topic = TopicName::new("minutes");
+        let mut tracker = WatermarkTracker::new(10);
+        tracker.add_input(topic.clone(), 1000);
+        tracker.hold(&topic);
+        tracker.observe_record(&topic, 50, 1000);
+        tracker.observe_end(&topic, 2000);
+        assert_eq!((tracker.watermark(), tracker.held(&topic)), (UNKNOWN, Some(1990)));
+
+        tracker.release(&topic, 40);
+        assert_eq!(tracker.values(&topic), [40]);
+        tracker.load(&topic, &[60]);
+        assert_eq!((tracker.watermark(), tracker.held(&topic)), (60, None));
     }
 
     #[test]

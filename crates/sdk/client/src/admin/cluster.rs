@@ -1,6 +1,7 @@
 //! Admin calls for brokers, log directories, features, the metadata quorum and active producers.
 
 use super::{Admin, ApiResult, by_topic, check};
+use crate::client::waits::describe_quorum_request;
 use crate::error::{ApiError, ClientError};
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
@@ -12,12 +13,12 @@ use keld_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use keld_wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use keld_wire::messages::describe_producers_request::TopicRequest;
 use keld_wire::messages::describe_producers_response::PartitionResponse;
-use keld_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use keld_wire::messages::update_features_request::FeatureUpdateKey;
 use keld_wire::messages::{
     AlterReplicaLogDirsRequest, ApiVersionsResponse, DescribeClusterRequest,
-    DescribeClusterResponse, DescribeLogDirsRequest, DescribeProducersRequest,
-    DescribeQuorumRequest, DescribeQuorumResponse, UnregisterBrokerRequest, UpdateFeaturesRequest,
+    DescribeClusterResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
+    DescribeProducersRequest, DescribeQuorumResponse, UnregisterBrokerRequest,
+    UpdateFeaturesRequest,
 };
 use keld_wire::{Message, Str};
 use std::collections::BTreeMap;
@@ -88,12 +89,6 @@ impl Admin {
         partitions: Option<&'a [TopicPartition]>,
     ) -> BoxFuture<'a, Result<BTreeMap<BrokerId, Vec<DescribeLogDirsResult>>, ClientError>> {
         Box::pin(async move {
-            self.client.refresh_topics([], false).await?;
-            let brokers = if brokers.is_empty() {
-                self.client.metadata().brokers.keys().copied().collect()
-            } else {
-                brokers.to_vec()
-            };
             let request = DescribeLogDirsRequest {
                 topics: partitions.map(|partitions| {
                     by_topic(partitions)
@@ -107,15 +102,20 @@ impl Admin {
                 }),
                 ..DescribeLogDirsRequest::default()
             };
-            let calls = brokers.into_iter().map(|broker| {
+            if brokers.is_empty() {
+                let responses =
+                    self.client.call_every_broker(request, i16::MAX, check_log_dirs).await?;
+                // No other broker takes over the directories of one that was fenced meanwhile.
+                self.client.omit_abandoned_brokers();
+                return Ok(responses.into_iter().map(|(id, it)| (id, it.results)).collect());
+            }
+
+            self.client.refresh_topics([], false).await?;
+            let calls = brokers.iter().copied().map(|broker| {
                 let request = request.clone();
                 async move {
                     let response = self.call_any_or_broker(Some(broker), request).await?;
-                    check(
-                        &format!("log directories of broker {broker}"),
-                        response.error_code,
-                        None,
-                    )?;
+                    check_log_dirs(broker, &response)?;
                     Ok((broker, response.results))
                 }
             });
@@ -203,15 +203,7 @@ impl Admin {
 
     /// Describes the KRaft metadata quorum.
     pub async fn describe_quorum(&self) -> Result<DescribeQuorumResponse, ClientError> {
-        let request = DescribeQuorumRequest {
-            topics: vec![TopicData {
-                topic_name: Str::from_static("__cluster_metadata"),
-                partitions: vec![PartitionData::default()],
-                ..TopicData::default()
-            }],
-            ..DescribeQuorumRequest::default()
-        };
-        let response = self.client.call_any(request).await?;
+        let response = self.client.call_any(describe_quorum_request()).await?;
         check("DescribeQuorum", response.error_code, response.error_message.as_ref())?;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             check("DescribeQuorum", partition.error_code, partition.error_message.as_ref())?;
@@ -263,4 +255,8 @@ impl Admin {
             })
             .await
     }
+}
+
+fn check_log_dirs(broker: BrokerId, response: &DescribeLogDirsResponse) -> Result<(), ClientError> {
+    check(&format!("log directories of broker {broker}"), response.error_code, None)
 }

@@ -128,6 +128,11 @@ impl ConfigEntry {
     pub const fn is_default(&self) -> bool {
         self.source == 5
     }
+
+    /// Whether the value is set on the topic itself.
+    pub const fn is_topic_override(&self) -> bool {
+        self.source == 1
+    }
 }
 
 /// The value that a config has at one level, such as the topic, the broker or the default. It

@@ -113,29 +113,17 @@ impl Admin {
         types: &'a [String],
     ) -> BoxFuture<'a, Result<Vec<GroupListing>, ClientError>> {
         Box::pin(async move {
-            self.client.refresh_topics([], false).await?;
-            let brokers: Vec<BrokerId> = self.client.metadata().brokers.keys().copied().collect();
+            let request = ListGroupsRequest {
+                states_filter: states.iter().map(Str::from).collect(),
+                types_filter: types.iter().map(Str::from).collect(),
+                ..ListGroupsRequest::default()
+            };
+            let responses = self.client.call_every_broker(request, i16::MAX, |broker, response| {
+                check(&format!("listing the groups of broker {broker}"), response.error_code, None)
+            });
+
             let mut groups = BTreeMap::new();
-            for broker in brokers {
-                let request = ListGroupsRequest {
-                    states_filter: states.iter().map(Str::from).collect(),
-                    types_filter: types.iter().map(Str::from).collect(),
-                    ..ListGroupsRequest::default()
-                };
-                let response = self
-                    .client
-                    .retrying("ListGroups", || async {
-                        let timeout = self.client.config().request_timeout;
-                        let version = ListGroupsRequest::LATEST_STABLE_VERSION;
-                        let response = self
-                            .client
-                            .call_broker(broker, request.clone(), version, timeout)
-                            .await?;
-                        let what = format!("listing the groups of broker {broker}");
-                        check(&what, response.error_code, None)?;
-                        Ok(response)
-                    })
-                    .await?;
+            for response in responses.await?.into_values() {
                 for group in &response.groups {
                     let listing = GroupListing {
                         group: GroupId::new(group.group_id.as_str()),

@@ -194,13 +194,16 @@ impl Admin {
         let clock = &*self.client.env().clock;
         let deadline = clock.monotonic() + self.client.config().api_timeout;
         let mut attempt = 0;
+        let mut abandoned = BTreeSet::new();
         loop {
             let open: BTreeMap<TopicPartition, W> = wanted
                 .iter()
                 .filter(|(partition, _)| match answers.get(*partition) {
                     None => true,
                     Some(Ok(_)) => false,
-                    Some(Err(error)) => is_leader_error(error.code),
+                    Some(Err(error)) => {
+                        is_leader_error(error.code) && !abandoned.contains(*partition)
+                    }
                 })
                 .map(|(partition, what)| (partition.clone(), what.clone()))
                 .collect();
@@ -227,11 +230,20 @@ impl Admin {
                     (_, Some(error)) => error.code,
                     (None, None) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                     (Some(found), None) => match found.leader {
+                        Some(leader) if self.client.abandoned_broker(leader).is_some() => {
+                            abandoned.insert(partition.clone());
+                            ErrorCode::LEADER_NOT_AVAILABLE
+                        }
                         Some(leader) => {
                             leaders.entry(leader).or_default().insert(partition, what);
                             continue;
                         }
-                        None => ErrorCode::LEADER_NOT_AVAILABLE,
+                        None => {
+                            if self.client.wait_for_leader(&partition).is_some() {
+                                abandoned.insert(partition.clone());
+                            }
+                            ErrorCode::LEADER_NOT_AVAILABLE
+                        }
                     },
                 };
                 answers.insert(partition, Err(ApiError { code, message: None }));

@@ -74,7 +74,24 @@ impl Admin {
             ..FetchRequest::default()
         };
         let timeout = self.client.config().request_timeout + wait;
-        let response = self.client.call_broker(broker, request, VERSION, timeout).await?;
+        let mut response =
+            self.client.call_broker(broker, request.clone(), VERSION, timeout).await?;
+
+        // A replica outside the ISR refuses to wait at its end, but its lag must be reported.
+        let is_refused =
+            response.responses.iter().flat_map(|topic| &topic.partitions).any(|partition| {
+                partition.error_code == keld_types::ErrorCode::NOT_LEADER_OR_FOLLOWER
+            });
+        if is_refused && !wait.is_zero() {
+            keld_transport::timer::sleep(
+                &*self.client.env().clock,
+                self.client.config().retry_backoff,
+            )
+            .await;
+            let request = FetchRequest { max_wait_ms: 0, ..request };
+            response = self.client.call_broker(broker, request, VERSION, timeout).await?;
+        }
+
         let mut parts = BTreeMap::new();
         for topic in response.responses {
             for data in topic.partitions {

@@ -108,7 +108,6 @@ impl Admin {
         &self,
         filter: &TransactionFilter,
     ) -> Result<Vec<TransactionListing>, ClientError> {
-        self.client.refresh_topics([], false).await?;
         let request = ListTransactionsRequest {
             state_filters: filter.states.iter().map(Str::from).collect(),
             producer_id_filters: filter.producers.iter().map(|id| id.get()).collect(),
@@ -116,14 +115,9 @@ impl Admin {
             transactional_id_pattern: filter.pattern.as_ref().map(Str::from),
             ..ListTransactionsRequest::default()
         };
-        let brokers: Vec<BrokerId> = self.client.metadata().brokers.keys().copied().collect();
-        let calls = brokers.into_iter().map(|broker| {
-            let request = request.clone();
-            async move { (broker, self.list_transactions_of(broker, request).await) }
-        });
         let mut listings = Vec::new();
-        for (coordinator, response) in join_all(calls).await {
-            for state in &response?.transaction_states {
+        for (coordinator, response) in self.list_transactions_by_broker(request).await? {
+            for state in &response.transaction_states {
                 listings.push(TransactionListing {
                     id: TransactionalId::new(state.transactional_id.as_str()),
                     coordinator,
@@ -135,26 +129,14 @@ impl Admin {
         Ok(listings)
     }
 
-    fn list_transactions_of(
+    fn list_transactions_by_broker(
         &self,
-        broker: BrokerId,
         request: ListTransactionsRequest,
-    ) -> BoxFuture<'_, Result<ListTransactionsResponse, ClientError>> {
-        Box::pin(async move {
-            let timeout = self.client.config().request_timeout;
-            let version = ListTransactionsRequest::LATEST_STABLE_VERSION;
-            let call = || async {
-                let response =
-                    self.client.call_broker(broker, request.clone(), version, timeout).await?;
-                check(
-                    &format!("listing the transactions of broker {broker}"),
-                    response.error_code,
-                    None,
-                )?;
-                Ok(response)
-            };
-            self.client.retrying("ListTransactions", call).await
-        })
+    ) -> BoxFuture<'_, Result<BTreeMap<BrokerId, ListTransactionsResponse>, ClientError>> {
+        Box::pin(self.client.call_every_broker(request, i16::MAX, |broker, response| {
+            let what = format!("listing the transactions of broker {broker}");
+            check(&what, response.error_code, None)
+        }))
     }
 
     /// Describes transactional ids.

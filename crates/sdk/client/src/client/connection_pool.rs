@@ -1,6 +1,7 @@
 //! The client's connection pool: opens connections on demand, finds a reachable broker and drops
 //! lost connections. Requests that wait for the same connection keep their order.
 
+use super::waits::Awaited;
 use super::{Client, Topics};
 use crate::connection::Connection;
 use crate::error::ClientError;
@@ -10,6 +11,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use keld_env::{Address, Monotonic};
 use keld_transport::timer;
 use keld_types::BrokerId;
+use keld_wire::ApiKey;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -23,6 +25,8 @@ const OUTAGE_LOG_DELAY: Duration = Duration::from_secs(2);
 /// How long a request for any broker waits for a connection before it also tries the next broker.
 /// A hung broker still accepts connections, and would hold the request for `request.timeout.ms`.
 const NEXT_BROKER_DELAY: Duration = Duration::from_secs(1);
+/// The same for a client with an outage policy, which a user is waiting for.
+const NEXT_BROKER_DELAY_SHORT: Duration = Duration::from_millis(250);
 
 /// An entry of the connection pool: either an open connection to a broker, or the callers that wait
 /// while it is being opened.
@@ -132,6 +136,11 @@ impl Client {
         let in_turn = known[start..].iter().chain(&known[..start]);
         let bootstrap = self.config().bootstrap.iter().filter(|address| !known.contains(address));
         let mut untried: VecDeque<&Address> = in_turn.chain(bootstrap).collect();
+        let mut delay = NEXT_BROKER_DELAY;
+        if self.outage_policy.is_some() {
+            untried.make_contiguous().sort_by_cached_key(|address| self.is_doubtful(address));
+            delay = NEXT_BROKER_DELAY_SHORT;
+        }
 
         let clock = &*self.env().clock;
         let mut attempts = FuturesUnordered::new();
@@ -144,7 +153,7 @@ impl Client {
             let ended = if untried.is_empty() {
                 attempts.next().await
             } else {
-                let deadline = clock.monotonic() + NEXT_BROKER_DELAY;
+                let deadline = clock.monotonic() + delay;
                 let Ok(ended) = timer::until(clock, deadline, attempts.next()).await else {
                     continue;
                 };
@@ -165,9 +174,36 @@ impl Client {
     }
 
     pub(super) async fn broker(&self, id: BrokerId) -> Result<(Address, Connection), ClientError> {
-        let address = self.address(id).await?;
-        let connection = self.open(&address).await?;
-        Ok((address, connection))
+        self.connect_to(id, self).await
+    }
+
+    /// Returns the connection of `pool` to broker `id`, under this client's outage policy.
+    pub(super) fn connect_to<'a>(
+        &'a self,
+        id: BrokerId,
+        pool: &'a Self,
+    ) -> BoxFuture<'a, Result<(Address, Connection), ClientError>> {
+        Box::pin(async move {
+            if let Some(error) = self.abandoned_broker(id) {
+                return Err(error);
+            }
+
+            let failed = |error| self.note_outcome(id, Some(&error)).unwrap_or(error);
+            let address = self.address(id).await.map_err(failed)?;
+            let connection = tokio::select! {
+                biased;
+                opened = pool.open(&address) => opened.map_err(failed)?,
+                error = self.watch(Some(Awaited::Broker(id)), &address) => return Err(error),
+            };
+
+            if let Some(reason) = connection.wrong_broker(id) {
+                pool.remove(&address, &connection);
+                self.inner.to_brokers.network.avoid_last_address(&address);
+                self.make_stale();
+                return Err(failed(ClientError::Connect { address, reason }));
+            }
+            Ok((address, connection))
+        })
     }
 
     pub(super) async fn address(&self, id: BrokerId) -> Result<Address, ClientError> {
@@ -218,6 +254,9 @@ impl Client {
                 self.note_features(&versions);
                 connection
             });
+            if opened.is_err() {
+                self.inner.to_brokers.network.avoid_last_address(&address);
+            }
             let key = (address, self.lane);
             let _handover = self.handover.lock().unwrap_or_else(PoisonError::into_inner);
             let mut slots = self.slots();
@@ -243,20 +282,30 @@ impl Client {
         answer: Result<T, ClientError>,
     ) -> Result<T, ClientError> {
         if let Err(ClientError::Disconnected { .. } | ClientError::Timeout { .. }) = &answer {
-            let mut slots = self.slots();
-            let key = (address.clone(), self.lane);
-            let is_this =
-                matches!(slots.get(&key), Some(Slot::Open(open)) if open.is_same(connection));
-            if is_this {
-                slots.remove(&key);
-            }
+            self.remove(address, connection);
         }
         answer
     }
 
+    fn remove(&self, address: &Address, connection: &Connection) {
+        let mut slots = self.slots();
+        let key = (address.clone(), self.lane);
+        if matches!(slots.get(&key), Some(Slot::Open(open)) if open.is_same(connection)) {
+            slots.remove(&key);
+        }
+    }
+
+    /// Whether a connection to `address` is still being opened, or its broker is being waited for.
+    fn is_doubtful(&self, address: &Address) -> bool {
+        let receiver = self.receiver_of(ApiKey::Metadata, address);
+        let is_awaited = receiver.is_some_and(|subject| self.state().waits.contains_key(&subject));
+        let lanes = (address.clone(), 0)..=(address.clone(), u32::MAX);
+        is_awaited || self.slots().range(lanes).any(|(_, slot)| matches!(slot, Slot::Connecting(_)))
+    }
+
     /// Whether the client has not received metadata from any broker yet. Until it has, a disconnect
     /// may mean that its TLS or SASL settings are wrong.
-    fn is_bootstrapping(&self) -> bool {
+    pub(super) fn is_bootstrapping(&self) -> bool {
         self.state().metadata.brokers.is_empty()
     }
 

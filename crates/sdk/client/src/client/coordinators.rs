@@ -69,13 +69,15 @@ impl Client {
         if let Some(broker) = self.state().coordinators.get(&of) {
             return Ok(*broker);
         }
-        self.find_coordinator(of).await
+        match self.find_coordinator(of).await {
+            Ok(broker) => Ok(broker),
+            Err(error) => Err(self.wait_for_coordinator(error).await),
+        }
     }
 
     fn find_coordinator(&self, of: CoordinatorKey) -> BoxFuture<'_, Result<BrokerId, ClientError>> {
         Box::pin(async move {
             let (address, connection) = self.any().await?;
-            let timeout = self.config().request_timeout;
             let what = || format!("finding the coordinator of {of}");
             let takes_several =
                 connection.versions(ApiKey::FindCoordinator).contains(ONE_KEY_VERSION + 1);
@@ -85,9 +87,7 @@ impl Client {
                     coordinator_keys: vec![of.key()],
                     ..FindCoordinatorRequest::default()
                 };
-                let answer = connection.call(request, timeout).await;
-                let answer = self.drop_if_lost(&address, &connection, answer);
-                let response = self.check_sasl(&address, answer).await?;
+                let response = self.call_on(&address, &connection, request, i16::MAX).await?;
                 let found = response.coordinators.into_iter().next().unwrap_or_default();
                 ClientError::check(what, found.error_code, found.error_message.as_deref())?;
                 found.node_id
@@ -97,9 +97,8 @@ impl Client {
                     key_type: of.key_type(),
                     ..FindCoordinatorRequest::default()
                 };
-                let answer = connection.call_up_to(request, ONE_KEY_VERSION, timeout).await;
-                let answer = self.drop_if_lost(&address, &connection, answer);
-                let response = self.check_sasl(&address, answer).await?;
+                let response =
+                    self.call_on(&address, &connection, request, ONE_KEY_VERSION).await?;
                 ClientError::check(what, response.error_code, response.error_message.as_deref())?;
                 response.node_id
             };

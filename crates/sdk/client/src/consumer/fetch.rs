@@ -318,6 +318,7 @@ impl Consumer {
             }
             ErrorCode::OFFSET_OUT_OF_RANGE if !self.fails_on_data_loss => {
                 tracing::warn!(%partition, "fetch offset is out of range; applying auto.offset.reset");
+                self.out_of_range.entry(partition.clone()).or_insert(position);
                 return self.reset(&partition);
             }
             code if code.is_retriable() => {

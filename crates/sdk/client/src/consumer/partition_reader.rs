@@ -97,7 +97,13 @@ impl SharedLog {
     pub async fn read(&self, from: Offset, wait: Duration) -> Result<LogRead, ClientError> {
         let isolation = IsolationLevel::ReadUncommitted;
         let Fetched { mut bytes, high_watermark, .. } =
-            self.fetch(from, wait, isolation, None).await?;
+            match self.fetch(from, wait, isolation, None).await {
+                // The leader has probably been replaced during the wait.
+                Err(error) if self.reader.has_abandoned(&error) => {
+                    self.fetch(from, wait, isolation, None).await?
+                }
+                fetched => fetched?,
+            };
         if bytes.is_empty() {
             if high_watermark <= from {
                 return Ok(LogRead { records: Vec::new(), next: from, high_watermark });
@@ -320,8 +326,8 @@ impl SharedLog {
         client.topic(topic, false).await?;
         client.partition(topic, *partition).and_then(|known| known.leader).ok_or_else(|| {
             client.make_stale();
-            let error = ErrorCode::LEADER_NOT_AVAILABLE;
-            self.refusal(error)
+            let abandoned = client.wait_for_leader(&self.partition);
+            abandoned.unwrap_or_else(|| self.refusal(ErrorCode::LEADER_NOT_AVAILABLE))
         })
     }
 

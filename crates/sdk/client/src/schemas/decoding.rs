@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use keld_schemas::avro::{Field, NewField, WantedFields};
+use keld_schemas::json::Json;
 use keld_schemas::{
-    Format, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, LogicalFields, Schema, SchemaId,
-    VALUE_SCHEMA_HEADER, schema_guid,
+    DecodeOptions, Format, Framed, FramingError, KEY_SCHEMA_HEADER, NodeMut, Schema, SchemaId,
+    TypeTree, TypedJson, VALUE_SCHEMA_HEADER, schema_guid,
 };
 use serde_json::{Value, json};
 
@@ -46,10 +48,24 @@ impl Schemas {
         header: Option<&[u8]>,
         absent: AbsentFields,
     ) -> Result<(String, Arc<Schema>, i32), SchemaFault> {
+        let options = DecodeOptions { absent, ..DecodeOptions::default() };
+        let (json, schema, id) = self.decode_typed(data, header, options, None).await?;
+        Ok((json.text, schema, id))
+    }
+
+    /// Like [`Self::decode_with_id`], with the types that the JSON text does not show. `latest` names a
+    /// topic, and the fields of its latest value schema that are listed if an Avro value lacks them.
+    pub async fn decode_typed(
+        &mut self,
+        data: &[u8],
+        header: Option<&[u8]>,
+        options: DecodeOptions<'_>,
+        latest: Option<(&str, WantedFields<'_>)>,
+    ) -> Result<(TypedJson, Arc<Schema>, i32), SchemaFault> {
         let is_mismatch = |fault: &SchemaFault| matches!(fault, SchemaFault::Value(_));
         let mut attempts = Framed::attempts(data, header, is_mismatch);
         loop {
-            let result = self.decode_framed(data, attempts.header(), absent).await;
+            let result = self.decode_framed(data, attempts.header(), options, latest).await;
             if let Some(result) = attempts.finish(result) {
                 return result;
             }
@@ -60,17 +76,46 @@ impl Schemas {
         &mut self,
         data: &[u8],
         header: Option<&[u8]>,
-        absent: AbsentFields,
-    ) -> Result<(String, Arc<Schema>, i32), SchemaFault> {
+        options: DecodeOptions<'_>,
+        latest: Option<(&str, WantedFields<'_>)>,
+    ) -> Result<(TypedJson, Arc<Schema>, i32), SchemaFault> {
         let framed = Framed::split(data, header).map_err(invalid)?;
         let id = self.numeric_id(framed.id).await?;
         let schema = self.schema(id.into()).await?;
 
-        let json = framed.to_json(&schema, JsonForm::Plain(absent));
+        let newer = match (latest, &*schema) {
+            (Some((topic, _)), Schema::Avro(_)) => {
+                self.latest_value_schema(topic).await.map_err(SchemaFault::Client)?
+            }
+            _ => None,
+        };
+        let newer = newer.filter(|it| !Arc::ptr_eq(it, &schema));
+        let reader = newer.as_deref().zip(latest.map(|(_, wanted)| wanted)).or(options.reader);
+        let json = framed.to_typed_json(&schema, DecodeOptions { reader, ..options });
         let json = json.map_err(|error| SchemaFault::Value(format!("schema {id}: {error}")))?;
-        let text = String::from_utf8(json.into_owned())
-            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
-        Ok((text, schema, id))
+        Ok((json, schema, id))
+    }
+
+    /// Decodes a value of `topic` for `condition`: with Protobuf's zero values, and with the fields that
+    /// [`Self::complete`] adds.
+    pub async fn decode_for_condition(
+        &mut self,
+        data: &[u8],
+        header: Option<&[u8]>,
+        topic: &str,
+        condition: &str,
+    ) -> Result<(TypedJson, i32), SchemaFault> {
+        let options = DecodeOptions { absent: AbsentFields::Defaults, ..DecodeOptions::default() };
+        let is_wanted = |field: &Field| names_field(condition, &field.name);
+        let (mut json, _, id) =
+            self.decode_typed(data, header, options, Some((topic, &is_wanted))).await?;
+        add_fields(
+            &std::mem::take(&mut json.new_fields),
+            condition,
+            &mut json.text,
+            &mut json.types,
+        );
+        Ok((json, id))
     }
 
     /// Gives `json`, which was decoded from an Avro value of `topic` with `writer`, the fields that
@@ -82,28 +127,26 @@ impl Schemas {
         writer: &Arc<Schema>,
         text: &str,
         json: &mut String,
-        types: &mut LogicalFields,
+        types: &mut TypeTree,
     ) -> Result<(), ClientError> {
         let Schema::Avro(written) = &**writer else { return Ok(()) };
-        let reader = self.reader(topic).await?.filter(|reader| !Arc::ptr_eq(reader, writer));
+        let reader =
+            self.latest_value_schema(topic).await?.filter(|reader| !Arc::ptr_eq(reader, writer));
         let Some(Schema::Avro(reader)) = reader.as_deref() else { return Ok(()) };
 
-        let is_separator = |letter: char| !letter.is_alphanumeric() && !"_.".contains(letter);
-        let paths = || text.split(is_separator).flat_map(|word| word.split('.').skip(1));
-        let is_quoted = |name: &str| text.contains(&format!(".\"{name}\""));
-        let is_named = |name: &str| paths().any(|it| it == name) || is_quoted(name);
-        if reader.may_complete(written, &is_named)
-            && let Ok(mut value) = serde_json::from_str::<Value>(json)
-            && reader.name() == writer.name()
-            && reader.complete_json(&mut value, types, &is_named)
-        {
-            *json = value.to_string();
+        let data = Json::parse(json).ok().and_then(|value| written.write(&value).ok());
+        if let Some(value) = data.as_deref().and_then(|data| written.decode(data).ok()) {
+            let fields = reader.new_fields(written, value, &|field| names_field(text, &field.name));
+            add_fields(&fields, text, json, types);
         }
         Ok(())
     }
 
     /// The latest value schema of `topic`. It is looked up again after a record with a new schema.
-    async fn reader(&mut self, topic: &str) -> Result<Option<Arc<Schema>>, ClientError> {
+    pub async fn latest_value_schema(
+        &mut self,
+        topic: &str,
+    ) -> Result<Option<Arc<Schema>>, ClientError> {
         if let Some((count, reader)) = self.readers.get(topic)
             && *count == self.parsed.len()
         {
@@ -171,6 +214,23 @@ impl Schemas {
             Ok(id)
         })
     }
+}
+
+fn names_field(condition: &str, name: &str) -> bool {
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !"_.".contains(letter);
+    let mut names = condition.split(is_separator).flat_map(|word| word.split('.').skip(1));
+    names.any(|it| it == name) || condition.contains(&format!(".\"{name}\""))
+}
+
+/// Adds `fields` to `json`. A field whose old name is in `condition` keeps that name.
+fn add_fields(fields: &[NewField], condition: &str, json: &mut String, types: &mut TypeTree) {
+    let Some(mut value) = fields.first().and_then(|_| json.parse::<Value>().ok()) else { return };
+    for new in fields {
+        if new.alias.as_ref().is_none_or(|alias| !names_field(condition, alias)) {
+            new.add_to(&mut NodeMut { value: &mut value, types }, false);
+        }
+    }
+    *json = value.to_string();
 }
 
 fn invalid(error: FramingError) -> SchemaFault {

@@ -25,9 +25,9 @@ use axum::routing::get;
 use keld_config::{HostPort, HttpConfig, HttpListener, PortInUse};
 use keld_env::Address;
 use keld_http::{OPEN_METRICS_TYPE, Site, serve};
+use keld_metrics::{Labels, MetricFamily};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 /// The maximum number of state store entries in the HTTP response to a range query.
 const COUNT_MAX: usize = 1_000;
@@ -172,57 +172,44 @@ async fn task(
     Ok(Json(found.into_iter().map(row).collect()))
 }
 
-/// Escapes a Prometheus label value.
-fn label(name: &str) -> String {
-    name.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
-}
-
 async fn metrics(State(router): State<QueryRouter>) -> Response {
     let process = &router.process;
     let counts = process.counts();
-    let mut text = String::new();
-    for (name, help, value) in [
-        ("read", "Records read from topics", counts.read),
-        ("late", "Records that arrived after their window closed", counts.late),
-        ("dead", "Records sent to the dead-letter topic", counts.dead),
-        ("skipped", "Failed records that the error handler skipped", counts.skipped),
-    ] {
-        // Writing to a `String` cannot fail.
-        let _ = write!(
-            text,
-            "# HELP keld_streams_{name}_records {help}.\n# TYPE keld_streams_{name}_records counter\n\
-             keld_streams_{name}_records_total {value}\n"
-        );
-    }
-    text.push_str("# HELP keld_streams_step_records Records emitted by an operator.\n");
-    text.push_str("# TYPE keld_streams_step_records counter\n");
+    let totals = [
+        ("read", "Records read from topics.", counts.read),
+        ("late", "Records that arrived after their window closed.", counts.late),
+        ("dead", "Records sent to the dead-letter topic.", counts.dead),
+        ("skipped", "Failed records that the error handler skipped.", counts.skipped),
+    ]
+    .map(|(name, help, value)| {
+        MetricFamily::counter(&format!("keld_streams_{name}_records"), help).with_value(value)
+    });
+
+    let mut emitted =
+        MetricFamily::counter("keld_streams_step_records", "Records emitted by an operator.");
     let steps = process.steps();
     let subtopologies = &process.layout.subtopologies;
     for (part, place) in (1..).zip(subtopologies) {
         for node in &place.part.nodes {
-            let (number, count) = (node.0 + 1, steps[node.0]);
-            let name = label(&process.layout.plan.nodes[node.0].name);
-            let _ = writeln!(
-                text,
-                "keld_streams_step_records_total{{part=\"{part}\",step=\"{number} {name}\"}} {count}"
-            );
+            let step = format!("{} {}", node.0 + 1, process.layout.plan.nodes[node.0].name);
+            emitted.add(Labels::of("part", part).and("step", step), steps[node.0]);
         }
     }
-    text.push_str("# HELP keld_streams_lag_records Consumer lag of a partition, by subtopology.\n");
-    text.push_str("# TYPE keld_streams_lag_records gauge\n");
+
+    let mut lags = MetricFamily::gauge(
+        "keld_streams_lag_records",
+        "Consumer lag of a partition, by subtopology.",
+    );
     for (partition, lag) in process.lags() {
         let (topic, index) = (&partition.topic, partition.partition);
         let reads =
             |place: &SubtopologyLayout| place.topics.iter().any(|(_, name, _)| name == topic);
         let part = subtopologies.iter().position(reads).map_or(0, |place| place + 1);
-        let _ = writeln!(
-            text,
-            "keld_streams_lag_records{{topic=\"{topic}\",partition=\"{index}\",part=\"{part}\"}} {lag}"
-        );
+        lags.add(Labels::of("topic", topic).and("partition", index).and("part", part), lag);
     }
-    text.push_str("# HELP keld_streams_state_bytes Memory used by state stores.\n");
-    text.push_str("# TYPE keld_streams_state_bytes gauge\n");
-    let _ = writeln!(text, "keld_streams_state_bytes {}", process.state_bytes());
-    text.push_str("# EOF\n");
+
+    let state = MetricFamily::gauge("keld_streams_state_bytes", "Memory used by state stores.")
+        .with_value(process.state_bytes());
+    let text = keld_metrics::encode_response(totals.into_iter().chain([emitted, lags, state]));
     ([(CONTENT_TYPE, OPEN_METRICS_TYPE)], text).into_response()
 }

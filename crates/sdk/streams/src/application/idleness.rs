@@ -93,6 +93,11 @@ impl Idleness {
         Some(goal_ms.max(quiet_since_ms).saturating_add(idle_timeout_ms))
     }
 
+    /// The lowest watermark at which any thread has work.
+    pub(super) fn goal_ms(&self) -> i64 {
+        self.state().needs.values().map(|it| it.goal_ms).min().unwrap_or(i64::MAX)
+    }
+
     pub(super) fn enter(&self) -> IdleThread<'_> {
         self.active_threads.send_modify(|count| *count -= 1);
         IdleThread(self)

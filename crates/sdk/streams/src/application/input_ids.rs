@@ -26,6 +26,12 @@ impl InputIds {
         Self { cluster_id: metadata.cluster_id.clone(), ids }
     }
 
+    /// Whether the topic `name` has been deleted and undeleted since the start.
+    pub(super) fn is_undeleted(&self, cached: &ClusterMetadata, name: &TopicName) -> bool {
+        let ids = cached.topics.get(name).zip(self.ids.get(name));
+        ids.is_some_and(|(now, before)| now.id != *before && now.id.continues(*before))
+    }
+
     /// A consumer fetches by the ID in its cache, so `cached` has the ID of every record's topic.
     pub(super) fn check(&self, cached: &ClusterMetadata) -> Result<(), ApplicationError> {
         // After a failover to a mirror, the same records have other topic IDs.

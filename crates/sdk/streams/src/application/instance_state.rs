@@ -2,6 +2,7 @@
 
 use super::idleness::Idleness;
 use super::input_ids::InputIds;
+use super::input_outages::InputOutages;
 use super::topic_layout::{Layout, TaskId};
 use super::{ApplicationError, Event, Settings};
 use crate::store::{AfterSave, Caches, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
@@ -113,6 +114,7 @@ pub(super) struct Process {
     /// The human-readable topology description.
     pub(super) description: String,
     pub(super) idleness: Idleness,
+    pub(super) outages: InputOutages,
     is_stopping: AtomicBool,
     counts: Mutex<Counts>,
     /// The number of records that each operator of the topology has forwarded.
@@ -162,6 +164,7 @@ impl Process {
             description,
             reports: Mutex::default(),
             idleness: Idleness::new(settings.threads.max(1), env.clock.monotonic()),
+            outages: InputOutages::new(&layout),
             is_stopping: AtomicBool::new(false),
             counts: Mutex::default(),
             steps: Mutex::new(vec![0; layout.plan.nodes.len()]),
@@ -229,6 +232,16 @@ impl Process {
     pub(super) fn watermark(&self) -> Option<i64> {
         let lowest = lock(&self.reports).values().filter_map(|report| report.watermark).min();
         lowest.filter(|watermark| *watermark != crate::watermark::UNKNOWN)
+    }
+
+    pub(super) fn event_time_progress(&self) -> Option<i64> {
+        let lowest = lock(&self.reports).values().filter_map(|report| report.watermark).min()?;
+        if !self.idleness.is_idle() {
+            return Some(lowest);
+        }
+
+        let by_clock = self.env.clock.wall_ms().saturating_sub(self.layout.plan.idle_timeout_ms?);
+        Some(lowest.max(by_clock.min(self.idleness.goal_ms().saturating_sub(1))))
     }
 
     /// Returns the name under which a stream task's state store is kept in the on-disk state

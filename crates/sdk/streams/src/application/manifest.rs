@@ -7,6 +7,7 @@
 use super::{ApplicationError, Settings, changelog_reader, partition_counts};
 use keld_client::{Admin, Client, ClientError, NewTopic, Producer, ProducerConfig, ProducerRecord};
 use keld_types::{ErrorCode, IsolationLevel, PartitionIndex, TopicName, TopicPartition};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,15 +28,16 @@ pub(super) struct StoreRecord {
 }
 
 /// Compares `stores` with the manifest, and adds the new ones to it. Each store comes with its name
-/// and with whether the topic that holds its state exists.
+/// and with whether the topic that holds its state exists. Returns the manifest's topic, if the
+/// application has one.
 pub(super) async fn check_and_update(
     client: &Client,
     settings: &Settings,
     stores: Vec<(String, StoreRecord, bool)>,
     reset_advice: &str,
-) -> Result<(), ApplicationError> {
+) -> Result<Option<TopicName>, ApplicationError> {
     if stores.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
 
     let topic = TopicName::new(format!("{}-__manifest-changelog", settings.application));
@@ -43,9 +45,9 @@ pub(super) async fn check_and_update(
         // An application's ACLs may list its topics one by one.
         Err(ApplicationError::Client(error)) if error.is_topic_denied() => {
             tracing::warn!(%error, %topic, "cannot check that the stores have kept their types");
-            Ok(())
+            Ok(None)
         }
-        checked => checked,
+        checked => checked.map(|()| Some(topic)),
     }
 }
 
@@ -57,7 +59,7 @@ async fn compare_and_write(
     reset_advice: &str,
 ) -> Result<(), ApplicationError> {
     let exists = client.refresh_topics([topic.clone()], false).await?.topics.contains_key(topic);
-    let stored = if exists { read(client, topic).await? } else { BTreeMap::new() };
+    let stored = if exists { read::<StoreRecord>(client, topic).await? } else { BTreeMap::new() };
 
     let mut changed = Vec::new();
     for (name, record, has_state) in stores {
@@ -113,10 +115,11 @@ fn check(
     Err(ApplicationError::Topics(format!("{problem}. To start over, {reset_advice}")))
 }
 
-async fn read(
+/// The manifest's records of the type `T`, by key.
+pub(super) async fn read<T: DeserializeOwned>(
     client: &Client,
     topic: &TopicName,
-) -> Result<BTreeMap<String, StoreRecord>, ClientError> {
+) -> Result<BTreeMap<String, T>, ClientError> {
     let partition = TopicPartition::new(topic.clone(), PartitionIndex::new(0));
     let partitions = std::iter::once(partition.clone());
     let mut ends =

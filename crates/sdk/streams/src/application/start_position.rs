@@ -4,7 +4,7 @@
 //! partitions and after data loss.
 
 use super::topic_layout::Layout;
-use super::{ApplicationError, Settings, StartPosition, changelog_reader};
+use super::{ApplicationError, Settings, StartPosition, changelog_reader, resume_check};
 use crate::topology_graph::{Log, Topic};
 use keld_client::{Admin, Client, ClientError, GroupOffset, OffsetSpec};
 use keld_types::{
@@ -31,6 +31,10 @@ pub(super) async fn apply(
     let mut starts =
         changelog_reader::ends(client, partitions.clone().into_iter(), isolation).await?;
     if let StartPosition::Timestamp(time) = settings.start_at {
+        // The state may already have the records from that time on.
+        if resume_check::state_time(client, layout).await.is_none_or(|newest| time <= newest) {
+            resume_check::run(client, layout, settings).await?;
+        }
         let wanted = partitions.into_iter().map(|it| (it, OffsetSpec::Timestamp(time)));
         let wanted: BTreeMap<_, _> = wanted.collect();
         for (partition, listed) in admin.list_offsets(&wanted, isolation).await? {

@@ -9,9 +9,6 @@ use keld_client::{
 use keld_types::TopicName;
 use std::collections::BTreeMap;
 
-/// [`ConfigEntry::source`] of a config that is set on the topic.
-const TOPIC_SOURCE: i8 = 1;
-
 /// Config names and values by topic.
 pub(super) type RequiredConfigs = BTreeMap<TopicName, Vec<(&'static str, String)>>;
 
@@ -81,7 +78,7 @@ async fn try_apply(
 /// Whether `entry` is a default that differs from `required`. A numeric limit is only raised.
 fn must_change(entry: &ConfigEntry, required: &str) -> bool {
     let current = entry.value.as_deref().unwrap_or_default();
-    entry.source != TOPIC_SOURCE
+    !entry.is_topic_override()
         && match (current.parse::<i64>(), required.parse::<i64>()) {
             (Ok(current), Ok(required)) => current < required,
             _ => current != required,

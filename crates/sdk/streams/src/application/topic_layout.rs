@@ -69,6 +69,8 @@ pub(super) struct Layout {
     /// The changelogs whose expired records the application deletes itself.
     pub(super) trimmed: BTreeSet<TopicName>,
     pub(super) dead_letters: TopicName,
+    /// `None` without stores, or without the ACLs for that topic.
+    pub(super) manifest: Option<TopicName>,
     /// Whether added partitions can corrupt a result before the periodic check finds them: keys
     /// reach the wrong task, or windows close without the new partitions' records.
     pub(super) is_sensitive_to_growth: bool,
@@ -167,6 +169,7 @@ impl Layout {
             logs,
             trimmed: BTreeSet::new(),
             dead_letters,
+            manifest: None,
             is_sensitive_to_growth,
             reset_advice,
             globals,
@@ -182,7 +185,8 @@ impl Layout {
 
         // This comes before any topic is created, so that a refused start changes nothing.
         let stores = layout.store_records(&known);
-        manifest::check_and_update(&client, settings, stores, &layout.reset_advice).await?;
+        layout.manifest =
+            manifest::check_and_update(&client, settings, stores, &layout.reset_advice).await?;
         layout.create_topics(client.clone(), settings).await?;
         let required = layout.required_configs(settings);
         topic_configs::apply(&client, required, &layout.wall_clock_retentions()).await;
@@ -279,6 +283,9 @@ impl Layout {
             configs.entry(log.clone()).or_default().push(("retention.ms", "-1".to_owned()));
         }
 
+        if let Some(late) = &self.plan.late_inputs {
+            configs.insert(late.topic.clone(), vec![size.clone()]);
+        }
         if settings.dead_letters.is_none() {
             configs.insert(self.dead_letters.clone(), vec![size]);
         }
@@ -299,7 +306,7 @@ impl Layout {
     }
 
     /// The repartition and changelog topics.
-    fn internal(&self) -> impl Iterator<Item = &NewTopic> {
+    pub(super) fn internal(&self) -> impl Iterator<Item = &NewTopic> {
         self.own.iter().flat_map(|(repartitions, changelogs)| repartitions.iter().chain(changelogs))
     }
 
@@ -395,6 +402,13 @@ impl Layout {
         let mut wanted: Vec<NewTopic> =
             written.into_iter().map(|name| NewTopic::new(name.clone())).collect();
         wanted.push(NewTopic::new(self.dead_letters.clone()).with_partitions(1));
+        wanted.extend(self.plan.late_inputs.iter().map(|late| {
+            // Late records keep their old timestamps, so only the size can limit the topic.
+            NewTopic::new(late.topic.clone())
+                .with_partitions(1)
+                .with_config("retention.ms", "-1")
+                .with_config("retention.bytes", "1073741824")
+        }));
         for topic in &mut wanted {
             topic.replication_factor = settings.replication_factor;
         }

@@ -7,11 +7,13 @@
 //!                  +-- producer or membership lost: restart the worker
 //! ```
 
+mod awaited_writers;
 mod changelog_trim;
 mod commit;
 mod idle;
 mod input_order;
 mod input_partitions;
+mod late_inputs;
 mod membership;
 mod partitioner_check;
 mod rewinds;
@@ -22,10 +24,11 @@ use super::idleness::IDLE_AFTER;
 use super::instance_state::{Process, StateQuery};
 use super::restore::{Restored, Restorer};
 use super::topic_layout::TaskId;
-use super::{ApplicationError, Event, Guarantee, pattern_inputs};
+use super::{ApplicationError, Event, Guarantee, pattern_inputs, resume_check};
 use crate::task::Task;
 use crate::task_state::{Counts, StateError, StoreId};
 use crate::topology_graph::{EXTRACTION_FAILED, Topic};
+use awaited_writers::AwaitedWriters;
 use commit::Transaction;
 use input_order::PendingEnds;
 use input_partitions::{Input, Inputs};
@@ -35,7 +38,7 @@ use keld_client::{
 };
 use keld_env::Monotonic;
 use keld_transport::timer;
-use keld_types::{ErrorCode, GroupId, Offset, TopicName, TopicPartition, TransactionalId};
+use keld_types::{ErrorCode, GroupId, Offset, TopicId, TopicName, TopicPartition, TransactionalId};
 use membership::Membership;
 use partitioner_check::PartitionerCheck;
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,6 +129,15 @@ impl From<ClientError> for WorkerError {
     }
 }
 
+impl From<ApplicationError> for WorkerError {
+    fn from(error: ApplicationError) -> Self {
+        match error {
+            ApplicationError::Client(error) => error.into(),
+            error => Self::Fatal(error),
+        }
+    }
+}
+
 impl From<StateError> for WorkerError {
     fn from(error: StateError) -> Self {
         match error {
@@ -207,6 +219,9 @@ pub(super) struct Worker {
     pending_ends: Option<PendingEnds>,
     /// The running waits for the writers of a repartition topic.
     upstream_waits: BTreeMap<TopicName, PendingEnds>,
+    writers: AwaitedWriters,
+    /// The partitions for which this worker has committed a receipt, with the topic ID in it.
+    receipts: BTreeMap<TopicPartition, TopicId>,
 }
 
 impl Worker {
@@ -225,11 +240,19 @@ impl Worker {
                     Err(WorkerError::Fatal(
                         error @ (ApplicationError::PartitionsAdded { .. }
                         | ApplicationError::TopicAdded { .. }
+                        | ApplicationError::CannotResume { .. }
                         | ApplicationError::Stopped(_)),
                     )) => {
                         // The next start need not wait for this member's session to time out.
                         worker.leave().await.ok();
                         return Err(error);
+                    }
+                    // Offsets can be reset only while the group has no members.
+                    Err(WorkerError::Fatal(ApplicationError::Client(error)))
+                        if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) =>
+                    {
+                        worker.leave().await.ok();
+                        return Err(error.into());
                     }
                     Err(WorkerError::Fatal(error)) => return Err(error),
                     Err(trouble) => {
@@ -279,6 +302,9 @@ impl Worker {
             let shared = host.heartbeat_client();
             client = client.with_heartbeats_through(shared).with_heartbeats_on(shared.env());
         }
+        resume_check::run(&client, &process.layout, settings).await?;
+        process.outages.observe(&client.metadata(), env.clock.monotonic());
+
         let id = format!("{}-{}", settings.application, env.random.uuid());
         let mut transactions = TransactionConfig::new(TransactionalId::new(id));
         transactions.timeout = settings.transaction_timeout;
@@ -322,6 +348,8 @@ impl Worker {
             end_offset_lookup: EndOffsetLookup::Due(now),
             pending_ends: None,
             upstream_waits: BTreeMap::new(),
+            writers: AwaitedWriters::default(),
+            receipts: BTreeMap::new(),
         })
     }
 
@@ -375,6 +403,7 @@ impl Worker {
         if self.thread == 0 && now >= self.topic_check_at {
             self.topic_check_at = now + TOPIC_CHECK_INTERVAL;
             self.find_topics().await?;
+            self.process.outages.note_wait(now, clock.monotonic());
         }
         let is_idle = self
             .tasks
@@ -412,7 +441,10 @@ impl Worker {
             self.process_records().await?;
         }
         if self.is_commit_due(has_records) {
-            self.commit().await?;
+            let began = clock.monotonic();
+            let committed = self.commit().await;
+            self.process.outages.note_wait(began, clock.monotonic());
+            committed?;
             self.schedule_backlog_commit();
             self.purge();
             self.trim_changelogs();
@@ -432,6 +464,7 @@ impl Worker {
             return Ok(());
         };
         layout.check_growth(&known).map_err(WorkerError::Fatal)?;
+        self.process.outages.observe(&known, self.process.env.clock.monotonic());
         let checked = pattern_inputs::check(&self.client, &layout.plan, &self.process.settings);
         checked.await.map_err(WorkerError::Fatal)?;
 
@@ -510,6 +543,7 @@ impl Worker {
                 Some(first) => first.offset,
                 None => self.consumer.position(&partition).await?,
             };
+            resume_check::check_undeleted(&self.client, &self.process, &partition.topic).await?;
             starts.insert(topic.clone(), start);
             let readers = self.process.layout.plan.readers_of(&topic);
             let partitioner = PartitionerCheck::new(&self.process.layout, at, &topic);
@@ -634,10 +668,15 @@ impl Worker {
 
                 let next = work.inputs.next();
                 let is_last = next.is_none();
-                if let Some((readers, source)) = next
+                if let Some((readers, mut source)) = next
                     && work.watermark.as_mut().is_none_or(|it| it.observe(task, &source, wall_ms))
                 {
-                    task.process(readers, source, wall_ms)?;
+                    let plan = &self.process.layout.plan;
+                    let saving = plan.late_inputs.as_ref().zip(work.watermark.as_ref());
+                    match saving.and_then(|(late, state)| state.input_copy(late, &mut source)) {
+                        Some(copy) => copy.process(plan, task, (readers, source), wall_ms)?,
+                        None => task.process(readers, source, wall_ms)?,
+                    }
                     has_processed = true;
                 }
                 task.punctuate(wall_ms)?;

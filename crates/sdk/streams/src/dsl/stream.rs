@@ -86,6 +86,25 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
+    /// Removes the record headers whose names start with `prefix`.
+    pub fn without_headers(&self, prefix: &'static str) -> Stream<'t, K, V> {
+        let (next, out) = self.next("without_headers");
+        self.attach(move |state, record| {
+            let is_kept = |header: &keld_record::Header| !header.key.starts_with(prefix.as_bytes());
+            if state.current_headers().iter().all(is_kept) {
+                return out.send(state, record);
+            }
+
+            let mut headers = state.current_headers().to_vec();
+            headers.retain(is_kept);
+            let before = state.headers.replace(headers);
+            let sent = out.send(state, record);
+            state.headers = before;
+            sent
+        });
+        next
+    }
+
     /// Transforms each record's key and value. If the key is unchanged, prefer
     /// [`map_values`](Self::map_values), which avoids a repartition.
     pub fn map<K2: 'static, V2: 'static>(

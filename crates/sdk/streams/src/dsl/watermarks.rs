@@ -3,8 +3,15 @@
 
 use super::Topology;
 use crate::store::{Kind, StoreOptions};
-use crate::topology_graph::{NodeId, Plan, StorePlan, Subtopology, Topic, Types};
+use crate::topology_graph::{
+    AwaitWriter, LateInputs, NodeId, Plan, StorePlan, Subtopology, Topic, Types,
+};
+use crate::window::millis;
+use futures_util::FutureExt as _;
+use keld_types::TopicName;
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 impl Topology {
     /// Allows windows behind other windows with [`use_watermarks`](Self::use_watermarks).
@@ -15,6 +22,33 @@ impl Topology {
     pub fn chain_windows(&self) {
         self.plan().chains_windows = true;
     }
+
+    /// Makes the watermark of the input `topic` wait for the application that writes it.
+    ///
+    /// The future of `progress` must complete once that application has written the results of all
+    /// its input so far. It returns the event time, in Unix milliseconds, before which no more results
+    /// will follow. That is `i64::MAX` if the writer holds none back, and `None` if it is unknown.
+    /// [`TestDriver`](crate::TestDriver) does not call it.
+    pub fn await_writer<F>(&self, topic: &str, progress: impl Fn() -> F + Send + Sync + 'static)
+    where
+        F: Future<Output = Option<i64>> + Send + 'static,
+    {
+        let boxed: Arc<AwaitWriter> = Arc::new(move || progress().boxed());
+        self.plan().writers.insert(topic.to_owned(), boxed);
+    }
+
+    /// Copies each input record that a window drops as late to `topic`, as it was before any
+    /// operator or repartitioning. [`TestDriver`](crate::TestDriver) does not write that topic.
+    ///
+    /// No window may have less than `grace`, and all must end at multiples of `alignment`. The
+    /// records that can then be late are processed one by one.
+    pub fn save_late_inputs(&self, topic: &str, grace: Duration, alignment: Duration) {
+        self.plan().late_inputs = Some(LateInputs {
+            topic: TopicName::new(topic),
+            grace_ms: millis(grace),
+            alignment_ms: millis(alignment).max(1),
+        });
+    }
 }
 
 /// Does nothing unless the topology uses watermarks.
@@ -22,6 +56,10 @@ pub(super) fn prepare(plan: &mut Plan) {
     let Some(idle_timeout_ms) = plan.idle_timeout_ms else {
         if plan.watermarked.iter().any(|name| !plan.needs_watermarks.contains(name)) {
             plan.problems.push("`forget_behind_watermark` needs `use_watermarks`".to_owned());
+        }
+        if !plan.writers.is_empty() || plan.late_inputs.is_some() {
+            let problem = "`await_writer` and `save_late_inputs` need `use_watermarks`";
+            plan.problems.push(problem.to_owned());
         }
         for name in &plan.needs_watermarks {
             plan.problems.push(format!("the store `{name}` needs `use_watermarks`"));

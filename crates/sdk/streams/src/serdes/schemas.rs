@@ -8,12 +8,14 @@
 //! once, which blocks the thread that needs it.
 
 use super::BadData;
+use keld_config::edition::{Edition, Unit};
 use keld_config::{Secret, SslOptions};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
+use keld_schemas::decimal::{self, DecimalType};
 use keld_schemas::json::Json;
 use keld_schemas::protobuf::AbsentFields;
-use keld_schemas::{Format, Framed, JsonForm, Schema, SchemaId, VALIDATE_FORMATS};
+use keld_schemas::{Format, Framed, JsonForm, Schema, SchemaId, TypedValue, VALIDATE_FORMATS};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -21,7 +23,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
-use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, Once, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// The timeout of a registry request.
@@ -80,6 +82,13 @@ pub struct Registered {
     own: OnceLock<(i32, Arc<Schema>)>,
     /// Whether values that are read get the defaults and renamed fields of this schema.
     resolves: bool,
+    /// Whether the application has chosen `resolves`, so that no edition changes it.
+    has_chosen_resolution: bool,
+    /// Whether the string for an Avro decimal is a numeral.
+    has_numerals: bool,
+    /// Whether the application has chosen `has_numerals`, so that no string is in doubt.
+    has_chosen_numerals: bool,
+    decimal_warning: Once,
     /// The same schema for reading, which needs no registration. `None` if it is invalid.
     reader: OnceLock<Option<Schema>>,
     known: Mutex<BTreeMap<SchemaId, Arc<Schema>>>,
@@ -115,7 +124,33 @@ impl Registered {
     /// were written.
     #[must_use]
     pub fn with_resolution(self) -> Self {
-        Self { resolves: true, ..self }
+        self.resolution(true)
+    }
+
+    /// Turns [resolution](Self::with_resolution) on or off, whatever the edition.
+    #[must_use]
+    pub fn resolution(self, resolves: bool) -> Self {
+        Self { resolves, has_chosen_resolution: true, ..self }
+    }
+
+    /// Reads and writes an Avro decimal as a numeral such as `"19.99"`, as decimal libraries do, or else
+    /// as one character for each of its bytes. The default is bytes, and refuses `"19.99"` as ambiguous.
+    #[must_use]
+    pub fn decimal_numerals(self, has_numerals: bool) -> Self {
+        Self { has_numerals, has_chosen_numerals: true, ..self }
+    }
+
+    /// Selects the defaults: [`Edition::E5`] turns on [resolution](Self::with_resolution) and
+    /// [numerals](Self::decimal_numerals).
+    #[must_use]
+    pub fn edition(mut self, edition: Edition) -> Self {
+        if !self.has_chosen_numerals {
+            self.has_numerals = Unit::Rust.is_on("decimal_numerals", edition);
+        }
+        if !self.has_chosen_resolution {
+            self.resolves = Unit::Rust.is_on("resolution", edition);
+        }
+        self
     }
 
     fn new(format: Format, registry: &str, subject: &str, schema: &str) -> Self {
@@ -127,6 +162,10 @@ impl Registered {
             text: schema.to_owned(),
             own: OnceLock::new(),
             resolves: false,
+            has_chosen_resolution: false,
+            has_numerals: false,
+            has_chosen_numerals: false,
+            decimal_warning: Once::new(),
             reader: OnceLock::new(),
             known: Mutex::default(),
         }
@@ -142,12 +181,27 @@ impl Registered {
             }
         };
         let value = Json::parse(value).map_err(BadData::new)?;
-        let data = schema.write_data(&value);
+        let data = match &**schema {
+            Schema::Avro(avro) => avro.write_with(&value, &|of, text| self.is_numeral(of, text)),
+            other => other.write_data(&value),
+        };
         let data = data.map_err(|error| BadData::new(format_args!("{}: {error}", self.subject)))?;
         bytes.push(0);
         bytes.extend_from_slice(&id.to_be_bytes());
         bytes.extend_from_slice(&data);
         Ok(())
+    }
+
+    fn is_numeral(&self, of: DecimalType, text: &str) -> Result<bool, String> {
+        const REMEDY: &str = "state its meaning with Registered::decimal_numerals";
+        if !self.has_numerals
+            && !self.has_chosen_numerals
+            && let Some(doubt) = of.check_string(text).map_err(|it| format!("{it}: {REMEDY}"))?
+        {
+            self.decimal_warning
+                .call_once(|| tracing::warn!(subject = %self.subject, "{doubt}: {REMEDY}"));
+        }
+        Ok(self.has_numerals)
     }
 
     /// Deserializes a value. A type that does not accept the fields that resolution adds, such as
@@ -195,13 +249,21 @@ impl Registered {
     ) -> Result<String, BadData> {
         let framed = Framed::split(bytes, header).map_err(BadData::new)?;
         let id = framed.id;
+        let parse = || Schema::parse_stored(self.format, &self.text, &[]).ok();
+        let is_own = self.own.get().is_some_and(|(own, _)| id == SchemaId::Id(*own));
+        let reader =
+            (resolves && !is_own).then(|| self.reader.get_or_init(parse).as_ref()).flatten();
+
         let text = match &*self.known(id)? {
             // Parsing finds invalid JSON, which means that a header is stale.
             schema @ Schema::Json(_) => schema.read_data(framed.payload).map(|it| it.to_text()),
+            Schema::Avro(writer) => writer.decode(framed.payload).map(|mut value| {
+                if let Some(Schema::Avro(reader)) = reader {
+                    reader.resolve(writer, &mut value);
+                }
+                value.to_json_text(if self.has_numerals { numeral } else { |_| None })
+            }),
             schema if resolves => {
-                let parse = || Schema::parse_stored(self.format, &self.text, &[]).ok();
-                let is_own = self.own.get().is_some_and(|(own, _)| id == SchemaId::Id(*own));
-                let reader = self.reader.get_or_init(parse).as_ref().filter(|_| !is_own);
                 let json = framed.to_resolved_json(schema, reader);
                 json.map(|json| String::from_utf8_lossy(&json).into_owned())
             }
@@ -309,6 +371,11 @@ impl Registered {
     }
 }
 
+fn numeral(value: &TypedValue<'_>) -> Option<Json> {
+    let TypedValue::Decimal(bytes, scale) = value else { return None };
+    decimal::text(bytes, *scale).map(Json::String)
+}
+
 async fn ask(
     env: &Env,
     url: &str,
@@ -331,6 +398,37 @@ fn escaped(subject: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn resolution_follows_the_edition_unless_it_is_chosen() {
+        let schema = || Registered::avro("", "", "");
+        assert!(!schema().resolves);
+        assert!(schema().edition(Edition::E5).resolves);
+        assert!(!schema().resolution(false).edition(Edition::E5).resolves);
+        assert!(schema().with_resolution().edition(Edition::E4).resolves);
+    }
+
+    #[test]
+    fn a_numeral_is_a_decimal_or_is_refused() {
+        let text = r#"["null",{"type":"bytes","logicalType":"decimal","precision":12,"scale":2}]"#;
+        let schema = Arc::new(Schema::parse(Format::Avro, text, &[]).expect("a schema"));
+        let written = |registered: Registered, value: &str| {
+            registered.own.get_or_init(|| (1, Arc::clone(&schema)));
+            registered.known.lock().expect("a lock").insert(SchemaId::Id(1), Arc::clone(&schema));
+            let mut bytes = Vec::new();
+            registered.write(value, &mut bytes).map_err(|error| error.to_string())?;
+            assert_eq!(registered.read(&bytes, None).expect("readable"), value);
+            Ok::<_, String>(bytes.split_off(7))
+        };
+
+        let new = || Registered::avro("", "", text);
+        let price = r#""19.99""#;
+        assert!(written(new(), price).expect_err("ambiguous").contains("decimal_numerals"));
+        assert_eq!(written(new(), r#""12""#), Ok(b"12".to_vec()));
+        assert_eq!(written(new().decimal_numerals(false), price), Ok(b"19.99".to_vec()));
+        assert_eq!(written(new().edition(Edition::E5), price), Ok(1999_i16.to_be_bytes().to_vec()));
+        assert!(written(new().edition(Edition::E5), r#""N/A""#).is_err());
+    }
 
     #[test]
     fn an_unreachable_registry_is_a_transient_error() {

@@ -3,10 +3,25 @@
 use crate::support::{RECORD_TIMEOUT, connect, read_all, start_node, topics, write};
 use keld_client::Admin;
 use keld_env::os::OsRuntime;
-use keld_streams::{Application, ApplicationError, GroupProtocol, Settings, Topology};
+use keld_streams::{Application, ApplicationError, Edition, GroupProtocol, Settings, Topology};
 use keld_testkit::eventually;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
+
+#[test]
+fn the_switches_follow_the_edition_unless_they_are_set() {
+    let builder = || Settings::builder("shop", "localhost:1");
+    for (builder, expected) in [
+        (builder(), (false, true)),
+        (builder().edition(Edition::E5), (true, true)),
+        (builder().edition(Edition::E3), (false, false)),
+        (builder().fail_on_data_loss(false).edition(Edition::E5), (false, true)),
+        (builder().edition(Edition::E3).trim_changelogs(true), (false, true)),
+    ] {
+        let settings = builder.build().expect("valid");
+        assert_eq!((settings.fail_on_data_loss, settings.trim_changelogs), expected);
+    }
+}
 
 #[test]
 fn an_application_that_retention_overtakes_stops_only_with_fail_on_data_loss() {

@@ -20,6 +20,7 @@ mod processors;
 mod real_broker_parity;
 mod real_node_results;
 mod restoring;
+mod resuming;
 mod rolling_upgrade;
 mod schemas;
 mod shop;

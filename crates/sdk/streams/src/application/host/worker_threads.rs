@@ -141,6 +141,10 @@ impl Network for HostNetwork {
         Box::pin(async move { Err(io::Error::new(io::ErrorKind::Unsupported, error)) })
     }
 
+    fn avoid_last_address(&self, address: &Address) {
+        self.0.network.avoid_last_address(address);
+    }
+
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         self.open(self.0.network.connect(address))
     }

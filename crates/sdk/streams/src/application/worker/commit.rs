@@ -4,7 +4,7 @@ use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError, upstream_
 use crate::application::instance_state::ThreadMetrics;
 use crate::application::partition_counts::partitions;
 use crate::application::topic_layout::{Layout, TaskId};
-use crate::application::{ApplicationError, offset_metadata};
+use crate::application::{ApplicationError, offset_metadata, resume_check};
 use crate::serdes::FieldBuffer;
 use crate::store::AfterSave;
 use crate::task_state::{Destination, OutputRecord, Partitioning};
@@ -16,7 +16,7 @@ use keld_client::{
     TransactionalProducer,
 };
 use keld_transport::timer;
-use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The consumer lag, over all of a worker's partitions, from which it may postpone a commit.
@@ -193,6 +193,12 @@ impl Worker {
         }
         self.transaction.begin()?;
         let logged = self.log_changes().await?;
+        let mut used: Vec<TopicPartition> = offsets.keys().cloned().collect();
+        for ((task, store), _) in &logged {
+            let changelog = self.process.layout.logs[store.0].clone();
+            used.push(TopicPartition::new(changelog, PartitionIndex::new(task.partition)));
+        }
+        let receipts = self.send_receipts(used).await?;
         for delivery in std::mem::take(&mut self.transaction.unacknowledged) {
             delivery.await?;
         }
@@ -216,6 +222,7 @@ impl Worker {
         sent?;
         self.end(true).await?;
         self.aborts = 0;
+        self.receipts.extend(receipts);
         for (at, delivery) in logged {
             let (task, store) = at;
             let log = self.tasks.get_mut(&task).and_then(|work| work.logs.get_mut(&store));
@@ -239,6 +246,26 @@ impl Worker {
             }
         }
         Ok(())
+    }
+
+    /// Writes the receipts that the `used` partitions still need, and returns them.
+    async fn send_receipts(
+        &mut self,
+        used: Vec<TopicPartition>,
+    ) -> Result<Vec<(TopicPartition, TopicId)>, WorkerError> {
+        let Some(manifest) = &self.process.layout.manifest else { return Ok(Vec::new()) };
+        let known = self.client.metadata();
+
+        let mut sent = Vec::new();
+        for partition in used {
+            let Some(id) = known.topics.get(&partition.topic).map(|it| it.id) else { continue };
+            if self.receipts.get(&partition) != Some(&id) {
+                let receipt = resume_check::receipt(manifest, &partition, id);
+                self.transaction.producer.send(receipt).await?;
+                sent.push((partition, id));
+            }
+        }
+        Ok(sent)
     }
 
     /// Forwards the last change of each table key to the downstream operators. With

@@ -126,6 +126,7 @@ impl Worker {
         self.process.settings.protocol == GroupProtocol::Classic
             && plan.patterns.is_empty()
             && plan.globals.is_empty()
+            && !self.writers.is_busy()
             && self.tasks.values().all(is_done)
             && self.watermark_rest().is_some_and(|rest| rest > IDLE_AFTER)
     }

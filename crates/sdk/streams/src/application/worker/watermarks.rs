@@ -1,18 +1,20 @@
 //! A worker's watermarks: it detects idle input partitions, closes windows at each commit, and
 //! sends each task's watermark through its repartition topics (`docs/design/streams.md`).
 
+use super::late_inputs::InputCopy;
 use super::{Phase, Worker, WorkerError};
 use crate::application::instance_state::Process;
 use crate::application::offset_metadata;
 use crate::application::topic_layout::{Layout, TaskId};
 use crate::task::Task;
 use crate::task_state::{Source, StateError, StoreId};
-use crate::topology_graph::Topic;
+use crate::topology_graph::{LateInputs, Topic};
 use crate::watermark::{UNKNOWN, UpstreamTask, WatermarkRecord, WatermarkTracker};
 use keld_client::{Admin, Client, ClientError, OffsetSpec, ProducerRecord};
 use keld_env::Monotonic;
 use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -37,6 +39,8 @@ pub(super) struct TaskWatermark {
     committed: WatermarkTracker,
     /// The watermark at the previous commit.
     previous: i64,
+    /// The watermark of `committed`. No window has been closed by a higher one.
+    published: i64,
     repeat_at: Monotonic,
 }
 
@@ -62,6 +66,9 @@ impl TaskWatermark {
             if let Topic::External(_) = topic {
                 tracker.add_input(input.topic.clone(), clock.wall_ms());
             }
+            if layout.plan.writers.contains_key(input.topic.as_str()) {
+                tracker.hold(&input.topic);
+            }
             for (subtopology, writer) in layout.subtopologies.iter().enumerate() {
                 if writer.part.repartitions_to(&topic, &layout.plan) {
                     for partition in 0..writer.partitions {
@@ -72,7 +79,13 @@ impl TaskWatermark {
             }
         }
         let committed = tracker.clone();
-        Some(Self { tracker, committed, previous: UNKNOWN, repeat_at: clock.monotonic() })
+        Some(Self {
+            tracker,
+            committed,
+            previous: UNKNOWN,
+            published: UNKNOWN,
+            repeat_at: clock.monotonic(),
+        })
     }
 
     /// Continues from the watermarks that the task's last owner committed. Call once the positions
@@ -139,8 +152,25 @@ impl TaskWatermark {
         &self.tracker
     }
 
+    pub(super) fn release(&mut self, topic: &TopicName, watermark: i64) {
+        self.tracker.release(topic, watermark);
+    }
+
+    /// The copy that is saved if `source` proves late, unless it cannot be.
+    pub(super) fn input_copy(&self, late: &LateInputs, source: &mut Source) -> Option<InputCopy> {
+        // Most records are newer than the watermark, and have no headers.
+        if source.headers.is_empty() && source.timestamp > self.published - late.grace_ms {
+            return None;
+        }
+        match self.tracker.is_repartition_topic(&source.topic) {
+            true => InputCopy::take(source),
+            false => InputCopy::of_input(late, source, self.published),
+        }
+    }
+
     pub(super) fn commit(&mut self) {
         self.committed.clone_from(&self.tracker);
+        self.published = self.tracker.watermark();
     }
 
     pub(super) fn roll_back(&mut self, wall_ms: i64) {
@@ -166,6 +196,7 @@ impl Worker {
         if self.watermark_rest().is_none() {
             self.detect_idle_partitions();
         }
+        self.follow_writers();
         for (id, work) in &mut self.tasks {
             let (Phase::Running(task, _), Some(state)) = (&mut work.phase, &work.watermark) else {
                 continue;
@@ -248,7 +279,11 @@ impl Worker {
             return;
         }
         let (admin, (sender, response)) = (Admin::new(self.client.clone()), oneshot::channel());
+        let process = Arc::clone(&self.process);
         let lookup = async move {
+            if !process.outages.is_reachable(admin.client()).await {
+                return;
+            }
             match admin.list_offsets(&idle, IsolationLevel::ReadUncommitted).await {
                 Ok(listed) => {
                     let ends =
