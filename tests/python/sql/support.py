@@ -25,8 +25,8 @@ admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
 producer = Producer({"bootstrap.servers": BOOTSTRAP, "enable.idempotence": True})
 
 
-def seeded():
-    seed = int(os.environ.get("KELD_SEED", random.randrange(1 << 32)))
+def seeded(default=None):
+    seed = int(os.environ.get("KELD_SEED", default or random.randrange(1 << 32)))
     print(f"KELD_SEED={seed}", flush=True)
     return random.Random(seed)
 

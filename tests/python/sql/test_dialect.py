@@ -47,7 +47,7 @@ def start_postgres(test_class, host="", port="5432"):
     initdb = [programs / "initdb", "-D", "data", "-U", "oracle", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync"]
     subprocess.run(initdb, check=True, capture_output=True, timeout=TIMEOUT_S, **options)
     postgres = [programs / "postgres", "-D", "data", "-k", directory, "-h", host, "-p", port]
-    postgres += ["-c", "timezone=UTC", "-c", "jit=off"]
+    postgres += ["-c", "timezone=UTC", "-c", "jit=off", "-c", "wal_level=logical"]
     process = test_class.enterClassContext(subprocess.Popen(postgres, stderr=subprocess.DEVNULL, **options))
     # SIGTERM would wait for the connections of pipes.
     test_class.addClassCleanup(process.send_signal, signal.SIGINT)

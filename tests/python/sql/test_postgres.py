@@ -243,8 +243,6 @@ class Postgres(unittest.TestCase):
         self.connection.execute("set bad_records = 'skip'")
         self.assertEqual(self.connection.execute('select * from "Web.Visits"').fetchall(), [(1,)])
         self.assertIn("skipped 1 bad record", notices[0])
-        with self.assertRaises(psycopg.errors.ActiveSqlTransaction), self.connection.transaction():
-            self.connection.execute("create table sales (id int)")
 
     def test_a_cancel_request_stops_the_query_and_keeps_the_session(self):
         canceled = threading.Event()

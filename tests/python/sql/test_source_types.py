@@ -53,6 +53,20 @@ class SourceTypes(unittest.TestCase):
 
         self.assertEqual(rows("set source_types = off; select max(placed) from latest(shop.orders)"), [(2_000_002,)])
 
+        newest = "select max(placed) from latest(shop.orders)"
+        self.assertEqual(rows(f"set edition = 3; {newest}"), [(2_000_002,)])
+        self.assertEqual(rows(f"set source_types = on; set edition = 3; {newest}"), rows(newest))
+        self.assertIn("choose 3, 4 or 5", error("set edition = 6"))
+
+        # These statements are valid only with the types of release 0.3.
+        seconds = "select max(to_timestamp(placed / 1000000)) as at from latest(shop.orders)"
+        self.assertEqual(rows(seconds), [("1970-01-01T00:00:02Z",)])
+        self.assertIn("SET source_types = off", warnings(seconds))
+        self.assertIn("Timestamp", error(f"set edition = 5; {seconds}"))
+        self.assertEqual(rows(f"set type_fallback = on; set edition = 5; {seconds}"), rows(seconds))
+        self.assertEqual(rows("select count(*) from latest(shop.orders) where placed > 1500000"), [(1,)])
+        self.assertNotIn("source_types", warnings(newest))
+
         self.assertEqual(rows("select max(after['total']) from shop.orders"), [(100,)])
 
         # A view follows the source to another unit.
@@ -109,3 +123,4 @@ class SourceTypes(unittest.TestCase):
         send("documents", event({"n": 4, "body": UNCHANGED}, "3.0"), "b")
         flush()
         self.assertIn("REPLICA IDENTITY FULL", warnings("select * from latest(documents)"))
+        self.assertIn("bodies is incomplete", warnings("wait for bodies; select * from bodies"))

@@ -12,10 +12,12 @@ use crate::table::{RowSource, TableSpec};
 use crate::types::{Column, ColumnType, type_at};
 use crate::{ErrorKind, Result, StatementContext, numerals};
 
+mod retyping;
 mod sample;
 mod source_types;
 
-pub use source_types::load_source_table;
+pub use retyping::{Retyping, retyped, with_current_format};
+pub use source_types::{changed_source_column, load_source_table, source_column_names};
 
 static NO_DEFINITIONS: Definitions = BTreeMap::new();
 
@@ -94,6 +96,7 @@ pub(crate) async fn resolve(
                 },
                 is_declared: true,
                 has_registry_values: view.output.is_some(),
+                source_kinds: view.source_kinds.clone(),
                 ..TableSpec::default()
             })
         }
@@ -112,13 +115,14 @@ async fn of_topic(
     is_latest: bool,
     declared: Option<&[Column]>,
 ) -> Result<TableSpec> {
-    let (table, sample) = sample::infer(context, topic).await?;
+    let (table, sample) = sample::infer(context, topic, is_latest).await?;
     let rows = if is_latest { RowSource::Latest } else { RowSource::Records };
     let mut table =
         with_debezium_rows(TableSpec { rows, is_declared: declared.is_some(), ..table });
     source_types::apply(context, &mut table, &sample).await?;
 
     let Some(declared) = declared else {
+        keep_fitting_kinds(&mut table);
         table.numeral_columns = numerals::columns(context, &table, &sample)?;
         return Ok(table);
     };
@@ -131,7 +135,16 @@ async fn of_topic(
     table
         .encodings
         .retain(|path, encoding| type_at(&table.columns, path).is_some_and(|it| encoding.fits(it)));
+    keep_fitting_kinds(&mut table);
     Ok(table)
+}
+
+/// Forgets the source type of a column that a declaration or a transform has given another type.
+fn keep_fitting_kinds(table: &mut TableSpec) {
+    let TableSpec { source_kinds, columns, .. } = table;
+    source_kinds.retain(|name, kind| {
+        columns.iter().any(|it| it.name == *name && kind.fits(&it.column_type))
+    });
 }
 
 /// Makes `latest()` of change events return the rows in them.
@@ -189,7 +202,7 @@ pub(crate) async fn declare(context: &StatementContext, create: &CreateTable) ->
         return Err(ErrorKind::AlreadyExists.error(format!("the table would hide topic {name}")));
     }
     // An unquoted column takes the spelling of the field that it names.
-    let sampled = sample::infer(context, topic).await?.0.columns;
+    let sampled = sample::infer(context, topic, false).await?.0.columns;
     let row = envelope::debezium_columns(&sampled).unwrap_or_default();
     let fields = || sampled.iter().chain(&row).map(|column| column.name.as_str());
     let columns = columns.iter().map(|(name, column_type)| {

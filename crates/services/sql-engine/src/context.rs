@@ -1,7 +1,7 @@
 //! The cluster as one statement sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -17,6 +17,9 @@ use crate::definitions::{self, Definition, Definitions, Entries, Owner};
 use crate::{ErrorKind, Result, Settings, SqlError};
 
 const TRANSACTION_POLL: Duration = Duration::from_millis(25);
+
+/// How long a write waits for its broker to learn of a topic that another one knows.
+const NEW_TOPIC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The snapshot of each topic that a statement, or a `REPEATABLE READ` block, has named.
 pub(crate) type Snapshots = Arc<Mutex<BTreeMap<String, Arc<OnceCell<Arc<TopicSnapshot>>>>>>;
@@ -34,6 +37,10 @@ pub struct StatementContext {
     /// Started by the first write, and replaced after a failed one.
     producer: Mutex<Option<Producer>>,
     progress: Arc<Progress>,
+    /// Whether tables get the column types of their sources.
+    pub(crate) wants_source_types: AtomicBool,
+    /// Whether that has changed the type of a column.
+    pub(crate) has_source_types: AtomicBool,
 }
 
 /// The offsets of a topic when the statement first named it.
@@ -67,6 +74,7 @@ pub struct Progress {
     pub bytes: AtomicU64,
     skipped: Mutex<BTreeMap<String, (u64, String)>>,
     notices: Mutex<BTreeSet<String>>,
+    defects: Mutex<BTreeSet<String>>,
     pub(crate) has_notice: Notify,
 }
 
@@ -82,6 +90,17 @@ impl Progress {
     pub fn notice(&self, text: String) {
         self.notices.lock().unwrap_or_else(PoisonError::into_inner).insert(text);
         self.has_notice.notify_one();
+    }
+
+    /// Like [`notice`](Self::notice), for a result that may be wrong. A view with it is `incomplete`.
+    pub fn defect(&self, text: String) {
+        self.defects.lock().unwrap_or_else(PoisonError::into_inner).insert(text.clone());
+        self.notice(text);
+    }
+
+    /// The warnings that were added with [`defect`](Self::defect).
+    pub fn defects(&self) -> Vec<String> {
+        self.defects.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
     /// Removes and returns the warnings so far, for a result that never completes.
@@ -122,6 +141,8 @@ impl StatementContext {
         Arc::new(Self {
             schemas: Arc::new(SchemaCache::new(&client)),
             started: client.env().clock.monotonic(),
+            wants_source_types: AtomicBool::new(settings.has_source_types()),
+            has_source_types: AtomicBool::new(false),
             client,
             settings,
             definitions: OnceCell::new(),
@@ -158,14 +179,28 @@ impl StatementContext {
     /// Writes one record, and waits for its acknowledgement.
     pub(crate) async fn produce(&self, record: ProducerRecord) -> Result<()> {
         let producer = self.producer()?;
-        let written = match producer.send(record).await {
-            Ok(delivery) => delivery.await.map(|_| ()),
-            Err(error) => Err(error),
+        let clock = &*self.client.env().clock;
+        let deadline = clock.monotonic() + NEW_TOPIC_TIMEOUT;
+        let written = loop {
+            match producer.send(record.clone()).await {
+                Ok(delivery) => break delivery.await.map(|_| ()),
+                Err(error @ ClientError::Topic { .. })
+                    if !error.is_topic_denied() && clock.monotonic() < deadline =>
+                {
+                    timer::sleep(clock, self.client.config().retry_backoff).await;
+                }
+                Err(error) => break Err(error),
+            }
         };
         if written.is_err() {
             *self.producer.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
         Ok(written?)
+    }
+
+    /// Whether the context has written a record, and no write has failed since.
+    pub(crate) fn has_producer(&self) -> bool {
+        self.producer.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     fn producer(&self) -> Result<Producer> {
@@ -176,7 +211,11 @@ impl StatementContext {
 
         // A producer's connections stay open as long as its client, so it gets its own.
         let client = Client::lazy(self.client.env().clone(), self.client.config().clone());
-        let config = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::default() };
+        let config = ProducerConfig {
+            linger: Duration::ZERO,
+            create_topics: false,
+            ..ProducerConfig::default()
+        };
         Ok(cached.insert(Producer::new(&client, config)?).clone())
     }
 

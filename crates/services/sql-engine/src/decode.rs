@@ -26,7 +26,7 @@ pub(crate) mod source_table;
 mod value_text;
 
 use envelope::JsonText;
-pub use envelope::fill_unchanged;
+pub use envelope::{fill_unchanged, has_literal_placeholder, has_unchanged};
 pub use json_columns::JsonColumns;
 use logical_types::FieldConverter;
 pub(crate) use registry::RecordPart;
@@ -51,8 +51,8 @@ pub struct RecordDecoder {
     newer: Option<(i64, TableSpec)>,
     /// Whether the record that is being decoded has that version.
     is_newer: bool,
-    /// Whether a row had Debezium's placeholder for an unchanged value.
-    pub(crate) has_unchanged: bool,
+    /// Whether a selected column had Debezium's placeholder for an unchanged value.
+    pub has_unchanged: bool,
     /// One entry per selected column: `None` for a field of the value.
     outputs: Vec<Option<MetadataBuilder>>,
     rows: usize,
@@ -249,7 +249,11 @@ impl RecordDecoder {
         if let (Some(fields), Some(row)) = (&mut self.fields, row) {
             fields.push_typed(row)?;
             self.has_unchanged |= self.table.is_debezium
-                && row.entries().into_iter().flatten().any(|(_, it)| is_unchanged_typed(it));
+                && row
+                    .entries()
+                    .into_iter()
+                    .flatten()
+                    .any(|(name, it)| is_unchanged_typed(it) && self.is_selected(name));
         }
         Ok(row.is_some())
     }
@@ -266,9 +270,14 @@ impl RecordDecoder {
             let table = newer.map_or(&*self.table, |(_, table)| table);
             let converted = self.converter.as_mut().and_then(|it| it.convert(table, value, row));
             fields.push(converted.as_deref().unwrap_or(row))?;
-            self.has_unchanged |= self.table.is_debezium && envelope::has_unchanged(row);
+            self.has_unchanged |=
+                self.table.is_debezium && has_unchanged(row, |name| self.is_selected(name));
         }
         Ok(row.is_some())
+    }
+
+    fn is_selected(&self, name: &str) -> bool {
+        self.schema.column_with_name(name).is_some()
     }
 
     /// A value with its schema, or `None` if it is to be read as JSON.

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use keld_client::wire::Message as _;
 use keld_client::wire::messages::metadata_request::MetadataRequestTopic;
 use keld_client::wire::messages::{MetadataRequest, MetadataResponse};
-use keld_client::{Client, ClientError, ErrorCode, NewTopic, ProducerRecord, TopicName};
+use keld_client::{
+    Client, ClientError, ErrorCode, NewTopic, Offset, ProducerRecord, SharedLog, TopicName,
+};
 use keld_definitions::writer;
 use keld_record::{Header, Record};
 use keld_transport::timer;
@@ -16,16 +18,21 @@ use keld_types::Principal;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::scan::RangeReader;
 use crate::table::Tables;
 use crate::types::Column;
-use crate::{ErrorKind, Result, SqlError, StatementContext};
+use crate::{ErrorKind, OffsetRange, Result, SourceKinds, SqlError, StatementContext};
 
 /// The topic of the definitions.
 pub const TOPIC: &str = keld_definitions::sql::TOPIC;
 
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 const PROPAGATION_POLL: Duration = Duration::from_millis(10);
+
+/// The size limit of one Fetch from a state topic.
+const FETCH_BYTES_MAX: i32 = 2 << 20;
+
+/// A producer would wait for minutes for a topic that has been deleted.
+const REPEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The definitions by name.
 pub type Definitions = BTreeMap<String, Definition>;
@@ -45,7 +52,7 @@ pub struct Definition {
 }
 
 /// A continuous query.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct View {
     /// Whether the topic holds current rows by key, instead of appended rows.
     pub is_materialized: bool,
@@ -80,13 +87,50 @@ pub struct View {
     /// The schema of the record values, unless they are plain JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<OutputSchema>,
+    /// The columns of the result whose source type SQL lacks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub source_kinds: SourceKinds,
     /// How often `CREATE OR REPLACE` has changed the query of a stream's application.
     #[serde(default)]
     pub revision: u32,
     /// The query that `CREATE OR REPLACE` is preparing for a materialized view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacement: Option<Box<Replacement>>,
+    /// The options of the `WITH` clause. Release 0.4 did not store them.
+    #[serde(default)]
+    pub options: BTreeMap<String, String>,
+    /// The time between the refreshes of a view that is not incremental, or 0 if they are manual.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refresh_ms: Option<i64>,
+    /// The session settings with which such a view runs its query.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
+    /// When the view began to read its inputs, in Unix milliseconds, or 0 if that is unknown.
+    #[serde(default)]
+    pub built_ms: i64,
+    /// The sum of each input's start offsets at that time. A higher one means that records are gone.
+    #[serde(default)]
+    pub input_starts: BTreeMap<String, i64>,
+    /// Why the view must be rebuilt. It does not run until then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<String>,
+    /// The command for which the view is stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_by: Option<String>,
+    /// Whether the view has continued from a backup, which may lack its last changes.
+    #[serde(default)]
+    pub is_restored: bool,
+    /// The defects of a scheduled view's first rows. Its status has those of later refreshes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub first_defects: Vec<String>,
+    /// The earlier writers of a definition that a server or a command has rewritten, the creator
+    /// first. The ACLs of all of them limit the view, so a forged entry grants nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owners: Vec<WriterHeaders>,
 }
+
+/// The names and values of the headers in which a broker records a definition's writer.
+pub type WriterHeaders = Vec<(String, String)>;
 
 /// The next query of a materialized view. It runs beside the current one until it has caught up.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -97,6 +141,20 @@ pub struct Replacement {
     pub view: View,
     /// Whether both queries are stopped, so that the new rows can be copied to the view's topic.
     pub is_publishing: bool,
+}
+
+impl View {
+    /// Adds the definition's current `writer` to the `owners`, before another user rewrites it.
+    pub fn keep_owner(&mut self, writer: Owner) {
+        if !self.owners.contains(&writer.headers) {
+            self.owners.push(writer.headers);
+        }
+    }
+
+    /// The `owners`, and then the definition's current `writer`.
+    pub fn all_owners(&self, writer: Option<&Owner>) -> Vec<Owner> {
+        self.owners.iter().filter_map(|it| Owner::parse(it)).chain(writer.cloned()).collect()
+    }
 }
 
 impl Replacement {
@@ -134,6 +192,8 @@ pub struct Owner {
     pub host: IpAddr,
     /// Whether the user could change ACLs or act as a node, so that no ACL limits the view.
     pub is_admin: bool,
+    /// The headers that say all this.
+    pub headers: WriterHeaders,
 }
 
 /// The latest values of a compacted topic. An invalid one affects only its own key.
@@ -149,10 +209,16 @@ pub struct Entries<T> {
 
 impl Owner {
     fn of(headers: &[Header]) -> Option<Self> {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let own = headers.iter().filter(|it| it.key.starts_with(writer::PREFIX.as_bytes()));
+        let pairs = own.filter_map(|it| Some((text(&it.key), text(it.value.as_deref()?))));
+        Self::parse(&pairs.collect::<WriterHeaders>())
+    }
+
+    /// The user whom `headers` name, if any.
+    pub fn parse(headers: &[(String, String)]) -> Option<Self> {
         let values = |name: &str| -> Vec<String> {
-            let found = headers.iter().filter(|header| header.key[..] == *name.as_bytes());
-            let found = found.filter_map(|header| header.value.as_deref());
-            found.map(|value| String::from_utf8_lossy(value).into_owned()).collect()
+            headers.iter().filter(|(key, _)| key == name).map(|(_, value)| value.clone()).collect()
         };
 
         let principal = values(writer::PRINCIPAL).pop()?;
@@ -162,6 +228,7 @@ impl Owner {
             principal: Principal::new(kind, name).in_groups(values(writer::GROUP)),
             host: host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
             is_admin: values(writer::ADMIN) == ["true"],
+            headers: headers.to_vec(),
         })
     }
 }
@@ -199,11 +266,22 @@ pub async fn write(
     })
 }
 
+/// The last record of each wanted key in a `range` of a state topic.
+pub async fn latest_records(
+    context: &StatementContext,
+    range: OffsetRange,
+    is_wanted: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<BTreeMap<String, Record>> {
+    let offsets = Offset::new(range.start)..Offset::new(range.end);
+    let log = SharedLog::sharing(context.client(), range.partition, FETCH_BYTES_MAX);
+    Ok(log.latest_records(offsets, is_wanted).await?)
+}
+
 /// Reads the latest JSON value of each wanted key in a small compacted topic, which need not exist.
 pub async fn read_keys<T: DeserializeOwned>(
     context: &StatementContext,
     topic: &str,
-    is_wanted: impl Fn(&str) -> bool,
+    is_wanted: impl Fn(&str) -> bool + Sync,
 ) -> Result<Entries<T>> {
     let ranges = match context.offsets_now(topic).await {
         Err(error) if error.kind == ErrorKind::UnknownTable => Vec::new(),
@@ -211,16 +289,7 @@ pub async fn read_keys<T: DeserializeOwned>(
     };
     let mut latest: BTreeMap<String, Record> = BTreeMap::new();
     for range in ranges {
-        let mut reader = RangeReader::new(context.client(), range);
-        while let Some(records) = reader.next().await? {
-            for record in records {
-                let key =
-                    String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()).into_owned();
-                if is_wanted(&key) {
-                    latest.insert(key, record);
-                }
-            }
-        }
+        latest.extend(latest_records(context, range, &is_wanted).await?);
     }
 
     let mut entries =
@@ -255,10 +324,31 @@ pub async fn write_entry<T: Serialize>(
         context.admin().create_state_topic(new).await?;
         await_topic(context.client(), &name).await?;
     }
+    context.produce(entry(name, key, value)?).await
+}
+
+/// Like [`write_entry`], for a heartbeat. It looks the topic up only if the write fails or stalls,
+/// and may then write the value twice.
+pub async fn repeat_entry<T: Serialize>(
+    context: &StatementContext,
+    topic: &str,
+    key: &str,
+    value: Option<&T>,
+) -> Result<()> {
+    if context.has_producer() {
+        let clock = &*context.client().env().clock;
+        let written = context.produce(entry(TopicName::new(topic), key, value)?);
+        if let Ok(Ok(())) = timer::until(clock, clock.monotonic() + REPEAT_TIMEOUT, written).await {
+            return Ok(());
+        }
+    }
+    write_entry(context, topic, key, value).await
+}
+
+fn entry<T: Serialize>(topic: TopicName, key: &str, value: Option<&T>) -> Result<ProducerRecord> {
     let json = value.map(serde_json::to_vec).transpose();
     let value = json.map_err(|error| ErrorKind::Invalid.error(error.to_string()))?.map(Bytes::from);
-    let record = ProducerRecord { value, ..ProducerRecord::new(name, "").with_key(key.to_owned()) };
-    context.produce(record).await
+    Ok(ProducerRecord { value, ..ProducerRecord::new(topic, "").with_key(key.to_owned()) })
 }
 
 /// Creates a topic, and returns its ID.

@@ -5,12 +5,15 @@
 //! names. See `docs/design/sql.md`.
 
 mod catalog;
+pub mod change_events;
 mod context;
+mod declaration;
 pub mod decode;
 pub mod definitions;
 mod error;
 mod expansion;
 pub mod json_rows;
+pub mod lost_rows;
 mod name;
 mod numerals;
 mod plain_views;
@@ -23,23 +26,30 @@ mod semantics;
 mod session;
 mod settings;
 mod size_limit;
+mod source_kinds;
 pub mod statement;
 mod subscription;
 pub mod table;
 mod time_zone;
-pub mod truncation;
 pub mod types;
 pub mod windows;
 
-pub use catalog::load_source_table;
+pub use catalog::{
+    Retyping, changed_source_column, load_source_table, retyped, source_column_names,
+    with_current_format,
+};
 pub use context::{OffsetRange, Progress, StatementContext, TopicSnapshot};
+pub use declaration::Declaration;
 pub use error::{ErrorKind, Result, SqlError};
+pub use plain_views::named_tables;
 pub use provider::TopicTable;
 pub use scan::RangeReader;
 pub use semantics::Semantics;
 pub use semantics::array_literals::{array_parameters, parse_array};
 pub use session::{Engine, Planned, Rows, Session};
 pub use settings::{SERVER_VERSION, Settings};
+pub use source_kinds::{SourceKind, SourceKinds};
+pub use time_zone::keep_zones;
 
 /// The stack size that threads need to plan a statement within the limits of [`statement`].
 pub const STACK_BYTES: usize = 64 << 20;

@@ -92,7 +92,7 @@ pub(crate) fn warn(context: &StatementContext, plan: &LogicalPlan, tables: &Tabl
 
 /// The operands of `expr` whose order decides its result. Text that is compared with a number is
 /// converted, so such a comparison does not count.
-fn ordered_operands(expr: &Expr, is_text: impl Fn(&Expr) -> bool) -> Vec<&Expr> {
+pub(crate) fn ordered_operands(expr: &Expr, is_text: impl Fn(&Expr) -> bool) -> Vec<&Expr> {
     let is_extreme = |name: &str| matches!(name, "min" | "max");
     match expr {
         Expr::BinaryExpr(it)

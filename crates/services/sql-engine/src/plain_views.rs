@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast;
 
 use crate::definitions::{self, Definition};
 use crate::rewrite::{References, inline_views};
-use crate::statement::{CreatePlainView, Query};
+use crate::statement::{CreatePlainView, Name, Query};
 use crate::table::Tables;
 use crate::types::{Column, ColumnType};
 use crate::{ErrorKind, Result, Semantics, Session, StatementContext, catalog};
@@ -32,6 +32,13 @@ pub(crate) async fn expand(
     }
     Err(ErrorKind::Limit
         .error(format!("views are nested more than {DEPTH_MAX} levels deep, or name each other")))
+}
+
+/// The tables and views that the query `text` names.
+pub fn named_tables(text: &str) -> Result<Vec<Name>> {
+    let mut syntax = Query::parse_view(text, Semantics::default())?.syntax;
+    let references = References::of(&mut syntax)?;
+    Ok(references.tables().into_iter().map(|table| table.name.clone()).collect())
 }
 
 /// The query of each plain view among `references`, by the key of its reference.

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{AsArray as _, StringArray};
+use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, StringArray};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{ScalarValue, exec_err};
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
@@ -16,12 +17,16 @@ use datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider;
 use futures_util::{StreamExt as _, stream};
 
 use crate::name::DATABASE;
+use crate::semantics::kernel;
 use crate::statement::{LISTS_MATERIALIZED_VIEWS, LISTS_PRIVILEGES, Name};
 use crate::table::{TableSpec, Tables};
 use crate::{ErrorKind, Result, SERVER_VERSION, Settings, StatementContext, catalog};
 
 mod information_schema;
 mod privileges;
+mod view_lists;
+
+pub(crate) use view_lists::separate_views;
 
 /// The number of topics that are sampled at a time to list their columns.
 const SAMPLES_IN_FLIGHT: usize = 8;
@@ -48,6 +53,7 @@ pub(crate) fn install(context: &SessionContext, user: &str) -> Result<()> {
         .map_err(|error| *error)?;
     information_schema::install(context)?;
     context.register_udf(quote_ident());
+    context.register_udf(kernel::function("format", format_texts, DataType::Utf8));
     let version = format!("PostgreSQL {SERVER_VERSION} (Keld {})", env!("CARGO_PKG_VERSION"));
     for (name, value) in [
         ("version", version.as_str()),
@@ -72,23 +78,50 @@ pub(crate) fn install(context: &SessionContext, user: &str) -> Result<()> {
 
 /// The catalog's own function does not quote capitals, so `Orders` could mean `orders`.
 fn quote_ident() -> ScalarUDF {
-    let is_plain = |name: &str| {
-        let is_reserved = matches!(Token::make_word(name, None), Token::Word(word)
-            if RESERVED_FOR_TABLE_ALIAS.contains(&word.keyword) || EXPRESSION_KEYWORDS.contains(&word.keyword));
-        name.starts_with(|it: char| it.is_ascii_lowercase() || it == '_')
-            && name.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '_')
-            && !is_reserved
-    };
-    let quote = move |arguments: &[ColumnarValue]| {
+    let quote = |arguments: &[ColumnarValue]| {
         let names = arguments[0].to_array(1)?;
-        let quoted = names.as_string::<i32>().iter().map(|name| match name? {
-            name if is_plain(name) => Some(name.to_owned()),
-            name => Some(format!("\"{}\"", name.replace('"', "\"\""))),
-        });
+        let quoted = names.as_string::<i32>().iter().map(|name| name.map(identifier));
         Ok(ColumnarValue::Array(Arc::new(quoted.collect::<StringArray>())))
     };
     let text = DataType::Utf8;
     create_udf("quote_ident", vec![text.clone()], text, Volatility::Immutable, Arc::new(quote))
+}
+
+fn identifier(name: &str) -> String {
+    let is_reserved = matches!(Token::make_word(name, None), Token::Word(word)
+        if RESERVED_FOR_TABLE_ALIAS.contains(&word.keyword) || EXPRESSION_KEYWORDS.contains(&word.keyword));
+    let is_plain = name.starts_with(|it: char| it.is_ascii_lowercase() || it == '_')
+        && name.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '_');
+    if is_plain && !is_reserved {
+        name.to_owned()
+    } else {
+        format!("\"{}\"", name.replace('"', "\"\""))
+    }
+}
+
+/// `format()`, with which Metabase builds names.
+fn format_texts(arrays: &[ArrayRef]) -> datafusion::error::Result<ArrayRef> {
+    let texts = arrays.iter().map(|array| cast(array, &DataType::Utf8));
+    let texts = texts.collect::<std::result::Result<Vec<_>, _>>()?;
+    let format_row = |row: usize| {
+        let mut values =
+            texts.iter().map(|it| it.is_valid(row).then(|| it.as_string::<i32>().value(row)));
+        let Some(template) = values.next().flatten() else { return Ok(None) };
+        let mut parts = template.split('%');
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            match (part.split_at_checked(1), values.next()) {
+                (Some(("s", rest)), Some(value)) => text.extend([value.unwrap_or_default(), rest]),
+                (Some(("I", rest)), Some(Some(name))) => {
+                    text.extend([identifier(name).as_str(), rest])
+                }
+                _ => return exec_err!("format() supports %s and %I, with one value for each"),
+            }
+        }
+        Ok(Some(text))
+    };
+    let rows = (0..arrays[0].len()).map(format_row);
+    Ok(Arc::new(rows.collect::<datafusion::error::Result<StringArray>>()?))
 }
 
 /// Makes `current_setting()` return the values of `settings`.

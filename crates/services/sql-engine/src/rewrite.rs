@@ -182,8 +182,10 @@ impl Rewriter<'_> {
             Ident::with_quote('"', target),
             given.take().or(needs_alias.then(|| alias(qualifier))),
         );
+        let spec = self.tables.get(&table.key()).filter(|_| self.scopes.find(&table).is_none());
+        let kept_columns = relation::columns_beside_window(spec.map(|it| &**it));
         let query = match versions {
-            Versions::No => window.map(|window| window.query(&target)),
+            Versions::No => window.map(|window| window.query(&target, &kept_columns)),
             Versions::All => Some(temporal::versions_query(&target)),
             Versions::AsOf(_) => return Err(temporal::misplaced()),
         };

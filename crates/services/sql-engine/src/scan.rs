@@ -20,6 +20,7 @@ use datafusion::physical_plan::{
 use keld_record::Record;
 use tokio::sync::mpsc::Sender;
 
+use crate::change_events::unchanged_warning;
 use crate::decode::RecordDecoder;
 use crate::table::{RowSource, TableSpec};
 use crate::{ErrorKind, OffsetRange, Progress, Result, StatementContext};
@@ -229,11 +230,7 @@ impl BatchWriter<'_> {
             ));
         }
         if self.decoder.has_unchanged {
-            context.progress().notice(format!(
-                "rows of topic {} have __debezium_unavailable_value in place of a large value that \
-                 an UPDATE left unchanged. Set REPLICA IDENTITY FULL on the source table",
-                table.topic
-            ));
+            context.progress().defect(unchanged_warning(&table.topic));
         }
         let mut batch = self.decoder.finish()?;
         if context.settings().disable_pushdown {

@@ -1,7 +1,8 @@
 //! Gives PostgreSQL's result where DataFusion would give another one without an error.
 //!
-//! `syntax` runs before planning, `lateral` and `correlation` after it, and the other modules in an analyzer rule,
-//! which sees the values of parameters. That rule must not change the type of an expression.
+//! `syntax` runs before planning and `typed_forms` during it. `lateral`, `correlation`, `rounding` and
+//! `local_times` run after it. The other modules run in an analyzer rule, which sees the values of
+//! parameters. No rule after planning may change the type of an expression.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
-use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::execution::{FunctionRegistry as _, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable as _, LogicalPlan, Operator};
@@ -19,18 +20,24 @@ use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingF
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 
 use crate::time_zone::localized;
-use crate::types::{ColumnType, UTC};
+use crate::types::ColumnType;
 
 pub(crate) mod array_literals;
 pub(crate) mod calls;
 mod conditions;
 pub(crate) mod correlation;
+mod decimals;
 mod filtered_aggregates;
 mod integers;
-mod intervals;
-mod json;
+pub(crate) mod intervals;
+pub(crate) mod json;
+mod json_objects;
 mod json_order;
+pub(crate) mod kernel;
 pub(crate) mod lateral;
+pub(crate) mod local_times;
+mod mode;
+mod rounding;
 mod set_operations;
 mod similar_to;
 mod subqueries;
@@ -38,12 +45,13 @@ mod sum;
 pub(crate) mod syntax;
 mod time_formats;
 mod timestamps;
+pub(crate) mod typed_forms;
 
 /// A version of the rules by which a query is evaluated.
 ///
 /// A view keeps the version that it was created with, because taking a row back must compute the
 /// values that adding it did.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[non_exhaustive]
 pub enum Semantics {
     /// DataFusion's rules.
@@ -53,8 +61,13 @@ pub enum Semantics {
     /// Like `V2`, and `FLOAT` is double precision, and `'{a,b}'` is an array in a cast or a JSON path.
     V3,
     /// Like `V3`, and a column is compared with JSON by the rules of `jsonb`.
-    #[default]
     V4,
+    /// Like `V4`, and amounts are rounded by their decimal digits, local times follow clock changes, and
+    /// a view's column keeps its time zone.
+    #[default]
+    V5,
+    /// Like `V5`, with the setting `postgres_types`.
+    V6,
 }
 
 /// Replaces one node of an expression, whose operands are already corrected.
@@ -80,13 +93,6 @@ struct Corrections;
 pub(crate) fn install(mut state: SessionState) -> SessionState {
     // This optimization helps only file formats, and fails on the plans that `lateral` builds.
     state.config_mut().options_mut().optimizer.enable_leaf_expression_pushdown = false;
-    let mut planners = state.expr_planners().to_vec();
-    let zone = state.config().options().execution.time_zone.as_deref().unwrap_or(UTC);
-    let timestamp = localized(&ColumnType::Timestamp.arrow(), zone);
-    planners.extend([
-        Arc::new(intervals::Planner { timestamp }) as _,
-        Arc::new(integers::Planner) as _,
-    ]);
     // These rules match columns by name, and so can apply a condition to the wrong side of a join.
     // Conditions are already pushed down in the logical plan.
     let mut physical_rules = state.physical_optimizers().to_vec();
@@ -96,13 +102,34 @@ pub(crate) fn install(mut state: SessionState) -> SessionState {
     builder.scalar_functions().get_or_insert_default().append(&mut functions);
     builder
         .with_physical_optimizer_rules(physical_rules)
-        .with_expr_planners(planners)
         .with_analyzer_rules(vec![
             Arc::new(ResolveGroupingFunction::new()),
             Arc::new(Corrections),
             Arc::new(TypeCoercion::new()),
         ])
         .build()
+}
+
+/// Adds the planners and functions of `semantics` to the state of one statement.
+pub(crate) fn add_planners(
+    state: &mut SessionState,
+    semantics: Semantics,
+    zone: &str,
+) -> Result<()> {
+    let timestamp = localized(&ColumnType::Timestamp.arrow(), zone);
+    if semantics >= Semantics::V5 {
+        let has_postgres_types = semantics == Semantics::V6;
+        state.register_expr_planner(Arc::new(typed_forms::Planner {
+            timestamp: timestamp.clone(),
+            has_postgres_types,
+        }))?;
+        state.register_udf(Arc::new(json_objects::function()))?;
+    }
+    if semantics >= Semantics::V2 {
+        state.register_expr_planner(Arc::new(intervals::Planner { timestamp }))?;
+        state.register_expr_planner(Arc::new(integers::Planner))?;
+    }
+    Ok(())
 }
 
 impl AnalyzerRule for Corrections {
@@ -133,15 +160,26 @@ pub(crate) fn compare_json_columns(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(corrected?.data)
 }
 
-/// Applies the rule that only a session with a time zone needs.
-pub(crate) fn cast_to_local_times(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let correct = |node| correct_expressions(node, &[timestamps::cast_to_local_time]);
-    Ok(plan.transform_up_with_subqueries(correct)?.data)
+/// Applies the rules of [`Semantics::V5`] that follow planning.
+pub(crate) fn correct_days_and_amounts(
+    plan: LogicalPlan,
+    semantics: Semantics,
+) -> Result<LogicalPlan> {
+    let mut rounding = rounding::Rounding::new(semantics == Semantics::V6);
+    let corrected = plan.transform_up_with_subqueries(|node| {
+        rounding.visit(node, |rounding, node| {
+            let correct = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
+                Ok(rounding.correct(expr, schema)?.or_else(|| local_times::correct(expr, schema)))
+            };
+            correct_expressions(node, &[correct])
+        })
+    });
+    Ok(corrected?.data)
 }
 
-fn correct_expressions(
+pub(crate) fn correct_expressions(
     node: LogicalPlan,
-    corrections: &[Correction],
+    corrections: &[impl Fn(&Expr, &DFSchema) -> Result<Option<Expr>>],
 ) -> Result<Transformed<LogicalPlan>> {
     let (schema, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
     let correct_root = |root: Expr| {
@@ -160,7 +198,7 @@ fn correct_expressions(
 }
 
 /// The text of a string constant.
-fn constant_text(expr: &Expr) -> Option<&str> {
+pub(crate) fn constant_text(expr: &Expr) -> Option<&str> {
     match expr {
         Expr::Cast(cast) if cast.field.data_type().is_string() => constant_text(&cast.expr),
         _ => expr.as_literal()?.try_as_str()?,
@@ -206,6 +244,6 @@ fn convert_compared(
 }
 
 /// The type of `expr`, or `Null` if it has none. DataFusion's type check reports that case.
-fn type_of(expr: &Expr, schema: &DFSchema) -> DataType {
+pub(crate) fn type_of(expr: &Expr, schema: &DFSchema) -> DataType {
     expr.get_type(schema).unwrap_or(DataType::Null)
 }

@@ -1,10 +1,11 @@
 //! Plans and runs the statements of one user.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::catalog::{MemorySchemaProvider, SchemaProvider as _};
+use datafusion::catalog::{MemorySchemaProvider, SchemaProvider as _, TableProvider};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
@@ -27,8 +28,8 @@ use crate::table::Tables;
 use crate::types::UTC;
 use crate::{
     ErrorKind, Progress, Result, Semantics, Settings, StatementContext, catalog, expansion,
-    numerals, plain_views, postgres_catalog, result_columns, semantics, size_limit, subscription,
-    windows,
+    numerals, plain_views, postgres_catalog, result_columns, semantics, size_limit, source_kinds,
+    subscription, time_zone, windows,
 };
 
 /// The memory pool and the temporary files that the sessions of a process share.
@@ -60,6 +61,8 @@ pub struct Planned {
     pub tables: Tables,
     /// The functions and the configuration with which it was planned.
     pub state: SessionState,
+    /// The rules by which it is evaluated.
+    pub semantics: Semantics,
 }
 
 /// The result of a statement. Dropping it stops the reading.
@@ -117,20 +120,72 @@ impl Session {
         StatementContext::with_snapshots(&self.client, self.settings.clone(), snapshots)
     }
 
+    /// A session of the same user outside any transaction block. The two must not plan at the same time.
+    #[must_use]
+    pub fn with_settings(&self, settings: Settings) -> Self {
+        Self {
+            settings,
+            engine: self.engine.clone(),
+            client: self.client.clone(),
+            user: self.user.clone(),
+            topics: self.topics.clone(),
+            system_catalog: None,
+            snapshots: None,
+        }
+    }
+
     /// Starts or ends a transaction block.
     pub fn transaction(&mut self, command: TransactionCommand) {
         match command {
-            TransactionCommand::Begin => {}
-            TransactionCommand::BeginRepeatable => {
-                self.snapshots.get_or_insert_default();
+            TransactionCommand::Begin { is_repeatable, is_read_only } => {
+                if is_repeatable {
+                    self.snapshots.get_or_insert_default();
+                }
+                self.settings
+                    .is_block_read_only
+                    .get_or_insert(is_read_only.unwrap_or(self.settings.is_read_only));
             }
-            TransactionCommand::Commit | TransactionCommand::Rollback => self.snapshots = None,
+            TransactionCommand::Commit | TransactionCommand::Rollback => {
+                self.snapshots = None;
+                self.settings.is_block_read_only = None;
+            }
         }
         self.settings.is_repeatable = self.snapshots.is_some();
     }
 
     /// Plans a query. Tables in `known` keep the types that they have there.
+    ///
+    /// Release 0.3 knew no source types. A query that is valid only without them is planned so, unless
+    /// `type_fallback` is off.
     pub async fn plan(
+        &mut self,
+        context: &Arc<StatementContext>,
+        query: &Query,
+        known: &Tables,
+    ) -> Result<Planned> {
+        let typed = Box::pin(self.plan_once(context, query, known)).await;
+        let has_source_types = context.has_source_types.swap(false, Ordering::Relaxed);
+        if !has_source_types || query.is_catalog || !context.settings().has_type_fallback() {
+            return typed;
+        }
+        let Some(error) = type_error(&typed) else { return typed };
+
+        context.wants_source_types.store(false, Ordering::Relaxed);
+        let plain = Box::pin(self.plan_once(context, query, known)).await;
+        context.wants_source_types.store(true, Ordering::Relaxed);
+        if plain.is_err() || type_error(&plain).is_some() {
+            return typed;
+        }
+
+        let cause = error.message.lines().next().unwrap_or_default();
+        context.progress().notice(format!(
+            "this statement ran as after SET source_types = off, with times as numbers and \
+             decimals as text, because it is invalid with the source's types: {cause}"
+        ));
+        plain
+    }
+
+    async fn plan_once(
         &mut self,
         context: &Arc<StatementContext>,
         query: &Query,
@@ -140,18 +195,24 @@ impl Session {
         let mut syntax = query.syntax.clone();
         // Any server must compute the same rows for a view.
         let zone = if query.is_view { UTC } else { context.settings().time_zone() };
+        let rules = match query {
+            Query { is_catalog: true, .. } => Semantics::V1,
+            Query { is_view: true, .. } => query.semantics,
+            _ => context.settings().semantics(),
+        };
         let (planner, tables) = if query.is_catalog {
             References::of(&mut syntax)?;
+            postgres_catalog::separate_views(context, &query.text, &mut syntax).await?;
             (self.system_catalog()?, postgres_catalog::tables(context, &query.text).await?)
         } else {
             // The state of a stream or a materialized view could not follow a replaced definition.
             if !query.is_view {
                 plain_views::expand(context, &mut syntax, None).await?;
             }
-            let planner = match query.semantics {
+            let planner = match rules {
                 Semantics::V1 => self.engine.context(UTC)?,
-                Semantics::V2 | Semantics::V3 | Semantics::V4 => {
-                    semantics::syntax::rewrite(&mut syntax, query.semantics);
+                _ => {
+                    semantics::syntax::rewrite(&mut syntax, rules);
                     if zone == UTC {
                         self.topics.clone()
                     } else {
@@ -164,21 +225,27 @@ impl Session {
             let resolving: Vec<_> =
                 references.tables().into_iter().map(|it| resolve(context, it, known)).collect();
             let tables: Tables = try_join_all(resolving).await?.into_iter().collect();
-            references.rewrite(&mut syntax, &tables, query.semantics)?;
+            references.rewrite(&mut syntax, &tables, rules)?;
+            if rules >= Semantics::V5 {
+                semantics::typed_forms::mark(&mut syntax, rules == Semantics::V6);
+            }
             (planner, tables)
         };
         let schema = MemorySchemaProvider::new();
         for (name, spec) in &tables {
             let reader = (!query.is_catalog).then(|| Arc::clone(context));
-            schema.register_table(
-                name.clone(),
-                Arc::new(TopicTable::new(Arc::clone(spec), reader, zone)),
-            )?;
+            let mut table: Arc<dyn TableProvider> =
+                Arc::new(TopicTable::new(Arc::clone(spec), reader, zone));
+            if rules >= Semantics::V5 {
+                table = time_zone::with_column_zones(name, table, &spec.columns)?;
+            }
+            schema.register_table(name.clone(), table)?;
         }
         let database =
             planner.catalog(DATABASE).ok_or_else(|| ErrorKind::Invalid.error("no database"))?;
         database.register_schema(SCHEMA, Arc::new(schema))?;
         let mut state = planner.state();
+        semantics::add_planners(&mut state, rules, zone)?;
         // Tools wrap a user's query in `SELECT * FROM (…) LIMIT 1000`, and expect its order.
         state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination =
             query.is_view;
@@ -189,17 +256,18 @@ impl Session {
         }
         let mut plan = semantics::lateral::unnest_left_side(plan?)?;
         expansion::check_plan(&plan)?;
-        if query.semantics == Semantics::V4 && !query.is_catalog {
+        if rules >= Semantics::V4 {
             plan = semantics::compare_json_columns(plan)?;
             plan = semantics::correlation::join_outer_values(plan)?;
         }
-        if zone != UTC {
-            plan = semantics::cast_to_local_times(plan)?;
+        if rules >= Semantics::V5 {
+            plan = semantics::correct_days_and_amounts(plan, rules)?;
         }
+        let plan = source_kinds::apply(context, plan, &tables, rules)?;
         numerals::warn(context, &plan, &tables)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;
-        Ok(Planned { plan: result_columns::present(plan, query)?, tables, state })
+        Ok(Planned { plan: result_columns::present(plan, query)?, tables, state, semantics: rules })
     }
 
     /// Runs `SHOW TABLES`.
@@ -260,6 +328,16 @@ impl Session {
         postgres_catalog::update_settings(&context, self.settings.clone());
         Ok(self.system_catalog.insert(context).clone())
     }
+}
+
+/// The error of a query that other column types might avoid. Some appear only in the optimizer.
+fn type_error(planned: &Result<Planned>) -> Option<crate::SqlError> {
+    let error = match planned {
+        Ok(Planned { plan, state, .. }) => state.optimize(plan).err()?.into(),
+        Err(error) => error.clone(),
+    };
+    matches!(error.kind, ErrorKind::Invalid | ErrorKind::Unsupported | ErrorKind::Data)
+        .then_some(error)
 }
 
 async fn resolve(

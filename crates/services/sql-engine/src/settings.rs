@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use keld_config::edition::{Edition, Unit};
+
 use crate::types::UTC;
-use crate::{ErrorKind, Result, time_zone};
+use crate::{ErrorKind, Result, Semantics, time_zone};
 
 /// The PostgreSQL version that the server reports. Clients choose their catalog queries by it.
 pub const SERVER_VERSION: &str = "16.0";
@@ -38,12 +40,23 @@ pub struct Settings {
     /// `pushdown = off`: scans read and decode everything.
     pub disable_pushdown: bool,
     /// `source_types = off`: the fields of change events and of Connect's envelope have the types of
-    /// their JSON.
-    pub disable_source_types: bool,
+    /// their JSON. `None` leaves it to the edition.
+    source_types: Option<bool>,
+    /// `type_fallback`: a query that is valid only without source types runs without them.
+    type_fallback: Option<bool>,
+    /// `postgres_types`: arithmetic and time functions have PostgreSQL's result types.
+    postgres_types: Option<bool>,
+    /// The edition until `SET edition`, and after `RESET`.
+    pub initial_edition: Edition,
+    edition: Option<Edition>,
     /// The longest run time of a statement. `SET statement_timeout` cannot exceed it.
     pub timeout_max: Option<Duration>,
     /// Whether a `REPEATABLE READ` transaction block is open.
     pub(crate) is_repeatable: bool,
+    /// Whether the transaction block is `READ ONLY`, if one is open.
+    pub(crate) is_block_read_only: Option<bool>,
+    /// `default_transaction_read_only`.
+    pub(crate) is_read_only: bool,
     timeout: Option<Duration>,
     /// `None` for UTC.
     time_zone: Option<String>,
@@ -61,23 +74,75 @@ impl Settings {
         self.time_zone.as_deref().unwrap_or(UTC)
     }
 
+    pub(crate) fn has_source_types(&self) -> bool {
+        self.source_types.unwrap_or_else(|| Unit::Sql.is_on("source_types", self.edition()))
+    }
+
+    pub(crate) fn has_type_fallback(&self) -> bool {
+        self.type_fallback.unwrap_or_else(|| Unit::Sql.is_on("type_fallback", self.edition()))
+    }
+
+    /// Whether a transaction block is open.
+    pub fn is_in_block(&self) -> bool {
+        self.is_block_read_only.is_some()
+    }
+
+    /// Whether the client has promised not to write.
+    pub fn forbids_writes(&self) -> bool {
+        self.is_block_read_only.unwrap_or(self.is_read_only)
+    }
+
+    /// The rules by which the session's queries and new views are evaluated.
+    pub fn semantics(&self) -> Semantics {
+        if self.has_postgres_types() { Semantics::V6 } else { Semantics::V5 }
+    }
+
+    fn has_postgres_types(&self) -> bool {
+        self.postgres_types.unwrap_or_else(|| Unit::Sql.is_on("postgres_types", self.edition()))
+    }
+
+    fn edition(&self) -> Edition {
+        self.edition.unwrap_or(self.initial_edition)
+    }
+
     /// Applies `SET name = value`. `None` restores the default, also of `all`.
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let lowercase = value.map(str::to_lowercase);
         let expected = |what: &str| ErrorKind::Invalid.error(format!("{name} must be {what}"));
+        let switch = || match lowercase.as_deref() {
+            None => Ok(None),
+            Some("on" | "true") => Ok(Some(true)),
+            Some("off" | "false") => Ok(Some(false)),
+            Some(_) => Err(expected("on or off")),
+        };
         match (name, lowercase.as_deref()) {
             ("all", None) => {
-                let Self { timeout_max, is_repeatable, .. } = *self;
-                *self = Self { timeout_max, is_repeatable, ..Self::default() };
+                let Self {
+                    timeout_max, is_repeatable, is_block_read_only, initial_edition, ..
+                } = *self;
+                *self = Self {
+                    timeout_max,
+                    is_repeatable,
+                    is_block_read_only,
+                    initial_edition,
+                    ..Self::default()
+                };
             }
             ("bad_records", None | Some("fail")) => self.skip_bad_records = false,
             ("bad_records", Some("skip")) => self.skip_bad_records = true,
             ("bad_records", _) => return Err(expected("'fail' or 'skip'")),
-            ("pushdown", None | Some("on" | "true")) => self.disable_pushdown = false,
-            ("pushdown", Some("off" | "false")) => self.disable_pushdown = true,
-            ("source_types", None | Some("on" | "true")) => self.disable_source_types = false,
-            ("source_types", Some("off" | "false")) => self.disable_source_types = true,
-            ("pushdown" | "source_types", _) => return Err(expected("on or off")),
+            ("edition", _) => {
+                let edition = value.map(str::parse::<Edition>).transpose();
+                self.edition = edition.map_err(|it| ErrorKind::Invalid.error(it.to_string()))?;
+            }
+            ("default_transaction_read_only", _) => self.is_read_only = switch()? == Some(true),
+            ("transaction_read_only", _) => {
+                self.is_block_read_only = self.is_block_read_only.and(Some(switch()? == Some(true)))
+            }
+            ("postgres_types", _) => self.postgres_types = switch()?,
+            ("pushdown", _) => self.disable_pushdown = switch()? == Some(false),
+            ("source_types", _) => self.source_types = switch()?,
+            ("type_fallback", _) => self.type_fallback = switch()?,
             ("timezone", _) => self.time_zone = time_zone::parse(value.unwrap_or("UTC"))?,
             ("statement_timeout", None | Some("0")) => self.timeout = None,
             ("statement_timeout", Some(text)) => {
@@ -107,10 +172,16 @@ impl Settings {
 
     /// The value that `SHOW name` returns.
     pub fn show(&self, name: &str) -> Result<String> {
+        let switch = |is_on: bool| if is_on { "on" } else { "off" }.to_owned();
         Ok(match name {
             "bad_records" => if self.skip_bad_records { "skip" } else { "fail" }.to_owned(),
-            "pushdown" => if self.disable_pushdown { "off" } else { "on" }.to_owned(),
-            "source_types" => if self.disable_source_types { "off" } else { "on" }.to_owned(),
+            "edition" => self.edition().to_string(),
+            "default_transaction_read_only" => switch(self.is_read_only),
+            "transaction_read_only" => switch(self.forbids_writes()),
+            "postgres_types" => switch(self.has_postgres_types()),
+            "pushdown" => switch(!self.disable_pushdown),
+            "source_types" => switch(self.has_source_types()),
+            "type_fallback" => switch(self.has_type_fallback()),
             "statement_timeout" => self.timeout().unwrap_or_default().as_millis().to_string(),
             "transaction_isolation" if self.is_repeatable => "repeatable read".to_owned(),
             "timezone" => self.time_zone.as_deref().unwrap_or("UTC").to_owned(),
@@ -127,7 +198,8 @@ impl Settings {
 
 fn unknown(name: &str) -> crate::SqlError {
     ErrorKind::Invalid.error(format!("unknown setting {name}")).with_hint(
-        "the settings are bad_records, pushdown, source_types, statement_timeout and timezone",
+        "the settings are bad_records, edition, postgres_types, pushdown, source_types, \
+         statement_timeout, timezone and type_fallback",
     )
 }
 

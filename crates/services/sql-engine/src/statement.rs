@@ -41,7 +41,10 @@ pub enum Statement {
     /// `SHOW TABLES`.
     ShowTables,
     /// `SHOW VIEWS`.
-    ShowViews,
+    ShowViews {
+        /// Whether `EXTENDED` asks for the age of scheduled views.
+        is_extended: bool,
+    },
     /// `DESCRIBE name` or `DESCRIBE latest(name)`.
     Describe {
         /// The table.
@@ -55,8 +58,7 @@ pub enum Statement {
     Set(String, Option<String>),
     /// `BEGIN`, `COMMIT` or `ROLLBACK`, which drivers send by themselves.
     Transaction(TransactionCommand),
-    /// The command tag of `SAVEPOINT`, `RELEASE`, `ROLLBACK TO` or `UNLISTEN`. A transaction block
-    /// cannot write, and there is no `LISTEN`.
+    /// The command tag of `SAVEPOINT`, `RELEASE`, `ROLLBACK TO` or `UNLISTEN`.
     NoEffect(&'static str),
     /// `DECLARE`, `FETCH` or `CLOSE` of one cursor.
     Cursor(CursorCommand),
@@ -80,6 +82,26 @@ pub enum Statement {
         name: Name,
         /// Whether a missing object is accepted.
         if_exists: bool,
+        /// Whether the views that read it are dropped too.
+        cascades: bool,
+    },
+    /// `ALTER … RENAME TO`, with which dbt puts a new view in place.
+    Rename {
+        /// The current name.
+        name: Name,
+        /// The new name.
+        to: Name,
+    },
+    /// `SHOW CREATE`.
+    ShowCreate(Name),
+    /// `REFRESH MATERIALIZED VIEW`.
+    Refresh(Name),
+    /// `ALTER STREAM … REBUILD` or `ALTER MATERIALIZED VIEW … REBUILD`.
+    Rebuild {
+        /// The kind of view, in the form of `Definition::kind`.
+        kind: &'static str,
+        /// Its name.
+        name: Name,
     },
     /// `WAIT FOR` a view.
     WaitFor(Name),
@@ -91,9 +113,12 @@ pub enum Statement {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransactionCommand {
     /// `BEGIN` or `START TRANSACTION`.
-    Begin,
-    /// The same with `ISOLATION LEVEL REPEATABLE READ`.
-    BeginRepeatable,
+    Begin {
+        /// Whether the isolation level is `REPEATABLE READ`.
+        is_repeatable: bool,
+        /// `READ ONLY` or `READ WRITE`, if either is given.
+        is_read_only: Option<bool>,
+    },
     /// `COMMIT` or `END`.
     Commit,
     /// `ROLLBACK`.
@@ -127,7 +152,8 @@ pub struct Query {
 /// The declaration of a topic's columns.
 #[derive(Clone, Debug)]
 pub struct CreateTable {
-    pub(crate) name: Name,
+    /// The name of the table.
+    pub name: Name,
     pub(crate) topic: Option<String>,
     pub(crate) columns: Vec<(Name, ColumnType)>,
     pub(crate) or_replace: bool,
@@ -145,6 +171,8 @@ pub struct CreateView {
     pub if_not_exists: bool,
     /// Whether an existing view with that name is replaced.
     pub or_replace: bool,
+    /// Whether a replacement may remove or retype columns.
+    pub may_change_columns: bool,
     /// The options of the `WITH` clause, by lowercase name.
     pub options: BTreeMap<String, String>,
     /// The query.
@@ -154,10 +182,14 @@ pub struct CreateView {
 /// The definition of a plain view.
 #[derive(Clone, Debug)]
 pub struct CreatePlainView {
-    pub(crate) name: Name,
-    pub(crate) query: Query,
-    pub(crate) or_replace: bool,
-    pub(crate) if_not_exists: bool,
+    /// The name of the view.
+    pub name: Name,
+    /// The query.
+    pub query: Query,
+    /// Whether an existing plain view with that name is replaced.
+    pub or_replace: bool,
+    /// Whether an existing view with that name is accepted.
+    pub if_not_exists: bool,
 }
 
 impl Query {
@@ -169,6 +201,29 @@ impl Query {
             return Ok(Self { is_view: true, semantics, ..query });
         }
         Err(ErrorKind::Syntax.error("expected one query"))
+    }
+
+    /// Parses the query of a view that runs it like any other query.
+    pub fn parse_scheduled(text: &str) -> Result<Self> {
+        let query = Self::parse_view(text, Semantics::default())?;
+        if query.is_catalog || !matches!(*query.syntax, ast::Statement::Query(_)) {
+            return Err(
+                ErrorKind::Unsupported.error("a view cannot use EXPLAIN or the system catalog")
+            );
+        }
+        Ok(Self { is_view: false, ..query })
+    }
+
+    /// The query of a view as a statement of its own.
+    #[must_use]
+    pub fn as_select(&self) -> Self {
+        Self { is_view: false, ..self.clone() }
+    }
+
+    /// The query of a new view under other rules, from [`Semantics::V2`] on.
+    #[must_use]
+    pub fn with_semantics(&self, semantics: Semantics) -> Self {
+        Self { semantics, ..self.clone() }
     }
 
     /// Whether the query reads PostgreSQL's system catalog instead of topics.
@@ -242,6 +297,10 @@ fn parse_statement(source: &Source<'_>) -> Result<Statement> {
             parser.prev_token();
             copy::parse(&mut parser, source)?
         }
+        "alter" if declare::is_rebuild(source) => declare::parse_rebuild(&mut parser, source)?,
+        "alter" => declare::parse_rename(&mut parser, source)?,
+        "refresh" => declare::parse_refresh(&mut parser)?,
+        "show" if eat_word(&mut parser, "create") => declare::parse_show_create(&mut parser)?,
         "declare" => return cursors::parse_declare(&mut parser, source),
         "fetch" => cursors::parse_fetch(&mut parser)?,
         "create" => declare::parse_create(&mut parser, source)?,
@@ -289,31 +348,42 @@ fn session_command(source: &Source<'_>) -> Result<Statement> {
     // Every statement takes its own snapshot, which is what `read committed` promises.
     let is_weak =
         |modes: &[&str]| !modes.contains(&"serializable") && !modes.contains(&"repeatable");
+    let is_read_only =
+        words.iter().find(|it| ["only", "write"].contains(it)).map(|it| *it == "only");
     let set = |name: &str, value: &[&str]| {
         let value = Some(value.concat().replace(',', ", ")).filter(|_| value != ["default"]);
         Statement::Set(name.to_lowercase(), value)
     };
     Ok(match words[..] {
         ["show", "tables" | "topics"] => Statement::ShowTables,
-        ["show", "views" | "streams"] => Statement::ShowViews,
+        ["show", "views" | "streams"] => Statement::ShowViews { is_extended: false },
+        ["show", "views" | "streams", "extended"] => Statement::ShowViews { is_extended: true },
         ["show", "transaction", "isolation", "level"] => {
             Statement::Show("transaction_isolation".into())
         }
         ["show", "time", "zone"] => Statement::Show("timezone".into()),
         ["show", name] => Statement::Show(name.to_lowercase()),
         ["set", "time", "zone", ref value @ ..] => set("timezone", value),
-        ["set", "transaction" | "characteristics", ref modes @ ..] if is_weak(modes) => {
-            set("transaction_isolation", &["default"])
+        ["set", scope @ ("transaction" | "characteristics"), ref modes @ ..] if is_weak(modes) => {
+            let name = if scope == "transaction" {
+                "transaction_read_only"
+            } else {
+                "default_transaction_read_only"
+            };
+            match is_read_only {
+                Some(is_on) => Statement::Set(name.into(), Some(is_on.to_string())),
+                None => set("transaction_isolation", &["default"]),
+            }
         }
         ["set", name, "=" | "to", ref value @ ..] if !value.is_empty() => set(name, value),
         ["reset", name] => set(name, &["default"]),
-        ["begin", ref modes @ ..] | ["start", "transaction", ref modes @ ..] if is_weak(modes) => {
-            Statement::Transaction(TransactionCommand::Begin)
-        }
         ["begin", ref modes @ ..] | ["start", "transaction", ref modes @ ..]
-            if modes.contains(&"repeatable") =>
+            if !modes.contains(&"serializable") =>
         {
-            Statement::Transaction(TransactionCommand::BeginRepeatable)
+            Statement::Transaction(TransactionCommand::Begin {
+                is_repeatable: modes.contains(&"repeatable"),
+                is_read_only,
+            })
         }
         ["commit" | "end"] | ["commit" | "end", "work" | "transaction"] => {
             Statement::Transaction(TransactionCommand::Commit)
@@ -355,7 +425,7 @@ fn parse_name(parser: &mut Parser<'_>) -> Result<Name> {
 fn unsupported(source: &Source<'_>) -> SqlError {
     let start: String = source.text.chars().take(60).collect();
     ErrorKind::Unsupported.error(format!("this statement is not supported: {start}")).with_hint(
-        "use SELECT, EXPLAIN, DESCRIBE, SHOW, SET, WAIT FOR, SUBSCRIBE, or CREATE and DROP of a TABLE, \
+        "use SELECT, EXPLAIN, DESCRIBE, SHOW, SET, WAIT FOR, SUBSCRIBE, REFRESH, or CREATE and DROP of a TABLE, \
          VIEW, STREAM or MATERIALIZED VIEW",
     )
 }

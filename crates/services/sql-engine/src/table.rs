@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 
+use crate::SourceKinds;
 use crate::types::{Column, ColumnType};
 
 /// Why a record without a key is a bad record for `latest()`.
@@ -42,6 +43,24 @@ pub struct TableSpec {
     /// The fields whose JSON must be converted before it fits their column, by their path.
     #[serde(default)]
     pub encodings: BTreeMap<String, FieldEncoding>,
+    /// The ID of the source's newest repeated snapshot, which the columns describe, or 0.
+    #[serde(default)]
+    pub snapshot: i64,
+    /// The columns that Keld's source had stored, with their types if SQL has them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub source_columns: BTreeMap<String, Option<ColumnType>>,
+    /// The columns whose source type SQL lacks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub source_kinds: SourceKinds,
+    /// Whether the topic had no value that could show its format.
+    #[serde(default)]
+    pub is_unsampled: bool,
+    /// Added to the offsets in row IDs, so that they stay unique after a rename has renumbered them.
+    #[serde(default)]
+    pub offset_shift: i64,
+    /// The topic's name before its first rename. A source pipe keeps writing to that one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renamed_from: Option<String>,
     /// The text columns in which the sample had only numbers.
     #[serde(skip)]
     pub numeral_columns: Vec<String>,
@@ -166,6 +185,11 @@ impl TableSpec {
     /// Whether `*` leaves out metadata columns. It keeps them if the table has nothing else.
     pub(crate) fn hides_metadata(&self) -> bool {
         self.rows != RowSource::View && !self.columns.is_empty()
+    }
+
+    /// Whether a repeated snapshot of the source removes the rows that it lacks.
+    pub fn follows_snapshots(&self) -> bool {
+        self.rows == RowSource::Latest && (self.is_debezium || !self.is_declared)
     }
 
     /// Whether the values are JSON without a schema or an envelope, and no statement has chosen

@@ -5,8 +5,16 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::timezone::Tz;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::catalog::TableProvider;
+use datafusion::common::TableReference;
+use datafusion::datasource::{ViewTable, provider_as_source};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, cast};
 
-use crate::{ErrorKind, Result};
+use crate::types::{Column, ColumnType, LOCAL_TIME, UTC};
+use crate::{ErrorKind, Planned, Result, Semantics};
+
+/// The zone of a view's column of local times, which are stored as if they were in UTC.
+const NO_ZONE: &str = "none";
 
 /// Returns the zone that `SET timezone` names, or `None` for UTC.
 pub(crate) fn parse(name: &str) -> Result<Option<String>> {
@@ -38,4 +46,56 @@ pub(crate) fn localized(data_type: &DataType, zone: &str) -> DataType {
 
 pub(crate) fn localized_field(field: &Field, zone: &str) -> FieldRef {
     Arc::new(field.clone().with_data_type(localized(field.data_type(), zone)))
+}
+
+/// The zone of a timestamp type, unless it is UTC.
+pub(crate) fn of_type(data_type: &DataType) -> Option<&str> {
+    match data_type {
+        DataType::Timestamp(_, Some(zone)) if ![UTC, "UTC"].contains(&&**zone) => Some(zone),
+        _ => None,
+    }
+}
+
+impl Planned {
+    /// Whether a view of this query has a column of local times. Earlier rules made them instants.
+    pub fn keeps_local_times(&self) -> bool {
+        let is_local = |field: &FieldRef| matches!(field.data_type(), DataType::Timestamp(_, None));
+        self.semantics == Semantics::V6 && self.plan.schema().fields().iter().any(is_local)
+    }
+}
+
+/// Notes in a view's `columns` the zones that they have in its query. The topic holds only instants.
+pub fn keep_zones(columns: &mut [Column], query: &Planned) {
+    for column in columns {
+        let Some((_, field)) = query.plan.schema().fields().find(&column.name) else { continue };
+        column.zone = match field.data_type() {
+            DataType::Timestamp(_, None) if query.keeps_local_times() => Some(NO_ZONE.to_owned()),
+            other => of_type(other).map(str::to_owned),
+        };
+    }
+}
+
+/// Gives the columns of a view's `table` the zones that [`keep_zones`] has noted.
+pub(crate) fn with_column_zones(
+    name: &str,
+    table: Arc<dyn TableProvider>,
+    columns: &[Column],
+) -> Result<Arc<dyn TableProvider>> {
+    if columns.iter().all(|column| column.zone.is_none()) {
+        return Ok(table);
+    }
+
+    let rows =
+        LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(table), None)?;
+    let utc = ColumnType::Timestamp.arrow();
+    let fields = rows.schema().iter().enumerate().map(|(index, (qualifier, field))| {
+        let stored = Expr::from((qualifier, field));
+        match columns.get(index).and_then(|column| column.zone.as_deref()) {
+            None => stored,
+            Some(NO_ZONE) => cast(cast(stored, utc.clone()), LOCAL_TIME).alias(field.name()),
+            Some(zone) => cast(stored, localized(&utc, zone)).alias(field.name()),
+        }
+    });
+    let fields: Vec<Expr> = fields.collect();
+    Ok(Arc::new(ViewTable::new(rows.project(fields)?.build()?, None)))
 }

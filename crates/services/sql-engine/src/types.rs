@@ -16,6 +16,9 @@ pub(crate) mod scalars;
 /// The time zone of all timestamps.
 pub const UTC: &str = "+00:00";
 
+/// PostgreSQL's `timestamp without time zone`.
+pub(crate) const LOCAL_TIME: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
+
 /// The largest precision of a decimal.
 pub(crate) const PRECISION_MAX: u8 = 38;
 
@@ -39,6 +42,9 @@ pub struct Column {
     /// The type of its values.
     #[serde(rename = "type")]
     pub column_type: ColumnType,
+    /// The time zone that a view's query has given to its timestamps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
 }
 
 /// The type of a column.
@@ -72,7 +78,7 @@ pub enum ColumnType {
 impl Column {
     /// Creates a column.
     pub fn new(name: impl Into<String>, column_type: ColumnType) -> Self {
-        Self { name: name.into(), column_type }
+        Self { name: name.into(), column_type, zone: None }
     }
 
     /// The Arrow field of the column.

@@ -14,8 +14,11 @@ use crate::time_zone::localized;
 use crate::types::{ColumnType, UTC};
 use crate::{ErrorKind, Result};
 
+mod local_days;
 mod sessions;
 
+use local_days::day_bound;
+pub use local_days::{DAY_END, DAY_START, LocalDays};
 pub(crate) use sessions::session_functions;
 
 /// `session_start(time, gap_ms) OVER (ORDER BY time)` returns the first time of the row's session.
@@ -36,7 +39,7 @@ pub const VALID_AT: &str = "valid_at";
 /// The most hopping windows that one record can be in.
 pub(crate) const OVERLAP_MAX: i64 = 1000;
 
-const DAY_MS: i64 = 86_400_000;
+pub(crate) const DAY_MS: i64 = 86_400_000;
 
 /// About 100 years, which keeps all window arithmetic far from overflow.
 const INTERVAL_MS_MAX: i64 = 36_500 * DAY_MS;
@@ -61,7 +64,7 @@ pub fn interval_ms(text: &str) -> Result<i64> {
 }
 
 /// The functions for a session in the time zone `zone`.
-pub(crate) fn functions(zone: &str) -> [ScalarUDF; 3] {
+pub(crate) fn functions(zone: &str) -> [ScalarUDF; 5] {
     type Bounds = fn(&[ColumnarValue]) -> datafusion::error::Result<ColumnarValue>;
     let time = ColumnType::Timestamp;
     let bounds = |name: &str, arguments: Vec<DataType>, result: ColumnType, function: Bounds| {
@@ -74,6 +77,8 @@ pub(crate) fn functions(zone: &str) -> [ScalarUDF; 3] {
     let list = ColumnType::List(Box::new(time.clone()));
     [
         bounds(TUMBLE_START, vec![time.arrow(), DataType::Int64], time.clone(), tumble_start),
+        bounds(DAY_START, vec![time.arrow(), DataType::Utf8], time.clone(), day_bound::<0>),
+        bounds(DAY_END, vec![time.arrow(), DataType::Utf8], time.clone(), day_bound::<1>),
         bounds(HOP_STARTS, vec![time.arrow(), DataType::Int64, DataType::Int64], list, hop_starts),
         create_udf(
             VALID_AT,

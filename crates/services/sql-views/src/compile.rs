@@ -22,14 +22,13 @@ use keld_sql_engine::{ErrorKind, Planned, Result, Semantics, StatementContext, T
 use keld_streams::{BatchOutput, Topology};
 
 use crate::changes::{Change, RowCodec, json_array, schema_of};
-use crate::operators::latest::{Latest, Version, truncation_keys};
+use crate::operators::input_guard::InputGuard;
 use crate::operators::lookup::Lookups;
-use crate::operators::source::{self, BlockingClient, TopicSource};
+use crate::operators::source::{BlockingClient, TopicSource};
 use crate::operators::stateless::{Projection, Step};
-use flow::{BATCH_RECORDS, Flow, TopicStream, Upstream, batch_error};
+use flow::{Flow, TopicStream, Upstream};
 use prepare::unsupported;
-pub(crate) use sink::OutputRecord;
-use sink::Sink;
+pub(crate) use sink::{OutputRecord, Sink};
 use time_roles::{TimeRole, role_of};
 
 mod aggregates;
@@ -40,6 +39,8 @@ mod hopping_windows;
 mod interval_joins;
 mod join_sides;
 mod joins;
+mod latest_rows;
+mod local_days;
 mod prepare;
 mod renames;
 mod row_numbers;
@@ -49,10 +50,10 @@ mod temporal_joins;
 mod time_roles;
 mod window_functions;
 
-/// The first word of a layout, with the semantics of such views. New views get the last one. Add a
+/// The first word of a layout, with the semantics of such views. Add a
 /// version when the result of an expression, the decoding of the inputs, or the format of the state
 /// or of the repartition topics, changes.
-const VERSIONS: [(&str, Semantics); 7] = [
+const VERSIONS: [(&str, Semantics); 9] = [
     ("v1", Semantics::V1),
     ("v2", Semantics::V2),
     ("v3", Semantics::V3),
@@ -60,6 +61,8 @@ const VERSIONS: [(&str, Semantics); 7] = [
     ("v5", Semantics::V4),
     ("v6", Semantics::V4),
     ("v7", Semantics::V4),
+    ("v8", Semantics::V5),
+    ("v9", Semantics::V6),
 ];
 
 /// The version in the layout of `view`, or the newest if it has none or an unknown one.
@@ -69,9 +72,19 @@ pub(crate) fn version(view: &View) -> (&'static str, Semantics) {
     VERSIONS.into_iter().find(|(name, _)| Some(*name) == stored).unwrap_or(newest)
 }
 
+/// The version of a new view with `semantics`.
+pub(crate) fn newest_version(semantics: Semantics) -> &'static str {
+    VERSIONS.into_iter().rfind(|(_, own)| *own == semantics).map_or("", |(name, _)| name)
+}
+
 /// The topic that feeds a stateful operator.
 pub(crate) fn repartition_topic(application: &str, stage: &str) -> String {
     format!("{application}-{stage}-repartition")
+}
+
+/// The topic with the input records that a stream has dropped as late.
+pub(crate) fn late_topic(application: &str) -> String {
+    format!("{application}-late")
 }
 
 /// A compiled view.
@@ -90,6 +103,7 @@ pub(crate) struct Compiled {
     /// The records that the view has before any input.
     pub(crate) initial: Vec<OutputRecord>,
     pub(crate) lookups: Arc<Lookups>,
+    pub(crate) guard: Arc<InputGuard>,
     pub(crate) notices: Vec<String>,
 }
 
@@ -124,6 +138,8 @@ struct Compiler<'t, 's> {
     layout: String,
     has_windows: bool,
     hold_ms: i64,
+    /// For each windowed aggregation, a period at whose multiples all its windows end.
+    alignments_ms: Vec<i64>,
     lookups: Arc<Lookups>,
     notices: Vec<String>,
 }
@@ -145,6 +161,7 @@ pub(crate) fn compile(
         client: BlockingClient {
             context: Arc::clone(context),
             runtime: tokio::runtime::Handle::current(),
+            guard: Arc::default(),
         },
         application: view.application.clone(),
         is_materialized: view.is_materialized,
@@ -164,6 +181,7 @@ pub(crate) fn compile(
         layout: version(view).0.to_owned(),
         has_windows: false,
         hold_ms: 0,
+        alignments_ms: Vec::new(),
         lookups: Arc::default(),
         notices: Vec::new(),
     };
@@ -192,7 +210,10 @@ pub(crate) fn compile(
     let now = [context.client().env().clock.wall_ms()];
     let initial =
         flow.initial_rows()?.map(|rows| sink.records(&rows, &now)).transpose()?.unwrap_or_default();
-    let columns = sink.columns();
+    let mut columns = sink.columns();
+    keld_sql_engine::keep_zones(&mut columns, planned);
+    // A sink would take these rows for a snapshot of the whole view, and delete the others.
+    let drops_marks = view.is_materialized || !matches!(flow.upstream, Upstream::Topic(..));
     let records = match view.copies_values {
         true => flow.copy_records()?,
         false if matches!(flow.upstream, Upstream::Topic(..)) && only_filters(view, &columns) => {
@@ -202,11 +223,21 @@ pub(crate) fn compile(
             flow.finish(view.is_materialized, move |changes, times| sink.records(changes, times))
         }
     };
+    let records = if drops_marks { records.without_headers("__keld.snapshot") } else { records };
     records.to(topic);
+
+    let guard = Arc::clone(&compiler.client.guard);
+    let alignment_ms = match compiler.alignments_ms[..] {
+        [only] if compiler.stages.len() == 1 => only,
+        _ => 1,
+    };
     let Compiler { stages, layout, has_windows, hold_ms, lookups, notices, topics, .. } = compiler;
     drop(topics);
     if has_windows {
         topology.chain_windows();
+        let [grace, alignment] =
+            [view.grace_ms, alignment_ms].map(|it| Duration::from_millis(it.unsigned_abs()));
+        topology.save_late_inputs(&late_topic(&view.application), grace, alignment);
         topology.use_watermarks(Duration::from_millis(view.idle_timeout_ms.unsigned_abs()));
     }
     Ok(Compiled {
@@ -219,6 +250,7 @@ pub(crate) fn compile(
         hold_ms,
         initial,
         lookups,
+        guard,
         notices,
     })
 }
@@ -326,6 +358,7 @@ impl<'t> Compiler<'t, '_> {
             projection: scan.projection.clone().unwrap_or_else(all),
             schema: schema_of(&scan.projected_schema),
             client: self.client.clone(),
+            passed: Arc::default(),
         })
     }
 
@@ -364,44 +397,7 @@ impl<'t> Compiler<'t, '_> {
             ))
             .with_hint("use CREATE MATERIALIZED VIEW, or join them with a topic"));
         }
-        let codec = RowCodec::numbered(&schema, "")?;
-        let name = self.add_stage("latest", &codec.describe());
-        let encoder = codec.clone();
-        let repartition_topic = repartition_topic(&self.application, &name);
-        let versions = stream.flat_map_batches(BATCH_RECORDS, move |inputs| {
-            let records = source::records(inputs);
-            if let Some(event) = source.truncation::<String>(&records).map_err(batch_error)? {
-                let partitions =
-                    source.client.partitions(&repartition_topic).map_err(batch_error)?;
-                let timestamp = event.timestamp;
-                let copy = |key| BatchOutput { input: 0, key, value: event.clone(), timestamp };
-                return Ok(truncation_keys(partitions).into_iter().map(copy).collect());
-            }
-
-            let decoded = source.decode(&records, false).map_err(batch_error)?;
-            let outputs = decoded.keys.into_iter().zip(&records).enumerate().map(
-                |(input, (key, (partition, record)))| {
-                    let value = Version::of(&source.table, *partition, record);
-                    BatchOutput { input, key, value, timestamp: record.timestamp }
-                },
-            );
-            let mut outputs: Vec<_> = outputs.collect();
-            let rows = encoder.encode(&decoded.changes.rows).map_err(batch_error)?;
-            for (origin, row) in decoded.changes.origins.iter().zip(rows) {
-                outputs[origin.input].value.row = Some(String::from_utf8_lossy(&row).into_owned());
-            }
-            Ok(outputs)
-        });
-        let latest = Latest {
-            forgets_deletions: table.rows == RowSource::View,
-            is_debezium: table.is_debezium,
-        };
-        Ok(Flow::of_changes(
-            versions.repartition(&name).process(&name, latest),
-            codec,
-            schema,
-            true,
-        ))
+        self.latest_rows(&stream, source)
     }
 
     fn unnest(&mut self, unnest: &Unnest) -> Result<Flow<'t>> {

@@ -4,8 +4,11 @@
 //! definitions into topologies and runs them, sharing each one's tasks with the other runners. See
 //! `docs/design/sql.md`.
 
+mod caveat;
 mod changes;
+mod claim;
 mod compile;
+mod lineage;
 mod operators;
 mod output_formats;
 mod runner;
@@ -13,4 +16,7 @@ mod statements;
 mod status;
 
 pub use runner::{Runner, RunnerSettings};
-pub use statements::{create, drop, show_views, wait_for, warn_about_views, watch_view};
+pub use statements::{
+    DropOptions, create, drop, rebuild, refresh, show_create, show_views, wait_for,
+    warn_about_views, watch_view,
+};

@@ -15,11 +15,18 @@ use tokio::task::JoinHandle;
 
 use crate::statements::APPLICATION_PREFIX;
 use owner_acls::OwnerAcls;
+use repairs::Repairs;
+use source_pipes::SourceWatcher;
 use suspension::InputWatcher;
 use view_task::{Job, StopReason, ViewTask, application_error};
 
 mod owner_acls;
+mod repairs;
+mod resumption;
+mod source_pipes;
+mod start_checks;
 mod suspension;
+mod upstream;
 mod view_task;
 
 /// How long one Fetch request waits for a new definition.
@@ -46,6 +53,8 @@ pub struct RunnerSettings {
     pub failover_timeout: Duration,
     /// The time without input after which a view is stopped until its next record, if at all.
     pub suspend_after: Option<Duration>,
+    /// The longest run time of a scheduled refresh.
+    pub refresh_timeout: Option<Duration>,
 }
 
 /// Runs all views of a cluster with the credentials of its client.
@@ -59,6 +68,8 @@ pub struct Runner {
     host: Host,
     owner_acls: OwnerAcls,
     inputs: InputWatcher,
+    sources: SourceWatcher,
+    repairs: Repairs,
 }
 
 /// The running views by application ID. Sending or dropping the sender stops a view.
@@ -72,6 +83,8 @@ impl Runner {
             host: Host::start(client.config().clone()).map_err(application_error)?,
             owner_acls: OwnerAcls::default(),
             inputs: InputWatcher::default(),
+            sources: SourceWatcher::default(),
+            repairs: Repairs::default(),
             engine,
             client,
             settings,
@@ -84,6 +97,7 @@ impl Runner {
         tokio::select! {
             () = self.follow(&mut running) => {}
             () = self.inputs.run(&self.monitoring) => {}
+            () = self.sources.run(&self.client) => {}
             () = shutdown => {}
         }
         tokio::select! {
@@ -153,20 +167,33 @@ impl Runner {
     }
 
     async fn apply(self: &Arc<Self>, definitions: Entries<Definition>, running: &mut Running) {
-        let Entries { valid, invalid, mut owners } = definitions;
+        let Entries { valid, invalid, owners } = definitions;
         // By application ID. A paused one has no job, but keeps its state.
         let mut wanted: BTreeMap<String, Option<Job>> = BTreeMap::new();
-        for (name, definition) in valid {
-            let Some(mut view) = definition.view.filter(|it| !it.is_dropped) else { continue };
-            let owner = owners.remove(&name).filter(|owner| !owner.is_admin);
+        for (name, definition) in &valid {
+            let Some(mut view) = definition.view.clone().filter(|it| !it.is_dropped) else {
+                continue;
+            };
+            let mut owners = view.all_owners(owners.get(name));
+            owners.retain(|owner| !owner.is_admin);
             let replacement = view.replacement.take();
-            let is_paused = replacement.as_ref().is_some_and(|it| it.is_publishing);
+            let is_paused =
+                replacement.as_ref().is_some_and(|it| it.is_publishing) || view.paused_by.is_some();
 
             let staged = replacement.map(|it| (it.staging_topic(), it.view));
             for (topic, view) in [(name.clone(), view)].into_iter().chain(staged) {
                 let application = view.application.clone();
-                let job = Job { name: name.clone(), topic, view, owner: owner.clone() };
-                wanted.insert(application, (!is_paused).then_some(job));
+                // The task of a view that must be rebuilt runs no query, but sees the rebuild through.
+                let has_task = !is_paused || view.rebuild.is_some() && view.paused_by.is_none();
+                let lacks_input_zones = start_checks::lacks_input_zones(&valid, &view);
+                let job = Job {
+                    name: name.clone(),
+                    topic,
+                    view,
+                    owners: owners.clone(),
+                    lacks_input_zones,
+                };
+                wanted.insert(application, has_task.then_some(job));
             }
         }
 
@@ -182,6 +209,7 @@ impl Runner {
         *running = kept;
         stop(dropped, StopReason::Dropped).await;
         self.remove_state(is_dropped);
+        self.repairs.forget(is_dropped);
 
         let (changed, kept): (Running, Running) =
             std::mem::take(running).into_iter().partition(|(application, (job, ..))| {

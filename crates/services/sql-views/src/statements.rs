@@ -14,18 +14,37 @@ mod drop;
 mod drop_permissions;
 mod output_schema;
 mod progress;
+mod publication;
+mod rebuild;
+mod refresh;
+mod repair;
 mod replace;
+mod scheduled_query;
+mod show_create;
+mod stored;
 mod topic_configs;
+mod wait;
 mod warnings;
 
 pub use create::create;
-pub use drop::drop;
-pub(crate) use progress::{consumed_inputs, unprocessed, wait_for_inputs, wait_until_caught_up};
-pub use progress::{show_views, wait_for};
+pub use drop::{DropOptions, drop};
+pub use progress::show_views;
+pub(crate) use progress::{add_with_inputs, consumed_inputs, unprocessed};
+pub(crate) use rebuild::may_miss_envelope;
+pub use rebuild::rebuild;
+pub use refresh::refresh;
+pub(crate) use refresh::{refresh_if_older, refreshed_ms};
+pub(crate) use repair::{Repair, repair};
+pub use show_create::show_create;
+pub use wait::wait_for;
+pub(crate) use wait::{wait_for_inputs, wait_until_caught_up};
 pub use warnings::{warn_about_views, watch_view};
 
 /// The start of every view's application ID, and so of its internal topics and its group.
 pub(crate) const APPLICATION_PREFIX: &str = keld_definitions::sql::APPLICATION_PREFIX;
+
+const DEFAULT_GRACE: &str = "5 seconds";
+const DEFAULT_IDLE_TIMEOUT: &str = "10 seconds";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -37,6 +56,25 @@ fn unknown(kind: &str, name: &Name) -> SqlError {
     ErrorKind::UnknownTable
         .error(format!("{kind} {name} does not exist"))
         .with_hint("SHOW TABLES lists the tables and views")
+}
+
+/// The stream or the materialized view `name`, which must be of this `kind`.
+async fn find_view<'c>(
+    context: &'c StatementContext,
+    kind: &str,
+    name: &Name,
+) -> Result<(&'c String, &'c View)> {
+    let definitions = context.definitions().await?;
+    context.check_definition(&name.text)?;
+    let (name, definition) = find(definitions, name).ok_or_else(|| unknown(kind, name))?;
+    let actual = definition.kind();
+    match &definition.view {
+        Some(view) if actual == kind => Ok((name, view)),
+        Some(_) => Err(ErrorKind::Invalid.error(format!("{name} is a {actual}, not a {kind}"))),
+        None => {
+            Err(ErrorKind::Invalid.error(format!("{name} is a {actual}, which stores no rows")))
+        }
+    }
 }
 
 /// Whether a server is running `view`.

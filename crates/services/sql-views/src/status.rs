@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use keld_sql_engine::definitions::{read_keys, write_entry};
-use keld_sql_engine::{Result, StatementContext};
+use keld_client::TopicId;
+use keld_sql_engine::definitions::{View, latest_records, write_entry};
+use keld_sql_engine::{ErrorKind, OffsetRange, Result, StatementContext};
 use serde::{Deserialize, Serialize};
+
+use crate::caveat::Caveat;
 
 /// The topic's keys are `<application>/<runner>`. A runner takes a new ID when a definition changes.
 pub(crate) const TOPIC: &str = keld_definitions::sql::STATUS_TOPIC;
@@ -15,6 +18,12 @@ pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A status that is older than this is from a runner that has died.
 const EXPIRY_MS: i64 = 30_000;
+
+/// Takes the place of the runner in the key of the status that has `current_ms`.
+const WHOLE_VIEW: &str = "view";
+
+const RESTORED: &str = "it has continued from a backup, so it may lack or repeat the changes around \
+    that time. CREATE OR REPLACE or REBUILD clears this warning";
 
 /// One runner's part of a view. It stays after the runner has stopped, so that its counts do.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -32,10 +41,29 @@ pub(crate) struct Status {
     pub(crate) is_waiting: bool,
     /// The revision of the query that the runner has.
     pub(crate) revision: u32,
+    /// Whether the view is stopped until it has been rebuilt or repaired.
+    pub(crate) is_rebuilding: bool,
+    /// The event time that the runner's tasks of a stream have reached, if it has any.
+    pub(crate) progress_ms: Option<i64>,
+    /// How far the times of the stream's results can be behind that.
+    pub(crate) delay_ms: i64,
+    /// When the last refresh began, or when an incremental view was last known to run.
+    pub(crate) current_ms: i64,
+    /// They expire with the status, unless it has no `written_ms`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) caveats: Vec<Caveat>,
+    /// The ID of the newest complete snapshot that the runner has read, by the input's name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) snapshots: BTreeMap<String, i64>,
 }
 
 /// All stored statuses by key.
-pub(crate) struct Statuses(BTreeMap<String, Status>);
+#[derive(Debug, Default)]
+pub(crate) struct Statuses {
+    entries: BTreeMap<String, Status>,
+    /// The topic's ID, and the offset of the first unread record.
+    next: Option<(TopicId, i64)>,
+}
 
 pub(crate) fn key(application: &str, runner: &str) -> String {
     format!("{application}/{runner}")
@@ -49,15 +77,68 @@ pub(crate) async fn write(
     write_entry(context, TOPIC, key, status).await
 }
 
+/// Stores the `current_ms` of a view, with the `defects` of that refresh.
+pub(crate) async fn write_current(
+    context: &StatementContext,
+    application: &str,
+    current_ms: i64,
+    defects: Vec<String>,
+) -> Result<()> {
+    let caveats = defects.into_iter().map(Caveat::incomplete).collect();
+    let status = Status { current_ms, caveats, ..Status::default() };
+    write(context, &key(application, WHOLE_VIEW), Some(&status)).await
+}
+
+impl Status {
+    pub(crate) fn is_live(&self, now_ms: i64) -> bool {
+        now_ms.saturating_sub(self.written_ms) < EXPIRY_MS
+    }
+}
+
 impl Statuses {
     pub(crate) async fn read(context: &StatementContext) -> Result<Self> {
-        read_keys(context, TOPIC, |_| true).await.map(|entries| Self(entries.valid))
+        let mut statuses = Self::default();
+        statuses.catch_up(context).await?;
+        Ok(statuses)
+    }
+
+    /// Reads the statuses that were written since the last call. It is cancel safe.
+    pub(crate) async fn catch_up(&mut self, context: &StatementContext) -> Result<()> {
+        let snapshot = match context.offsets_now(TOPIC).await {
+            Err(error) if error.kind == ErrorKind::UnknownTable => return Ok(()),
+            snapshot => snapshot?,
+        };
+        let is_single = snapshot.ranges.len() == 1;
+        for range in snapshot.ranges {
+            let next = self
+                .next
+                .filter(|(id, next)| is_single && *id == snapshot.id && *next <= range.end);
+            let start = next.map_or(0, |(_, next)| next).max(range.start);
+            let end = range.end;
+
+            // Most records are heartbeats that a later one replaces, so only the last are parsed.
+            let unread = OffsetRange { start, ..range };
+            let latest = latest_records(context, unread, &|_: &str| true).await?;
+            for (key, record) in latest {
+                match record.value.and_then(|json| serde_json::from_slice(&json).ok()) {
+                    Some(status) => self.entries.insert(key, status),
+                    None => self.entries.remove(&key),
+                };
+            }
+            self.next = Some((snapshot.id, end));
+        }
+        Ok(())
+    }
+
+    /// The stored `current_ms` of a view, or 0.
+    pub(crate) fn current_ms(&self, application: &str) -> i64 {
+        self.entries.get(&key(application, WHOLE_VIEW)).map_or(0, |status| status.current_ms)
     }
 
     /// The entries of an application, including expired ones.
     pub(crate) fn of(&self, application: &str) -> impl Iterator<Item = (&String, &Status)> {
         let prefix = key(application, "");
-        self.0.iter().filter(move |(key, _)| key.starts_with(&prefix))
+        self.entries.iter().filter(move |(key, _)| key.starts_with(&prefix))
     }
 
     /// The late records of all runners, past and present, unless none has reported.
@@ -72,11 +153,26 @@ impl Statuses {
         inputs.chain(lookups.max()).reduce(u64::saturating_add)
     }
 
+    /// The caveats that apply to `view` at the time `now_ms`, the worst last.
+    pub(crate) fn caveats(&self, view: &View, now_ms: i64) -> Vec<Caveat> {
+        let own: Vec<&Status> = self.of(&view.application).map(|(_, status)| status).collect();
+        let is_repaired = |(table, snapshot): &(String, i64)| {
+            own.iter().any(|it| it.snapshots.get(table) > Some(snapshot))
+        };
+        let valid = own.iter().filter(|it| it.written_ms == 0 || it.is_live(now_ms));
+        let mut caveats: Vec<Caveat> = valid.flat_map(|it| &it.caveats).cloned().collect();
+        caveats.retain(|it| !it.until_after.as_ref().is_some_and(is_repaired));
+
+        if self.current_ms(&view.application) == 0 {
+            caveats.extend(view.first_defects.iter().cloned().map(Caveat::incomplete));
+        }
+        caveats.extend(view.is_restored.then(|| Caveat::incomplete(RESTORED.to_owned())));
+        caveats.sort();
+        caveats
+    }
+
     /// The statuses of the runners that run an application at the time `now_ms`.
     pub(crate) fn live(&self, application: &str, now_ms: i64) -> Vec<&Status> {
-        self.of(application)
-            .map(|(_, status)| status)
-            .filter(|it| now_ms - it.written_ms < EXPIRY_MS)
-            .collect()
+        self.of(application).map(|(_, status)| status).filter(|it| it.is_live(now_ms)).collect()
     }
 }

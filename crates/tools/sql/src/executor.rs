@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use keld_sql_engine::statement::{Query, Statement, TransactionCommand};
+use keld_sql_engine::statement::{Name, Query, Statement, TransactionCommand};
 use keld_sql_engine::table::Tables;
-use keld_sql_engine::{ErrorKind, Planned, Result, Rows, Session, StatementContext};
+use keld_sql_engine::{ErrorKind, Planned, Result, Rows, Session, SqlError, StatementContext};
 
 /// A session, and what it may do.
 pub(crate) struct Executor {
     pub(crate) session: Session,
     pub(crate) is_read_only: bool,
+    /// Whether the open transaction block has run a change. The command line holds none back.
+    has_block_changed: bool,
 }
 
 /// The result of a statement.
@@ -26,22 +28,36 @@ pub(crate) fn returns_rows(statement: &Statement) -> bool {
         statement,
         S::Query(_)
             | S::ShowTables
-            | S::ShowViews
+            | S::ShowViews { .. }
+            | S::ShowCreate(_)
             | S::Describe { .. }
             | S::Show(_)
             | S::Subscribe(_)
     )
 }
 
-/// Whether the statement changes the cluster.
-pub(crate) fn writes(statement: &Statement) -> bool {
-    matches!(
-        statement,
-        Statement::CreateTable(_)
-            | Statement::CreateView(_)
-            | Statement::CreatePlainView(_)
-            | Statement::Drop { .. }
-    )
+/// The command tag and the object of a statement that changes the cluster.
+pub(crate) fn change_of(statement: &Statement) -> Option<(String, &Name)> {
+    let (verb, kind, name) = match statement {
+        Statement::CreateTable(create) => ("create", "table", &create.name),
+        Statement::CreateView(create) if create.is_materialized => {
+            ("create", "materialized view", &create.name)
+        }
+        Statement::CreateView(create) => ("create", "stream", &create.name),
+        Statement::CreatePlainView(create) => ("create", "view", &create.name),
+        Statement::Drop { kind, name, .. } => ("drop", *kind, name),
+        Statement::Refresh(name) => ("refresh", "materialized view", name),
+        Statement::Rebuild { kind, name } => ("alter", *kind, name),
+        Statement::Rename { name, .. } => ("alter", "table", name),
+        _ => return None,
+    };
+    Some((format!("{verb} {kind}").to_uppercase(), name))
+}
+
+pub(crate) fn rename_refusal(name: &Name) -> SqlError {
+    ErrorKind::Unsupported
+        .error(format!("{name} cannot be renamed: only the view that a transaction block has just created can"))
+        .with_hint("create a view with the new name and drop the old one, or use `keld topic rename` for a topic")
 }
 
 /// Starts a planned query, with warnings about the views that it reads.
@@ -57,18 +73,40 @@ pub(crate) async fn run_query(
 }
 
 impl Executor {
+    pub(crate) fn new(session: Session, is_read_only: bool) -> Self {
+        Self { session, is_read_only, has_block_changed: false }
+    }
+
     /// Runs `statement`, up to its first row. `context` collects its warnings.
     pub(crate) async fn execute(
         &mut self,
         context: &Arc<StatementContext>,
         statement: &Statement,
     ) -> Result<Response> {
-        if self.is_read_only && writes(statement) {
+        if change_of(statement).is_some() {
+            self.check_writable()?;
+        }
+        let response = context.within_timeout(self.dispatch(context, statement)).await?;
+
+        let has_changed = self.has_block_changed || change_of(statement).is_some();
+        self.has_block_changed = has_changed && self.session.settings.is_in_block();
+        match statement {
+Statement::Transaction(TransactionCommand::Rollback) | Statement::NoEffect("ROLLBACK") if has_changed => Err(ErrorKind::Unsupported.error("nothing was rolled back: the block's CREATE and DROP statements stay in effect")),
+_ => Ok(response),
+}
+    }
+
+    pub(crate) fn check_writable(&self) -> Result<()> {
+        if self.is_read_only {
             return Err(ErrorKind::Denied
                 .error("CREATE and DROP are not allowed in this read-only session")
                 .with_hint("run the statement with `keld sql`"));
         }
-        context.within_timeout(self.dispatch(context, statement)).await
+        if self.session.settings.forbids_writes() {
+            return Err(ErrorKind::Denied
+                .error("CREATE and DROP are not allowed in a read-only transaction"));
+        }
+        Ok(())
     }
 
     async fn dispatch(
@@ -77,6 +115,8 @@ impl Executor {
         statement: &Statement,
     ) -> Result<Response> {
         let (session, done) = (&mut self.session, |tag: &str| Response::Done(tag.to_uppercase()));
+        let changed =
+            || Response::Done(change_of(statement).map(|(tag, _)| tag).unwrap_or_default());
         Ok(match statement {
             Statement::Query(query) => {
                 let planned = session.plan(context, query, &Tables::new()).await?;
@@ -88,7 +128,9 @@ impl Executor {
                     .with_hint("run the query itself, with -o csv"));
             }
             Statement::ShowTables => Response::Rows(Session::show_tables(context).await?),
-            Statement::ShowViews => Response::Rows(keld_sql_views::show_views(context).await?),
+            Statement::ShowViews { is_extended } => {
+                Response::Rows(keld_sql_views::show_views(context, *is_extended).await?)
+            }
             Statement::Describe { name, is_latest } => {
                 Response::Rows(Session::describe(context, name, *is_latest).await?)
             }
@@ -103,7 +145,7 @@ impl Executor {
             Statement::Transaction(command) => {
                 session.transaction(*command);
                 done(match command {
-                    TransactionCommand::Begin | TransactionCommand::BeginRepeatable => "begin",
+                    TransactionCommand::Begin { .. } => "begin",
                     TransactionCommand::Commit => "commit",
                     TransactionCommand::Rollback => "rollback",
                 })
@@ -122,22 +164,36 @@ impl Executor {
                 done(if name.is_some() { "deallocate" } else { "deallocate all" })
             }
             Statement::CreateTable(create) => {
-                Session::create_table(context, create).await.map(|()| done("create table"))?
+                Session::create_table(context, create).await.map(|()| changed())?
             }
             Statement::CreateView(create) => {
                 keld_sql_views::create(session, context, create).await?;
-                done(if create.is_materialized {
-                    "create materialized view"
-                } else {
-                    "create stream"
-                })
+                changed()
             }
             Statement::CreatePlainView(create) => {
-                session.create_plain_view(context, create).await.map(|()| done("create view"))?
+                session.create_plain_view(context, create).await.map(|()| changed())?
             }
-            Statement::Drop { kind, name, if_exists } => {
-                keld_sql_views::drop(context, kind, name, *if_exists).await?;
-                done(&format!("drop {kind}"))
+            Statement::Drop { kind, name, if_exists, cascades } => {
+                keld_sql_views::drop(
+                    context,
+                    kind,
+                    name,
+                    keld_sql_views::DropOptions { if_exists: *if_exists, cascades: *cascades },
+                )
+                .await?;
+                changed()
+            }
+            Statement::Rename { name, .. } => return Err(rename_refusal(name)),
+            Statement::ShowCreate(name) => {
+                Response::Rows(keld_sql_views::show_create(context, name).await?)
+            }
+            Statement::Refresh(name) => {
+                keld_sql_views::refresh(session, context, name).await?;
+                changed()
+            }
+            Statement::Rebuild { kind, name } => {
+                keld_sql_views::rebuild(session, context, kind, name).await?;
+                changed()
             }
             Statement::Subscribe(name) => {
                 let rows = session.subscribe(context, name).await?;

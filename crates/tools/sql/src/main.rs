@@ -16,6 +16,7 @@ use keld_sql_engine::{Engine, STACK_BYTES, Settings, SqlError};
 use keld_terminal::sql_arguments::SqlArgs;
 use keld_terminal::stdio::Terminal;
 
+mod declarations;
 mod events;
 mod executor;
 mod memory_guard;
@@ -40,6 +41,8 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse().sql;
+    keld_object_store::allow_msk_identity();
+
     // The main thread's stack is too small to plan a deeply nested statement.
     let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         let mut terminal = Terminal::process();
@@ -59,6 +62,9 @@ fn run(arguments: &SqlArgs, terminal: &mut Terminal) -> Outcome {
     }
     let runtime = builder.thread_stack_size(STACK_BYTES).enable_all().build()?;
 
+    // The request comes first, because the next task discards the rest of standard input.
+    let request =
+        arguments.declarations.then(|| std::io::stdin().lines().next()).flatten().transpose()?;
     if arguments.exit_with_parent && !query_process::is_current() {
         runtime.spawn_blocking(|| {
             std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
@@ -68,7 +74,7 @@ fn run(arguments: &SqlArgs, terminal: &mut Terminal) -> Outcome {
     if !query_process::is_current() {
         arguments.warnings().into_iter().for_each(|warning| terminal.error(warning));
     }
-    let outcome = run_on(&runtime, arguments, terminal);
+    let outcome = run_on(&runtime, arguments, request.as_deref(), terminal);
     // Waiting would block on the task that reads standard input.
     runtime.shutdown_background();
     outcome
@@ -77,11 +83,13 @@ fn run(arguments: &SqlArgs, terminal: &mut Terminal) -> Outcome {
 fn run_on(
     runtime: &tokio::runtime::Runtime,
     arguments: &SqlArgs,
+    request: Option<&str>,
     terminal: &mut Terminal,
 ) -> Outcome {
     let client = runtime.block_on(async { client(arguments) })?;
     let engine = Engine::new((arguments.memory_limit as usize) << 20).map_err(failure)?;
     let mut settings = Settings::default();
+    settings.initial_edition = arguments.edition()?;
     settings.skip_bad_records = arguments.skip_bad_records;
     settings.timeout_max =
         Some(Duration::from_secs(arguments.timeout.into())).filter(|it| !it.is_zero());
@@ -99,7 +107,10 @@ fn run_on(
         .ok();
     let env = client.env().clone();
     let session = engine.session(client, "keld", settings).map_err(failure)?;
-    let executor = executor::Executor { session, is_read_only: arguments.read_only };
+    let executor = executor::Executor::new(session, arguments.read_only);
+    if let Some(request) = request {
+        return runtime.block_on(declarations::run(executor, request, terminal));
+    }
     if arguments.events {
         let memory_limit = arguments.memory_limit;
         runtime.spawn_blocking(move || events::guard_memory(memory_limit));

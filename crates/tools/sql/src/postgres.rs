@@ -22,8 +22,10 @@ use tokio_rustls::TlsAcceptor;
 use authentication::Authentication;
 
 mod authentication;
+mod block;
 mod connection;
 mod copy;
+mod data_rows;
 mod encoding;
 mod host_acls;
 mod portal;

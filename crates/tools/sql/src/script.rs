@@ -100,6 +100,9 @@ impl ScriptRunner<'_> {
             if let Statement::Drop { kind, name, .. } = statement {
                 self.arguments.confirm(self.terminal, &format!("drop {kind} {name}"))?;
             }
+            if let Statement::Rebuild { kind, name } = statement {
+                self.arguments.confirm(self.terminal, &format!("rebuild {kind} {name}"))?;
+            }
             let context = self.executor.session.begin();
             let outcome = self.run_statement(&context, statement, &mut file).await;
             self.terminal.clear_status();

@@ -48,7 +48,7 @@ pub(crate) async fn run(
         let listener = postgres::listen(&options.listen)?;
         let address = listener.local_addr()?;
         // An invalid configuration must stop this process, not only its child.
-        Server::new(arguments, engine.clone(), client.clone(), settings, address)?;
+        Server::new(arguments, engine.clone(), client.clone(), settings.clone(), address)?;
         query_process::supervise(listener)?;
         terminal.line(format!("Listening for PostgreSQL clients on {address}"));
         terminal.flush();
@@ -58,6 +58,7 @@ pub(crate) async fn run(
         () = &mut shutdown => return Ok(()),
     };
     let settings = RunnerSettings {
+        refresh_timeout: settings.timeout(),
         state_directory: state_directory::prepare(options.state_dir.as_deref(), &cluster_id)?,
         threads: options.threads.into(),
         lookup_memory_bytes: u64::from(options.lookup_memory) << 20,

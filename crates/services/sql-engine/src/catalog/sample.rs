@@ -6,6 +6,7 @@ use futures_util::future::try_join_all;
 use keld_record::Record;
 use keld_schemas::{Schema, SchemaId};
 
+use crate::change_events::{is_replaced, snapshot_mark};
 use crate::decode::{RecordPart, envelope, without_byte_order_mark};
 use crate::scan::RangeReader;
 use crate::table::TableSpec;
@@ -22,12 +23,20 @@ const BYTES_MAX: usize = 4 << 20;
 /// Binary data can look like the wire format, so only this many schema IDs are looked up at once.
 const SCHEMAS_MAX: usize = 32;
 
-/// Returns the table of all records of `topic`, and the sampled records.
+/// Returns the table of all records of `topic`, and the sampled records. With `is_latest`, the
+/// sample lacks the records that a repeated snapshot has replaced.
 pub(super) async fn infer(
     context: &StatementContext,
     topic: &str,
+    is_latest: bool,
 ) -> Result<(TableSpec, Vec<Record>)> {
-    let records = sample(context, topic).await?;
+    let mut records = sample(context, topic).await?;
+    let ids = records.iter().filter(|_| is_latest).map(|it| snapshot_mark(it).id);
+    let snapshot = ids.max().unwrap_or(0);
+    if snapshot > 0 && records.iter().any(|it| !is_replaced(it, snapshot) && has_row(it)) {
+        records.retain(|it| !is_replaced(it, snapshot));
+    }
+
     let keys = || records.iter().filter_map(RecordPart::key);
     let values = || records.iter().filter_map(RecordPart::value);
     let schemas = context.schemas();
@@ -46,6 +55,8 @@ pub(super) async fn infer(
         name: topic.to_owned(),
         topic: topic.to_owned(),
         has_registry_keys: keys().next().is_none() || keys().any(has_schema),
+        snapshot,
+        is_unsampled: values().next().is_none(),
         ..TableSpec::default()
     };
 
@@ -103,6 +114,13 @@ pub(super) async fn infer(
         ));
     }
     Ok((table, records))
+}
+
+fn has_row(record: &Record) -> bool {
+    let Some(value) = record.value.as_deref().filter(|_| record.key.is_some()) else {
+        return false;
+    };
+    !matches!(envelope::fields(value, ["after"]), Some([Some(b"null")]))
 }
 
 async fn sample(context: &StatementContext, topic: &str) -> Result<Vec<Record>> {

@@ -5,10 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use keld_record::Record;
 use keld_schemas::Schema;
 use keld_schemas::change_event::is_keld_source;
+use keld_transport::timer;
 
 use crate::decode::logical_types::{avro_types, connect_types};
 use crate::decode::source_table::{SourceTable, SourceType};
@@ -20,6 +23,9 @@ use crate::{ErrorKind, Result, StatementContext, definitions};
 /// The topic in which a `postgres` pipe stores each table under `<pipe>/*/table/<topic>`.
 const POSITIONS_TOPIC: &str = keld_definitions::PIPE_POSITIONS_TOPIC;
 
+/// Bounds the wait for open transactions in that topic, which may be those of other pipes.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Source types by the path of their field.
 type SourceTypes = BTreeMap<String, SourceType>;
 
@@ -30,7 +36,7 @@ pub(super) async fn apply(
     table: &mut TableSpec,
     sample: &[Record],
 ) -> Result<()> {
-    if context.settings().disable_source_types {
+    if !context.wants_source_types.load(Ordering::Relaxed) {
         return Ok(());
     }
 
@@ -80,6 +86,64 @@ pub async fn load_source_table(
     Ok(())
 }
 
+/// Describes the first of the columns `projection` that the source of `table` has since removed or
+/// given another type. Returns `None` without access to the source's types.
+pub async fn changed_source_column(
+    context: &StatementContext,
+    table: &TableSpec,
+    projection: &[usize],
+) -> Result<Option<String>> {
+    // The source commits its types with the records, but each topic sees a commit at its own time.
+    let clock = &*context.client().env().clock;
+    let deadline = clock.monotonic() + COMMIT_TIMEOUT;
+    timer::until(clock, deadline, context.await_transactions(POSITIONS_TOPIC)).await.ok();
+
+    let stored = match stored_table(context, &table.topic).await {
+        Err(error) if error.kind == ErrorKind::Denied => None,
+        stored => stored?,
+    };
+    let Some(current) = stored.map(|it| it.columns()).filter(|it| !it.is_empty()) else {
+        return Ok(None);
+    };
+
+    let is_converted = |it: &ColumnType| {
+        matches!(it, ColumnType::Date | ColumnType::Timestamp | ColumnType::Decimal(..))
+    };
+    for column in projection.iter().filter_map(|index| table.columns.get(*index)) {
+        let subject = format!("column {} of {}", column.name, table.name);
+        let (before, now) =
+            match (table.source_columns.get(&column.name), current.get(&column.name)) {
+                (Some(_), None) => return Ok(Some(format!("{subject} was renamed or dropped"))),
+                (Some(Some(before)), Some(Some(now))) => (before, now),
+                // Release 0.4 stored only the column's own type.
+                (None, Some(Some(now)))
+                    if !table.is_declared
+                        && is_converted(now)
+                        && is_converted(&column.column_type) =>
+                {
+                    (&column.column_type, now)
+                }
+                _ => continue,
+            };
+        let fits = match (before, now) {
+            (ColumnType::Decimal(_, before), ColumnType::Decimal(_, now)) => now <= before,
+            _ => before == now,
+        };
+        if !fits {
+            return Ok(Some(format!("{subject} has changed from {before} to {now}")));
+        }
+    }
+    Ok(None)
+}
+
+/// The columns that the source of `topic` has now, as far as they are known.
+pub async fn source_column_names(context: &StatementContext, topic: &str) -> Result<Vec<String>> {
+    match stored_table(context, topic).await {
+        Err(error) if error.kind == ErrorKind::Denied => Ok(Vec::new()),
+        stored => Ok(stored?.unwrap_or_default().columns().into_keys().collect()),
+    }
+}
+
 /// Applies `changes`, unless fewer records of `sample` could then be decoded.
 fn try_changes(
     context: &StatementContext,
@@ -106,6 +170,7 @@ fn try_changes(
     let fits = new_failures == 0 || new_failures <= failures(table)?;
     if fits {
         *table = changed;
+        context.has_source_types.store(true, Ordering::Relaxed);
     }
     Ok(fits)
 }
@@ -139,9 +204,14 @@ async fn stored_table(context: &StatementContext, topic: &str) -> Result<Option<
     Ok(stored.valid.into_values().max_by_key(|it| it.since_ms))
 }
 
-async fn of_pipe(context: &StatementContext, table: &TableSpec) -> Result<SourceTypes> {
-    let cause = match stored_table(context, &table.topic).await {
-        Ok(Some(stored)) if table.is_debezium => return Ok(stored.types().collect()),
+async fn of_pipe(context: &StatementContext, table: &mut TableSpec) -> Result<SourceTypes> {
+    let stored = stored_table(context, &table.topic).await;
+    let cause = match stored {
+        Ok(Some(stored)) if table.is_debezium => {
+            table.source_columns = stored.columns();
+            table.source_kinds = stored.kinds(table);
+            return Ok(stored.types().collect());
+        }
         Ok(Some(stored)) => return Ok(decimals_of_events(&stored)),
         Ok(None) => "no pipe of this cluster writes it".to_owned(),
         Err(error) if error.kind == ErrorKind::Denied => {

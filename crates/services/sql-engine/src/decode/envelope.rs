@@ -125,10 +125,19 @@ pub(super) fn replace_items(
     Some([&b"["[..], &items.join(&b',')[..], &b"]"[..]].concat())
 }
 
-/// Whether a field of `row` is Debezium's placeholder for an unchanged value.
-pub(crate) fn has_unchanged(row: &[u8]) -> bool {
+/// Whether a selected field of `row` is Debezium's placeholder for an unchanged value.
+pub fn has_unchanged(row: &[u8], is_selected: impl Fn(&str) -> bool) -> bool {
     may_have_unchanged(row)
-        && replace_fields(row, |_, value| is_unchanged_json(value).then(Vec::new)).is_some()
+        && replace_fields(row, |name, value| {
+            (is_selected(name) && is_unchanged_json(value)).then(Vec::new)
+        })
+        .is_some()
+}
+
+/// Whether the source of `event` says that a column really holds the placeholder's text.
+pub fn has_literal_placeholder(event: &[u8]) -> bool {
+    let literals = || fields(fields(event, ["source"])?[0]?, ["literals"])?[0];
+    may_have_unchanged(event) && literals().is_some()
 }
 
 /// Replaces Debezium's placeholders for unchanged values in `row` with the values of the `previous`
@@ -150,7 +159,7 @@ pub fn fill_unchanged(row: &[u8], previous: &[u8]) -> Option<Vec<u8>> {
 
 /// Like [`fill_unchanged`], for two change events in JSON, with or without Connect's envelope.
 pub(crate) fn fill_unchanged_event(event: &[u8], previous: &[u8]) -> Option<Vec<u8>> {
-    if !may_have_unchanged(event) {
+    if !may_have_unchanged(event) || has_literal_placeholder(event) {
         return None;
     }
 
@@ -186,9 +195,9 @@ mod tests {
             json!(UNCHANGED.as_bytes()),
         ] {
             let row = json!({ "big": placeholder }).to_string();
-            assert!(has_unchanged(row.as_bytes()), "{row}");
+            assert!(has_unchanged(row.as_bytes(), |_| true), "{row}");
             assert_eq!(fill_unchanged(row.as_bytes(), previous), Some(previous.to_vec()));
         }
-        assert!(!has_unchanged(format!(r#"{{"big":"see {UNCHANGED}"}}"#).as_bytes()));
+        assert!(!has_unchanged(format!(r#"{{"big":"see {UNCHANGED}"}}"#).as_bytes(), |_| true));
     }
 }

@@ -4,9 +4,10 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use datafusion::arrow::array::{AsArray as _, StringArray};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::information_schema::{INFORMATION_SCHEMA, InformationSchemaProvider};
 use datafusion::catalog::{CatalogProviderList, SchemaProvider, TableProvider};
+use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::error::Result;
 use datafusion::logical_expr::{
@@ -43,16 +44,38 @@ impl SchemaProvider for InformationSchema {
     }
 
     fn table_exist(&self, name: &str) -> bool {
-        self.inner().is_some_and(|inner| inner.table_exist(name))
+        self.inner().is_some_and(|inner| inner.table_exist(name)) || constraints(name).is_some()
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         let Some(inner) = self.inner() else { return Ok(None) };
         match inner.table(name).await? {
             Some(table) if name == "columns" => columns(table).map(Some),
-            other => Ok(other),
+            other => Ok(other.or_else(|| constraints(name))),
         }
     }
+}
+
+/// A list of keys, of which topics have none.
+fn constraints(name: &str) -> Option<Arc<dyn TableProvider>> {
+    let text = |name: &str| Field::new(name, DataType::Utf8, true);
+    let own = match name {
+        "table_constraints" => vec![text("constraint_type")],
+        "key_column_usage" => {
+            vec![text("column_name"), Field::new("ordinal_position", DataType::Int32, true)]
+        }
+        _ => return None,
+    };
+    let names = [
+        "constraint_catalog",
+        "constraint_schema",
+        "constraint_name",
+        "table_catalog",
+        "table_schema",
+        "table_name",
+    ];
+    let fields: Vec<Field> = names.into_iter().map(text).chain(own).collect();
+    Some(Arc::new(EmptyTable::new(Arc::new(Schema::new(fields)))))
 }
 
 fn columns(table: Arc<dyn TableProvider>) -> Result<Arc<dyn TableProvider>> {
@@ -62,8 +85,13 @@ fn columns(table: Arc<dyn TableProvider>) -> Result<Arc<dyn TableProvider>> {
         name @ "ordinal_position" => (cast(col(name), DataType::Int32) + lit(1)).alias(name),
         name => col(name),
     });
-    let fields: Vec<Expr> =
-        fields.chain([type_name("udt_name", |(_, internal)| internal)]).collect();
+    let added = [
+        type_name("udt_name", |(_, internal)| internal),
+        lit("pg_catalog").alias("udt_schema"),
+        lit("NO").alias("is_identity"),
+        lit("NEVER").alias("is_generated"),
+    ];
+    let fields: Vec<Expr> = fields.chain(added).collect();
     Ok(Arc::new(ViewTable::new(rows.project(fields)?.build()?, None)))
 }
 

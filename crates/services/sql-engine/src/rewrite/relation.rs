@@ -4,8 +4,10 @@ use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Interval, 
 
 use crate::semantics::calls::expressions;
 use crate::statement::Name;
+use crate::table::TableSpec;
 use crate::windows::{
-    HOP_STARTS, OVERLAP_MAX, SESSION_END, SESSION_START, TUMBLE_START, interval_ms,
+    DAY_END, DAY_MS, DAY_START, HOP_STARTS, LocalDays, OVERLAP_MAX, SESSION_END, SESSION_START,
+    TUMBLE_START, interval_ms,
 };
 use crate::{ErrorKind, Result, SqlError};
 
@@ -43,6 +45,8 @@ pub(super) struct Window {
     size_ms: i64,
     /// The values that each have their own sessions, as SQL.
     session_keys: Option<Vec<String>>,
+    /// The time zone whose calendar days are the windows.
+    zone: Option<String>,
 }
 
 impl TableReference {
@@ -81,6 +85,9 @@ impl Relation {
             ("tumble", Some([Some(table), Some(time), Some(size)])) => {
                 (source(table)?, Some(Window::new(time, None, size)?))
             }
+            ("tumble", Some([Some(table), Some(time), Some(size), Some(zone)])) => {
+                (source(table)?, Some(Window::new(time, None, size)?.in_zone(zone)?))
+            }
             ("hop", Some([Some(table), Some(time), Some(slide), Some(size)])) => {
                 (source(table)?, Some(Window::new(time, Some(slide), size)?))
             }
@@ -115,12 +122,30 @@ impl Window {
                 ))
                 .with_hint("the slide comes first: HOP(table, time, slide, size)"));
         }
-        Ok(Self { time: time.clone(), slide_ms, size_ms, session_keys: None })
+        Ok(Self { time: time.clone(), slide_ms, size_ms, session_keys: None, zone: None })
     }
 
-    /// The query that adds `window_start` and `window_end` to the rows of `table`.
-    pub(super) fn query(&self, table: &Ident) -> String {
-        let Self { time, slide_ms, size_ms, session_keys } = self;
+    fn in_zone(self, zone: &Expr) -> Result<Self> {
+        let Expr::Value(value) = zone else { return Err(usage(zone)) };
+        let name = value.value.clone().into_string().ok_or_else(|| usage(zone))?;
+        LocalDays::of(&name)?;
+        if self.size_ms != DAY_MS {
+            return Err(ErrorKind::Invalid
+                .error("a window in a time zone must have the size INTERVAL '1 day'")
+                .with_hint("group by date_trunc in a materialized view for other calendar units"));
+        }
+        Ok(Self { zone: Some(name), ..self })
+    }
+
+    /// The query that adds `window_start` and `window_end` to the `columns` of `table`.
+    pub(super) fn query(&self, table: &Ident, columns: &str) -> String {
+        let Self { time, slide_ms, size_ms, session_keys, zone } = self;
+        if let Some(zone) = zone {
+            return format!(
+                "SELECT {columns}, {DAY_START}({time}, '{zone}') AS window_start, \
+                 {DAY_END}({time}, '{zone}') AS window_end FROM {table}"
+            );
+        }
         if let Some(keys) = session_keys {
             let partition = if keys.is_empty() { "" } else { "PARTITION BY" };
             let over = format!(
@@ -128,7 +153,7 @@ impl Window {
                 keys.join(", ")
             );
             return format!(
-                "SELECT *, {SESSION_START}{over} AS window_start, {SESSION_END}{over} AS window_end \
+                "SELECT {columns}, {SESSION_START}{over} AS window_start, {SESSION_END}{over} AS window_end \
                  FROM {table}"
             );
         }
@@ -139,9 +164,20 @@ impl Window {
         };
         format!(
             "SELECT *, window_start + INTERVAL '{size_ms} milliseconds' AS window_end \
-             FROM (SELECT *, {start} AS window_start FROM {table})"
+             FROM (SELECT {columns}, {start} AS window_start FROM {table})"
         )
     }
+}
+
+/// The select list of a table without the bounds of its earlier windows, which a roll-up replaces.
+pub(super) fn columns_beside_window(table: Option<&TableSpec>) -> String {
+    let is_bound = |name: &str| matches!(name, "window_start" | "window_end");
+    let Some(table) = table.filter(|it| it.columns.iter().any(|column| is_bound(&column.name)))
+    else {
+        return "*".to_owned();
+    };
+    let kept = table.sql_columns().into_iter().filter(|column| !is_bound(&column.name));
+    kept.map(|it| format!("\"{}\"", it.name.replace('"', "\"\""))).collect::<Vec<_>>().join(", ")
 }
 
 /// The first argument of a window function, and whether it is inside `latest()`.

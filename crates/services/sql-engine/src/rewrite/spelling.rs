@@ -50,7 +50,7 @@ impl Spelling {
 }
 
 fn collect(columns: &[Column], fields: &mut Fields) {
-    for Column { name, column_type } in columns {
+    for Column { name, column_type, .. } in columns {
         fields.entry(name.to_lowercase()).or_default().insert(name.clone());
         let mut inner = column_type;
         while let ColumnType::List(item) = inner {

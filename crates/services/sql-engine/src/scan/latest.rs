@@ -10,10 +10,10 @@ use keld_record::{Header, Record};
 
 use super::range_reader::size;
 use super::{Scan, TrackedReader};
+use crate::change_events::{is_replaced, is_truncation, lsn, snapshot_mark};
 use crate::decode::RecordDecoder;
 use crate::table::NO_KEY;
-use crate::truncation::{is_truncation, lsn};
-use crate::{OffsetRange, Result};
+use crate::{OffsetRange, Result, lost_rows};
 
 /// The memory of a map entry and its allocations, besides the record's data.
 const ENTRY_BYTES: usize = 256;
@@ -39,6 +39,8 @@ pub(super) async fn newest_records(
     let order = |record: &Record| (record.timestamp, lsn(&scan.table, record));
     // The last `TRUNCATE` of each partition.
     let mut truncations = vec![None; ranges.len()];
+    let mut started_snapshot = 0;
+    let mut complete_snapshot = 0;
     for number in 0..PASSES_MAX {
         let slow_at = clock.monotonic() + SLOW_PASS;
         for ((range, newest), truncation) in pass.iter().zip(&mut partitions).zip(&mut truncations)
@@ -47,6 +49,11 @@ pub(super) async fn newest_records(
             while let Some(records) = reader.next().await? {
                 let (mut added, mut freed) = (0, 0);
                 for record in records {
+                    if scan.table.follows_snapshots() {
+                        let mark = snapshot_mark(&record);
+                        started_snapshot = mark.id.max(started_snapshot);
+                        complete_snapshot = mark.completed().max(complete_snapshot);
+                    }
                     if is_truncation(&scan.table, scan.context.schemas(), &record) {
                         *truncation = (*truncation).max(Some(order(&record)));
                         freed +=
@@ -89,12 +96,25 @@ pub(super) async fn newest_records(
             ));
         }
     }
+    if started_snapshot > complete_snapshot {
+        scan.context.progress().defect(format!(
+            "the source of {} is sending a new snapshot, so some rows may be out of date",
+            scan.table.name
+        ));
+    }
+
+    if scan.table.is_debezium && ranges.iter().any(|range| range.start > 0) {
+        lost_rows::report(&scan.context, &scan.table.topic).await?;
+    }
+
     let mut newest: HashMap<String, (usize, Record)> = HashMap::new();
     for (index, records) in partitions.into_iter().enumerate() {
         let others = truncations.iter().enumerate().filter(|(other, _)| *other != index);
         let truncation = others.filter_map(|(_, it)| *it).max();
         for (key, record) in records {
-            if truncation.is_some_and(|it| order(&record) < it) {
+            if truncation.is_some_and(|it| order(&record) < it)
+                || is_replaced(&record, complete_snapshot)
+            {
                 continue;
             }
             match newest.entry(key) {

@@ -1,8 +1,8 @@
 //! Builds and reads function calls in the syntax tree.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
-    ObjectName,
+    CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
+    FunctionArguments, Ident, ObjectName, Value,
 };
 
 /// A call of the function `name`.
@@ -31,4 +31,35 @@ pub(crate) fn expressions(arguments: &[FunctionArg]) -> Vec<Option<&Expr>> {
         _ => None,
     });
     expressions.collect()
+}
+
+/// The lowercase name and the arguments of a call whose arguments are all plain expressions.
+pub(super) fn parts(expr: &mut Expr) -> Option<(String, Vec<&mut Expr>)> {
+    let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else {
+        return None;
+    };
+    let arguments = list.args.iter_mut().map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    });
+    Some((name.to_string().to_lowercase(), arguments.collect::<Option<_>>()?))
+}
+
+/// Moves an expression out of a node that is being replaced.
+pub(super) fn take(expr: &mut Expr) -> Expr {
+    std::mem::replace(expr, Expr::value(Value::Null))
+}
+
+pub(super) fn text(text: &str) -> Expr {
+    Expr::value(Value::SingleQuotedString(text.to_owned()))
+}
+
+pub(super) fn cast(operand: Expr, data_type: DataType) -> Expr {
+    Expr::Cast {
+        kind: CastKind::Cast,
+        expr: Box::new(operand),
+        data_type,
+        array: false,
+        format: None,
+    }
 }

@@ -98,7 +98,7 @@ fn as_chain(expr: &Expr) -> Option<(&Checked, &[Expr])> {
 
 /// PostgreSQL rounds half of a float to even, and half of a decimal away from zero. It reads a
 /// literal such as `2.5` as a decimal.
-fn rounded(operand: &Expr, schema: &DFSchema) -> Option<Expr> {
+pub(super) fn rounded(operand: &Expr, schema: &DFSchema) -> Option<Expr> {
     let data_type = type_of(operand, schema);
     if data_type.is_decimal() || (data_type.is_floating() && operand.as_literal().is_some()) {
         return Some(round(vec![operand.clone()]));

@@ -20,12 +20,12 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use super::{constant_text, convert_compared, type_of};
 
-const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
-const DAY_NANOS: i64 = 86_400_000_000_000;
+pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+pub(super) const DAY_NANOS: i64 = 86_400_000_000_000;
 const MONTH_DAYS: i32 = 30;
 
 /// Carries whole days out of the time, after which Arrow's order is that of the lengths.
-static IN_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
+pub(crate) static IN_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
     let function = |arguments: &[ColumnarValue]| {
         let intervals = arguments[0].to_array(1)?;
         let intervals = intervals.as_primitive::<IntervalMonthDayNanoType>();
@@ -103,12 +103,12 @@ impl ExprPlanner for Planner {
     }
 }
 
-fn is_interval(data_type: &DataType) -> bool {
+pub(crate) fn is_interval(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Interval(_) | DataType::Duration(_))
 }
 
 /// Whether `expr` is an interval that may not be whole days.
-fn has_time(expr: &Expr, data_type: &DataType) -> bool {
+pub(super) fn has_time(expr: &Expr, data_type: &DataType) -> bool {
     match expr.as_literal() {
         Some(ScalarValue::IntervalMonthDayNano(Some(interval))) => interval.nanoseconds != 0,
         _ => is_interval(data_type),

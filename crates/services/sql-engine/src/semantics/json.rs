@@ -27,7 +27,7 @@ const SET_FUNCTIONS: [&str; 3] = ["array_elements", "array_elements_text", "obje
 type Documents = Vec<Option<Value>>;
 
 /// Returns text that compares as its argument does in PostgreSQL.
-static SORT_KEY: LazyLock<ScalarUDF> = LazyLock::new(|| {
+pub(crate) static SORT_KEY: LazyLock<ScalarUDF> = LazyLock::new(|| {
     function("jsonb_sort_key", 1, DataType::Utf8, |values| {
         let keys = values[0].iter().map(|it| it.as_ref().map(json_order::sort_key));
         Ok(Arc::new(keys.collect::<StringArray>()))

@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::calls::{call, expressions};
-use super::{Semantics, json};
+use super::{Semantics, json, json_objects};
 
 /// PostgreSQL's names of functions, with DataFusion's.
 const FUNCTIONS: &[(&str, &str)] =
@@ -132,7 +132,8 @@ impl VisitorMut for Rewriter {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        if self.semantics == Semantics::V4 {
+        json_objects::encode_values(expr);
+        if self.semantics >= Semantics::V4 {
             json::rewrite_column_comparison(expr);
         }
         if self.semantics != Semantics::V2 {

@@ -6,10 +6,9 @@
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
-use datafusion::functions::datetime::to_local_time;
 use datafusion::logical_expr::{Cast, Expr, cast, lit};
 
-use super::{constant_text, convert_compared, type_of};
+use super::{constant_text, convert_compared};
 use crate::types::scalars::with_seconds;
 
 pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
@@ -38,13 +37,4 @@ pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
             _ => None,
         }
     })
-}
-
-/// Makes a cast to `TIMESTAMP` give the local time. Arrow gives the time in UTC.
-pub(super) fn cast_to_local_time(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
-    let Expr::Cast(Cast { expr: operand, field }) = expr else { return Ok(None) };
-    let drops_zone = matches!(field.data_type(), DataType::Timestamp(_, None))
-        && matches!(type_of(operand, schema), DataType::Timestamp(_, Some(_)));
-    let local = || to_local_time().call(vec![(**operand).clone()]);
-    Ok(drops_zone.then(|| cast(local(), field.data_type().clone())))
 }

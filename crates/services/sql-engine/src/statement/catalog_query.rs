@@ -31,6 +31,10 @@ const UNKNOWN_FUNCTIONS: &[&str] = &[
     "shobj_description",
 ];
 
+/// There is one schema, and no temporary one.
+const CONSTANT_FUNCTIONS: &[(&str, bool)] =
+    &[("pg_is_other_temp_schema", false), ("pg_type_is_visible", true)];
+
 /// The condition of psql's `\dm`.
 pub(crate) const LISTS_MATERIALIZED_VIEWS: &str = "c.relkind IN ('m','')";
 
@@ -61,12 +65,17 @@ const EQUIVALENTS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Identifies the queries of SQLAlchemy, JDBC and DuckDB for indexes, keys, storage options, stored
+/// Identifies the queries of drivers and reporting tools for indexes, keys, storage options, stored
 /// functions and user-defined types. Topics have none, and DataFusion cannot plan these queries.
 const ABSENT_OBJECTS: &[&str] = &[
     "AS access_method_name",
     "generate_subscripts(pg_catalog.pg_index.indkey",
     "information_schema._pg_expandarray(",
+    "INFORMATION_SCHEMA._PG_EXPANDARRAY(",
+    "generate_subscripts(ix.indkey",
+    "a.attnum = ANY(ix.indkey)",
+    "a.attnum = ANY(cons.conkey)",
+    "AS \"fk-table-schema\"",
     "AS \"PKTABLE_CAT\"",
     "AS \"SPECIFIC_NAME\"",
     "as \"CLASS_NAME\"",
@@ -84,7 +93,8 @@ pub(super) fn is_named(tokens: &[TokenWithSpan]) -> bool {
         let name = word.value.to_lowercase();
         match next {
             Token::Period => name == "pg_catalog" || name == "information_schema",
-            _ if word.quote_style.is_some() => false,
+            // Metabase quotes every name. In other queries, a quoted name is a topic's.
+            _ if word.quote_style.is_some() => name == "fk-table-schema",
             Token::LParen => FUNCTIONS.contains(&name.as_str()) || name.starts_with("pg_"),
             _ => VARIABLES.contains(&name.as_str()) || PG_CATALOG_TABLES.contains(&name.as_str()),
         }
@@ -159,7 +169,7 @@ fn null_text(name: &str) -> ast::Expr {
     call("nullif", [text.clone(), text])
 }
 
-/// Replaces the calls of psql's verbose listings that the catalog lacks with a null.
+/// Replaces the calls of functions that the catalog lacks with their only result.
 fn replace_unknown(expr: &mut ast::Expr) {
     let ast::Expr::Function(function) = expr else { return };
     let name = function.name.to_string().to_lowercase();
@@ -170,6 +180,8 @@ fn replace_unknown(expr: &mut ast::Expr) {
         name == "array_to_string" && function.args.to_string().contains("reloptions");
     if lists_options || UNKNOWN_FUNCTIONS.contains(&name) {
         *expr = null_text(name);
+    } else if let Some((_, result)) = CONSTANT_FUNCTIONS.iter().find(|(known, _)| *known == name) {
+        *expr = ast::Expr::value(ast::Value::Boolean(*result));
     }
 }
 

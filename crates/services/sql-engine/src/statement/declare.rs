@@ -1,4 +1,4 @@
-//! Parses `CREATE` and `DROP`. Each accepts only the clauses that have an effect.
+//! Parses the statements on definitions. Each accepts only the clauses that have an effect.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
     let kind = parse_kind(parser).ok_or_else(|| unsupported(source))?;
     let if_not_exists = parser.parse_keywords(&IF_NOT_EXISTS);
     let name = parse_name(parser)?;
-    if kind == "table" {
+    if kind == "table" && !parser.peek_keyword(Keyword::AS) {
         if !parser.consume_token(&Token::LParen) {
             return Err(ErrorKind::Syntax.error("CREATE TABLE needs a list of columns").with_hint(
                 "use CREATE MATERIALIZED VIEW … AS SELECT to store the result of a query",
@@ -71,7 +71,7 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
     }
     let is_materialized = kind != "stream";
     let known: &[&str] = match is_materialized {
-        true => &["partitions", "numbers", "format", "keep", TOPIC_CONFIGS],
+        true => &["partitions", "numbers", "format", "keep", "refresh", TOPIC_CONFIGS],
         false => &[
             "partitions",
             "numbers",
@@ -83,13 +83,17 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
             TOPIC_CONFIGS,
         ],
     };
-    let options = parse_options(parser, known)?;
+    let mut options = parse_options(parser, known)?;
+    if kind == "table" {
+        options.insert("refresh".to_owned(), "manual".to_owned());
+    }
     let query = Query { is_view: true, ..parse_query(parser, source)? };
     Ok(Statement::CreateView(CreateView {
         name,
         is_materialized,
         if_not_exists,
         or_replace,
+        may_change_columns: false,
         options,
         query,
     }))
@@ -105,7 +109,50 @@ fn parse_query(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Query> {
 pub(super) fn parse_drop(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Statement> {
     let kind = parse_kind(parser).ok_or_else(|| unsupported(source))?;
     let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    Ok(Statement::Drop { kind, name: parse_name(parser)?, if_exists })
+    let name = parse_name(parser)?;
+    let cascades = !eat_word(parser, "restrict") && eat_word(parser, "cascade");
+    Ok(Statement::Drop { kind, name, if_exists, cascades })
+}
+
+pub(super) fn is_rebuild(source: &Source<'_>) -> bool {
+    let mut words = source.tokens.iter().rev().map(|it| it.token.to_string().to_lowercase());
+    words.next().as_deref() == Some("rebuild") && words.next().as_deref() != Some("to")
+}
+
+pub(super) fn parse_rebuild(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Statement> {
+    let kind = parse_kind(parser).ok_or_else(|| unsupported(source))?;
+    let name = parse_name(parser)?;
+    if !eat_word(parser, "rebuild") {
+        return Err(unsupported(source));
+    }
+    Ok(Statement::Rebuild { kind, name })
+}
+
+pub(super) fn parse_rename(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Statement> {
+    parse_kind(parser).ok_or_else(|| unsupported(source))?;
+    let name = parse_name(parser)?;
+    if !parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
+        return Err(unsupported(source));
+    }
+    Ok(Statement::Rename { name, to: parse_name(parser)? })
+}
+
+pub(super) fn parse_refresh(parser: &mut Parser<'_>) -> Result<Statement> {
+    parser.expect_keywords(&[Keyword::MATERIALIZED, Keyword::VIEW])?;
+    // A refresh never blocks readers.
+    eat_word(parser, "concurrently");
+    let name = parse_name(parser)?;
+    if eat_word(parser, "with") {
+        parser.expect_keyword_is(Keyword::DATA)?;
+    }
+    Ok(Statement::Refresh(name))
+}
+
+pub(super) fn parse_show_create(parser: &mut Parser<'_>) -> Result<Statement> {
+    if matches!(parser.peek_nth_token_ref(1).token, Token::Word(_)) {
+        parse_kind(parser);
+    }
+    Ok(Statement::ShowCreate(parse_name(parser)?))
 }
 
 /// Parses `WITH (name = value, …)`, if it follows.

@@ -86,7 +86,7 @@ fn object(parser: &mut Jiter<'_>, first: Option<String>, depth: usize) -> JiterR
         let peek = parser.peek()?;
         let column_type = value(parser, peek, depth + 1)?;
         if fields.len() < FIELDS_MAX {
-            fields.push(Column { name, column_type });
+            fields.push(Column::new(name, column_type));
         }
         key = parser.next_key()?.map(str::to_owned);
     }

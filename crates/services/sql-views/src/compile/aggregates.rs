@@ -13,8 +13,9 @@ use keld_streams::{BatchError, Stream, Windows};
 
 use super::Compiler;
 use super::flow::Flow;
+use super::local_days::{self, ZONE_STEP_MS};
 use super::prepare::unsupported;
-use super::time_roles::{TimeRole, role_of};
+use super::time_roles::{DAY_MS_MAX, TimeRole, role_of};
 use crate::changes::{Change, RowCodec, schema_of};
 use crate::operators::accumulator::{Call, Function, SharedValues};
 use crate::operators::aggregate::{
@@ -22,6 +23,7 @@ use crate::operators::aggregate::{
     WindowDistinct,
 };
 use crate::operators::panes::Panes;
+use crate::operators::stateless::Step;
 use crate::operators::window_keys::split_time;
 
 /// The most changes of groups that are merged before they update the state.
@@ -71,6 +73,12 @@ impl<'t> Compiler<'t, '_> {
             ));
         }
 
+        let days = match window {
+            Some((.., DAY_MS_MAX)) => local_days::days_of(&aggregate.input)?,
+            _ => None,
+        };
+        let days_by_start = days.filter(|_| matches!(window, Some((_, 0, _))));
+        let may_hop = input.steps.iter().any(|step| matches!(**step, Step::Unnest(..)));
         let by_pane = match window.filter(|_| self.has_panes) {
             Some((time_key, ..)) => self.by_pane(aggregate, time_key, &mut input)?,
             None => None,
@@ -105,7 +113,12 @@ impl<'t> Compiler<'t, '_> {
         let name = self.add_stage(kind, &codec.describe());
         let has_time = panes.is_some();
         let partials = input.finish(false, move |changes, timestamps| {
-            let partials = partial.apply(changes, timestamps)?;
+            let mut partials = partial.apply(changes, timestamps)?;
+            if let Some(days) = days_by_start {
+                for output in &mut partials {
+                    output.timestamp = local_days::fixed_start_ms(days, output.timestamp);
+                }
+            }
             match has_time {
                 true => partials.into_iter().map(|it| Ok(split_time(it)?.0)).collect(),
                 false => Ok(partials),
@@ -118,6 +131,12 @@ impl<'t> Compiler<'t, '_> {
             return Ok(Flow { initial, ..Flow::of_changes(rows, codec, schema, true) });
         };
 
+        self.alignments_ms.push(match (&panes, days) {
+            (Some(panes), _) => panes.length_ms(),
+            (None, Some(_)) => ZONE_STEP_MS,
+            (None, None) if may_hop => 1,
+            (None, None) => size_ms,
+        });
         let mut partials = match panes {
             Some(panes) => add_to_windows(&partials, &name, calls.clone(), panes),
             None => partials.repartition(&name),
@@ -142,6 +161,10 @@ impl<'t> Compiler<'t, '_> {
         let rows = closed.to_stream().flat_map(move |window, state| {
             state.clone().map(|state| ((), calls.close(&window.key, state)))
         });
+        let rows = match days {
+            Some(days) => local_days::at_day_start(&rows, days),
+            None => rows,
+        };
         self.has_windows = true;
         self.hold_ms += size_ms;
 

@@ -187,7 +187,10 @@ impl<'t> Compiler<'t, '_> {
                 value,
                 headers: Vec::new(),
             };
-            match times.decode(&[(0, record)], false).and_then(|it| micros(&it.changes.rows, 0)) {
+            match times
+                .decode_unchecked(&[(0, record)], false)
+                .and_then(|it| micros(&it.changes.rows, 0))
+            {
                 // A negative time makes the record a dead letter.
                 Ok(found) => {
                     Some(found.first().copied().flatten().map_or(-1, |it| it.div_euclid(1000)))

@@ -18,7 +18,7 @@ use keld_sql_engine::{ErrorKind, Result, SqlError};
 pub(super) fn unsupported(what: &str) -> SqlError {
     ErrorKind::Unsupported.error(format!("a view cannot use {what}")).with_hint(
         "views support filters, projections, unnest, UNION ALL, joins on =, grouped \
-         aggregates, row_number(), lag, TUMBLE, HOP and SESSION. Apply the rest when you query the view, or use Flink",
+         aggregates, row_number(), lag, TUMBLE, HOP and SESSION",
     )
 }
 

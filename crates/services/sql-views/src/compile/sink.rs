@@ -19,7 +19,7 @@ use crate::output_formats;
 
 pub(crate) type OutputRecord = BatchOutput<Option<Bytes>, Option<Bytes>>;
 
-pub(super) struct Sink {
+pub(crate) struct Sink {
     is_materialized: bool,
     /// The columns that are fields of the record value.
     fields: Vec<usize>,
@@ -31,7 +31,7 @@ pub(super) struct Sink {
 }
 
 impl Sink {
-    pub(super) fn new(schema: &SchemaRef, view: &View) -> Result<Self> {
+    pub(crate) fn new(schema: &SchemaRef, view: &View) -> Result<Self> {
         let is_materialized = view.is_materialized;
         let (mut fields, mut key, mut time) = (Vec::new(), None, None);
         let names = unique_names(schema);
@@ -56,11 +56,11 @@ impl Sink {
         Ok(Self { is_materialized, fields, codec, output: view.output, key, time })
     }
 
-    pub(super) fn columns(&self) -> Vec<Column> {
+    pub(crate) fn columns(&self) -> Vec<Column> {
         self.codec.columns.clone()
     }
 
-    pub(super) fn records(
+    pub(crate) fn records(
         &self,
         changes: &Changes,
         timestamps: &[i64],

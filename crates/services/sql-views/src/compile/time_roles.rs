@@ -3,7 +3,10 @@
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use keld_sql_engine::windows::{HOP_STARTS, TUMBLE_START};
+use keld_sql_engine::windows::{DAY_END, DAY_START, HOP_STARTS, TUMBLE_START};
+
+/// The size of the windows that stand for local days: the longest day in any zone.
+pub(super) const DAY_MS_MAX: i64 = 26 * 3_600_000;
 
 /// About 100 years, which keeps the arithmetic of watermarks far from overflow.
 const SHIFT_MS_MAX: i64 = 36_500 * 86_400_000;
@@ -60,6 +63,12 @@ pub(super) fn role_of(expr: &Expr, schema: &DFSchema, roles: &[TimeRole]) -> Tim
             role(&cast.expr)
         }
         Expr::ScalarFunction(call) => match (call.name(), &call.args[..]) {
+            (DAY_START, [time, _]) if role(time) == TimeRole::RecordTime => {
+                TimeRole::WindowStart(DAY_MS_MAX)
+            }
+            (DAY_END, [time, _]) if role(time) == TimeRole::RecordTime => {
+                TimeRole::WindowEnd(DAY_MS_MAX)
+            }
             (name, [time, .., Expr::Literal(ScalarValue::Int64(Some(size)), _)])
                 if role(time) == TimeRole::RecordTime =>
             {

@@ -2,9 +2,9 @@
 
 use keld_client::partition_for_key;
 use keld_record::Record as TopicRecord;
-use keld_sql_engine::decode::fill_unchanged;
+use keld_sql_engine::change_events::{SnapshotMark, lsn, snapshot_mark};
+use keld_sql_engine::decode::{fill_unchanged, has_unchanged};
 use keld_sql_engine::table::TableSpec;
-use keld_sql_engine::truncation::lsn;
 use keld_streams::{Context, Json, ProcessError, Processor, Record};
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,11 @@ use crate::changes::Change;
 
 /// The state key of the last `TRUNCATE` of each partition, and the start of the record keys that
 /// carry one. `_key` shows a key with NUL in Base64, so no row has this key.
-const TRUNCATION_KEY: &str = "\0truncate";
+pub(crate) const TRUNCATION_KEY: &str = "\0truncate";
+
+/// The same for the end of a repeated snapshot. Release 0.4 takes it for the deletion of a row that
+/// does not exist.
+pub(crate) const SNAPSHOT_KEY: &str = "\0snapshot";
 
 /// A record of one key, or a `TRUNCATE` event.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -22,6 +26,12 @@ pub(crate) struct Version<T> {
     /// Orders change events that have the same timestamp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lsn: Option<u64>,
+    /// The ID of the snapshot that the record belongs to or follows. Release 0.4 stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) snapshot: Option<i64>,
+    /// Whether the row has the placeholder's text as a value, so that it must not be filled in.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_literal: bool,
     /// `None` if the record deletes the key.
     pub(crate) row: Option<T>,
 }
@@ -37,6 +47,9 @@ pub(crate) struct Latest {
     pub(crate) forgets_deletions: bool,
     /// Whether rows can have Debezium's placeholder for a value that an update left unchanged.
     pub(crate) is_debezium: bool,
+    pub(crate) follows_snapshots: bool,
+    /// Called with the snapshot ID of a row that keeps a placeholder, as after a change of its key.
+    pub(crate) on_unchanged: Box<dyn Fn(i64) + Send + Sync>,
 }
 
 impl Json for Version<String> {}
@@ -51,7 +64,36 @@ impl<T> Default for Versions<T> {
 impl<T> Version<T> {
     /// The version of `record`, without its row.
     pub(crate) fn of(table: &TableSpec, partition: i32, record: &TopicRecord) -> Self {
-        Self { partition, timestamp: record.timestamp, lsn: lsn(table, record), row: None }
+        let snapshot = Some(snapshot_mark(record).id).filter(|id| *id > 0 || table.is_debezium);
+        Self {
+            partition,
+            timestamp: record.timestamp,
+            lsn: lsn(table, record),
+            snapshot,
+            is_literal: false,
+            row: None,
+        }
+    }
+
+    /// The event that ends the snapshot `id`.
+    pub(crate) fn snapshot_end(id: i64) -> Self {
+        Self {
+            partition: -1,
+            timestamp: id,
+            lsn: None,
+            snapshot: Some(id),
+            is_literal: false,
+            row: None,
+        }
+    }
+
+    fn is_replaced_by(&self, snapshot: i64) -> bool {
+        match self.snapshot {
+            Some(id) => SnapshotMark { id, ..SnapshotMark::default() }
+                .is_replaced_by(snapshot, self.timestamp),
+            // A row from the snapshot's first millisecond may belong to it.
+            None => snapshot > 0 && self.timestamp < snapshot,
+        }
     }
 
     fn order(&self) -> (i64, Option<u64>) {
@@ -59,12 +101,12 @@ impl<T> Version<T> {
     }
 }
 
-/// One record key for each partition of a repartition topic, so that every task gets a `TRUNCATE`.
-pub(crate) fn truncation_keys(partitions: i32) -> Vec<String> {
+/// One record key for each partition of a repartition topic, so that every task gets an event.
+pub(crate) fn broadcast_keys(prefix: &str, partitions: i32) -> Vec<String> {
     let mut keys = std::collections::BTreeMap::new();
     let mut number = 0_u64;
     while keys.len() < usize::try_from(partitions).unwrap_or(0) {
-        let key = format!("{TRUNCATION_KEY}{number}");
+        let key = format!("{prefix}{number}");
         keys.entry(partition_for_key(key.as_bytes(), partitions)).or_insert(key);
         number += 1;
     }
@@ -77,9 +119,16 @@ impl<T> Versions<T> {
     }
 
     pub(crate) fn map<U>(self, convert: impl Fn(T) -> U) -> Versions<U> {
-        let versions = self.0.into_iter().map(|Version { partition, timestamp, lsn, row }| {
-            Version { partition, timestamp, lsn, row: row.map(&convert) }
-        });
+        let versions = self.0.into_iter().map(
+            |Version { partition, timestamp, lsn, snapshot, is_literal, row }| Version {
+                partition,
+                timestamp,
+                lsn,
+                snapshot,
+                is_literal,
+                row: row.map(&convert),
+            },
+        );
         Versions(versions.collect())
     }
 
@@ -94,6 +143,13 @@ impl<T> Versions<T> {
         let count = self.0.len();
         self.0
             .retain(|it| it.partition != truncation.partition && it.order() >= truncation.order());
+        self.0.len() < count
+    }
+
+    /// Removes the records that the complete `snapshot` replaces. Returns whether there were any.
+    pub(crate) fn drop_replaced(&mut self, snapshot: i64) -> bool {
+        let count = self.0.len();
+        self.0.retain(|it| !it.is_replaced_by(snapshot));
         self.0.len() < count
     }
 
@@ -128,10 +184,27 @@ impl Latest {
     ) -> Result<(), ProcessError> {
         truncations.add_truncation(truncation.clone());
         context.put(&TRUNCATION_KEY.to_owned(), &truncations)?;
+        Self::remove_rows(|versions| versions.truncate(truncation), truncation.timestamp, context)
+    }
 
+    /// The ID of the newest complete snapshot, or 0.
+    fn snapshot(&self, context: &mut Context<'_, Self>) -> Result<i64, ProcessError> {
+        if !self.follows_snapshots {
+            return Ok(0);
+        }
+        let stored = context.get(&SNAPSHOT_KEY.to_owned())?;
+        Ok(stored.and_then(|ends| ends.0.first()?.snapshot).unwrap_or(0))
+    }
+
+    /// Applies `remove`, which returns whether it has changed them, to the versions of every key.
+    fn remove_rows(
+        remove: impl Fn(&mut Versions<String>) -> bool,
+        timestamp: i64,
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
         for (key, mut versions) in context.all()? {
             let before = versions.current().cloned();
-            if key == TRUNCATION_KEY || !versions.truncate(truncation) {
+            if key == TRUNCATION_KEY || key == SNAPSHOT_KEY || !remove(&mut versions) {
                 continue;
             }
             if versions.0.is_empty() {
@@ -139,7 +212,7 @@ impl Latest {
             } else {
                 context.put(&key, &versions)?;
             }
-            Self::emit(&key, [before, versions.current().cloned()], truncation.timestamp, context)?;
+            Self::emit(&key, [before, versions.current().cloned()], timestamp, context)?;
         }
         Ok(())
     }
@@ -185,16 +258,32 @@ impl Processor for Latest {
             return Self::truncate(truncations, value, context);
         }
 
+        let snapshot = self.snapshot(context)?;
+        if key.starts_with(SNAPSHOT_KEY) {
+            let Some(id) = value.snapshot.filter(|id| *id > snapshot) else { return Ok(()) };
+            context.put(&SNAPSHOT_KEY.to_owned(), &Versions(vec![value.clone()]))?;
+            return Self::remove_rows(|versions| versions.drop_replaced(id), timestamp, context);
+        }
+
         let mut versions = context.get(key)?.unwrap_or_default();
         let before = versions.current().cloned();
         let mut version = value.clone();
-        if self.is_debezium
-            && let (Some(row), Some(before)) = (&mut version.row, &before)
-            && let Some(filled) = fill_unchanged(row.as_bytes(), before.as_bytes())
+        if let Some(row) = &mut version.row
+            && self.is_debezium
+            && has_unchanged(row.as_bytes(), |_| true)
         {
-            *row = String::from_utf8_lossy(&filled).into_owned();
+            let previous = before.as_ref().filter(|_| !value.is_literal);
+            if let Some(filled) =
+                previous.and_then(|it| fill_unchanged(row.as_bytes(), it.as_bytes()))
+            {
+                *row = String::from_utf8_lossy(&filled).into_owned();
+            }
+            if has_unchanged(row.as_bytes(), |_| true) {
+                (self.on_unchanged)(value.snapshot.unwrap_or(0));
+            }
         }
         versions.update_after(&truncations, version);
+        versions.drop_replaced(snapshot);
         let after = versions.current().cloned();
         match after {
             None if self.forgets_deletions => context.remove(key)?,

@@ -13,7 +13,7 @@ use datafusion::arrow::compute::take_arrays;
 use datafusion::arrow::datatypes::SchemaRef;
 use keld_client::TopicPartition;
 use keld_record::Record;
-use keld_sql_engine::{ErrorKind, OffsetRange, RangeReader, Result};
+use keld_sql_engine::{ErrorKind, OffsetRange, RangeReader, Result, TopicSnapshot, lost_rows};
 
 use super::latest::{Version, Versions};
 use super::source::TopicSource;
@@ -24,6 +24,10 @@ pub(crate) use rows::Spill;
 
 mod disk_rows;
 mod rows;
+
+/// A table that has changed, but has not been read for this long, is loaded again. Compaction may
+/// have removed the tombstones that it has missed.
+const RELOAD_AFTER_MS: i64 = 3_600_000;
 
 /// The join key and the row of a table entry, as JSON.
 type Entry = (Bytes, Bytes);
@@ -70,6 +74,10 @@ pub(crate) struct TableContents {
     next_offsets: BTreeMap<TopicPartition, i64>,
     rows: Rows,
     truncations: Versions<Entry>,
+    /// The ID of the newest complete snapshot, or 0.
+    snapshot: i64,
+    /// When the table was last read to its end, in Unix milliseconds.
+    read_ms: Option<i64>,
     /// This table's part of [`Lookups::bytes`].
     reported_bytes: u64,
 }
@@ -114,7 +122,25 @@ impl LookupTable {
     fn catch_up(&self, contents: &mut TableContents) -> Result<()> {
         let client = &self.source.client;
         let (context, topic) = (Arc::clone(&client.context), self.source.table.topic.clone());
-        for range in client.wait(async move { context.offsets_now(&topic).await })?.ranges {
+        let TopicSnapshot { id, ranges } =
+            client.wait(async move { context.offsets_now(&topic).await })?;
+
+        let clock = &client.context.client().env().clock;
+        if contents.read_ms.is_some_and(|read_ms| clock.wall_ms() - read_ms > RELOAD_AFTER_MS)
+            && ranges.iter().any(|it| contents.next_offsets.get(&it.partition) != Some(&it.end))
+        {
+            *contents = TableContents {
+                reported_bytes: contents.reported_bytes,
+                ..TableContents::default()
+            };
+        }
+
+        let skips = |it: &OffsetRange| contents.next_offsets.get(&it.partition) < Some(&it.start);
+        if self.source.table.is_debezium && ranges.iter().any(skips) {
+            self.check_lost_rows(TopicSnapshot { id, ranges: ranges.clone() })?;
+        }
+
+        for range in ranges {
             let partition = range.partition.clone();
             let start =
                 contents.next_offsets.get(&partition).copied().unwrap_or(0).max(range.start);
@@ -134,6 +160,19 @@ impl LookupTable {
                 reader = Some(returned);
             }
             contents.next_offsets.insert(partition, end);
+        }
+        contents.read_ms = Some(clock.wall_ms());
+        Ok(())
+    }
+
+    fn check_lost_rows(&self, read: TopicSnapshot) -> Result<()> {
+        let TopicSource { client, table, .. } = &self.source;
+        let context = Arc::clone(&client.context);
+        let topic = table.topic.clone();
+        if let Some(lost) =
+            client.wait(async move { lost_rows::find(&context, &topic, &read).await })?
+        {
+            client.update_gaps(|gaps| gaps.add_gap(&table.name, lost.snapshot, lost.reason));
         }
         Ok(())
     }
@@ -173,10 +212,23 @@ impl LookupTable {
                 return self.load(contents, first).and_then(|()| self.load(contents, second));
             }
         };
+        if let Some(id) =
+            self.source.completed_snapshot(records).filter(|it| *it > contents.snapshot)
+        {
+            contents.rows.update_all(|versions| {
+                versions.drop_replaced(id);
+            })?;
+            contents.snapshot = id;
+        }
+
+        let snapshot = contents.snapshot;
         for ((key, row), (partition, record)) in entries.into_iter().zip(records) {
             let version = Version { row, ..Version::of(&self.source.table, *partition, record) };
             let truncations = &contents.truncations;
-            contents.rows.update(key, |versions| versions.update_after(truncations, version))?;
+            contents.rows.update(key, |versions| {
+                versions.update_after(truncations, version);
+                versions.drop_replaced(snapshot);
+            })?;
         }
         Ok(())
     }

@@ -6,13 +6,17 @@ use bytes::Bytes;
 use datafusion::arrow::datatypes::SchemaRef;
 use keld_client::Offset;
 use keld_record::Record;
+use keld_sql_engine::change_events::{
+    is_replaced, is_truncation, snapshot_mark, unchanged_warning,
+};
 use keld_sql_engine::decode::RecordDecoder;
 use keld_sql_engine::table::{NO_KEY, RowSource, TableSpec};
-use keld_sql_engine::truncation::is_truncation;
 use keld_sql_engine::{ErrorKind, Result, StatementContext, load_source_table};
 use keld_streams::BatchInput;
 use tokio::runtime::Handle;
 
+use super::gap_log::GapLog;
+use super::input_guard::{InputGuard, PassedChecks};
 use super::latest::Version;
 use crate::changes::{Changes, Origin, batch_of};
 
@@ -24,6 +28,7 @@ pub(crate) type TopicInput = BatchInput<Option<Bytes>, Option<Bytes>>;
 pub(crate) struct BlockingClient {
     pub(crate) context: Arc<StatementContext>,
     pub(crate) runtime: Handle,
+    pub(crate) guard: Arc<InputGuard>,
 }
 
 /// The selected columns of an input table.
@@ -33,6 +38,7 @@ pub(crate) struct TopicSource {
     pub(crate) projection: Vec<usize>,
     pub(crate) schema: SchemaRef,
     pub(crate) client: BlockingClient,
+    pub(crate) passed: Arc<PassedChecks>,
 }
 
 /// Decoded records.
@@ -41,6 +47,8 @@ pub(crate) struct Decoded {
     pub(crate) changes: Changes,
     /// The key of each record, if the table has the latest row per key.
     pub(crate) keys: Vec<String>,
+    /// Whether a row has Debezium's placeholder for an unchanged value.
+    pub(crate) has_unchanged: bool,
 }
 
 impl BlockingClient {
@@ -55,6 +63,20 @@ impl BlockingClient {
         let result =
             response.recv().map_err(|_| ErrorKind::Cluster.error("the server is stopping"))?;
         result.map_err(|error| ErrorKind::Cluster.error(error.message))
+    }
+
+    /// Applies `change`, which returns whether it has added an entry, and stores that before the
+    /// view commits the rows that it concerns.
+    pub(crate) fn update_gaps(&self, change: impl FnOnce(&GapLog) -> bool) {
+        let Some(gaps) = self.guard.gaps.get() else { return };
+        if change(gaps) {
+            let gaps = Arc::clone(gaps);
+            let saved = async move {
+                gaps.save().await;
+                Ok(())
+            };
+            self.wait(saved).ok();
+        }
     }
 
     /// The number of partitions of a topic that must exist.
@@ -84,9 +106,24 @@ impl TopicSource {
     /// and so is halved until the event is alone.
     pub(crate) fn truncation<T>(&self, records: &[(i32, Record)]) -> Result<Option<Version<T>>> {
         let [(partition, record)] = records else { return Ok(None) };
+        self.check(records)?;
         self.load_schemas(records)?;
         let is_one = is_truncation(&self.table, self.client.context.schemas(), record);
         Ok(is_one.then(|| Version::of(&self.table, *partition, record)))
+    }
+
+    /// The ID of the newest snapshot that is complete with `records`, unless the view has skipped
+    /// all that it replaces.
+    pub(crate) fn completed_snapshot(&self, records: &[(i32, Record)]) -> Option<i64> {
+        let marked = records.iter().filter(|_| self.table.follows_snapshots());
+        let newest = marked.map(|(_, record)| snapshot_mark(record).completed()).max();
+        newest.filter(|id| *id > self.table.snapshot)
+    }
+
+    /// Notes that a row after the snapshot `snapshot` has kept the placeholder of a large value.
+    pub(crate) fn note_unchanged(&self, snapshot: i64) {
+        let TableSpec { name, topic, .. } = &*self.table;
+        self.client.update_gaps(|gaps| gaps.add_gap(name, snapshot, unchanged_warning(topic)));
     }
 
     fn load_schemas(&self, records: &[(i32, Record)]) -> Result<()> {
@@ -110,6 +147,15 @@ impl TopicSource {
     }
 
     pub(crate) fn decode(&self, records: &[(i32, Record)], needs_ids: bool) -> Result<Decoded> {
+        self.check(records)?;
+        self.decode_unchecked(records, needs_ids)
+    }
+
+    pub(crate) fn decode_unchecked(
+        &self,
+        records: &[(i32, Record)],
+        needs_ids: bool,
+    ) -> Result<Decoded> {
         self.load_schemas(records)?;
         let schemas = self.client.context.schemas();
         let mut decoder = RecordDecoder::new(&self.table, &self.projection, schemas)?;
@@ -119,17 +165,30 @@ impl TopicSource {
                 keys.push(
                     decoder.key(record).ok_or_else(|| ErrorKind::Data.error(NO_KEY))?.into_owned(),
                 );
+                // Such a row may have other columns. It counts as a deletion.
+                if self.table.follows_snapshots() && is_replaced(record, self.table.snapshot) {
+                    continue;
+                }
             }
             if decoder.push(*partition, record).map_err(|reason| ErrorKind::Data.error(reason))? {
                 let id = if needs_ids {
-                    format!("[{partition},{}]", record.offset).into()
+                    format!("[{partition},{}]", record.offset.get() + self.table.offset_shift)
+                        .into()
                 } else {
                     Bytes::new()
                 };
                 origins.push(Origin { input, weight: 1, id, key: record.key.clone() });
             }
         }
+        // Only `latest()` in a materialized view has the previous row to take the value from.
+        if decoder.has_unchanged && self.client.guard.gaps.get().is_some_and(|it| it.is_stream) {
+            self.note_unchanged(0);
+        }
         let rows = batch_of(&self.schema, decoder.finish()?.columns(), origins.len())?;
-        Ok(Decoded { changes: Changes { rows, origins }, keys })
+        Ok(Decoded {
+            changes: Changes { rows, origins },
+            keys,
+            has_unchanged: decoder.has_unchanged,
+        })
     }
 }

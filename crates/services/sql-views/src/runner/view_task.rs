@@ -1,30 +1,39 @@
 //! Runs one view in this process: starts it, reports its status, and restarts it after a failure.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use keld_client::{ClientError, ErrorCode, TopicName};
+use keld_client::ErrorCode;
 use keld_sql_engine::definitions::{Owner, View};
 use keld_sql_engine::statement::Query;
-use keld_sql_engine::{ErrorKind, Result, Settings as SessionSettings, SqlError, StatementContext};
+use keld_sql_engine::{
+    ErrorKind, Result, Settings as SessionSettings, SqlError, StatementContext, with_current_format,
+};
 use keld_streams::{Application, ApplicationError, Settings};
 use keld_transport::timer;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 use super::suspension::{Activity, IdleCheck, InputEnds, SUSPENSION_MAX, skip_watermarks};
-use super::{Runner, owner_acls};
+use super::upstream::Upstream;
+use super::{Runner, owner_acls, repairs, resumption, start_checks};
+use crate::caveat::Caveat;
 use crate::compile::{Compiled, compile, version};
+use crate::lineage;
+use crate::operators::gap_log::GapLog;
+use crate::operators::input_guard::{InputGuard, Interruption};
 use crate::operators::lookup::{Lookups, Spill};
-use crate::statements::wait_for_inputs;
+use crate::statements::Repair;
 use crate::status::{self, HEARTBEAT_INTERVAL, Status};
 
-/// How often the status is compared with the one that was last written.
-const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+mod monitoring;
+mod schedule;
+
 const RESTART_BACKOFF: Duration = Duration::from_secs(5);
 
-/// How often an idle view checks its topics. A change of any but a lookup table also wakes it.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// A view whose data has made it fail runs briefly after each restart. It must last this long to be
+/// reported as running, which with one more heartbeat is less than the expiry of its status.
+const PROBATION_MS: i64 = 18_000;
 
 /// How long a failed or dropped view gets to leave its group. It may be stuck on a deleted topic.
 const ABANDONED_STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,11 +63,21 @@ pub(super) enum StopReason {
 /// How a run of the view ended, if it did not fail.
 enum RunEnd {
     Stopped,
-    /// An input has more partitions, which the next run reads.
-    InputGrew,
-    /// The view has nothing to do while its inputs end here. The number is that of the bad
-    /// records in its lookup tables.
-    Idle(InputEnds, u64),
+    /// The next run can continue, for example with an input's new partitions.
+    Restart,
+    /// The view has nothing to do while its inputs end here, and has this status meanwhile.
+    Idle(InputEnds, Status),
+    NeedsRepair(Repair),
+}
+
+/// A running query.
+struct Started {
+    application: Application,
+    lookups: Arc<Lookups>,
+    guard: Arc<InputGuard>,
+    /// How long windows and joins hold a row, if the view has any.
+    hold_ms: Option<i64>,
+    caveats: Vec<Caveat>,
 }
 
 /// One query of a view. Its task is restarted when any of this changes.
@@ -69,8 +88,10 @@ pub(super) struct Job {
     /// The topic that the query writes: the view's, or the staging topic of a replacement.
     pub(super) topic: String,
     pub(super) view: View,
-    /// The user whose ACLs limit the view.
-    pub(super) owner: Option<Owner>,
+    /// The users whose ACLs limit the view.
+    pub(super) owners: Vec<Owner>,
+    /// Whether a view that it reads has since got a time zone for a column.
+    pub(super) lacks_input_zones: bool,
 }
 
 pub(super) struct ViewTask {
@@ -78,9 +99,14 @@ pub(super) struct ViewTask {
     name: String,
     topic: String,
     view: View,
-    owner: Option<Owner>,
+    owners: Vec<Owner>,
     /// Unique to the task, so that it does not overwrite the counts of an earlier one.
     status_key: String,
+    /// The last reported status, without the caveats of the sources. It is locked during a write.
+    reported: Mutex<Option<Status>>,
+    gaps: Arc<GapLog>,
+    /// Until this time, in Unix milliseconds, only a failure replaces the last status.
+    probation_end_ms: AtomicI64,
     /// Changes or closes when the view must stop.
     stop: watch::Receiver<StopReason>,
 }
@@ -95,23 +121,55 @@ fn state_bytes(application: &Application, lookups: &Lookups) -> u64 {
 
 impl ViewTask {
     pub(super) fn new(runner: Arc<Runner>, job: Job, stop: watch::Receiver<StopReason>) -> Self {
-        let Job { name, topic, view, owner } = job;
+        let Job { name, topic, view, owners, .. } = job;
         let id = format!("{:016x}", runner.client.env().random.next_u64());
         let status_key = status::key(&view.application, &id);
-        Self { runner, name, topic, view, owner, status_key, stop }
+        let gaps = Arc::new(GapLog::new(&runner.monitoring, &status_key, !view.is_materialized));
+        Self {
+            runner,
+            name,
+            topic,
+            view,
+            owners,
+            status_key,
+            reported: Mutex::default(),
+            gaps,
+            probation_end_ms: AtomicI64::new(0),
+            stop,
+        }
     }
 
     pub(super) async fn run(self) {
+        let counted = tokio::select! {
+            counted = self.run_until_stopped() => counted,
+            never = self.follow_sources() => match never {},
+        };
+
+        // Without a time, the status keeps its counts but does not stand for a live runner.
+        let is_kept = *self.stop.borrow() == StopReason::Shutdown && counted != Status::default();
+        self.write_status(&self.runner.monitoring, is_kept.then_some(&counted)).await;
+    }
+
+    /// Returns the counts of all runs.
+    async fn run_until_stopped(&self) -> Status {
         let mut stop = self.stop.clone();
         // The counts of this runner's earlier runs.
         let mut counted = Status::default();
         let mut activity = Activity::default();
+        let mut last_error = None;
         loop {
-            let error = match self.run_once(&mut counted, &mut activity).await {
+            let error = match Box::pin(self.run_once(&mut counted, &mut activity)).await {
                 Ok(RunEnd::Stopped) => break,
-                Ok(RunEnd::InputGrew) => continue,
-                Ok(RunEnd::Idle(ends, bad_lookup_records)) => {
-                    let status = Status { bad_lookup_records, ..counted.clone() };
+                Ok(RunEnd::Restart) => continue,
+                Ok(RunEnd::NeedsRepair(needed)) => tokio::select! {
+                    biased;
+                    _ = stop.changed() => break,
+                    repaired = self.repair(needed, &counted) => match repaired {
+                        Ok(()) => continue,
+                        Err(error) => SqlError { kind: ErrorKind::Data, ..error },
+                    },
+                },
+                Ok(RunEnd::Idle(ends, status)) => {
                     tokio::select! {
                         biased;
                         _ = stop.changed() => break,
@@ -120,7 +178,14 @@ impl ViewTask {
                 }
                 Err(error) => error,
             };
-            tracing::warn!(view = self.name, %error, "the view has failed and will be restarted");
+            if last_error.replace(error.clone()).as_ref() != Some(&error) || !self.is_on_probation()
+            {
+                tracing::warn!(view = self.name, %error, "the view has failed and will be restarted");
+            }
+            if error.kind == ErrorKind::Data {
+                let now_ms = self.runner.client.env().clock.wall_ms();
+                self.probation_end_ms.store(now_ms + PROBATION_MS, Ordering::Relaxed);
+            }
             self.report(
                 &self.runner.monitoring,
                 &Status { error: Some(error.message), ..counted.clone() },
@@ -131,97 +196,55 @@ impl ViewTask {
                 _ = stop.changed() => break,
             }
         }
+        counted
+    }
 
-        // Without a time, the status keeps its counts but does not stand for a live runner.
-        let is_kept = *stop.borrow() == StopReason::Shutdown && counted != Status::default();
-        self.write_status(&self.runner.monitoring, is_kept.then_some(&counted)).await;
+    fn is_on_probation(&self) -> bool {
+        self.runner.client.env().clock.wall_ms() < self.probation_end_ms.load(Ordering::Relaxed)
     }
 
     async fn run_once(&self, counted: &mut Status, activity: &mut Activity) -> Result<RunEnd> {
         // Its connections close with the run.
         let context = &StatementContext::new(&self.runner.client, SessionSettings::default());
         let mut stop = self.stop.clone();
-        self.check_topics(&self.runner.monitoring).await?;
         self.check_owner().await?;
-        let client_id = match &self.owner {
-            Some(owner) => owner_acls::client_id(&self.runner.monitoring, owner).await?,
-            None => None,
-        };
-
-        // A stream never revises a row, so it must not join or close windows on half a backfill.
-        if !self.view.is_materialized {
-            let fresh = StatementContext::new(&self.runner.client, SessionSettings::default());
-            tokio::select! {
-                caught_up = wait_for_inputs(&fresh, &self.name, &self.view) => caught_up?,
-                () = self.report_waiting(&self.runner.monitoring, counted) => {}
-                _ = stop.changed() => return Ok(RunEnd::Stopped),
-            }
+        if let Some(needed) = self.needed_repair(context).await? {
+            return Ok(RunEnd::NeedsRepair(needed));
+        }
+        if let Some(period_ms) = self.view.refresh_ms {
+            context.client().close_connections();
+            return self.follow_schedule(period_ms).await;
         }
 
-        let mut session = self.runner.engine.session(
-            self.runner.client.clone(),
-            "",
-            SessionSettings::default(),
-        )?;
-        let query = Query::parse_view(&self.view.query, version(&self.view).1)?;
-        let planned = session.plan(context, &query, &self.view.tables).await?;
-        // The ACL checks cover only the inputs that the definition lists.
-        if self.owner.is_some()
-            && planned.tables.keys().any(|it| !self.view.tables.contains_key(it))
-        {
-            return Err(ErrorKind::Denied.error(
-                "the query reads a table that its definition does not list: drop the view and \
-                 create it again",
-            ));
-        }
-
-        let (starting, lookups, hold_ms) = {
-            let Compiled { topology, layout, has_windows, hold_ms, lookups, .. } =
-                compile(&planned, &self.view, &self.topic, context)?;
-            if layout != self.view.layout {
-                return Err(ErrorKind::Unsupported.error(
-                    "this version of keld-sql would lay out the view's state differently: run the version \
-                     that created the view, or drop it and create it again",
-                ));
-            }
-            let own = &self.runner.settings;
-            lookups.spill.get_or_init(|| Spill {
-                directory: own.state_directory.join(&self.view.application),
-                memory_bytes_max: own.lookup_memory_bytes,
-            });
-            let starting =
-                Application::start_async(topology, self.settings(has_windows, client_id)?);
-            (starting, lookups, has_windows.then_some(hold_ms))
-        };
         // `DROP` deletes the topics that a starting view reads, and the runner waits for this task.
-        let application = tokio::select! {
+        let started = tokio::select! {
             biased;
             _ = stop.changed() => return Ok(RunEnd::Stopped),
-            started = starting => started.map_err(application_error)?,
+            started = self.start(context, counted) => started?,
         };
         tracing::info!(view = self.name, "started a view");
+        let Started { application, lookups, guard, hold_ms, .. } = &started;
         let ended = tokio::select! {
-            ended = application.wait_async() => match ended {
-                Err(error @ ApplicationError::PartitionsAdded { .. }) => {
-                    tracing::info!(view = self.name, %error, "restarting a view");
-                    Ok(RunEnd::InputGrew)
-                }
-                ended => ended.map(|()| RunEnd::Stopped).map_err(application_error),
-            },
-            error = self.monitor(context, &application, &lookups, counted) => Err(error),
-            ends = self.await_idle(&application, &lookups, hold_ms, activity) => {
-                Ok(RunEnd::Idle(ends, lookups.bad_records.load(Ordering::Relaxed)))
+            ended = application.wait_async() => self.after_exit(ended),
+            interruption = guard.interrupted() => self.after_interruption(interruption),
+            error = self.monitor(context, &started, counted) => Err(error),
+            ends = self.await_idle(application, lookups, *hold_ms, activity) => {
+                let status = self.status(&started, counted);
+                Ok(RunEnd::Idle(ends, Status { watermark_ms: None, state_bytes: 0, ..status }))
             }
             _ = stop.changed() => Ok(RunEnd::Stopped),
         };
 
+        let application = started.application;
         let counts = application.counts();
         counted.late += counts.late;
         counted.bad_records += counts.dead;
-        let is_abandoned = ended.is_err() || *stop.borrow() == StopReason::Dropped;
+        let is_abandoned = matches!(ended, Err(_) | Ok(RunEnd::NeedsRepair(_)))
+            || *stop.borrow() == StopReason::Dropped;
         let stopped = if is_abandoned {
             application.stop_within(ABANDONED_STOP_TIMEOUT).await
         } else {
+            self.note_running().await;
             application.stop_async().await
         };
         if let Err(error) = stopped
@@ -230,14 +253,159 @@ impl ViewTask {
             tracing::warn!(view = self.name, %error, "the view did not stop cleanly");
         }
 
-        // The application's own advice for a deleted topic does not apply to a view.
-        if ended.is_err()
-            && let Err(error) = self.check_topics(&self.runner.monitoring).await
-            && error.kind == ErrorKind::UnknownTable
-        {
-            return Err(error);
+        // The next run finds out what has happened to a topic, and has better advice for it.
+        if matches!(ended, Err(_) | Ok(RunEnd::NeedsRepair(_))) && self.has_changed_topics().await {
+            return Ok(RunEnd::Restart);
         }
         ended
+    }
+
+    async fn needed_repair(&self, context: &StatementContext) -> Result<Option<Repair>> {
+        if self.view.rebuild.is_some() {
+            return Ok(Some(Repair::Requested));
+        }
+        if !lineage::successors(context, &self.name, &self.view).await?.is_empty() {
+            return Ok(Some(Repair::NewTopicIds));
+        }
+        if self.view.refresh_ms.is_some() {
+            return Ok(None);
+        }
+        Ok(resumption::obstacle(context, &self.name, &self.view).await?.map(Repair::LostState))
+    }
+
+    async fn repair(&self, needed: Repair, counted: &Status) -> Result<()> {
+        // The statement or the server that has started a replacement gives it up.
+        if self.topic != self.name {
+            return Err(ErrorKind::Data.error(match needed {
+                Repair::LostState(cause) => cause,
+                _ => "a topic of the view was undeleted or restored".to_owned(),
+            }));
+        }
+
+        let attempt = repairs::start(&self.runner, &self.name, &self.view.application, needed);
+        let status = Status { is_rebuilding: true, ..counted.clone() };
+        let repaired = async {
+            let result = repairs::result(attempt).await;
+            if result.is_ok() {
+                // The new definition stops this task.
+                timer::sleep(&*self.runner.client.env().clock, RESTART_BACKOFF).await;
+            }
+            result
+        };
+        self.reporting(&status, repaired).await
+    }
+
+    async fn start(&self, context: &Arc<StatementContext>, counted: &Status) -> Result<Started> {
+        let mut upstream = None;
+        if !self.view.is_materialized {
+            let status = Status { is_waiting: true, ..counted.clone() };
+            let wait = Box::pin(Upstream::caught_up(context, &self.name, &self.view));
+            upstream = Some(self.reporting(&status, wait).await?);
+        }
+
+        let mut tables = self.view.tables.clone();
+        for table in tables.values_mut() {
+            if table.is_unsampled {
+                *table = Arc::new(with_current_format(context, table).await?);
+            }
+        }
+        let mut session = self.runner.engine.session(
+            self.runner.client.clone(),
+            "",
+            SessionSettings::default(),
+        )?;
+        let query = Query::parse_view(&self.view.query, version(&self.view).1)?;
+        let planned = session.plan(context, &query, &tables).await?;
+        // The ACL checks cover only the inputs that the definition lists.
+        if !self.owners.is_empty() && planned.tables.keys().any(|it| !tables.contains_key(it)) {
+            return Err(ErrorKind::Denied.error(
+                "the query reads a table that its definition does not list: drop the view and \
+                 create it again",
+            ));
+        }
+
+        start_checks::note_lost_rows(context, &self.view, &tables, &self.gaps).await?;
+        let view = (self.name.as_str(), &self.view);
+        let caveats =
+            Box::pin(start_checks::plan_caveats(&mut session, context, view, &query, &planned))
+                .await?;
+
+        let client_id = self.client_id().await?;
+        let (starting, lookups, guard, hold_ms) = {
+            let Compiled { topology, layout, has_windows, hold_ms, lookups, guard, .. } =
+                compile(&planned, &self.view, &self.topic, context)?;
+            if layout != self.view.layout {
+                return Err(ErrorKind::Unsupported.error(format!(
+                    "this version of keld-sql would lay out the view's state differently: run the version \
+                     that created the view, or {}",
+                    lineage::rebuild_statement(&self.name, &self.view)
+                )));
+            }
+            let own = &self.runner.settings;
+            lookups.spill.get_or_init(|| Spill {
+                directory: own.state_directory.join(&self.view.application),
+                memory_bytes_max: own.lookup_memory_bytes,
+            });
+            guard.gaps.get_or_init(|| Arc::clone(&self.gaps));
+            if let Some(upstream) = upstream {
+                if has_windows {
+                    upstream.hold_watermarks(&topology);
+                }
+                upstream.hold_lookups(&guard, own.failover_timeout / 2);
+            }
+            let starting =
+                Application::start_async(topology, self.settings(has_windows, client_id)?);
+            (starting, lookups, guard, has_windows.then_some(hold_ms))
+        };
+        let application = starting.await.map_err(application_error)?;
+        Ok(Started { application, lookups, guard, hold_ms, caveats })
+    }
+
+    fn after_exit(&self, ended: std::result::Result<(), ApplicationError>) -> Result<RunEnd> {
+        match ended {
+            Ok(()) => Ok(RunEnd::Stopped),
+            Err(error @ ApplicationError::PartitionsAdded { .. }) => {
+                self.after_interruption(Interruption::Restart(error.to_string()))
+            }
+            Err(ApplicationError::CannotResume { cause, .. }) => {
+                Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
+            }
+            Err(ApplicationError::Client(error))
+                if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) =>
+            {
+                let cause = format!("records were deleted before the view had read them ({error})");
+                Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
+            }
+            Err(error) => Err(application_error(error)),
+        }
+    }
+
+    fn after_interruption(&self, interruption: Interruption) -> Result<RunEnd> {
+        match interruption {
+            Interruption::Restart(reason) => {
+                tracing::info!(view = self.name, reason, "restarting a view");
+                Ok(RunEnd::Restart)
+            }
+            Interruption::ColumnChanged { cause, is_declared: false }
+                if self.view.is_materialized =>
+            {
+                Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
+            }
+            Interruption::ColumnChanged { cause, is_declared } => {
+                let first = if is_declared { "declare the table again, and then " } else { "" };
+                Err(ErrorKind::Data
+                    .error(format!("{cause}: {first}run CREATE OR REPLACE for the view")))
+            }
+        }
+    }
+
+    /// The client ID with which the view's requests count against a user's quotas. Only the last
+    /// owner is known not to be forged.
+    async fn client_id(&self) -> Result<Option<String>> {
+        match self.owners.last() {
+            Some(owner) => owner_acls::client_id(&self.runner.monitoring, owner).await,
+            None => Ok(None),
+        }
     }
 
     /// Returns the ends of the inputs when the view can be suspended, which may be never.
@@ -283,7 +451,10 @@ impl ViewTask {
         let deadline = clock.monotonic() + SUSPENSION_MAX;
         let mut changed = self.runner.inputs.changed(ends);
         while clock.monotonic() < deadline && self.check_owner().await.is_ok() {
-            self.report(context, status).await;
+            // The view holds no row, so its watermark would follow the clock.
+            let by_clock = Some(clock.wall_ms() - self.view.idle_timeout_ms);
+            let status = Status { progress_ms: status.progress_ms.max(by_clock), ..status.clone() };
+            self.report(context, &status).await;
             if timer::until(clock, clock.monotonic() + HEARTBEAT_INTERVAL, &mut changed)
                 .await
                 .is_ok()
@@ -316,110 +487,5 @@ impl ViewTask {
             settings.client.client_id = client_id;
         }
         Ok(settings)
-    }
-
-    /// Writes the status when it changes. Returns only if a topic has been replaced, or the owner
-    /// has lost a permission. `own` has the connections for the view's schemas and lookup tables.
-    async fn monitor(
-        &self,
-        own: &StatementContext,
-        application: &Application,
-        lookups: &Lookups,
-        counted: &Status,
-    ) -> SqlError {
-        let context = &*self.runner.monitoring;
-        let clock = &*context.client().env().clock;
-        let (mut written, mut repeat_at) = (None, clock.monotonic());
-        let mut check_at = clock.monotonic();
-        loop {
-            // An application that is idle now has no changes that the status below lacks.
-            let is_idle = application.is_idle();
-            if !is_idle {
-                check_at = clock.monotonic();
-            }
-
-            let counts = application.counts();
-            let status = Status {
-                watermark_ms: application.watermark(),
-                state_bytes: state_bytes(application, lookups),
-                late: counted.late + counts.late,
-                bad_records: counted.bad_records + counts.dead,
-                bad_lookup_records: lookups.bad_records.load(Ordering::Relaxed),
-                ..Status::default()
-            };
-            if Some(&status) != written.as_ref() || clock.monotonic() >= repeat_at {
-                if clock.monotonic() >= check_at {
-                    check_at = clock.monotonic() + IDLE_CHECK_INTERVAL;
-                    // The application itself reports an unreachable cluster.
-                    if let Err(error) = self.check_topics(context).await
-                        && error.kind == ErrorKind::UnknownTable
-                    {
-                        return error;
-                    }
-                }
-                if let Err(error) = self.check_owner().await
-                    && error.kind == ErrorKind::Denied
-                {
-                    return error;
-                }
-                self.report(context, &status).await;
-                (written, repeat_at) = (Some(status), clock.monotonic() + HEARTBEAT_INTERVAL);
-            }
-
-            if is_idle {
-                own.client().close_connections();
-                timer::until(clock, repeat_at, application.wait_until_active()).await.ok();
-            } else {
-                timer::sleep(clock, STATUS_INTERVAL).await;
-            }
-        }
-    }
-
-    async fn check_owner(&self) -> Result<()> {
-        let Some(owner) = &self.owner else { return Ok(()) };
-        self.runner.owner_acls.check(&self.runner.monitoring, owner, &self.name, &self.view).await
-    }
-
-    async fn check_topics(&self, context: &StatementContext) -> Result<()> {
-        let names: Vec<TopicName> =
-            self.view.topic_ids.keys().map(|topic| TopicName::new(topic.as_str())).collect();
-        for (topic, described) in context.admin().describe_topics(&names).await? {
-            let id = match described {
-                Ok(described) => Some(described.id.to_string()),
-                Err(error) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => None,
-                Err(error) => {
-                    let what = format!("describing topic {topic}");
-                    return Err(ClientError::Api { what, error }.into());
-                }
-            };
-            if id.as_ref() != self.view.topic_ids.get(topic.as_str()) {
-                return Err(ErrorKind::UnknownTable.error(format!(
-                    "topic {topic} was deleted or recreated: drop the view and create it again"
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    /// Reports that the view waits for its inputs, unless that ends quickly. Never returns.
-    async fn report_waiting(&self, context: &StatementContext, counted: &Status) {
-        let clock = &*context.client().env().clock;
-        timer::sleep(clock, STATUS_INTERVAL).await;
-        loop {
-            self.report(context, &Status { is_waiting: true, ..counted.clone() }).await;
-            timer::sleep(clock, HEARTBEAT_INTERVAL).await;
-        }
-    }
-
-    async fn report(&self, context: &StatementContext, status: &Status) {
-        let written_ms = context.client().env().clock.wall_ms();
-        let status = Status { written_ms, revision: self.view.revision, ..status.clone() };
-        self.write_status(context, Some(&status)).await;
-    }
-
-    async fn write_status(&self, context: &StatementContext, status: Option<&Status>) {
-        if let Err(error) = status::write(context, &self.status_key, status).await {
-            tracing::warn!(view = self.name, %error, "cannot write the status of the view");
-        }
     }
 }

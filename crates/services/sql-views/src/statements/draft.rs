@@ -3,21 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use keld_client::{Offset, Producer, ProducerConfig, ProducerRecord, SharedLog, TopicName};
+use keld_client::{Offset, Producer, ProducerRecord, SharedLog, TopicName};
 use keld_sql_engine::definitions::{OutputFormat, OutputSchema, View};
-use keld_sql_engine::statement::CreateView;
+use keld_sql_engine::statement::{CreateView, Query};
 use keld_sql_engine::table::Tables;
 use keld_sql_engine::types::{Column, ColumnType, UTC};
 use keld_sql_engine::windows::interval_ms;
-use keld_sql_engine::{ErrorKind, Planned, Result, Session, StatementContext};
+use keld_sql_engine::{
+    ErrorKind, Planned, Result, Semantics, Session, SqlError, StatementContext, lost_rows,
+};
 
-use super::output_schema;
 use super::topic_configs::is_topic_config;
-use crate::compile::{Compiled, OutputRecord, compile, repartition_topic};
+use super::{
+    DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, output_schema, publication, scheduled_query, show_create,
+};
+use crate::compile::{Compiled, OutputRecord, compile, newest_version, repartition_topic};
 use crate::output_formats::{schema_text, with_schema_id};
-
-const DEFAULT_GRACE: &str = "5 seconds";
-const DEFAULT_IDLE_TIMEOUT: &str = "10 seconds";
 
 /// A view that has not been stored.
 pub(super) struct Draft {
@@ -32,6 +33,9 @@ pub(super) struct Draft {
     pub(super) widest_input: i32,
     /// The warnings for the user, once the view exists.
     pub(super) notices: Vec<String>,
+    /// Whether no other view depends on the columns of the query that this one replaces.
+    pub(super) may_change_columns: bool,
+    has_windows: bool,
 }
 
 /// A new application ID for the view `name`.
@@ -48,67 +52,127 @@ impl Draft {
         application: String,
     ) -> Result<Self> {
         let (name, options) = (&create.name.text, &create.options);
-        let mut planned = session.plan(context, &create.query, &Tables::new()).await?;
-        match options.get("numbers").map(String::as_str) {
+        let mut draft =
+            match Box::pin(Self::of_statement(session, context, create, application)).await {
+                Err(error)
+                    if error.kind == ErrorKind::Unsupported && !options.contains_key("refresh") =>
+                {
+                    return Err(with_scheduled_alternative(session, context, create, error).await);
+                }
+                draft => draft?,
+            };
+
+        let is_for_windows = |option: &&String| {
+            !["partitions", "numbers", "format"].contains(&option.as_str())
+                && !is_topic_config(option)
+        };
+        if let Some(option) = options
+            .keys()
+            .find(is_for_windows)
+            .filter(|_| !draft.has_windows && !create.is_materialized)
+        {
+            return Err(ErrorKind::Invalid.error(format!(
+                "the option {option} has no effect on a stream that does not aggregate windows"
+            )));
+        }
+        if session.settings.time_zone() != UTC {
+            draft.notices.push(format!(
+                "{name} is evaluated in UTC, not in the session's time zone: use AT TIME ZONE"
+            ));
+        }
+        Ok(draft)
+    }
+
+    async fn of_statement(
+        session: &mut Session,
+        context: &Arc<StatementContext>,
+        create: &CreateView,
+        application: String,
+    ) -> Result<Self> {
+        let refresh_ms = scheduled_query::period_ms(&create.options)?;
+        let mut settings = BTreeMap::new();
+        let mut context = Arc::clone(context);
+        let mut query = create.query.with_semantics(session.settings.semantics());
+        if refresh_ms.is_some() {
+            settings = scheduled_query::stored_settings(&session.settings)?;
+            context = scheduled_query::query_context(&context, &settings)?;
+            query = Query::parse_scheduled(&query.text)?;
+        }
+
+        let mut planned = session.plan(&context, &query, &Tables::new()).await?;
+        match create.options.get("numbers").map(String::as_str) {
             None | Some("sampled") => {}
             Some("double") => {
-                planned =
-                    session.plan(context, &create.query, &with_doubles(&planned.tables)).await?;
+                planned = session.plan(&context, &query, &with_doubles(&planned.tables)).await?;
             }
             Some(_) => {
                 return Err(ErrorKind::Invalid.error("numbers must be 'sampled' or 'double'"));
             }
         }
 
-        let mut view = view_of(create, &planned, application)?;
-        let Compiled {
-            columns,
-            stages,
-            layout,
-            state_expressions,
-            has_windows,
-            initial,
-            mut notices,
-            ..
-        } = compile(&planned, &view, name, context)?;
-        let is_for_windows = |option: &&String| {
-            !["partitions", "numbers", "format"].contains(&option.as_str())
-                && !is_topic_config(option)
-        };
-        if let Some(option) =
-            options.keys().find(is_for_windows).filter(|_| !has_windows && !view.is_materialized)
-        {
-            return Err(ErrorKind::Invalid.error(format!(
-                "the option {option} has no effect on a stream that does not aggregate windows"
-            )));
+        if refresh_ms.is_none() {
+            planned = with_oldest_rules(session, &context, &query, planned).await;
         }
-        if let Some(output) = view.output {
-            schema_text(output.format, name, &columns)?;
-        }
-        if session.settings.time_zone() != UTC {
-            notices.push(format!(
-                "{name} is evaluated in UTC, not in the session's time zone: use AT TIME ZONE"
-            ));
-        }
-
-        view.layout = layout;
-        view.repartition_topics =
-            stages.iter().map(|stage| repartition_topic(&view.application, stage)).collect();
-        let widest_input = check_inputs(context, &mut view).await?;
-        Ok(Self {
-            name: name.clone(),
-            initial,
-            view,
-            columns,
-            state_expressions,
-            widest_input,
-            notices,
-        })
+        let view = View { refresh_ms, settings, ..view_of(create, &planned, application)? };
+        Self::of_plan(session, &context, &create.name.text, view, planned).await
     }
 
-    /// Registers the schema of the view's values, if they have one.
+    /// Completes `view`, whose query is `planned`. For a view that is not incremental, runs the query.
+    pub(super) async fn of_plan(
+        session: &mut Session,
+        context: &Arc<StatementContext>,
+        name: &str,
+        view: View,
+        planned: Planned,
+    ) -> Result<Self> {
+        let mut draft = Self {
+            name: name.to_owned(),
+            initial: Vec::new(),
+            view: View { built_ms: context.client().env().clock.wall_ms(), ..view },
+            columns: Vec::new(),
+            state_expressions: Vec::new(),
+            widest_input: 1,
+            notices: Vec::new(),
+            may_change_columns: false,
+            has_windows: false,
+        };
+        if draft.view.refresh_ms.is_some() {
+            super::warn_about_views(context, &planned.tables).await;
+            let memory = session.memory("REFRESH");
+            let (columns, rows) =
+                scheduled_query::compute(context, &draft.view, planned, &memory).await?;
+            (draft.columns, draft.initial) = (columns, rows);
+            draft.view.layout = scheduled_query::LAYOUT.to_owned();
+            draft.notices = context.progress().notices();
+            draft.view.first_defects = context.progress().defects();
+        } else {
+            draft.apply(compile(&planned, &draft.view, name, context)?);
+            draft.widest_input = check_inputs(context, &mut draft.view).await?;
+            lost_rows::report_all(context, &draft.view.tables).await?;
+        }
+
+        if let Some(output) = draft.view.output {
+            schema_text(output.format, name, &draft.columns)?;
+        }
+        Ok(draft)
+    }
+
+    fn apply(&mut self, compiled: Compiled) {
+        let topics = compiled.stages.iter().map(|it| repartition_topic(&self.view.application, it));
+        self.view.repartition_topics = topics.collect();
+        self.view.layout = compiled.layout;
+        self.initial = compiled.initial;
+        self.columns = compiled.columns;
+        self.state_expressions = compiled.state_expressions;
+        self.notices = compiled.notices;
+        self.has_windows = compiled.has_windows;
+    }
+
+    /// Registers the schema of the view's values, if they have one that has no ID yet.
     pub(super) async fn register_schema(&mut self, context: &StatementContext) -> Result<()> {
-        if let Some(OutputSchema { format, id }) = &mut self.view.output {
+        if let Some(OutputSchema { format, id }) = &mut self.view.output
+            && *id == 0
+        {
             let text = schema_text(*format, &self.name, &self.columns)?;
             *id = output_schema::register(context.client(), &self.name, *format, &text).await?;
         }
@@ -121,6 +185,12 @@ impl Draft {
         context: &Arc<StatementContext>,
         topic: &TopicName,
     ) -> Result<()> {
+        if self.initial.is_empty() {
+            return Ok(());
+        }
+
+        let producer = Producer::new(context.client(), publication::producer_config())?;
+        let mut deliveries = Vec::new();
         for record in &self.initial {
             let value = match (&record.value, self.view.output) {
                 (Some(value), Some(schema)) => Some(with_schema_id(value, schema.id)),
@@ -128,10 +198,54 @@ impl Draft {
             };
             let key = record.key.clone();
             let record = ProducerRecord { key, value, ..ProducerRecord::new(topic.clone(), "") };
-            let producer = Producer::new(context.client(), ProducerConfig::default())?;
-            producer.send(record).await?.await?;
+            deliveries.push(producer.send(record).await?);
+        }
+        for delivery in deliveries {
+            delivery.await?;
         }
         Ok(())
+    }
+}
+
+/// Adds the statement that works to `error`, if the query is valid as an ordinary one.
+async fn with_scheduled_alternative(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    create: &CreateView,
+    error: SqlError,
+) -> SqlError {
+    let Ok(query) = Query::parse_scheduled(&create.query.text) else { return error };
+    let Ok(planned) = session.plan(context, &query, &Tables::new()).await else { return error };
+    if planned.state.create_physical_plan(&planned.plan).await.is_err() {
+        return error;
+    }
+
+    let mut options = create.options.clone();
+    options.retain(|option, _| {
+        ["partitions", "numbers", "format"].contains(&option.as_str())
+            || create.is_materialized && is_topic_config(option)
+    });
+    options.insert("refresh".to_owned(), "1 minute".to_owned());
+    let kind = match create.or_replace && create.is_materialized {
+        true => "OR REPLACE MATERIALIZED VIEW",
+        false => "MATERIALIZED VIEW",
+    };
+    let statement = show_create::view_statement(kind, &create.name.text, &options, &query.text);
+    let lead = error.hint.as_ref().map_or("run".to_owned(), |hint| format!("{hint}. Or run"));
+    error.with_hint(format!("{lead} the query on a schedule:\n{statement}"))
+}
+
+/// Plans with the rules of release 0.4 if they give the same plan, so that it too can run the view.
+async fn with_oldest_rules(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    query: &Query,
+    planned: Planned,
+) -> Planned {
+    let text = |it: &Planned| it.plan.display_indent_schema().to_string();
+    match session.plan(context, &query.with_semantics(Semantics::V4), &planned.tables).await {
+        Ok(older) if text(&older) == text(&planned) && !planned.keeps_local_times() => older,
+        _ => planned,
     }
 }
 
@@ -152,10 +266,11 @@ fn view_of(create: &CreateView, planned: &Planned, application: String) -> Resul
         is_materialized: create.is_materialized,
         query: create.query.text.clone(),
         tables: planned.tables.clone(),
+        source_kinds: planned.source_kinds(),
         topic_ids: BTreeMap::new(),
         application,
         repartition_topics: Vec::new(),
-        layout: String::new(),
+        layout: newest_version(planned.semantics).to_owned(),
         grace_ms: duration("grace", DEFAULT_GRACE)?,
         idle_timeout_ms: duration("idle_timeout", DEFAULT_IDLE_TIMEOUT)?,
         is_dropped: false,
@@ -166,8 +281,8 @@ fn view_of(create: &CreateView, planned: &Planned, application: String) -> Resul
         time_field: options.get("time").filter(|it| *it != "_time").cloned(),
         keep_ms: options.get("keep").map(|it| interval_ms(it)).transpose()?,
         output: format.map(|format| OutputSchema { format, id: 0 }),
-        revision: 0,
-        replacement: None,
+        options: options.clone(),
+        ..View::default()
     })
 }
 
@@ -203,6 +318,8 @@ async fn check_inputs(context: &StatementContext, view: &mut View) -> Result<i32
                 .await?;
         }
         view.topic_ids.insert(table.topic.clone(), snapshot.id.to_string());
+        view.input_starts
+            .insert(table.topic.clone(), snapshot.ranges.iter().map(|it| it.start).sum());
         widest = widest.max(i32::try_from(snapshot.ranges.len()).unwrap_or(i32::MAX));
     }
     Ok(widest)

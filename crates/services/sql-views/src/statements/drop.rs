@@ -1,12 +1,24 @@
 //! `DROP TABLE`, `DROP STREAM` and `DROP MATERIALIZED VIEW`.
 
+use std::collections::BTreeSet;
+
 use keld_client::{ClientError, ErrorCode, GroupId, TopicName};
-use keld_sql_engine::definitions::{self, Definition, View};
+use keld_sql_engine::definitions::{self, Definition, Definitions, View};
 use keld_sql_engine::statement::Name;
-use keld_sql_engine::{ErrorKind, Result, StatementContext};
+use keld_sql_engine::{ErrorKind, Result, StatementContext, named_tables};
 
 use super::{drop_permissions, find, pause, unknown};
+use crate::lineage;
 use crate::status::{self, Statuses};
+
+/// The clauses of `DROP`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DropOptions {
+    /// Whether a missing object is accepted.
+    pub if_exists: bool,
+    /// Whether the views that read the object are dropped too, at any depth.
+    pub cascades: bool,
+}
 
 /// Removes a declaration, or a view with its topic and its state. The definition is deleted last,
 /// so that running the statement again completes an interrupted one.
@@ -14,37 +26,98 @@ pub async fn drop(
     context: &StatementContext,
     kind: &str,
     name: &Name,
-    if_exists: bool,
+    DropOptions { if_exists, cascades }: DropOptions,
 ) -> Result<()> {
     let definitions = context.definitions().await?;
     context.check_definition(&name.text)?;
     let Some((name, definition)) = find(definitions, name) else {
         return if if_exists { Ok(()) } else { Err(unknown(kind, name)) };
     };
-    if definition.kind() != kind {
+    // `CREATE TABLE … AS` makes a view with manual refreshes.
+    let is_table = definition.view.as_ref().is_some_and(|view| view.refresh_ms == Some(0));
+    if definition.kind() != kind && !(is_table && kind == "table") {
         let actual = definition.kind();
         return Err(ErrorKind::Invalid
             .error(format!("{name} is a {actual}, not a {kind}"))
             .with_hint(format!("use DROP {}", actual.to_uppercase())));
     }
-    if let Some(view) = &definition.view {
-        drop_permissions::check(context, &definition.topic, view).await?;
 
-        let reads = |other: &View| {
-            let next = other.replacement.iter().flat_map(|it| it.view.tables.values());
-            other.tables.values().chain(next).any(|table| table.topic == definition.topic)
-        };
-        if let Some((reader, other)) =
-            definitions.iter().find(|(_, it)| it.view.as_ref().is_some_and(reads))
-        {
-            let error = ErrorKind::Invalid.error(format!("{} {reader} reads {name}", other.kind()));
-            return Err(error.with_hint(format!("drop {reader} first")));
+    let mut order = vec![name.as_str()];
+    if cascades {
+        order.clear();
+        add_after_readers(definitions, name, &mut BTreeSet::new(), &mut order);
+    }
+    for dropped in &order {
+        if let Some(view) = &definitions[*dropped].view {
+            drop_permissions::check(context, dropped, view).await?;
         }
+    }
+    if !cascades
+        && definition.view.is_some()
+        && let Some(reader) = readers(definitions, name, false).first()
+    {
+        let error = ErrorKind::Invalid
+            .error(format!("{} {reader} reads {name}", definitions[*reader].kind()));
+        return Err(error.with_hint(format!("drop {reader} first, or add CASCADE")));
+    }
 
-        let dropped = Definition {
-            view: Some(View { is_dropped: true, ..view.clone() }),
-            ..definition.clone()
-        };
+    for dropped in order {
+        let definition = &definitions[dropped];
+        drop_one(context, dropped, definition).await?;
+        if dropped != name.as_str() {
+            context.progress().notice(format!("drop cascades to {} {dropped}", definition.kind()));
+        }
+    }
+    Ok(())
+}
+
+/// The views that read `name` directly. `by_name` adds those that only have the name in their query.
+pub(super) fn readers<'d>(definitions: &'d Definitions, name: &str, by_name: bool) -> Vec<&'d str> {
+    let is_view = definitions.get(name).is_some_and(|it| it.view.is_some());
+    let names_it = |query: &str| {
+        let tables = named_tables(query).unwrap_or_default();
+        tables.iter().any(|it| find(definitions, it).is_some_and(|(found, _)| found == name))
+    };
+    // A view keeps the topic that a name had at its creation, also after that topic is renamed.
+    let may_read_it = |view: &View| match definitions.get(name) {
+        Some(Definition { plain_query: Some(_), .. }) => view.refresh_ms.is_some(),
+        Some(Definition { topic, .. }) => view.tables.values().any(|it| it.topic == *topic),
+        None => false,
+    };
+    let reads = |other: &Definition| match &other.view {
+        Some(view) => {
+            let next = view.replacement.iter().flat_map(|it| it.view.tables.values());
+            is_view && view.tables.values().chain(next).any(|table| table.topic == name)
+                || by_name && may_read_it(view) && names_it(&view.query)
+        }
+        None => by_name && other.plain_query.as_deref().is_some_and(names_it),
+    };
+    definitions.iter().filter(|(_, it)| reads(it)).map(|(reader, _)| reader.as_str()).collect()
+}
+
+fn add_after_readers<'d>(
+    definitions: &'d Definitions,
+    name: &'d str,
+    seen: &mut BTreeSet<&'d str>,
+    order: &mut Vec<&'d str>,
+) {
+    if seen.insert(name) {
+        for reader in readers(definitions, name, true) {
+            add_after_readers(definitions, reader, seen, order);
+        }
+        order.push(name);
+    }
+}
+
+async fn drop_one(context: &StatementContext, name: &str, definition: &Definition) -> Result<()> {
+    if let Some(view) = &definition.view {
+        // A restored or undeleted topic is still the view's.
+        let output_id = lineage::output_id(context, name, view).await?;
+        let mut view = View { is_dropped: true, ..view.clone() };
+        view.topic_ids.extend(output_id.map(|id| (name.to_owned(), id)));
+        let view = &view;
+
+        let dropped = Definition { view: Some(view.clone()), ..definition.clone() };
         definitions::write(context, name, Some(&dropped)).await?;
         if let Err(error) = delete_group(context, view).await {
             // Nothing is deleted yet, so the view can continue.
@@ -113,4 +186,35 @@ async fn delete_topics(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use keld_sql_engine::definitions::{Definition, Definitions, View};
+    use keld_sql_engine::table::{TableSpec, Tables};
+
+    use super::readers;
+
+    fn stream(name: &str, query: &str, input: &str) -> (String, Definition) {
+        let table = TableSpec { topic: input.to_owned(), ..TableSpec::default() };
+        let tables = Tables::from([(input.to_owned(), Arc::new(table))]);
+        let view = Some(View { query: query.to_owned(), tables, ..View::default() });
+        let definition =
+            Definition { topic: name.to_owned(), columns: Vec::new(), view, plain_query: None };
+        (name.to_owned(), definition)
+    }
+
+    #[test]
+    fn cascade_spares_a_view_whose_query_means_another_topic() {
+        let definitions = Definitions::from([
+            stream("orders", "select * from events", "events"),
+            stream("reader", "select * from orders", "orders"),
+            stream("of_renamed", "select * from orders", "old_orders"),
+            stream("of_similar", "select * from Orders", "Orders"),
+        ]);
+
+        assert_eq!(readers(&definitions, "orders", true), ["reader"]);
+    }
 }

@@ -1,6 +1,6 @@
-//! `SHOW VIEWS` and `WAIT FOR`.
+//! `SHOW VIEWS`, and the lag and the inputs of a view.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
@@ -8,25 +8,25 @@ use datafusion::arrow::array::{
 };
 use keld_client::{ClientError, GroupId, TopicPartition};
 use keld_sql_engine::definitions::{Definitions, View};
-use keld_sql_engine::statement::Name;
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::UTC;
-use keld_sql_engine::{ErrorKind, OffsetRange, RangeReader, Result, Rows, StatementContext};
+use keld_sql_engine::{ErrorKind, OffsetRange, Result, Rows, StatementContext};
 
-use super::{find, pause, unknown};
+use super::refreshed_ms;
+use crate::caveat::Caveat;
 use crate::status::{Status, Statuses};
 
 /// A busy view always has some lag, so only more offsets than this are reported.
 pub(super) const LAG_MAX: u64 = 10_000;
 
-/// `WAIT FOR` checks this often whether a runner still runs the view, in polls.
-const POLLS_PER_CHECK: u32 = 40;
+/// A refresh may take this long, or one period if that is more, before its view counts as lagging.
+const REFRESH_SLACK_MS: i64 = 60_000;
 
-/// How long `WAIT FOR` waits for a runner to start the view.
-const START_TIMEOUT_MS: i64 = 30_000;
+/// The last columns, which only `SHOW VIEWS EXTENDED` has.
+const EXTENDED_COLUMNS: usize = 3;
 
 /// The topics that a view consumes with its group, each after the ones that feed it.
-fn consumed_topics(view: &View) -> Vec<&str> {
+pub(super) fn consumed_topics(view: &View) -> Vec<&str> {
     let repartition_topics = view.repartition_topics.iter().map(String::as_str);
     consumed_inputs(view).into_iter().chain(repartition_topics).collect()
 }
@@ -36,7 +36,7 @@ pub(crate) fn consumed_inputs(view: &View) -> BTreeSet<&str> {
     // A stream reads its lookup tables without a group.
     let inputs =
         view.tables.values().filter(|it| view.is_materialized || it.rows == RowSource::Records);
-    inputs.map(|table| table.topic.as_str()).collect()
+    inputs.filter(|_| view.refresh_ms.is_none()).map(|table| table.topic.as_str()).collect()
 }
 
 /// The parts of `ranges` that the view has not committed.
@@ -63,7 +63,11 @@ pub(crate) async fn unprocessed(
 }
 
 /// The offsets of a consumed topic. A repartition topic has none until a runner creates it.
-async fn ranges(context: &StatementContext, view: &View, topic: &str) -> Result<Vec<OffsetRange>> {
+pub(super) async fn ranges(
+    context: &StatementContext,
+    view: &View,
+    topic: &str,
+) -> Result<Vec<OffsetRange>> {
     match context.offsets_now(topic).await {
         Err(error)
             if error.kind == ErrorKind::UnknownTable && !view.topic_ids.contains_key(topic) =>
@@ -79,11 +83,35 @@ pub(super) async fn lag(context: &StatementContext, view: &View) -> Result<u64> 
     for topic in consumed_topics(view) {
         all.extend(ranges(context, view, topic).await?);
     }
+    if all.is_empty() {
+        return Ok(0);
+    }
     Ok(unprocessed(context, view, &all).await?.iter().map(OffsetRange::offsets).sum())
 }
 
+/// Whether `CREATE OR REPLACE` has stopped the view to publish its new rows.
+pub(super) fn is_replacing(view: &View) -> bool {
+    view.rebuild.is_none() && view.replacement.as_ref().is_some_and(|it| it.is_publishing)
+}
+
+/// Whether a view whose rows have this age has missed a scheduled refresh.
+pub(super) fn is_overdue(view: &View, age_ms: i64) -> bool {
+    view.refresh_ms
+        .is_some_and(|period| period > 0 && age_ms > period + period.max(REFRESH_SLACK_MS))
+}
+
+/// The names of the users whose ACLs limit a view, or else that of its creator.
+fn owner_names(context: &StatementContext, name: &str, view: &View) -> Option<String> {
+    let owners = view.all_owners(context.owner(name));
+    let limiting = owners.iter().skip(1).filter(|it| !it.is_admin);
+    let mut names: Vec<String> =
+        owners.first().into_iter().chain(limiting).map(|it| it.principal.to_string()).collect();
+    names.dedup();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
 /// Runs `SHOW VIEWS`. A value that is not known is null.
-pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
+pub async fn show_views(context: &Arc<StatementContext>, is_extended: bool) -> Result<Rows> {
     let (statuses, now_ms) =
         (Statuses::read(context).await?, context.client().env().clock.wall_ms());
     let definitions = context.definitions().await?;
@@ -98,22 +126,30 @@ pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
                 name,
                 kind: definition.kind(),
                 view,
-                owner: context.owner(name).map(|owner| owner.principal.to_string()),
-                lag: lag.ok(),
+                owner: owner_names(context, name, view),
+                lag: lag.ok().filter(|_| view.refresh_ms.is_none()),
+                age_ms: refreshed_ms(view, &statuses).map(|refreshed_ms| now_ms - refreshed_ms),
+                inherited_state: None,
+                caveats: statuses.caveats(view, now_ms),
                 late: statuses.late(&view.application),
                 bad_records: statuses.bad_records(&view.application, now_ms),
                 runners: statuses.live(&view.application, now_ms),
             });
         }
     }
+    inherit_states(context, definitions, &mut views);
+
     let texts = |of: &dyn for<'r> Fn(&'r ViewRow<'r>) -> Option<&'r str>| -> ArrayRef {
         Arc::new(views.iter().map(of).collect::<StringArray>())
     };
     let numbers = |of: &dyn Fn(&ViewRow<'_>) -> Option<u64>| -> ArrayRef {
         Arc::new(views.iter().map(|view| of(view).map(u64::cast_signed)).collect::<Int64Array>())
     };
-    let watermarks =
-        views.iter().map(|view| view.runners.iter().filter_map(|it| it.watermark_ms).min());
+    let watermarks = views.iter().map(|view| match view.age_ms {
+        Some(age_ms) => Some(now_ms - age_ms),
+        None => view.runners.iter().filter_map(|it| it.watermark_ms).min(),
+    });
+    let refreshes = views.iter().map(|view| Some(now_ms - view.age_ms?));
     let columns = [
         ("name", texts(&|view| Some(view.name))),
         ("kind", texts(&|view| Some(view.kind))),
@@ -129,33 +165,53 @@ pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
         ("bad_records", numbers(&|row| row.bad_records)),
         ("error", texts(&|view| view.runners.iter().find_map(|it| it.error.as_deref()))),
         ("owner", texts(&|view| view.owner.as_deref())),
+        ("reason", texts(&|view| view.caveats.last().map(|it| it.reason.as_str()))),
+        (
+            "refreshed",
+            Arc::new(refreshes.collect::<TimestampMillisecondArray>().with_timezone(UTC)),
+        ),
+        ("age_seconds", numbers(&|view| Some(view.age_ms?.max(0).unsigned_abs() / 1000))),
     ];
-    if views.iter().any(|view| view.runners.is_empty()) {
+    if views.iter().any(|view| view.runners.is_empty() && view.view.refresh_ms != Some(0)) {
         context
             .progress()
             .notice("a view runs only while a `keld sql --serve` process is running".to_owned());
     }
-    warn_about_inputs(context, definitions, &views);
+    for row in &views {
+        for caveat in &row.caveats {
+            context.progress().notice(format!("view {} {}", row.name, caveat.describe()));
+        }
+    }
     for (_, error) in context.invalid_definitions() {
         context.progress().notice(error.message.clone());
     }
-    let batch =
-        RecordBatch::try_from_iter_with_nullable(columns.map(|(name, array)| (name, array, true)))?;
+    let count = columns.len() - if is_extended { 0 } else { EXTENDED_COLUMNS };
+    let columns = columns.into_iter().take(count).map(|(name, array)| (name, array, true));
+    let batch = RecordBatch::try_from_iter_with_nullable(columns)?;
     Ok(Rows::of_batch(context, batch))
 }
 
-/// A view that is `running` can still lack the rows that a view before it has left out.
-fn warn_about_inputs(context: &StatementContext, definitions: &Definitions, views: &[ViewRow<'_>]) {
-    for row in views.iter().filter(|row| row.state() == "running") {
+/// A view that runs can still lack the rows that a view before it has left out or not yet written.
+fn inherit_states(
+    context: &StatementContext,
+    definitions: &Definitions,
+    views: &mut [ViewRow<'_>],
+) {
+    let states: BTreeMap<&str, &str> = views.iter().map(|row| (row.name, row.state())).collect();
+    for row in views.iter_mut().filter(|row| row.state() == "running") {
         let mut inputs = Vec::new();
         add_with_inputs(definitions, row.name, &mut BTreeSet::new(), &mut inputs);
-        for input in views.iter().filter(|it| inputs.iter().any(|(name, _)| *name == it.name)) {
-            if let state @ ("failed" | "incomplete") = input.state() {
-                context.progress().notice(format!(
-                    "{} depends on view {}, whose state is {state}",
-                    row.name, input.name
-                ));
-            }
+        for (input, _) in inputs {
+            let state = states.get(input).copied().unwrap_or_default();
+            let inherited = match state {
+                "incomplete" => "incomplete",
+                "failed" | "rebuilding" | "paused" | "waiting" => "waiting",
+                _ => continue,
+            };
+            row.inherited_state.get_or_insert(inherited);
+            context
+                .progress()
+                .notice(format!("{} depends on view {input}, whose state is {state}", row.name));
         }
     }
 }
@@ -166,6 +222,9 @@ struct ViewRow<'v> {
     view: &'v View,
     owner: Option<String>,
     lag: Option<u64>,
+    age_ms: Option<i64>,
+    inherited_state: Option<&'static str>,
+    caveats: Vec<Caveat>,
     late: Option<u64>,
     bad_records: Option<u64>,
     runners: Vec<&'v Status>,
@@ -175,14 +234,29 @@ impl ViewRow<'_> {
     fn state(&self) -> &'static str {
         match &self.runners[..] {
             _ if self.view.is_dropped => "dropping",
-            _ if self.view.replacement.as_ref().is_some_and(|it| it.is_publishing) => "replacing",
-            [] => "no server",
+            _ if self.view.paused_by.is_some() => "paused",
+            _ if is_replacing(self.view) => "replacing",
+            [] if self.view.refresh_ms != Some(0) => "no server",
             runners if runners.iter().any(|it| it.error.is_some()) => "failed",
-            runners if runners.iter().all(|it| it.is_waiting) => "waiting",
+            runners if self.view.rebuild.is_some() || runners.iter().any(|it| it.is_rebuilding) => {
+                "rebuilding"
+            }
+            runners @ [_, ..] if runners.iter().all(|it| it.is_waiting) => "waiting",
             _ if self.late.max(self.bad_records) > Some(0) => "incomplete",
-            _ if self.lag >= Some(LAG_MAX) => "lagging",
-            _ if self.view.replacement.is_some() => "replacing",
-            _ => "running",
+            _ => self.caveats.last().and_then(|it| it.kind.state()).unwrap_or_else(|| self.pace()),
+        }
+    }
+
+    /// The state of a view that has no problem of its own with its rows.
+    fn pace(&self) -> &'static str {
+        if self.lag >= Some(LAG_MAX)
+            || self.age_ms.is_some_and(|age_ms| is_overdue(self.view, age_ms))
+        {
+            "lagging"
+        } else if self.view.replacement.is_some() {
+            "replacing"
+        } else {
+            self.inherited_state.unwrap_or("running")
         }
     }
 
@@ -195,64 +269,8 @@ impl ViewRow<'_> {
     }
 }
 
-/// Runs `WAIT FOR`: returns once the view, and the views that it reads, have processed everything
-/// that their inputs held.
-pub async fn wait_for(context: &StatementContext, name: &Name) -> Result<()> {
-    let definitions = context.definitions().await?;
-    let found = find(definitions, name).filter(|(_, definition)| definition.view.is_some());
-    let mut order = Vec::new();
-    add_with_inputs(
-        definitions,
-        found.ok_or_else(|| unknown("view", name))?.0,
-        &mut BTreeSet::new(),
-        &mut order,
-    );
-    wait_in_order(context, order).await
-}
-
-/// Like [`wait_for`], for only the views that the view `name` reads.
-pub(crate) async fn wait_for_inputs(
-    context: &StatementContext,
-    name: &str,
-    view: &View,
-) -> Result<()> {
-    let definitions = context.definitions().await?;
-    let mut seen = BTreeSet::from([name]);
-    let mut order = Vec::new();
-    for table in view.tables.values() {
-        add_with_inputs(definitions, &table.topic, &mut seen, &mut order);
-    }
-    wait_in_order(context, order).await
-}
-
-/// Like [`wait_for`], for only `view`, which need not be the current query of `name`.
-pub(crate) async fn wait_until_caught_up(
-    context: &StatementContext,
-    name: &str,
-    view: &View,
-) -> Result<()> {
-    wait_in_order(context, vec![(name, view)]).await
-}
-
-async fn wait_in_order(context: &StatementContext, order: Vec<(&str, &View)>) -> Result<()> {
-    for (name, view) in order {
-        for topic in consumed_topics(view) {
-            if view.repartition_topics.iter().any(|it| it == topic) {
-                context.await_transactions(topic).await?;
-            }
-            wait_until_processed(context, name, view, ranges(context, view, topic).await?).await?;
-        }
-        match context.await_transactions(name).await {
-            // A user who may not read the view cannot see the difference.
-            Err(error) if error.kind == ErrorKind::Denied => {}
-            ended => ended?,
-        }
-    }
-    Ok(())
-}
-
 /// Adds the view `name` to `order`, after the views that it reads.
-pub(super) fn add_with_inputs<'d>(
+pub(crate) fn add_with_inputs<'d>(
     definitions: &'d Definitions,
     name: &'d str,
     seen: &mut BTreeSet<&'d str>,
@@ -266,46 +284,4 @@ pub(super) fn add_with_inputs<'d>(
             .for_each(|table| add_with_inputs(definitions, &table.topic, seen, order));
         order.push((name, view));
     }
-}
-
-async fn wait_until_processed(
-    context: &StatementContext,
-    name: &str,
-    view: &View,
-    mut ranges: Vec<OffsetRange>,
-) -> Result<()> {
-    let clock = &context.client().env().clock;
-    let started_ms = clock.wall_ms();
-    for poll in 1_u32.. {
-        if !ranges.is_empty() {
-            ranges = unprocessed(context, view, &ranges).await?;
-        }
-        // Transaction markers and aborted records at the end need no processing.
-        while let Some(range) = ranges.last().filter(|_| poll.is_multiple_of(POLLS_PER_CHECK))
-            && matches!(RangeReader::new(context.client(), range.clone()).next().await, Ok(None))
-        {
-            ranges.pop();
-        }
-        if ranges.is_empty() {
-            break;
-        }
-        if poll.is_multiple_of(POLLS_PER_CHECK) {
-            let (statuses, now_ms) = (Statuses::read(context).await?, clock.wall_ms());
-            let runners = statuses.live(&view.application, now_ms);
-            if let Some(error) = runners
-                .first()
-                .and_then(|it| it.error.as_ref())
-                .filter(|_| runners.iter().all(|it| it.error.is_some()))
-            {
-                return Err(ErrorKind::Cluster.error(format!("view {name} has failed: {error}")));
-            }
-            if runners.is_empty() && now_ms - started_ms > START_TIMEOUT_MS {
-                return Err(ErrorKind::Cluster
-                    .error(format!("no server runs view {name}"))
-                    .with_hint("start `keld sql --serve`"));
-            }
-        }
-        pause(context).await;
-    }
-    Ok(())
 }

@@ -4,27 +4,22 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use keld_sql_engine::definitions::{self, Definition, View};
+use keld_sql_engine::definitions::View;
 use keld_sql_engine::statement::CreateView;
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::Column;
 use keld_sql_engine::{ErrorKind, Result, Session, SqlError, StatementContext};
 
 use super::draft::{Draft, new_application};
+use super::drop_permissions;
 use super::progress::add_with_inputs;
+use super::stored::Stored;
 use super::topic_configs::is_topic_config;
+use super::wait::await_report;
+use crate::{claim, lineage};
 
-mod materialized;
-mod publication;
+pub(super) mod materialized;
 mod stream;
-
-/// The stored definition of a view.
-#[derive(Clone)]
-struct Stored {
-    name: String,
-    columns: Vec<Column>,
-    view: View,
-}
 
 /// Replaces the query of `view`, whose kind is that of `create`.
 pub(super) async fn replace(
@@ -35,8 +30,8 @@ pub(super) async fn replace(
     view: &View,
 ) -> Result<()> {
     let name = &create.name.text;
-    let topic_id = context.describe(name).await?.map(|topic| topic.id.to_string());
-    if view.is_dropped || topic_id.as_ref() != view.topic_ids.get(name) {
+    let topic_id = lineage::output_id(context, name, view).await?;
+    if view.is_dropped || topic_id.is_none() {
         return Err(refusal(name, "its topic is being deleted or has been deleted"));
     }
     if let Some(option) =
@@ -52,11 +47,12 @@ pub(super) async fn replace(
         false => view.application.clone(),
     };
     let mut draft = Draft::new(session, context, create, application).await?;
+    draft.may_change_columns = create.may_change_columns;
     check_no_cycle(context, name, &draft.view).await?;
     draft.view.topic_ids.extend(topic_id.map(|id| (name.clone(), id)));
 
     let mut notices = std::mem::take(&mut draft.notices);
-    if view.is_materialized && draft.view.keep_ms.is_none() {
+    if view.is_materialized && view.refresh_ms.is_none() && draft.view.keep_ms.is_none() {
         for table in draft.view.tables.values() {
             if table.rows == RowSource::Records
                 && context.snapshot(&table.topic).await?.ranges.iter().any(|range| range.start > 0)
@@ -69,54 +65,45 @@ pub(super) async fn replace(
             }
         }
     }
-    let current = Stored { name: name.clone(), columns: columns.to_vec(), view: view.clone() };
     if view.is_materialized {
+        drop_permissions::check(context, name, view).await?;
+    }
+    let current = Stored { name: name.clone(), columns: columns.to_vec(), view: view.clone() };
+    if view.is_materialized && view.rebuild.is_some() {
+        let work = Box::pin(materialized::replace(session, context, current, draft));
+        claim::exclusively(context, name, work).await?;
+    } else if view.is_materialized {
         materialized::replace(session, context, current, draft).await?;
     } else {
         stream::replace(session, context, current, draft).await?;
+    }
+    if view.is_materialized {
+        await_report(context, name).await;
     }
     notices.into_iter().for_each(|notice| context.progress().notice(notice));
     Ok(())
 }
 
 impl Stored {
-    async fn write(&self, context: &StatementContext) -> Result<()> {
-        let definition = Definition {
-            topic: self.name.clone(),
-            columns: self.columns.clone(),
-            view: Some(self.view.clone()),
-            plain_query: None,
-        };
-        definitions::write(context, &self.name, Some(&definition)).await
-    }
-
-    /// Fails if another statement has changed the definition.
-    async fn check_unchanged(&self, context: &StatementContext) -> Result<()> {
-        let stored = definitions::read(context).await?.valid.remove(&self.name);
-        // Tables have fields that are not stored.
-        let json = |view: &View| serde_json::to_string(view).ok();
-        if stored.and_then(|it| it.view).is_some_and(|it| json(&it) == json(&self.view)) {
-            return Ok(());
-        }
-        Err(ErrorKind::Invalid
-            .error(format!("another statement has changed {} in the meantime", self.name)))
-    }
-
     /// Fails unless the view's readers can also read the records of `draft`.
-    fn check_readable(&self, draft: &Draft) -> Result<()> {
+    pub(super) fn check_readable(&self, draft: &Draft) -> Result<()> {
         let format = |view: &View| view.output.map(|output| output.format);
         if format(&self.view) != format(&draft.view) {
             return Err(refusal(&self.name, "the option format differs"));
         }
         // The columns of copied values only reflect a sample.
-        if self.view.copies_values && draft.view.copies_values {
+        if self.view.copies_values && draft.view.copies_values || draft.may_change_columns {
             return Ok(());
         }
 
-        let is_kept =
-            |(index, column): &(usize, &Column)| draft.columns.get(*index) == Some(*column);
+        let is_kept = |(index, column): &(usize, &Column)| {
+            draft
+                .columns
+                .get(*index)
+                .is_some_and(|it| it.name == column.name && it.column_type == column.column_type)
+        };
         match self.columns.iter().enumerate().find(|it| !is_kept(it)) {
-            Some((index, Column { name, column_type })) => Err(refusal(
+            Some((index, Column { name, column_type, .. })) => Err(refusal(
                 &self.name,
                 &format!(
                     "column {} must stay {name} {column_type}, and new ones come last",

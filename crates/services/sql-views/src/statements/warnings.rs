@@ -10,8 +10,10 @@ use keld_sql_engine::table::Tables;
 use keld_sql_engine::{ErrorKind, Settings, StatementContext};
 use keld_transport::timer;
 
-use super::find;
-use super::progress::{LAG_MAX, add_with_inputs, lag};
+use super::progress::{LAG_MAX, add_with_inputs, is_overdue, is_replacing, lag};
+use super::{find, refreshed_ms};
+use crate::caveat::Caveat;
+use crate::compile::late_topic;
 use crate::status::{self, Statuses};
 
 /// How often a subscription checks its view.
@@ -92,13 +94,22 @@ async fn problems(context: &StatementContext, view: &View, statuses: &Statuses) 
     let runners = statuses.live(application, now_ms);
     let mut problems = Vec::new();
 
-    if view.replacement.as_ref().is_some_and(|it| it.is_publishing) {
+    if let Some(command) = &view.paused_by {
+        problems.push(format!(
+            "is paused until `{command}` ends: run that again if it was interrupted"
+        ));
+    } else if is_replacing(view) {
         problems.push(
             "is paused until CREATE OR REPLACE ends: run that again if it was interrupted"
                 .to_owned(),
         );
     } else if let Some(error) = runners.iter().find_map(|status| status.error.as_ref()) {
         problems.push(format!("has failed, so its rows are out of date: {error}"));
+    } else if view.rebuild.is_some() || runners.iter().any(|status| status.is_rebuilding) {
+        problems.push("is out of date: it is being rebuilt".to_owned());
+    } else if let Some(age_ms) = refreshed_ms(view, statuses).map(|it| now_ms - it) {
+        let overdue = format!("is out of date: its last refresh was {} s ago", age_ms / 1000);
+        problems.extend(is_overdue(view, age_ms).then_some(overdue));
     } else if runners.is_empty() {
         problems.push("may be out of date: no `keld sql --serve` process runs it".to_owned());
     } else if runners.iter().all(|status| status.is_waiting) {
@@ -124,10 +135,13 @@ async fn problems(context: &StatementContext, view: &View, statuses: &Statuses) 
     }
 
     if statuses.late(application).is_some_and(|late| late > 0) {
-        problems.push(
-            "is incomplete: it has dropped records that arrived after their window closed"
-                .to_owned(),
-        );
+        problems.push(format!(
+            "is incomplete: it has dropped records that arrived after their window closed. Topic {} \
+             has them",
+            late_topic(application)
+        ));
     }
+    let caveats = statuses.caveats(view, now_ms);
+    problems.extend(caveats.iter().filter(|it| it.kind.state().is_some()).map(Caveat::describe));
     problems
 }

@@ -19,10 +19,11 @@ use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
+use super::block::Block;
 use super::portal::{Portal, Prepared};
 use super::socket::{Failed, Socket, closed};
 use super::{copy, encoding};
-use crate::executor::{Executor, Response, writes};
+use crate::executor::{Executor, Response, change_of};
 
 const PREPARED_MAX: usize = 1000;
 
@@ -35,9 +36,8 @@ pub(super) struct Connection {
     /// By name. The unnamed statement and portal have the empty name.
     prepared: HashMap<String, Arc<Prepared>>,
     portals: HashMap<String, Portal>,
-    /// Whether the client has sent `BEGIN`. That keeps portals and cursors open. An error does
-    /// not abort the block.
-    is_in_transaction: bool,
+    /// The open transaction block, which keeps portals and cursors open.
+    block: Option<Block>,
     /// The time zone that the client has been told.
     reported_zone: String,
 }
@@ -71,7 +71,7 @@ impl Connection {
             executor,
             prepared: HashMap::new(),
             portals: HashMap::new(),
-            is_in_transaction: false,
+            block: None,
         }
     }
 
@@ -106,6 +106,9 @@ impl Connection {
                 Ok(()) => {}
                 Err(Failed::Connection(error)) => return Err(error),
                 Err(Failed::Statement(error)) => {
+                    if let Some(block) = &mut self.block {
+                        block.has_failed = true;
+                    }
                     self.socket.send(Backend::ErrorResponse((*error).into())).await?;
                     self.socket.flush().await?;
                     skips_to_sync = !ends_cycle;
@@ -119,7 +122,7 @@ impl Connection {
     }
 
     async fn ready(&mut self) -> io::Result<()> {
-        if !self.is_in_transaction {
+        if self.block.is_none() {
             self.portals.clear();
         }
 
@@ -131,7 +134,7 @@ impl Connection {
             self.reported_zone = zone;
         }
 
-        let status = if self.is_in_transaction {
+        let status = if self.block.is_some() {
             TransactionStatus::Transaction
         } else {
             TransactionStatus::Idle
@@ -223,8 +226,12 @@ impl Connection {
     async fn describe(&mut self, describe: Describe) -> Result<(), Failed> {
         let name = describe.name.unwrap_or_default();
         let fields = if describe.target_type == TARGET_TYPE_BYTE_STATEMENT {
-            let prepared =
-                self.prepared.get(&name).ok_or_else(|| missing("prepared statement", &name))?;
+            let prepared = self
+                .prepared
+                .get(&name)
+                .cloned()
+                .ok_or_else(|| missing("prepared statement", &name))?;
+            self.prepare_block(&prepared).await?;
             let (parameters, schema) = prepared.describe(&mut self.executor).await?;
             let types =
                 parameters.iter().map(|parameter| parameter.postgres_type().oid()).collect();
@@ -247,6 +254,7 @@ impl Connection {
             let cursor = self.portals.get_mut(name).ok_or_else(|| missing("portal", name))?;
             return cursor.set_formats(portal.formats());
         }
+        self.prepare_block(&portal.prepared).await?;
         portal.start(&mut self.executor).await
     }
 
@@ -258,7 +266,7 @@ impl Connection {
     ) -> Result<String, Failed> {
         match command {
             CursorCommand::Declare(name, query) => {
-                if !self.is_in_transaction {
+                if self.block.is_none() {
                     return Err(Failed::new("25P01", "a cursor needs a transaction block"));
                 }
                 if self.portals.contains_key(name) {
@@ -287,7 +295,31 @@ impl Connection {
         }
     }
 
+    async fn control_block(&mut self, command: TransactionCommand) -> Result<(), Failed> {
+        self.executor.session.transaction(command);
+        let mut block = self.block.take().unwrap_or_default();
+        match command {
+            TransactionCommand::Begin { .. } => self.block = Some(block),
+            TransactionCommand::Rollback => block.roll_back()?,
+            TransactionCommand::Commit => {
+                let warnings = block.commit(&mut self.executor).await?;
+                self.socket.warn(warnings).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets a statement see the changes that its transaction block has held back.
+    async fn prepare_block(&mut self, prepared: &Prepared) -> Result<(), Failed> {
+        if let (Some(block), Some(statement)) = (&mut self.block, &prepared.statement) {
+            let warnings = block.prepare(&mut self.executor, statement).await?;
+            self.socket.warn(warnings).await?;
+        }
+        Ok(())
+    }
+
     async fn execute(&mut self, portal: &mut Portal, limit: usize) -> Result<(), Failed> {
+        self.prepare_block(&portal.prepared).await?;
         if portal.start(&mut self.executor).await?.is_some() {
             return portal.execute(&mut self.socket, limit).await;
         }
@@ -307,9 +339,9 @@ impl Connection {
                 let complete = Backend::CommandComplete(CommandComplete::new(tag));
                 return Ok(self.socket.send(complete).await?);
             }
-            Statement::Transaction(command) => {
-                self.is_in_transaction =
-                    !matches!(command, TransactionCommand::Commit | TransactionCommand::Rollback);
+            Statement::Transaction(command) => self.control_block(*command).await?,
+            Statement::NoEffect("ROLLBACK") => {
+                self.block.as_mut().map_or(Ok(()), Block::return_to_savepoint)?
             }
             Statement::Deallocate(Some(name)) => drop(self.prepared.remove(name)),
             Statement::Deallocate(None) => self.prepared.clear(),
@@ -318,14 +350,16 @@ impl Connection {
                 self.portals.clear();
                 self.prepared.clear();
             }
-            _ if self.is_in_transaction && writes(statement) => {
-                return Err(Failed::new(
-                    "25001",
-                    "CREATE and DROP cannot be rolled back, so they cannot run inside a transaction block: turn on autocommit",
-                ));
-            }
             _ => {}
         }
+        if let (Some(block), Some((tag, _))) = (&mut self.block, change_of(statement)) {
+            Box::pin(block.defer(&mut self.executor, statement)).await?;
+            return Ok(self
+                .socket
+                .send(Backend::CommandComplete(CommandComplete::new(tag)))
+                .await?);
+        }
+
         let context = self.executor.session.begin();
         if let Response::Done(tag) = self.executor.execute(&context, statement).await? {
             self.socket.warn(context.progress().notices()).await?;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use arrow_pg::datatypes::encode_recordbatch;
 use keld_sql_engine::ErrorKind;
 use keld_sql_engine::statement::{CopyFormat, CopyOut, Statement};
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyOutResponse};
 use pgwire::messages::response::CommandComplete;
 
+use super::data_rows;
 use super::encoding;
 use super::socket::{Failed, Socket};
 use crate::executor::{Executor, Response};
@@ -42,7 +42,7 @@ pub(super) async fn send(
     let mut header = if is_binary { BINARY_HEADER } else { &[] };
     let mut count = 0_u64;
     while let Some(batch) = rows.next().await? {
-        for row in encode_recordbatch(Arc::clone(&fields), encoding::sendable(&batch)?) {
+        for row in data_rows::encode(encoding::sendable(&batch)?, Arc::clone(&fields))? {
             let row = row?.data;
             let bytes = match is_binary {
                 true => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow_pg::datatypes::df::deserialize_parameters;
 use arrow_pg::datatypes::{arrow_schema_to_pg_fields, into_pg_type};
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringArray};
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field, Schema};
 use datafusion::common::ParamValues;
 use datafusion::logical_expr::LogicalPlan;
 use keld_sql_engine::{SqlError, array_parameters, parse_array};
@@ -138,9 +138,21 @@ pub(super) fn parameter_values(
             } else if let Some(wanted) =
                 parameter.inferred.as_ref().filter(|it| is_literal(index) && !it.is_null())
             {
-                value.value = value.value.cast_to(wanted).map_err(SqlError::from)?;
+                let wanted = with_all_digits(wanted, &value.value.to_string());
+                value.value = value.value.cast_to(&wanted).map_err(SqlError::from)?;
             }
         }
     }
     Ok(values)
+}
+
+/// A parameter must not be rounded to the places of the decimal beside it.
+fn with_all_digits(inferred: &DataType, text: &str) -> DataType {
+    let places = text.split_once('.').and_then(|(_, fraction)| i8::try_from(fraction.len()).ok());
+    match inferred {
+        DataType::Decimal128(_, scale) => {
+            DataType::Decimal128(DECIMAL128_MAX_PRECISION, places.unwrap_or(0).max(*scale))
+        }
+        other => other.clone(),
+    }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use arrow_pg::datatypes::encode_recordbatch;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use keld_sql_engine::statement::{CursorCommand, Query, Statement};
@@ -13,6 +12,7 @@ use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::extendedquery::{Bind, PortalSuspended};
 use pgwire::messages::response::CommandComplete;
 
+use super::data_rows;
 use super::encoding::{self, Parameter};
 use super::socket::{Failed, Socket};
 use crate::executor::{Executor, Response, returns_rows, run_query};
@@ -183,7 +183,7 @@ impl Portal {
             let count = batch.num_rows().min(limit - sent);
             *rest =
                 (count < batch.num_rows()).then(|| batch.slice(count, batch.num_rows() - count));
-            for row in encode_recordbatch(Arc::clone(fields), batch.slice(0, count)) {
+            for row in data_rows::encode(batch.slice(0, count), Arc::clone(fields))? {
                 socket.send(Backend::DataRow(row?)).await?;
             }
             sent += count;

@@ -140,7 +140,7 @@ async fn start(
         Ok(session) => {
             socket.framed.set_state(PgWireConnectionState::ReadyForQuery);
             let key = ((random >> 33) as i32, random as i32);
-            Ok(Some((socket, Executor { session, is_read_only: server.is_read_only }, key)))
+            Ok(Some((socket, Executor::new(session, server.is_read_only), key)))
         }
         Err(error) => socket.refuse(error.kind.code(), error.message).await.map(|()| None),
     }

@@ -2,6 +2,7 @@
 //! Python's and their oracles are DuckDB and PostgreSQL.
 
 mod streams_reader;
+mod view_repairs;
 
 use std::process::Command;
 
@@ -9,11 +10,15 @@ use keld_testkit::{Broker, CLUSTER_ID, NodeOptions, TestNode, free_port, setup};
 
 /// Runs Python test modules or classes against `node`, with additional environment variables.
 fn run(node: &TestNode, tests: &[&str], variables: &[(&str, String)]) {
+    run_on(&node.bootstrap(), tests, variables);
+}
+
+fn run_on(bootstrap: &str, tests: &[&str], variables: &[(&str, String)]) {
     let mut python = Command::new(setup::sql_python().expect("Python"));
     python.args(["-m", "unittest", "-v"]).args(tests);
     python.current_dir(setup::tests_directory().join("python/sql"));
     python.env("KELD", setup::keld_binary().expect("keld"));
-    python.env("KELD_SQL", env!("CARGO_BIN_EXE_keld-sql")).env("BOOTSTRAP", node.bootstrap());
+    python.env("KELD_SQL", env!("CARGO_BIN_EXE_keld-sql")).env("BOOTSTRAP", bootstrap);
     let output = python.envs(variables.iter().cloned()).output().expect("Python runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success() && !text.contains("Ran 0 tests"), "{text}");
@@ -129,6 +134,23 @@ fn sqlalchemy_and_pandas_reflect_a_table() {
 }
 
 #[test]
+fn days_and_amounts_equal_postgresqls() {
+    run(&keld(), &["test_expressions"], &[psql()]);
+}
+
+#[test]
+fn a_rollback_is_true_and_metabases_statements_run() {
+    run(&keld(), &["test_transactions", "test_reporting_tools.Metabase"], &[]);
+}
+
+#[test]
+fn superset_dbt_and_metabase_report_on_views() {
+    let python = |tool| setup::reporting_python(tool).expect("Python").display().to_string();
+    let variables = [("DBT_PYTHON", python("dbt")), ("SUPERSET_PYTHON", python("superset"))];
+    run(&keld(), &["test_reporting_tools"], &variables);
+}
+
+#[test]
 fn polars_adbc_and_duckdb_read_a_table() {
     let python = setup::dataframes_python().expect("Python").display().to_string();
     run(&keld(), &["test_dataframes"], &[("DATAFRAMES_PYTHON", python)]);
@@ -198,6 +220,16 @@ fn views_continue_after_later_events() {
 #[test]
 fn the_default_state_directory_is_in_the_home_directory() {
     run(&keld(), &["test_state_directory"], &[]);
+}
+
+#[test]
+fn views_are_refreshed_on_a_schedule() {
+    run(&keld(), &["test_scheduled_views"], &[]);
+}
+
+#[test]
+fn streams_wait_for_the_views_that_they_read() {
+    run(&keld(), &["test_view_chains"], &[]);
 }
 
 #[test]

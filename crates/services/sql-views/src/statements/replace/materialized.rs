@@ -16,23 +16,25 @@ use keld_sql_engine::definitions::{self, Replacement, View};
 use keld_sql_engine::{ErrorKind, Result, Session, StatementContext};
 
 use super::Stored;
-use super::publication::{self, Publication};
 use crate::statements::draft::Draft;
 use crate::statements::drop::delete_application;
-use crate::statements::progress::wait_until_caught_up;
-use crate::statements::{drop_permissions, has_members, pause, topic_configs};
+use crate::statements::publication::{self, Publication};
+use crate::statements::wait::wait_until_caught_up;
+use crate::statements::{has_members, pause, topic_configs};
 
-pub(super) async fn replace(
+pub(in crate::statements) async fn replace(
     session: &mut Session,
     context: &Arc<StatementContext>,
     mut current: Stored,
     mut draft: Draft,
 ) -> Result<()> {
     let memory = session.memory("CREATE OR REPLACE");
-    drop_permissions::check(context, &current.name, &current.view).await?;
 
     match current.view.replacement.as_deref().cloned() {
-        Some(pending) if is_same_query(&pending, &draft) => {
+        Some(pending)
+            if is_same_query(&pending, &draft)
+                && !is_outdated(&current.view, &pending.view, &draft.view) =>
+        {
             return complete(context, current, pending, &memory).await.map(|_| ());
         }
         // The view's topic may already have its rows.
@@ -80,7 +82,14 @@ fn is_same_query(pending: &Replacement, draft: &Draft) -> bool {
     let format = |view: &View| view.output.map(|output| output.format);
     (&one.query, &one.layout, &one.topic_ids) == (&other.query, &other.layout, &other.topic_ids)
         && (one.keep_ms, format(one)) == (other.keep_ms, format(other))
+        && one.refresh_ms == other.refresh_ms
         && pending.columns == draft.columns
+}
+
+/// Whether a rebuild must not continue the backfill `pending`. That may have counted the deleted
+/// records of a rebuilt stream, which the stream writes again.
+fn is_outdated(current: &View, pending: &View, next: &View) -> bool {
+    current.rebuild.is_some() && pending.input_starts != next.input_starts
 }
 
 /// Makes `pending`, which `current` has stored, the view's query. Returns the new definition.
@@ -104,6 +113,10 @@ async fn complete(
     while has_members(context, &current.view).await? || has_members(context, &pending.view).await? {
         current.check_unchanged(context).await?;
         pause(context).await;
+    }
+    if current.view.refresh_ms.is_some() {
+        // Fences a refresh that is still running.
+        publication::producer(context, &current.view).await?;
     }
     match Publication::prepare(context, &current.name, &pending, memory).await {
         Ok(publication) => publication.commit(context).await?,
@@ -141,4 +154,26 @@ async fn discard(context: &StatementContext, current: &mut Stored) -> Result<()>
     let Some(pending) = current.view.replacement.take() else { return Ok(()) };
     current.write(context).await?;
     delete_application(context, &pending.view).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use keld_sql_engine::definitions::View;
+
+    use super::is_outdated;
+
+    #[test]
+    fn a_rebuild_does_not_continue_a_backfill_of_deleted_records() {
+        let from = |start: i64| View {
+            input_starts: BTreeMap::from([("stream".to_owned(), start)]),
+            ..View::default()
+        };
+        let rebuilding = View { rebuild: Some("its input was rebuilt".to_owned()), ..from(0) };
+
+        assert!(is_outdated(&rebuilding, &from(10), &from(20)));
+        assert!(!is_outdated(&rebuilding, &from(10), &from(10)));
+        assert!(!is_outdated(&from(0), &from(10), &from(20)));
+    }
 }

@@ -38,7 +38,11 @@ pub(super) async fn replace(
     Statuses::read(context).await?;
     draft.register_schema(context).await?;
     current.check_unchanged(context).await?;
-    let view = View { revision: current.view.revision.wrapping_add(1), ..draft.view };
+    let view = View {
+        revision: current.view.revision.wrapping_add(1),
+        rebuild: current.view.rebuild,
+        ..draft.view
+    };
     let next = Stored { name: current.name, columns: draft.columns, view };
     next.write(context).await?;
     await_restart(context, &next).await
@@ -57,7 +61,8 @@ async fn check_state(
     let Compiled { state_expressions, .. } = compile(&planned, view, name, context)?;
 
     let next = &draft.view;
-    if version(view).1 != version(next).1 {
+    // Later rules differ only in the expressions, which are compared below.
+    if version(view).1 < keld_sql_engine::Semantics::V4 {
         return Err(refusal(name, "its state follows the evaluation rules of an earlier version"));
     }
     if view.layout.strip_prefix(version(view).0) != next.layout.strip_prefix(version(next).0)

@@ -1,6 +1,6 @@
-//! Recognizes the `TRUNCATE` events of a change topic, and orders them among its other events.
+//! Recognizes the events that remove many rows of a table: `TRUNCATE` and repeated snapshots.
 //!
-//! Such an event is in one partition, where it deletes the rows at lower offsets. In the others it
+//! A `TRUNCATE` is in one partition, where it deletes the rows at lower offsets. In the others it
 //! deletes the rows with a lower timestamp, and at the same timestamp those with a lower LSN.
 
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::AsArray as _;
 use keld_record::Record;
 use keld_schemas::change_event::{ChangeEvent, ChangeKind, source_lsn};
+pub use keld_schemas::snapshot_mark::SnapshotMark;
 
 use crate::decode::envelope::JsonText;
 use crate::decode::{RecordDecoder, SchemaCache, envelope};
@@ -35,6 +36,33 @@ pub fn is_truncation(table: &TableSpec, schemas: &Arc<SchemaCache>, record: &Rec
         Some(event(table, json)?.kind == ChangeKind::Truncate)
     };
     read().unwrap_or(false)
+}
+
+/// The place of `record` among the snapshots of its table.
+pub fn snapshot_mark(record: &Record) -> SnapshotMark {
+    SnapshotMark::of_pairs(record.headers.iter().map(|it| (&it.key[..], it.value.as_deref())))
+}
+
+/// Whether the snapshot with the ID `snapshot` replaces `record`.
+pub fn is_replaced(record: &Record, snapshot: i64) -> bool {
+    snapshot > 0 && snapshot_mark(record).is_replaced_by(snapshot, record.timestamp)
+}
+
+/// The warning for rows of `topic` whose unchanged values no earlier event of their key has.
+pub fn unchanged_warning(topic: &str) -> String {
+    format!(
+        "rows of topic {topic} have __debezium_unavailable_value in place of a large value that an \
+         UPDATE left unchanged. Set REPLICA IDENTITY FULL on the source table, and run `keld pipe \
+         resync {topic}`"
+    )
+}
+
+/// The field names of `record`, if it is a snapshot's row in JSON. Changes can omit columns.
+pub fn snapshot_fields(record: &Record) -> Option<Vec<String>> {
+    let [operation, row] = envelope::fields(record.value.as_deref()?, ["op", "after"])?;
+    let row = row.filter(|_| operation.is_some_and(|it| it == b"\"r\""))?;
+    let fields: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(row).ok()?;
+    Some(fields.into_iter().map(|(name, _)| name).collect())
 }
 
 /// The position of a JSON change event in PostgreSQL's write-ahead log.

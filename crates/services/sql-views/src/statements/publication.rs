@@ -1,4 +1,5 @@
-//! Makes the topic of a materialized view equal the staging topic of its replacement.
+//! Makes the topic of a materialized view equal the staging topic of its replacement, or the result
+//! of a refresh.
 //!
 //! One transaction writes the rows that differ, and a marker to the staging topic. Its ID fences
 //! other statements, and the marker keeps a later one from undoing what the new query has written.
@@ -18,13 +19,13 @@ use keld_sql_engine::{ErrorKind, RangeReader, Result, SqlError, StatementContext
 use crate::statements::topic_configs::MESSAGE_BYTES_MAX;
 
 /// The memory of a map entry and its allocations, besides the record's data.
-const ENTRY_BYTES: usize = 200;
+pub(super) const ENTRY_BYTES: usize = 200;
 
 /// Below the default of the brokers' `transaction.max.timeout.ms`, which is 15 minutes.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The timestamp and the value of each key's newest record.
-type Rows = HashMap<Bytes, (i64, Option<Bytes>)>;
+pub(super) type Rows = HashMap<Bytes, (i64, Option<Bytes>)>;
 
 /// The records of the transaction. There are none if an earlier statement has committed it.
 pub(super) struct Publication {
@@ -40,14 +41,20 @@ pub(super) async fn producer(
     let id = format!("{}-publication", view.application);
     let mut transactions = TransactionConfig::new(TransactionalId::new(id));
     transactions.timeout = TRANSACTION_TIMEOUT;
+    TransactionalProducer::init(context.client(), producer_config(), transactions)
+        .await
+        .map_err(failure)
+}
+
+/// The settings with which the largest row can be written.
+pub(super) fn producer_config() -> ProducerConfig {
     let defaults = ProducerConfig::default();
-    let config = ProducerConfig {
+    ProducerConfig {
         request_bytes_max: MESSAGE_BYTES_MAX as usize,
         buffer_bytes: defaults.buffer_bytes.max(MESSAGE_BYTES_MAX as usize),
         create_topics: false,
         ..defaults
-    };
-    TransactionalProducer::init(context.client(), config, transactions).await.map_err(failure)
+    }
 }
 
 impl Publication {
@@ -66,6 +73,20 @@ impl Publication {
             return Ok(Self { producer, records: Vec::new() });
         }
 
+        let mut publication = Self::of_rows(producer, context, name, next, memory).await?;
+        let marker = ProducerRecord::new(TopicName::new(staging), "published").with_key(marker);
+        publication.records.push(marker);
+        Ok(publication)
+    }
+
+    /// Compares the topic `name` with the rows `next`.
+    pub(super) async fn of_rows(
+        producer: TransactionalProducer,
+        context: &StatementContext,
+        name: &str,
+        next: Rows,
+        memory: &MemoryReservation,
+    ) -> Result<Self> {
         let mut current = read_rows(context, name, memory).await?;
         let topic = TopicName::new(name);
         let record = |key, value| ProducerRecord {
@@ -81,7 +102,6 @@ impl Publication {
         }
         let deleted = current.into_iter().filter(|(_, (_, value))| value.is_some());
         records.extend(deleted.map(|(key, _)| record(key, None)));
-        records.push(ProducerRecord::new(TopicName::new(staging), "published").with_key(marker));
         Ok(Self { producer, records })
     }
 
@@ -140,6 +160,6 @@ fn failure(error: TransactionError) -> SqlError {
     let is_denied = matches!(&error, TransactionError::Fatal(cause)
         if cause.code() == Some(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
     let kind = if is_denied { ErrorKind::Denied } else { ErrorKind::Cluster };
-    kind.error(format!("cannot publish the rows of the new query: {error}"))
+    kind.error(format!("cannot publish the new rows: {error}"))
         .with_hint("fix the cause, and run the statement again")
 }

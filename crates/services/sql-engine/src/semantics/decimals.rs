@@ -1,0 +1,80 @@
+//! The decimal arithmetic of `postgres_types`: exact literals, and quotients with 16 places.
+
+use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType};
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::planner::RawBinaryExpr;
+use datafusion::logical_expr::{Expr, cast};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, ExactNumberInfo, Value};
+
+use super::{calls, type_of};
+use crate::types::PRECISION_MAX;
+
+const QUOTIENT_SCALE: i8 = 16;
+
+/// A product with more places is rounded, which leaves 18 digits before the point.
+const PRODUCT_SCALE_MAX: i8 = 20;
+
+/// DataFusion's `avg` adds four places to those of its argument.
+pub(super) const AVERAGED_SCALE: i8 = QUOTIENT_SCALE - 4;
+
+/// The scale of a decimal or an integer.
+pub(super) fn scale_of(data_type: &DataType) -> Option<i8> {
+    match data_type {
+        DataType::Decimal128(_, scale) => Some(*scale),
+        other => other.is_integer().then_some(0),
+    }
+}
+
+/// The precision and the scale of a numeral without an exponent, if a decimal holds it.
+pub(super) fn digits_of(numeral: &str) -> Option<(u8, i8)> {
+    let unsigned = numeral.trim_start_matches('-');
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let precision = u8::try_from(whole.len() + fraction.len()).ok()?;
+    let is_plain = whole.bytes().chain(fraction.bytes()).all(|it| it.is_ascii_digit());
+    (is_plain && precision <= PRECISION_MAX)
+        .then_some((precision, i8::try_from(fraction.len()).ok()?))
+}
+
+/// Makes an operand such as `1.19` a decimal. Elsewhere a literal stays a double, because
+/// DataFusion would turn the doubles beside it into decimals, as in `coalesce(x, 0.5)`.
+pub(super) fn make_literal_exact(operand: &mut ast::Expr) {
+    match operand {
+        ast::Expr::Nested(inner) | ast::Expr::UnaryOp { expr: inner, .. } => {
+            make_literal_exact(inner)
+        }
+        ast::Expr::Value(literal) => {
+            if let Value::Number(numeral, _) = &literal.value
+                && let Some((precision, scale @ 1..)) = digits_of(numeral)
+            {
+                let digits = ExactNumberInfo::PrecisionAndScale(precision.into(), scale.into());
+                *operand = calls::cast(calls::text(numeral), ast::DataType::Decimal(digits));
+            }
+        }
+        _ => {}
+    }
+}
+
+/// A quotient of decimals, or a product with too many places, computed in 256 bits.
+pub(super) fn wide_operation(expr: &RawBinaryExpr, schema: &DFSchema) -> Option<Expr> {
+    if !matches!(expr.op, BinaryOperator::Multiply | BinaryOperator::Divide) {
+        return None;
+    }
+    let types = [type_of(&expr.left, schema), type_of(&expr.right, schema)];
+    let (left, right) = (scale_of(&types[0])?, scale_of(&types[1])?);
+    let wide = |operand: &Expr, scale| {
+        cast(operand.clone(), DataType::Decimal256(DECIMAL256_MAX_PRECISION, scale))
+    };
+
+    let (result, scale) = match expr.op {
+        BinaryOperator::Divide if types.iter().any(DataType::is_decimal) => {
+            let scale = left.max(QUOTIENT_SCALE);
+            (wide(&expr.left, scale) / wide(&expr.right, right), scale)
+        }
+        BinaryOperator::Multiply if left + right > PRODUCT_SCALE_MAX => (
+            wide(&expr.left, left) * wide(&expr.right, right),
+            PRODUCT_SCALE_MAX.max(left).max(right),
+        ),
+        _ => return None,
+    };
+    Some(cast(result, DataType::Decimal128(PRECISION_MAX, scale)))
+}

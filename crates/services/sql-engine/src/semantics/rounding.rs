@@ -1,0 +1,281 @@
+//! Rounds and compares a double that stands for a decimal by that decimal's digits.
+//!
+//! `price * 1.19` is a double, which can lie just below the half cent that it stands for. The scale
+//! of the exact result follows from the expression, so its digits can be restored where they matter.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray as _, Float64Array, StringArray};
+use datafusion::arrow::datatypes::{DataType, Float64Type, Int32Type};
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::functions::math::expr_fn::round;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{
+    BinaryExpr, Cast, Expr, LogicalPlan, Operator, TryCast, cast, lit, try_cast,
+};
+
+use super::decimals::{digits_of, scale_of};
+use super::{convert_compared, integers, kernel, type_of};
+
+const RESTORE: &str = "restore_digits";
+
+/// A double holds every integer below this, with room for the errors of a few operations.
+const EXACT_MAX: f64 = 1e15;
+
+/// From here on, 15 significant digits would not show half a cent.
+const SHORTENED_MAX: f64 = 1e12;
+
+/// The largest power of ten that a double holds exactly.
+const POWER_MAX: i32 = 22;
+
+/// The properties of a number that was computed only from decimals, integers and literals.
+#[derive(Clone, Copy)]
+struct Origin {
+    /// The scale of the exact result. A quotient has none.
+    scale: Option<i32>,
+    has_decimal: bool,
+}
+
+/// Corrects the nodes of one plan, from the leaves up.
+pub(super) struct Rounding {
+    has_postgres_types: bool,
+    columns: HashMap<Column, Origin>,
+}
+
+impl Origin {
+    const INTEGER: Self = Self { scale: Some(0), has_decimal: false };
+
+    fn combine(self, other: Self, operator: Operator) -> Self {
+        let scale = self.scale.zip(other.scale).and_then(|(left, right)| match operator {
+            Operator::Multiply => left.checked_add(right),
+            Operator::Divide => None,
+            _ => Some(left.max(right)),
+        });
+        Self { scale, has_decimal: self.has_decimal || other.has_decimal }
+    }
+}
+
+impl Rounding {
+    pub(super) fn new(has_postgres_types: bool) -> Self {
+        Self { has_postgres_types, columns: HashMap::new() }
+    }
+
+    /// Corrects the expressions of `node` with `apply`, and notes the origins of the doubles that it computes.
+    pub(super) fn visit<T>(
+        &mut self,
+        node: LogicalPlan,
+        apply: impl FnOnce(&Self, LogicalPlan) -> T,
+    ) -> T {
+        let computed: Vec<Expr> = match &node {
+            LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => {
+                node.expressions()
+            }
+            LogicalPlan::SubqueryAlias(alias) => {
+                alias.input.schema().columns().into_iter().map(Expr::Column).collect()
+            }
+            // An origin under one of these names belongs to one branch, or to another relation.
+            LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) | LogicalPlan::TableScan(_) => {
+                for column in node.schema().columns() {
+                    self.columns.remove(&column);
+                }
+                Vec::new()
+            }
+            _ => Vec::new(),
+        };
+        let schema = merge_schema(&node.inputs());
+        let outputs: Vec<_> = node.schema().iter().collect();
+        let origins: Vec<(Column, Option<Origin>)> =
+            std::iter::zip(outputs.into_iter().rev(), computed.iter().rev())
+                .filter(|((_, field), _)| field.data_type().is_floating())
+                .map(|(output, expr)| (Column::from(output), self.origin(expr, &schema)))
+                .collect();
+
+        let corrected = apply(self, node);
+        for (column, origin) in origins {
+            match origin {
+                Some(origin) => self.columns.insert(column, origin),
+                None => self.columns.remove(&column),
+            };
+        }
+        corrected
+    }
+
+    fn origin(&self, expr: &Expr, schema: &DFSchema) -> Option<Origin> {
+        let widest = |operands: &mut dyn Iterator<Item = &Expr>| {
+            let mut origins = operands.map(|operand| self.origin(operand, schema));
+            origins.try_fold(Origin::INTEGER, |all, one| Some(all.combine(one?, Operator::Plus)))
+        };
+        let of_call = |name: &str, arguments: &[Expr]| match name {
+            "avg" => Some(Origin { scale: None, ..widest(&mut arguments.iter())? }),
+            "abs" | "ceil" | "coalesce" | "floor" | "greatest" | "lag" | "lead" | "least"
+            | "max" | "min" | "nullif" | "round" | "sum" | "trunc" | RESTORE => {
+                widest(&mut arguments.iter())
+            }
+            _ => None,
+        };
+
+        let computed = match expr {
+            Expr::Alias(alias) => return self.origin(&alias.expr, schema),
+            Expr::Negative(operand) => return self.origin(operand, schema),
+            Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.is_numerical_operators() => {
+                let origin = self.origin(left, schema)?.combine(self.origin(right, schema)?, *op);
+                // A quotient of decimals or integers has the scale of its type.
+                if *op != Operator::Divide || type_of(expr, schema).is_floating() {
+                    return Some(origin);
+                }
+                None
+            }
+            Expr::Literal(ScalarValue::Null, _) => Some(Origin::INTEGER),
+            Expr::Literal(ScalarValue::Float64(Some(value)), _) => {
+                let scale = digits_of(&value.to_string()).map(|(_, scale)| scale.into());
+                Some(Origin { scale, has_decimal: false })
+            }
+            Expr::Column(column) if type_of(expr, schema).is_floating() => {
+                self.columns.get(column).copied()
+            }
+            Expr::Case(case) => {
+                let results = case.when_then_expr.iter().map(|(_, result)| result);
+                // Its type is still that of the first result, so it must not supply the scale.
+                return widest(&mut results.chain(&case.else_expr).map(|result| &**result));
+            }
+            Expr::ScalarFunction(call) => of_call(call.name(), &call.args),
+            Expr::AggregateFunction(call) => of_call(call.func.name(), &call.params.args),
+            Expr::WindowFunction(call) => of_call(call.fun.name(), &call.params.args),
+            _ => None,
+        };
+        computed.or_else(|| {
+            let own = type_of(expr, schema);
+            Some(Origin { scale: Some(scale_of(&own)?.into()), has_decimal: own.is_decimal() })
+        })
+    }
+
+    /// The origin of `expr`, if it is a double whose digits are restored.
+    fn restorable(&self, expr: &Expr, schema: &DFSchema) -> Option<Origin> {
+        let origin =
+            self.origin(expr, schema).filter(|it| it.has_decimal || self.has_postgres_types);
+        origin.filter(|_| type_of(expr, schema) == DataType::Float64)
+    }
+
+    pub(super) fn correct(&self, expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+        Ok(match expr {
+            Expr::ScalarFunction(call)
+                if matches!(call.name(), "round" | "trunc" | "floor" | "ceil") =>
+            {
+                self.rounded(call, schema)
+            }
+            Expr::Cast(Cast { expr: operand, field }) => {
+                let wanted = field.data_type();
+                self.cast_operand(operand, wanted, schema).map(|it| cast(it, wanted.clone()))
+            }
+            Expr::TryCast(TryCast { expr: operand, field }) => {
+                let wanted = field.data_type();
+                self.cast_operand(operand, wanted, schema).map(|it| try_cast(it, wanted.clone()))
+            }
+            _ => self.compared(expr, schema)?,
+        })
+    }
+
+    fn rounded(&self, call: &ScalarFunction, schema: &DFSchema) -> Option<Expr> {
+        let (value, places) = call.args.split_first()?;
+        let is_double = || self.has_postgres_types && type_of(value, schema) == DataType::Float64;
+        let scale = match self.restorable(value, schema) {
+            Some(origin) => origin.scale,
+            None if call.name() != "round" || !is_double() => return None,
+            None if places.is_empty() => return integers::rounded(value, schema),
+            None => None,
+        };
+
+        if let [Expr::Literal(ScalarValue::Int64(Some(places)), _)] = places
+            && let Ok(places @ 1..=POWER_MAX) = i32::try_from(*places)
+        {
+            let power = lit(10_f64.powi(places));
+            let shifted =
+                restored(value.clone() * power.clone(), scale.map(|it| (it - places).max(0)));
+            return Some(call.func.call(vec![shifted]) / power);
+        }
+        Some(call.func.call([&[restored(value.clone(), scale)], places].concat()))
+    }
+
+    fn cast_operand(&self, operand: &Expr, wanted: &DataType, schema: &DFSchema) -> Option<Expr> {
+        let places = i32::from(scale_of(wanted)?);
+        if wanted.is_integer() {
+            return Some(round(vec![restored(
+                operand.clone(),
+                self.restorable(operand, schema)?.scale,
+            )]));
+        }
+        if places < 0 || type_of(operand, schema) != DataType::Float64 {
+            return None;
+        }
+
+        // Arrow multiplies the double by a power of ten, which is exact only for a short literal.
+        let scale = self.origin(operand, schema).and_then(|origin| origin.scale);
+        let value = match operand.as_literal() {
+            Some(ScalarValue::Float64(Some(value)))
+                if scale.is_some_and(|it| it <= places)
+                    && value.abs() * 10_f64.powi(places) < EXACT_MAX =>
+            {
+                return None;
+            }
+            Some(_) => operand.clone(),
+            None => restored(operand.clone(), scale),
+        };
+        Some(kernel::call("digits", print_digits, vec![value], DataType::Utf8))
+    }
+
+    /// DataFusion would compare a decimal with 15 places of a double, which include its binary error.
+    fn compared(&self, expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+        let exact = convert_compared(expr, schema, |operand, _, all| match operand.as_literal() {
+            Some(ScalarValue::Float64(Some(value))) if all.iter().any(DataType::is_decimal) => {
+                let (precision, scale) = digits_of(&value.to_string())?;
+                Some(cast(lit(value.to_string()), DataType::Decimal128(precision, scale)))
+            }
+            Some(_) => None,
+            None => Some(restored(operand.clone(), self.restorable(operand, schema)?.scale)),
+        })?;
+        let doubles =
+            convert_compared(exact.as_ref().unwrap_or(expr), schema, |operand, own, all| {
+                let is_mixed = own.is_decimal() && all.iter().any(DataType::is_floating);
+                is_mixed.then(|| cast(cast(operand.clone(), DataType::Utf8), DataType::Float64))
+            })?;
+        Ok(doubles.or(exact))
+    }
+}
+
+/// The double that is closest to the decimal for which `value` stands.
+fn restored(value: Expr, scale: Option<i32>) -> Expr {
+    let compute = |arrays: &[ArrayRef]| -> Result<ArrayRef> {
+        let rows = arrays[0]
+            .as_primitive::<Float64Type>()
+            .iter()
+            .zip(arrays[1].as_primitive::<Int32Type>());
+        Ok(Arc::new(
+            rows.map(|(value, scale)| Some(restore(value?, scale))).collect::<Float64Array>(),
+        ))
+    };
+    let scale = ScalarValue::Int32(scale.filter(|it| *it <= POWER_MAX));
+    kernel::call(
+        RESTORE,
+        compute,
+        vec![cast(value, DataType::Float64), lit(scale)],
+        DataType::Float64,
+    )
+}
+
+/// Without a usable scale it keeps 15 significant digits, like PostgreSQL's cast to `numeric`.
+fn restore(value: f64, scale: Option<i32>) -> f64 {
+    match scale.map(|scale| 10_f64.powi(scale)) {
+        // Adding 0 turns −0, which Arrow sorts below 0, into 0.
+        Some(power) if value.abs() * power < EXACT_MAX => (value * power).round() / power + 0.0,
+        _ if value.abs() < SHORTENED_MAX => format!("{value:.14e}").parse().unwrap_or(value),
+        _ => value,
+    }
+}
+
+fn print_digits(arrays: &[ArrayRef]) -> Result<ArrayRef> {
+    let values = datafusion::common::cast::as_float64_array(&arrays[0])?;
+    Ok(Arc::new(values.iter().map(|value| Some(value?.to_string())).collect::<StringArray>()))
+}

@@ -1,0 +1,175 @@
+//! Columns whose source type SQL lacks, such as `char(3)` or an enum.
+//!
+//! They keep the type of their JSON, which is released output. This module follows them through a
+//! plan, so that an expression gets the source database's result, or else the statement warns.
+
+mod corrections;
+mod interval_text;
+mod warnings;
+
+use std::collections::BTreeMap;
+
+use datafusion::common::Column;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use serde::{Deserialize, Serialize};
+
+use crate::table::Tables;
+use crate::types::ColumnType;
+use crate::{Planned, Result, Semantics, StatementContext};
+
+/// The functions whose result has the type of their first argument.
+const TYPE_PRESERVING: [&str; 10] = [
+    "coalesce",
+    "first_value",
+    "greatest",
+    "lag",
+    "last_value",
+    "lead",
+    "least",
+    "max",
+    "min",
+    "nullif",
+];
+
+/// The kinds of a table's columns, by name.
+pub type SourceKinds = BTreeMap<String, SourceKind>;
+
+/// A source type whose operators differ from those of its column's SQL type.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceKind {
+    /// `char(n)`, as text that is padded with spaces to this length.
+    Padded(i32),
+    /// An enum, `inet` or another type that is not ordered like its text.
+    OwnOrder,
+    /// `interval`, as PostgreSQL prints it.
+    Interval,
+    /// `time`, as a count of this many nanoseconds.
+    Time(i64),
+    /// MySQL's `TIME`, in microseconds.
+    Duration,
+    /// `real`, as the double with the same shortest digits.
+    Real,
+    /// `bytea`, which DataFusion's functions read as UTF-8.
+    Bytes,
+    /// `jsonb`, as text.
+    Json,
+    /// `uuid`, as text in lower case with hyphens.
+    Uuid,
+}
+
+impl SourceKind {
+    /// Whether a column of `column_type` has the values as the source wrote them.
+    pub(crate) fn fits(self, column_type: &ColumnType) -> bool {
+        match self {
+            Self::Padded(_) | Self::OwnOrder | Self::Interval | Self::Json | Self::Uuid => {
+                *column_type == ColumnType::Text
+            }
+            Self::Time(_) | Self::Duration => *column_type == ColumnType::BigInt,
+            Self::Real => *column_type == ColumnType::Double,
+            Self::Bytes => *column_type == ColumnType::Bytes,
+        }
+    }
+
+    /// Whether the column has a time as a number.
+    pub(crate) fn is_count(self) -> bool {
+        matches!(self, Self::Time(_) | Self::Duration)
+    }
+}
+
+/// Finds the kinds of the expressions of one plan node. The plan's depth bounds the recursion.
+#[derive(Clone, Copy)]
+struct KindLookup<'a> {
+    node: &'a LogicalPlan,
+    tables: &'a Tables,
+}
+
+impl KindLookup<'_> {
+    fn of_expression(self, expr: &Expr) -> Option<SourceKind> {
+        let (name, arguments) = match expr {
+            Expr::Alias(alias) => return self.of_expression(&alias.expr),
+            Expr::Column(column) => return self.of_input(column),
+            Expr::OuterReferenceColumn(field, column) => {
+                let column_type = ColumnType::of_arrow(field.data_type())?;
+                return self.of_name(&column.name).filter(|it| it.fits(&column_type));
+            }
+            Expr::Case(case) => return self.of_expression(&case.when_then_expr.first()?.1),
+            Expr::ScalarSubquery(it) => {
+                return KindLookup { node: &it.subquery, tables: self.tables }.of_output(0);
+            }
+            Expr::ScalarFunction(call) => (call.name(), &call.args),
+            Expr::AggregateFunction(call) => (call.func.name(), &call.params.args),
+            Expr::WindowFunction(call) => (call.fun.name(), &call.params.args),
+            _ => return None,
+        };
+        self.of_expression(arguments.first().filter(|_| TYPE_PRESERVING.contains(&name))?)
+    }
+
+    /// The kind of an outer query's column, if all tables that have its name agree.
+    fn of_name(self, name: &str) -> Option<SourceKind> {
+        let tables = self.tables.values().filter(|it| it.columns.iter().any(|it| it.name == name));
+        let mut kinds = tables.map(|table| table.source_kinds.get(name));
+        let first = kinds.next()?;
+        first.copied().filter(|_| kinds.all(|kind| kind == first))
+    }
+
+    fn of_input(self, column: &Column) -> Option<SourceKind> {
+        self.node.inputs().into_iter().find_map(|node| {
+            Self { node, ..self }.of_output(node.schema().maybe_index_of_column(column)?)
+        })
+    }
+
+    fn of_output(self, index: usize) -> Option<SourceKind> {
+        let column = Column::from(self.node.schema().iter().nth(index)?);
+        match self.node {
+            LogicalPlan::TableScan(scan) => {
+                self.tables.get(scan.table_name.table())?.source_kinds.get(&column.name).copied()
+            }
+            LogicalPlan::Projection(projection) => self.of_expression(projection.expr.get(index)?),
+            LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
+                let node = self.node.inputs().into_iter().next()?;
+                Self { node, ..self }.of_output(index)
+            }
+            LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => {
+                let mut computed = self.node.expressions().into_iter();
+                match computed.find(|it| it.schema_name().to_string() == column.name) {
+                    Some(expr) => self.of_expression(&expr),
+                    None => self.of_input(&column),
+                }
+            }
+            _ => self.of_input(&column),
+        }
+    }
+
+    fn of_outputs(self) -> SourceKinds {
+        let fields = self.node.schema().fields().iter().enumerate();
+        let kinds = fields.filter_map(|(index, field)| {
+            let column_type = ColumnType::of_arrow(field.data_type())?;
+            Some((field.name().clone(), self.of_output(index).filter(|it| it.fits(&column_type))?))
+        });
+        kinds.collect()
+    }
+}
+
+impl Planned {
+    /// The kinds of the result's columns, which a view passes on to its readers.
+    pub fn source_kinds(&self) -> SourceKinds {
+        KindLookup { node: &self.plan, tables: &self.tables }.of_outputs()
+    }
+}
+
+/// Corrects the expressions on such columns, and warns of the differences that remain.
+pub(crate) fn apply(
+    context: &StatementContext,
+    plan: LogicalPlan,
+    tables: &Tables,
+    semantics: Semantics,
+) -> Result<LogicalPlan> {
+    if tables.values().all(|it| it.source_kinds.is_empty()) {
+        return Ok(plan);
+    }
+
+    let corrected = corrections::apply(plan.clone(), tables, semantics == Semantics::V6)?;
+    warnings::report(context.progress(), &corrected, tables)?;
+    Ok(if semantics >= Semantics::V5 { corrected } else { plan })
+}

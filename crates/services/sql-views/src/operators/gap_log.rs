@@ -1,0 +1,87 @@
+//! Stores the rows and values that a view has missed, and the snapshots that bring them back.
+//!
+//! Each task of a runner has its own status for them, which never expires. Readers compare the
+//! snapshot IDs of all of them, so the order in which tasks read their partitions does not matter.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use keld_sql_engine::StatementContext;
+
+use crate::caveat::Caveat;
+use crate::status::{self, Status};
+
+pub(crate) struct GapLog {
+    context: Arc<StatementContext>,
+    key: String,
+    /// A stream never revises its rows, so no snapshot repairs it.
+    pub(super) is_stream: bool,
+    entries: Mutex<Status>,
+    is_changed: AtomicBool,
+    /// Keeps an older copy of `entries` from being written last.
+    writing: tokio::sync::Mutex<()>,
+}
+
+impl GapLog {
+    pub(crate) fn new(context: &Arc<StatementContext>, status_key: &str, is_stream: bool) -> Self {
+        Self {
+            context: Arc::clone(context),
+            key: format!("{status_key}-gaps"),
+            is_stream,
+            entries: Mutex::default(),
+            is_changed: AtomicBool::new(false),
+            writing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Status> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes a gap in `table` that a snapshot after `snapshot` fills. Returns whether it is new.
+    pub(crate) fn add_gap(&self, table: &str, snapshot: i64, reason: String) -> bool {
+        let gap = match self.is_stream {
+            true => Caveat::incomplete(format!("{reason}. Then rebuild the stream")),
+            false => Caveat {
+                until_after: Some((table.to_owned(), snapshot)),
+                ..Caveat::incomplete(reason)
+            },
+        };
+
+        let mut entries = self.lock();
+        if entries.caveats.iter().any(|it| it.reason == gap.reason && *it >= gap) {
+            return false;
+        }
+        entries.caveats.retain(|it| it.reason != gap.reason);
+        entries.caveats.push(gap);
+        self.is_changed.store(true, Ordering::SeqCst);
+        true
+    }
+
+    /// Notes that the view has read the end of a snapshot of `table`. Returns whether that is new.
+    pub(super) fn add_snapshot(&self, table: &str, snapshot: i64) -> bool {
+        let mut entries = self.lock();
+        if self.is_stream || snapshot <= entries.snapshots.get(table).copied().unwrap_or(0) {
+            return false;
+        }
+        entries.snapshots.insert(table.to_owned(), snapshot);
+        self.is_changed.store(true, Ordering::SeqCst);
+        true
+    }
+
+    /// Writes the entries if they have changed. After a failure, the next call tries again.
+    pub(crate) async fn save(&self) {
+        let _writing = self.writing.lock().await;
+        if !self.is_changed.load(Ordering::SeqCst) {
+            return;
+        }
+
+        let written = self.lock().clone();
+        if let Err(error) = status::write(&self.context, &self.key, Some(&written)).await {
+            tracing::warn!(%error, key = self.key, "cannot write the status of a view");
+            return;
+        }
+        let entries = self.lock();
+        self.is_changed.store(*entries != written, Ordering::SeqCst);
+    }
+}

@@ -1,0 +1,113 @@
+//! Finds the caveats with which a view starts: lost rows of its inputs, and outdated rules.
+
+use std::sync::Arc;
+
+use keld_client::GroupId;
+use keld_sql_engine::definitions::{Definitions, View};
+use keld_sql_engine::statement::Query;
+use keld_sql_engine::table::Tables;
+use keld_sql_engine::types::Column;
+use keld_sql_engine::{
+    Planned, Result, Semantics, Session, StatementContext, keep_zones, lost_rows,
+};
+
+use crate::caveat::Caveat;
+use crate::operators::gap_log::GapLog;
+use crate::statements::consumed_inputs;
+
+const OLD_RULES: &str = "it keeps the rules of an earlier release, by which its query can put a row on \
+    the wrong day or round an amount wrongly: run CREATE OR REPLACE with the same query";
+
+/// Notes the lost rows of the partitions that the view is about to read for the first time.
+pub(super) async fn note_lost_rows(
+    context: &StatementContext,
+    view: &View,
+    tables: &Tables,
+    gaps: &GapLog,
+) -> Result<()> {
+    let group = GroupId::new(view.application.as_str());
+    for table in tables.values() {
+        if !table.is_debezium || !consumed_inputs(view).contains(table.topic.as_str()) {
+            continue;
+        }
+
+        let mut unread = context.offsets_now(&table.topic).await?;
+        let partitions: Vec<_> = unread.ranges.iter().map(|it| it.partition.clone()).collect();
+        let committed = context.admin().list_group_offsets(&group, Some(&partitions)).await?;
+        unread.ranges.retain(|range| !committed.contains_key(&range.partition));
+        if (committed.is_empty() || unread.ranges.iter().any(|range| range.start > 0))
+            && let Some(lost) = lost_rows::find(context, &table.topic, &unread).await?
+        {
+            gaps.add_gap(&table.name, lost.snapshot, lost.reason);
+        }
+    }
+    gaps.save().await;
+    Ok(())
+}
+
+/// The caveats of the plan with which the view `name` runs its `query`.
+pub(super) async fn plan_caveats(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    (name, view): (&str, &View),
+    query: &Query,
+    planned: &Planned,
+) -> Result<Vec<Caveat>> {
+    let mut reasons = context.progress().defects();
+    if lacks_zones(context, name, view, planned).await?
+        || lacks_corrections(session, context, query, planned).await
+    {
+        reasons.push(OLD_RULES.to_owned());
+    }
+    Ok(reasons.into_iter().map(Caveat::incomplete).collect())
+}
+
+/// Whether the stored columns of the view or of an input show a local midnight in UTC.
+async fn lacks_zones(
+    context: &StatementContext,
+    name: &str,
+    view: &View,
+    planned: &Planned,
+) -> Result<bool> {
+    let definitions = context.definitions().await?;
+    // The definition does not have the columns of a replacement yet.
+    if let Some(own) = definitions.get(name)
+        && own.view.as_ref().is_some_and(|it| it.application == view.application)
+    {
+        let mut right = own.columns.clone();
+        keep_zones(&mut right, planned);
+        if lacks_zone(&own.columns, &right) {
+            return Ok(true);
+        }
+    }
+    Ok(lacks_input_zones(definitions, view))
+}
+
+pub(super) fn lacks_input_zones(definitions: &Definitions, view: &View) -> bool {
+    view.tables.values().any(|table| {
+        definitions.get(&table.name).is_some_and(|input| lacks_zone(&table.columns, &input.columns))
+    })
+}
+
+fn lacks_zone(stored: &[Column], right: &[Column]) -> bool {
+    stored.iter().zip(right).any(|(stored, right)| stored.zone.is_none() && right.zone.is_some())
+}
+
+/// Whether the corrections of days and amounts would change the plan.
+async fn lacks_corrections(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    query: &Query,
+    planned: &Planned,
+) -> bool {
+    if planned.semantics >= Semantics::V5 {
+        return false;
+    }
+
+    let mut plans = Vec::new();
+    for semantics in [Semantics::V4, Semantics::V5] {
+        let other = session.plan(context, &query.with_semantics(semantics), &planned.tables).await;
+        plans.extend(other.ok().map(|it| it.plan.display_indent_schema().to_string()));
+    }
+    plans.first() != plans.last()
+}

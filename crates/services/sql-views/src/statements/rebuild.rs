@@ -1,0 +1,292 @@
+//! `ALTER … REBUILD`: computes a view again from the records that its inputs have now.
+//!
+//! A materialized view is replaced by its own query. A stream's topic is emptied, so the views that
+//! consume it are rebuilt after it. `View::rebuild` stays set until the end, so that a server
+//! finishes an interrupted rebuild.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_client::{ClientError, Offset, TopicPartition};
+use keld_sql_engine::definitions::{self, View};
+use keld_sql_engine::statement::{Name, Query};
+use keld_sql_engine::table::{RowSource, TableSpec, Tables};
+use keld_sql_engine::types::ColumnType;
+use keld_sql_engine::{
+    ErrorKind, OffsetRange, Planned, Result, Retyping, Session, StatementContext, retyped,
+    with_current_format,
+};
+use keld_transport::timer;
+
+use super::draft::{Draft, new_application};
+use super::drop::{delete_application, readers};
+use super::replace::materialized;
+use super::stored::Stored;
+use super::wait::await_report;
+use super::{
+    add_with_inputs, consumed_inputs, drop_permissions, find_view, has_members, pause,
+    scheduled_query,
+};
+use crate::compile::version;
+use crate::{claim, lineage};
+
+/// How often a rebuild checks whether those of its inputs have ended.
+const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs the statement, as the user.
+pub async fn rebuild(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    kind: &str,
+    name: &Name,
+) -> Result<()> {
+    let (name, view) = find_view(context, kind, name).await?;
+    drop_permissions::check(context, name, view).await?;
+    let has_readers = !readers(context.definitions().await?, name, false).is_empty();
+
+    let work = async {
+        let current = Stored::read(context, name).await?;
+        let mut draft = draft(session, context, &current, Retyping::AllColumns).await?;
+        draft.may_change_columns = !has_readers;
+        current.check_readable(&draft)?;
+
+        let gap = incomplete_input(context, &current.view).await?;
+        run(session, context, current, draft).await?;
+        if let Some(gap) = gap {
+            context.progress().notice(format!("{gap}, so {name} now leaves them out"));
+        }
+        Ok(())
+    };
+    claim::exclusively(context, name, Box::pin(work)).await?;
+    await_report(context, name).await;
+    Ok(())
+}
+
+/// Describes an input that no longer has all the records that `view` may have counted.
+pub(super) async fn incomplete_input(
+    context: &StatementContext,
+    view: &View,
+) -> Result<Option<String>> {
+    for table in view.tables.values() {
+        let topic = &table.topic;
+        if table.rows == RowSource::View || view.refresh_ms.is_some() {
+            continue;
+        }
+
+        let starts: i64 = context.offsets_now(topic).await?.ranges.iter().map(|it| it.start).sum();
+        if starts > view.input_starts.get(topic).copied().unwrap_or(0) {
+            return Ok(Some(format!("topic {topic} no longer has its oldest records")));
+        }
+        if table.rows == RowSource::Records
+            && lineage::topic_config(context, topic, "cleanup.policy")
+                .await?
+                .is_some_and(|it| it.contains("compact"))
+        {
+            return Ok(Some(format!("compaction may have removed records of topic {topic}")));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether release 0.4 may have created `view` before `table` had shown that it has change events.
+pub(crate) fn may_miss_envelope(view: &View, table: &TableSpec) -> bool {
+    view.built_ms == 0
+        && table.rows == RowSource::Latest
+        && table.is_declared
+        && table.has_registry_keys
+        && !table.is_debezium
+}
+
+/// Plans the query of a view with the current types of its inputs.
+pub(super) async fn replan(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    (name, view): (&str, &View),
+    how: Retyping,
+) -> Result<Planned> {
+    let is_asked = how == Retyping::AllColumns;
+    let mut tables = Tables::new();
+    for (key, old) in &view.tables {
+        let table = if is_asked || view.refresh_ms.is_some() {
+            Arc::new(retyped(context, old, how).await?)
+        } else if old.is_debezium {
+            Arc::new(with_source_changes(context, old).await?)
+        } else if may_miss_envelope(view, old) {
+            Arc::new(with_current_format(context, old).await?)
+        } else {
+            Arc::clone(old)
+        };
+        tables.insert(key.clone(), table);
+    }
+
+    let query = match view.refresh_ms {
+        Some(_) => Query::parse_scheduled(&view.query)?,
+        None => Query::parse_view(&view.query, version(view).1)?,
+    };
+    let planned = match session.plan(context, &query, &tables).await {
+        // The list of valid fields must have the new name of a renamed column.
+        Err(error) if error.kind == ErrorKind::Invalid && !is_asked => {
+            for table in tables.values_mut() {
+                *table = Arc::new(retyped(context, table, Retyping::AllColumns).await?);
+            }
+            let error = session.plan(context, &query, &tables).await.err().unwrap_or(error);
+            return Err(error.with_hint("change the query with CREATE OR REPLACE"));
+        }
+        planned => planned?,
+    };
+    // The ACL checks cover only the inputs that the definition lists.
+    if let Some(table) = planned.tables.keys().find(|key| !is_asked && !tables.contains_key(*key)) {
+        return Err(ErrorKind::Denied.error(format!(
+            "the query now also reads {table}: run {}",
+            lineage::rebuild_statement(name, view)
+        )));
+    }
+    Ok(planned)
+}
+
+/// Unasked, a table of change events changes only with a snapshot, and gets no source types that
+/// its view was created without.
+async fn with_source_changes(context: &StatementContext, old: &TableSpec) -> Result<TableSpec> {
+    let now = retyped(context, old, Retyping::KnownColumns).await?;
+    if now.snapshot <= old.snapshot || old.is_declared {
+        return Ok(old.clone());
+    }
+    if !old.source_columns.is_empty() || !old.encodings.is_empty() {
+        return Ok(now);
+    }
+
+    let mut table = TableSpec { snapshot: now.snapshot, ..old.clone() };
+    table.columns.retain(|column| now.columns.iter().any(|it| it.name == column.name));
+    for column in &mut table.columns {
+        let current = now.columns.iter().find(|it| it.name == column.name);
+        if let (ColumnType::Date | ColumnType::Timestamp | ColumnType::Decimal(..), Some(current)) =
+            (&column.column_type, current.filter(|_| !now.source_columns.is_empty()))
+        {
+            column.column_type = current.column_type.clone();
+            table
+                .encodings
+                .extend(now.encodings.get(&column.name).map(|it| (column.name.clone(), *it)));
+        }
+    }
+    Ok(table)
+}
+
+/// The next incarnation of `current`, with the same query, options and evaluation rules.
+pub(super) async fn draft(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    current: &Stored,
+    how: Retyping,
+) -> Result<Draft> {
+    let Stored { name, view, columns } = current;
+    if let Some(command) = &view.paused_by {
+        return Err(
+            ErrorKind::Invalid.error(format!("{name} is paused until `{command}` has finished"))
+        );
+    }
+    let output_id = lineage::output_id(context, name, view).await?;
+    let output_id = output_id.ok_or_else(|| lineage::lost_topic(name, view, name))?;
+    await_rebuilt_inputs(context, name).await?;
+
+    let mut context = Arc::clone(context);
+    if view.refresh_ms.is_some() {
+        super::wait_for_inputs(&context, name, view).await?;
+        context = scheduled_query::query_context(&context, &view.settings)?;
+    }
+    let planned = replan(session, &context, (name.as_str(), view), how).await?;
+    let next = View {
+        application: new_application(&context, name),
+        tables: planned.tables.clone(),
+        source_kinds: planned.source_kinds(),
+        topic_ids: BTreeMap::from([(name.clone(), output_id)]),
+        replacement: None,
+        rebuild: None,
+        is_restored: false,
+        ..view.clone()
+    };
+
+    let mut draft = Box::pin(Draft::of_plan(session, &context, name, next, planned)).await?;
+    if let Some(output) = draft.view.output.as_mut().filter(|_| draft.columns != *columns) {
+        output.id = 0;
+    }
+    Ok(draft)
+}
+
+/// Makes `draft` the view's query. The caller must have the claim.
+pub(super) async fn run(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    current: Stored,
+    draft: Draft,
+) -> Result<()> {
+    match current.view.is_materialized {
+        true => Box::pin(materialized::replace(session, context, current, draft)).await,
+        false => Box::pin(rebuild_stream(context, current, draft)).await,
+    }
+}
+
+/// A view must not read a stream whose old records are about to be deleted.
+async fn await_rebuilt_inputs(context: &StatementContext, name: &str) -> Result<()> {
+    loop {
+        let definitions = definitions::read(context).await?.valid;
+        let mut views = Vec::new();
+        add_with_inputs(&definitions, name, &mut BTreeSet::new(), &mut views);
+        if views
+            .iter()
+            .all(|(other, it)| *other == name || it.is_materialized || it.rebuild.is_none())
+        {
+            return Ok(());
+        }
+        timer::sleep(&*context.client().env().clock, INPUT_POLL_INTERVAL).await;
+    }
+}
+
+async fn rebuild_stream(
+    context: &StatementContext,
+    mut current: Stored,
+    mut draft: Draft,
+) -> Result<()> {
+    let name = current.name.clone();
+    // A missing permission must fail the statement before the stream stops.
+    delete_records(context, &name, |range| range.start).await?;
+    draft.register_schema(context).await?;
+    current.check_unchanged(context).await?;
+    current.view.rebuild.get_or_insert_with(|| "ALTER STREAM has asked for it".to_owned());
+    current.write(context).await?;
+
+    // Each rebuild has its own reason, so that a reader cannot finish an earlier one in its place.
+    let reason = format!("its input {name} ({}) was rebuilt", current.view.application);
+    for (other, definition) in definitions::read(context).await?.valid {
+        let Some(view) = definition.view.filter(|it| !it.is_dropped) else { continue };
+        if consumed_inputs(&view).contains(name.as_str()) {
+            let mut reader = Stored::read(context, &other).await?;
+            reader.view.rebuild = Some(reason.clone());
+            reader.write(context).await?;
+        }
+    }
+
+    while has_members(context, &current.view).await? {
+        pause(context).await;
+    }
+    context.await_transactions(&name).await?;
+    delete_records(context, &name, |range| range.end).await?;
+    delete_application(context, &current.view).await?;
+    current.check_unchanged(context).await?;
+    Stored { name, columns: draft.columns, view: draft.view }.write(context).await
+}
+
+async fn delete_records(
+    context: &StatementContext,
+    topic: &str,
+    before: fn(&OffsetRange) -> i64,
+) -> Result<()> {
+    let ranges = context.offsets_now(topic).await?.ranges;
+    let offsets: BTreeMap<TopicPartition, Offset> =
+        ranges.iter().map(|it| (it.partition.clone(), Offset::new(before(it)))).collect();
+    for (partition, deleted) in context.admin().delete_records(&offsets).await? {
+        let what = format!("deleting the records of {partition}");
+        deleted.map_err(|error| ClientError::Api { what, error })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,108 @@
+-- Expressions whose values must equal PostgreSQL's exactly. A parameter in braces is chosen at random.
+-- Money
+round(price * {literal}, 2)
+round(price * (1 + {literal}) - {literal}, 2)
+round(price * n * {literal}, 2)
+round(price * (1 - rate) * {literal}, 2)
+round(price / {literal}, 2)
+round(price / n, 2)
+round(price * case when n > 5 then {literal} else 1 end, 2)
+round(coalesce(price, {literal}) * greatest(rate, {literal}), 2)
+round(price / 3 * 3, 2)
+round(price * rate, {digits})
+round(price, -1)
+round(price)
+trunc(price * rate, {digits})
+floor(price * 100.0)
+ceil(price * {literal})
+abs(-price)
+sign(price)
+price % n
+price + 0.1 + 0.2 = price + 0.3
+price * 1.1 >= price + price / 10
+price in (0.5, 2.5)
+price - price + 4321.07::numeric(6, 2) = 4321.07
+price = price::float8
+price * 1.1 - price - price / 10 >= 0
+sum(price) over (order by id)
+round(sum(price * {literal}) over (order by id), 2)
+round(avg(price) over (order by id), 2)
+m / n
+m % n
+x * n + price
+-- Casts
+price::int
+price::float8
+price::text
+(price * rate)::numeric(12, 2)
+(price * {literal})::numeric(12, 2)
+(price * {literal})::bigint
+price::text::numeric(12, 1)
+x::numeric(12, 2)
+round(x::numeric, 2)
+x::int
+round(m::numeric / n, 2)
+n::text::int
+(n > 5)::int
+at::date
+at::timestamp
+at::timestamp::timestamptz
+at::time
+day::timestamp
+day::timestamptz
+day::text
+day::text::date
+-- Times
+date_trunc('{unit}', at)
+date_trunc('{unit}', day)::date
+extract({field} from at)
+extract(epoch from at)::float8
+extract(dow from day)
+extract(epoch from day)
+at + interval '{interval}'
+at - interval '{interval}'
+(day + interval '{interval}')::timestamp
+day + n::int
+day - at::date
+extract(epoch from at - other)::float8
+at < day
+at::date = day
+to_char(at, 'YYYY-MM-DD HH24:MI:SS IW Q')
+to_timestamp(m)
+make_date(2026, 2, n::int)
+date_bin('15 minutes', at, '2020-01-01T00:00:00Z')
+age(at, other)
+age(day, other::date)
+extract(year from age(day))
+extract(month from age(at, other))
+(at at time zone '{zone}')::date
+date(at at time zone '{zone}')
+(at at time zone '{zone}')::timestamp
+(at at time zone '{zone}')::time
+extract({field} from at at time zone '{zone}')
+to_char(date_trunc('{unit}', at at time zone '{zone}'), 'YYYY-MM-DD HH24')
+date_trunc('day', at at time zone '{zone}') at time zone '{zone}'
+date_trunc('day', at, '{zone}')
+at::timestamp at time zone '{zone}'
+at at time zone '{zone}' >= day
+timezone('{zone}', at)
+-- Edition 5
+0.1 + 0.2
+round(m * {literal}, 1)
+round(100.0 * n / 8, 0)
+round(price / n, 10)
+round(price / 7 * m, 2)
+round(avg(price) over (order by id), 10)
+round(avg(n) over (order by id), 2)
+(price * 1.10)::text
+round(x * 100)
+round(price::numeric * rate::numeric * n::numeric * m::numeric, 2)
+price::numeric::text
+extract(second from at)::float8
+extract(milliseconds from at)::float8
+day + interval '{interval}'
+at at time zone '{zone}'
+date_trunc('{unit}', at at time zone '{zone}')
+at at time zone 'UTC' at time zone '{zone}'
+extract(epoch from at at time zone '{zone}')::float8
+date_trunc('month', day)

@@ -1,0 +1,215 @@
+"""Compares arithmetic, casts and time functions with PostgreSQL's, without any tolerance."""
+
+import datetime
+import decimal
+import json
+import unittest
+from pathlib import Path
+
+import psycopg
+from support import Server, create, flush, seeded, send
+from test_dialect import start_postgres
+
+ROWS = 200
+COLUMNS = """id bigint, price decimal(12, 2), rate decimal(5, 3), n bigint, m bigint, x float8, at timestamptz,
+    other timestamptz, day date"""
+ZONES = ["Europe/Warsaw", "America/New_York", "Asia/Kolkata", "Australia/Sydney"]
+# Clock changes, and the ends of months.
+DAYS = ["2026-03-29", "2026-10-25", "2026-03-08", "2026-11-01", "2026-04-04", "2026-07-01", "2024-02-29", "2021-01-01"]
+PARAMETERS = {
+    "literal": ["1.19", "1.07", "0.15", "1.005", "2.5", "0.35"],
+    "digits": [0, 1, 2, 3],
+    "zone": ZONES,
+    "unit": ["hour", "day", "week", "month", "quarter", "year"],
+    "field": ["minute", "hour", "day", "dow", "isodow", "doy", "week", "month", "quarter", "year", "isoyear"],
+    "interval": ["90 minutes", "24 hours", "1 day", "1 month", "1 year 2 days"],
+}
+SOURCE_TABLE = r"""create type mood as enum ('sad', 'ok', 'happy');
+    create table kinds (id int, c char(3), m mood, iv interval, r real, t time, b bytea);
+    insert into kinds values (1, 'PL', 'sad', '9 days', 0.1, '10:00', '\x00ff'),
+    (2, 'PL', 'happy', '241:00:00.5', 0.5, '09:00:00.25', '\xc3a9'), (3, 'USA', 'ok', '-1 days +02:00', 3, '00:00', '\x'),
+    (4, null, null, '1 mon -00:05:06', null, null, null);
+    alter table kinds add j jsonb default '{"a": 1.10}', add u uuid default 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11';"""
+SOURCE_QUERIES = [
+    "select c = 'PL', c in ('PL ', 'x'), c <= 'PL', length(c), c || '!', case c when 'PL' then c end from kinds order by id",
+    "select iv > '9 days', iv between '-23:00' and interval '10 days', extract(epoch from iv::interval) from kinds order by iv",
+    "select t > '09:30', t = '10:00', t::time, r = 0.1::real as a, r = 0.1 as b from kinds order by id",
+    r"select length(b), b = '\x00ff', m = 'ok' from kinds order by id",
+    "select c, max(t)::time, sum(length(b)) from kinds group by c having c = 'PL'",
+    "select id from kinds k where exists (select 1 from kinds x where x.c = k.c and k.c = 'PL') order by id",
+    "select (select count(*) from kinds x where x.c = k.c) from kinds k order by id",
+    """select count(*) from kinds where j = '{"a":1.1}' and u = 'A0EEBC999C0B4EF8BB6D6BB9BD380A11' and id > 1""",
+    "with renamed as (select c as m, m::text as c from kinds) select max(c) from renamed where m = 'PL'",
+]
+
+
+def random_row(random, number):
+    def instant():
+        midnight = datetime.datetime.fromisoformat(f"{random.choice(DAYS)}T00:00:00Z")
+        return midnight + datetime.timedelta(milliseconds=random.randint(-30 * 3_600_000, 30 * 3_600_000))
+
+    at = instant()
+    return {
+        "id": number,
+        # Half of the products end in half a cent.
+        "price": random.randint(-500, 9999) * random.choice([1, 50]) / 100 if number % 20 else None,
+        "rate": random.randint(1, 199) / 200,
+        "n": random.randint(1, 28),
+        "m": random.randint(-99999, 999999),
+        "x": random.randint(-9999, 99999) / 200,
+        "at": at.isoformat(),
+        "other": instant().isoformat() if number % 30 else None,
+        "day": at.date().isoformat(),
+    }
+
+
+def exact(value):
+    """A float counts as its shortest decimal, and an instant is the same in any zone."""
+    if isinstance(value, datetime.datetime) and value.tzinfo:
+        return value.astimezone(datetime.UTC)
+    return decimal.Decimal(repr(value)) if isinstance(value, float) else value
+
+
+class Expressions(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.random = seeded(default=1213821395)
+        cls.server = Server()
+        cls.addClassCleanup(cls.server.close)
+        cls.postgres = start_postgres(cls)
+        rows = [random_row(cls.random, number + 1) for number in range(ROWS)]
+        create("sales", rows)
+        with cls.server.connect() as keld:
+            keld.execute(f"create table sales ({COLUMNS})")
+        cls.postgres.execute(f"create table sales ({COLUMNS})")
+        cls.postgres.execute(
+            "insert into sales select * from json_populate_recordset(null::sales, %s)", [json.dumps(rows)]
+        )
+
+    def connect(self, edition, zone="UTC"):
+        keld = self.enterContext(self.server.connect())
+        keld.execute(f"set edition = {edition}")
+        for connection in keld, self.postgres:
+            connection.execute(f"set timezone = '{zone}'")
+        return keld
+
+    def difference(self, keld, query, oracle=None):
+        """The first row of `query` that differs, or its error."""
+        expected = self.postgres.execute(oracle or query).fetchall()
+        try:
+            found = keld.execute(query).fetchall()
+        except psycopg.Error as error:
+            return str(error)[:300]
+        for one, other in zip(found, expected, strict=True):
+            if list(map(exact, one)) != list(map(exact, other)):
+                return f"{list(map(str, one))} instead of {list(map(str, other))}"
+        return None
+
+    def test_expressions(self):
+        text = Path(__file__).with_name("expressions.sql").read_text()
+        zones = self.random.sample(["UTC", self.random.choice(ZONES)], 2)
+        differences = []
+        for edition, zone, part in zip([4, 5], zones, [text.partition("-- Edition 5")[0], text], strict=True):
+            keld = self.connect(edition, zone)
+            for line in (line for line in part.splitlines() if not line.startswith("--")):
+                expression = line.format_map({name: self.random.choice(it) for name, it in PARAMETERS.items()})
+                if found := self.difference(keld, f"select id, {expression} as result from sales order by id"):
+                    differences.append(f"edition {edition} in {zone}: {expression}: {found}")
+        if differences:
+            self.fail("\n".join(differences))
+
+    def test_reports(self):
+        for edition in 4, 5:
+            keld = self.connect(edition)
+            for query in [
+                """select n, mode() within group (order by day),
+                mode() within group (order by price desc) filter (where m > 800000) from sales group by 1 order by 1""",
+                "select mode() within group (order by n::text) from sales where id < 0",
+                """select json_build_object('n', n, id, price, 'in', json_build_object('a"', day, 'b', n::text),
+                'list', array[n, m], 'raw', '[1]'::json, 'none', null)::text from sales order by id""",
+                "with s as (select id, price * 1.19 as gross from sales) select round(gross, 2) from s order by id",
+                "select extract(year from age(day, '2020-03-31')), count(*) from sales group by 1 order by 1",
+            ]:
+                self.assertIsNone(self.difference(keld, query), query)
+
+    def test_a_union_keeps_the_digits_of_each_branch(self):
+        query = """select g::numeric(12, 3) as result
+            from (select price * 1.0 as g from sales union all select x from sales) u order by 1"""
+        self.assertIsNone(self.difference(self.connect(4), query))
+
+    def test_a_case_keeps_the_places_of_a_divisor(self):
+        query = "select round(price / case when n > 5 then 1 else rate end, 2) as result from sales order by id"
+        self.assertIsNone(self.difference(self.connect(5), query))
+
+    def test_a_case_keeps_the_digits_of_a_double(self):
+        query = """select (price * 1.0 * case when n > 5 then 1 else x end)::numeric(14, 5) as result
+            from sales where price > 0 order by id"""
+        self.assertIsNone(self.difference(self.connect(4), query))
+
+    def test_a_view_has_the_days_and_amounts_of_its_query(self):
+        query = f"""select date_trunc('day', at at time zone '{self.random.choice(ZONES)}') as day, n,
+            sum(round(price * 1.19, 2)::numeric(12, 2)) as lines, round(sum(price * 1.19), 2) as total,
+            round(avg(price), 2) as mean from sales group by 1, 2"""
+        report = "select to_char(day, 'YYYY-MM-DD HH24'), n, lines, total, mean from {} d order by 1, 2"
+        months = "select extract(month from day) as month, sum(lines) as lines from {} d group by 1"
+        for edition in 4, 5:
+            keld = self.connect(edition, self.random.choice(ZONES))
+            keld.execute(f"create materialized view live{edition} as {query}")
+            keld.execute(f"create materialized view months{edition} as {months.format(f'live{edition}')}")
+            keld.execute(f"create table once{edition} as {query}; wait for months{edition}")
+            for view in f"live{edition}", f"once{edition}":
+                self.assertIsNone(self.difference(keld, report.format(view), report.format(f"({query})")), view)
+            oracle = months.format(f"({query})") + " order by 1"
+            self.assertIsNone(self.difference(keld, f"select * from months{edition} order by 1", oracle))
+
+    def capture_source_table(self):
+        """Gives Keld the events and the stored columns that a `postgres` pipe has for a new table."""
+        self.postgres.execute(SOURCE_TABLE)
+        types = "select attname, atttypid, atttypmod from pg_attribute where attrelid = 'kinds'::regclass and attnum > 0"
+        columns = [{"name": name, "type": {"id": oid, "modifier": size}} for name, oid, size in self.postgres.execute(types)]
+        create("__keld_pipe_positions")
+        send("__keld_pipe_positions", {"columns": columns, "since_ms": 0}, "shop/*/table/kinds")
+
+        create("kinds")
+        encoded = """select id, c, m, iv, r, (extract(epoch from t) * 1e6)::bigint as t, encode(b, 'base64') as b, j::text, u
+            from kinds"""
+        for (row,) in self.postgres.execute(f"select to_json(e) from ({encoded}) e"):
+            send("kinds", {"after": row, "source": {"version": "keld-1"}, "op": "c"}, str(row["id"]))
+        flush()
+
+    def test_a_source_type_that_sql_lacks_is_right_or_warns(self):
+        self.capture_source_table()
+        keld, notices = self.connect(5), []
+        keld.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        keld.execute("create materialized view copied as select id, c as country from latest(kinds)")
+        keld.execute("create materialized view polish as select count(*) from copied where country = 'PL'")
+        keld.execute("wait for copied; wait for polish")
+        self.assertEqual(keld.execute("select * from polish").fetchall(), [(2,)])
+
+        notices.clear()
+        for query in SOURCE_QUERIES:
+            found = keld.execute(query.replace("kinds", "latest(kinds)")).fetchall()
+            self.assertEqual((found, notices), (self.postgres.execute(query).fetchall(), []), query)
+
+        keld.execute("set edition = 4")
+        query = "select max(m), max(iv), max(t), max(length(c)), count(*) filter (where c = 'PL') from latest(kinds)"
+        self.assertEqual(keld.execute(query).fetchone(), ("sad", "9 days", 36_000_000_000, 3, 2))
+        for cause in "m is an enum", "iv is an interval", "is a time", "c is a char(3)":
+            self.assertIn(cause, str(notices))
+
+    def test_edition_4_keeps_its_types(self):
+        query = """select 0.1 + 0.2, 1::numeric(3, 2) / 3, date '2026-01-01' + interval '1 day', round(2.5::float8),
+            extract(second from timestamp '2026-01-01 00:00:01.5')"""
+        expected = (0.1 + 0.2, decimal.Decimal("0.333333"), datetime.date(2026, 1, 2), 3, 1)
+        self.assertEqual(self.connect(4).execute(query).fetchone(), expected)
+
+    def test_clients_get_all_38_digits(self):
+        numerals = ["-1234567890123456789012.0000000000000001", "0", "0.00005", "10000"]
+        query = f"select unnest(array{numerals})::numeric(38, 16)"
+        for binary in False, True:
+            found = self.connect(5).execute(query, binary=binary).fetchall()
+            self.assertEqual(found, [(decimal.Decimal(it),) for it in numerals])
+
+    def test_a_parameter_keeps_its_digits(self):
+        query = "select sum(price * %s) from sales where price > %s", ["0.195", "0.499"]
+        self.assertEqual(self.connect(4).execute(*query).fetchall(), self.postgres.execute(*query).fetchall())

@@ -1,0 +1,167 @@
+"""A view that differs from its source database does not say `running`, and says why."""
+
+import json
+import os
+
+from support import create, eventually, flush, send, topics, warnings
+from test_dialect import start_postgres
+from view_support import ViewTest, keld
+
+PORT = os.environ["POSTGRES_PORT"]
+TABLES = ["trimmed", "moved", "oversized", "dropped", "renamed"]
+
+
+class ViewCaveats(ViewTest):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.postgres = start_postgres(cls, "127.0.0.1", PORT)
+        for table in TABLES:
+            cls.postgres.execute(
+                f"create table {table} (id int primary key, body text);"
+                f"alter table {table} alter body set storage external;"
+                f"insert into {table} values (1, repeat('x', 5000)), (2, 'y')"
+            )
+        settings = [
+            "host=127.0.0.1",
+            f"port={PORT}",
+            "user=oracle",
+            "database=postgres",
+        ]
+        keld(
+            "pipe",
+            "create",
+            "shop",
+            "-csource=postgres",
+            *(f"-csource.{it}" for it in settings),
+        )
+
+    def await_row(self, table, key):
+        topic = f"shop.public.{table}"
+        query = f"""select 1 from {topic} where _key = '{{"id":{key}}}'"""
+        eventually(
+            f"row {key} of {table}", lambda: topic in topics() and self.sql(query)
+        )
+
+    def create(self, view, table, options="", value="length(body)"):
+        query = f"select sum({value}) n from latest(shop.public.{table})"
+        self.sql(
+            f"create or replace materialized view {view} {options} as {query}",
+            f"wait for {view}",
+        )
+
+    def assert_right(self, view, expected):
+        def is_running():
+            self.sql(f"refresh materialized view {view}")
+            return self.status(view)["state"] == "running"
+
+        eventually(f"{view} to run", is_running)
+        self.assertEqual(self.current(view), [(expected,)])
+
+    def test_a_trim_leaves_later_readers_incomplete_until_a_resync(self):
+        self.await_row("trimmed", 2)
+        self.create("earlier", "trimmed")
+        keld("topic", "trim", "shop.public.trimmed", "--to", "latest", "--execute")
+        self.postgres.execute("insert into trimmed values (3, 'z')")
+        self.await_row("trimmed", 3)
+        self.create("later", "trimmed")
+        self.create("manual", "trimmed", "with (refresh = 'manual')")
+
+        self.assert_right("earlier", 5002)
+        health = keld("cluster", "health", check=False)
+        for view in ["later", "manual"]:
+            self.await_state(view, "incomplete", "keld pipe resync")
+        self.assertIn("SQL view manual is incomplete", health)
+        self.assertIn("rows may be missing", warnings("select * from later"))
+
+        keld("pipe", "resync", "shop.public.trimmed")
+        self.create("last", "trimmed")
+        for view in ["later", "manual", "last"]:
+            self.assert_right(view, 5002)
+        self.assertNotIn("later is incomplete", keld("cluster", "health", check=False))
+
+    def test_a_key_update_affects_only_the_views_that_read_the_large_value(self):
+        self.await_row("moved", 2)
+        for kind, options in [("now", ""), ("asked", "with (refresh = 'manual')")]:
+            self.create(f"sizes_{kind}", "moved", options)
+            self.create(f"ids_{kind}", "moved", options, "id")
+        create("visits")
+        self.sql(
+            "create table visits (id bigint)",
+            "create stream shown as select body from visits join latest(shop.public.moved) using (id)",
+        )
+        self.postgres.execute("update moved set id = 10 where id = 1")
+        self.await_row("moved", 10)
+        send("visits", {"id": 10})
+        flush()
+        self.sql(
+            "refresh materialized view sizes_asked",
+            "wait for sizes_now",
+            "wait for shown",
+        )
+
+        self.stop_server()
+        self.start_server()
+        for view in ["sizes_now", "sizes_asked", "shown"]:
+            self.await_state(view, "incomplete", "REPLICA IDENTITY FULL")
+        for view in ["ids_now", "ids_asked"]:
+            self.assert_right(view, 12)
+
+        keld("pipe", "resync", "moved")
+        for view in ["sizes_now", "sizes_asked"]:
+            self.assert_right(view, 5001)
+
+    def test_views_have_the_state_of_their_source(self):
+        for table in ["oversized", "dropped", "renamed"]:
+            self.await_row(table, 2)
+            self.create(f"of_{table}", table)
+        self.sql("create materialized view second as select n from of_renamed")
+
+        keld("pipe", "pause", "shop")
+        self.await_state("of_renamed", "waiting", "is paused")
+        self.await_state("second", "waiting")
+        self.assertIn("of_renamed is waiting", keld("cluster", "health", check=False))
+        keld("pipe", "resume", "shop")
+        self.assert_right("second", 5001)
+
+        self.postgres.execute(
+            "update oversized set body = repeat('z', 1100000) where id = 1; drop table dropped"
+        )
+        self.await_state("of_oversized", "incomplete", "reports the table as failed")
+        self.await_state("of_dropped", "waiting", "dropped")
+
+        keld("topic", "rename", "shop.public.renamed", "elsewhere", "--no-strict")
+        self.await_state("of_renamed", "incomplete", "was renamed to elsewhere")
+        self.postgres.execute("insert into renamed values (3, 'z')")
+        self.await_row("renamed", 3)
+        self.create("of_renamed", "renamed")
+        self.await_state("of_renamed", "incomplete", "was recreated")
+        keld("pipe", "resync", "renamed")
+        self.assert_right("second", 5002)
+
+    def test_a_released_view_with_wrong_days_or_cents_runs_and_says_so(self):
+        create("sales", [{"placed": "2026-07-01T10:00:00Z", "price": "0.50"}])
+        self.sql("create table sales (placed timestamp, price decimal(8, 2))")
+        values = {
+            "days": "date_trunc('day', placed at time zone 'Europe/Warsaw')",
+            "cents": "round(price * 1.19, 2)",
+            "plain": "price",
+        }
+        for view, value in values.items():
+            statement = f"create or replace materialized view {view} as select {value} v from sales"
+            self.sql(statement, f"wait for {view}")
+            [(text,)] = self.sql(
+                f"select _value from latest(_keld_sql) where _key = '{view}'"
+            )
+            stored = json.loads(text)
+            stored["columns"][0].pop("zone", None)
+            stored["view"].update(layout="v7", built_ms=0)
+            self.stop_server()
+            send("_keld_sql", stored, view)
+            flush()
+            self.start_server()
+
+            if view != "plain":
+                self.await_state(view, "incomplete", "earlier release")
+                self.sql(statement)
+            self.await_state(view, "running")
