@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use keld_client::{Admin, Append, Client, ClientError, NewTopic, SharedLog};
+use keld_client::{Admin, Append, Client, ClientError, NewTopic, SharedLog, StateRead};
 use keld_pipes::{Change, ChangeError, ConnectorTypes, Refused, Requester, State, TOPIC};
 use keld_transport::timer;
-use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 /// The backoff after a conflicting write, or while a new topic's metadata propagates.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(20);
@@ -74,19 +74,17 @@ impl PipeStore {
     /// Returns false immediately if the topic does not exist.
     pub async fn catch_up(&mut self, mut wait: Duration) -> Result<bool, ClientError> {
         loop {
-            let read = match self.log.read(self.next, wait).await {
-                Err(error) if error.is_topic_denied() => return Err(error),
+            let read = match self.log.read_state(self.next, wait).await? {
                 // No pipe has been created yet.
-                Err(ClientError::Topic { .. }) => {
+                StateRead::Missing => {
                     (self.state, self.next) = (State::default(), Offset::ZERO);
                     return Ok(false);
                 }
-                Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                    // The topic was recreated, or its first records were deleted.
-                    (self.state, self.next) = (State::default(), self.log.start().await?);
+                StateRead::StartOver(start) => {
+                    (self.state, self.next) = (State::default(), start);
                     continue;
                 }
-                read => read?,
+                StateRead::Records(read) => read,
             };
             for record in &read.records {
                 let is_status =
@@ -121,6 +119,18 @@ impl PipeStore {
             StoreError::Client(error) => Refused::Failed(error),
             other => Refused::Invalid(other.to_string()),
         })
+    }
+
+    /// Stores a pipe's gap or checkpoints. Does nothing for a pipe that is not stored in the cluster,
+    /// or whose user may not use the topic, as with `keld pipe run`.
+    pub(crate) async fn note(&mut self, change: &Change) -> Result<(), StoreError> {
+        // Such a change parses no pipe's settings.
+        let kinds = ConnectorTypes { sources: &[], sinks: &[] };
+        match Box::pin(self.change_as(change, kinds, None)).await {
+            Err(StoreError::Client(error)) if error.is_topic_denied() => Ok(()),
+            Ok(_) | Err(StoreError::Rejected(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Like [`Self::change`], for a service that acts with the node's identity on behalf of

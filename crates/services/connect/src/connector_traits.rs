@@ -7,11 +7,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use keld_pipes::{Item, Kind, LevelScale, Options, Pipe, Setting, SettingType};
+use keld_pipes::{Item, Kind, LevelScale, Options, Pipe, Setting, SettingType, TableStatuses};
 use keld_schemas::Schema;
-use keld_types::{Offset, TopicPartition};
+use keld_types::{Offset, TopicName, TopicPartition};
 
+use crate::input_tables::InputTables;
 use crate::pipe_error::PipeError;
+use crate::postgres::captured_tables::CapturedTable;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::TopicOrigins;
 use crate::source_writer::SourceWriter;
@@ -27,7 +29,7 @@ pub(crate) struct Source {
     /// The function that converts sample input to pipe records for `keld pipe test`, given the
     /// current time in nanoseconds. It does no I/O.
     pub(crate) sample: Sample,
-    /// Runs the source until it fails. Dropping the future stops it.
+    /// Runs the source until it fails, and reports when it has opened. Dropping the future stops it.
     pub(crate) run: fn(SourceContext) -> SourceFuture,
 }
 
@@ -83,6 +85,7 @@ pub(crate) struct SinkContext {
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
     pub(crate) origins: Arc<TopicOrigins>,
+    pub(crate) tables: Arc<InputTables>,
 }
 
 /// Writes records to an external system, in order within each partition.
@@ -106,6 +109,10 @@ pub(crate) trait Sink: Send {
     /// is retried.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>>;
 
+    /// Called before each write. While `is_suspended`, a deferred record must not time out, because
+    /// it may need a row of a table that is set aside.
+    fn suspend_deferral_timeout(&mut self, _is_suspended: bool) {}
+
     /// How the sink needs values that have a registered schema.
     fn decoding(&self) -> Decoding {
         Decoding::default()
@@ -114,6 +121,26 @@ pub(crate) trait Sink: Send {
     /// Whether the sink replaces its rows with a repeated snapshot, and so must see its end.
     fn follows_snapshots(&self) -> bool {
         false
+    }
+
+    /// Whether a repeated snapshot of `topic` makes up for all earlier records, even deletes.
+    fn replaces_rows(&self, _topic: &TopicName) -> bool {
+        false
+    }
+
+    /// Whether the destination keeps every change of `topic`, so that no snapshot makes up for one.
+    fn is_change_log(&self, _topic: &TopicName) -> bool {
+        false
+    }
+
+    /// Gives the copy of `topic` the columns of `table`, and creates it if `table` has had no rows.
+    /// Returns false if the first rows have yet to create it.
+    fn follow_schema<'a>(
+        &'a mut self,
+        _topic: &'a TopicName,
+        _table: &'a CapturedTable,
+    ) -> BoxFuture<'a, Result<bool, PipeError>> {
+        Box::pin(std::future::ready(Ok(true)))
     }
 
     /// Compares the destination with what the sink has written. Called about once per second.
@@ -191,4 +218,6 @@ pub(crate) struct Review {
     pub(crate) difference: Option<String>,
     /// A warning for the pipe's status.
     pub(crate) warning: Option<String>,
+    /// The tables that differ from their source, or may.
+    pub(crate) tables: TableStatuses,
 }

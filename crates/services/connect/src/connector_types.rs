@@ -3,7 +3,7 @@
 use keld_pipes::{ConnectorTypes, Kind};
 
 use crate::connector_traits::{SinkKind, Source};
-use crate::{sinks, sources, topic_copier};
+use crate::{sinks, sources, topic_sink};
 
 /// All source and sink types, for validating pipe configurations.
 pub const KINDS: ConnectorTypes = ConnectorTypes {
@@ -23,7 +23,7 @@ pub const KINDS: ConnectorTypes = ConnectorTypes {
         sinks::file::SINK.kind,
         sinks::objects::SINK.kind,
         sinks::http::SINK.kind,
-        &topic_copier::KIND,
+        &topic_sink::KIND,
     ],
 };
 

@@ -18,13 +18,17 @@ mod verify_error;
 use std::time::Duration;
 
 use keld_client::{Client, ClientError};
-use keld_pipes::{Pipe, PipeDirection, State};
+use keld_pipes::exclusions::Exclusions;
+use keld_pipes::{Change, InputGap, Pipe, PipeDirection, State};
+use keld_types::{Offset, TopicPartition};
 
+pub(crate) use self::resync::request_repair;
 pub use self::resync::{Resync, ResyncState};
 pub use self::suspects::VerifyProgress;
 pub use self::verify::{CopyPair, TableReport, Verdict};
 use crate::config_store::{PipeStore, StoreError};
 use crate::connector_types::KINDS;
+use crate::input_tables::InputTables;
 use crate::postgres::captured_tables::{self, CapturedTable};
 
 /// The reason why a copy cannot be verified or repaired.
@@ -61,6 +65,35 @@ impl SourceTable {
     }
 }
 
+/// Stores that the delete at `offset` is erased before `pipe` has read it, if that pipe writes copies.
+/// The pipe then reports the gap, and asks the topic's source for a snapshot.
+pub async fn record_erased_delete(
+    client: &Client,
+    pipe: &str,
+    partition: &TopicPartition,
+    offset: Offset,
+) -> Result<(), CopyError> {
+    let mut store = PipeStore::without_statuses(client);
+    Box::pin(store.catch_up(Duration::ZERO)).await?;
+    let declared = store.state().pipes.get(pipe);
+    let parsed = declared.and_then(|it| Pipe::parse(pipe, &it.settings, KINDS).ok());
+    if !parsed.is_some_and(|it| it.writes_copies()) {
+        return Ok(());
+    }
+
+    let topic = partition.topic.to_string();
+    let table = InputTables::default().current(client, &topic).await?;
+    let gap = InputGap {
+        topic_id: client.topic(&partition.topic, false).await?.id.to_string(),
+        offsets: [(partition.partition.get(), (offset.get(), offset.get() + 1))].into(),
+        snapshot: table.map(|it| it.captured.snapshot),
+        is_uncertain: false,
+    };
+    let change = Change::Gap { pipe: pipe.to_owned(), topic, gap };
+    Box::pin(store.change_as(&change, KINDS, None)).await?;
+    Ok(())
+}
+
 async fn read_state(client: &Client) -> Result<State, ClientError> {
     let mut store = PipeStore::new(client);
     store.catch_up(Duration::ZERO).await?;
@@ -77,11 +110,12 @@ fn postgres_pipes(state: &State) -> Vec<Pipe> {
 async fn source_tables(client: &Client, state: &State) -> Result<Vec<SourceTable>, ClientError> {
     let mut tables = Vec::new();
     for pipe in postgres_pipes(state) {
-        if !matches!(pipe.way, PipeDirection::In { .. }) {
-            continue;
-        }
+        let PipeDirection::In { options, .. } = &pipe.way else { continue };
         for (topic, captured) in captured_tables::of_pipe(client, &pipe.name).await? {
             let Some((schema, name)) = captured.name.clone() else { continue };
+            if Exclusions::new(options).has_table(&captured.qualified_name()) {
+                continue;
+            }
             tables.push(SourceTable { pipe: pipe.clone(), topic, schema, name, captured });
         }
     }

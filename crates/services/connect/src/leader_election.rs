@@ -42,7 +42,6 @@ pub(crate) async fn run_as_leader<'a>(
         Ok(consumer) => consumer,
         Err(error) => return Some(error.into()),
     };
-    job.report.is(PipeState::Waiting, "another node runs the pipe");
     let mut running: Option<BoxFuture<'a, Result<Infallible, PipeError>>> = None;
     let mut group_wait = GroupWait::new(&job.report);
     let ended = loop {
@@ -70,12 +69,12 @@ pub(crate) async fn run_as_leader<'a>(
             {
                 // The partition serves only for leader election.
                 consumer.pause(&partitions).ok();
+                job.report.is(PipeState::Waiting, "starting");
                 running = Some(start());
             }
         }
-        match running {
-            Some(_) => job.report.is(PipeState::Running, ""),
-            None => job.report.is(PipeState::Waiting, "another node runs the pipe"),
+        if running.is_none() {
+            job.report.stands_by();
         }
 
         if let Some(commits) = &mut commits

@@ -11,46 +11,56 @@
 //! The I/O-free logic is in `keld_pipes`. This crate reaches the cluster only as an ordinary Kafka
 //! client. `connector_traits` defines what sources and sinks implement.
 
+mod class_configs;
 mod config_store;
 mod connector_traits;
 mod connector_types;
 pub mod copy_admin;
 mod dead_letters;
+mod failed_tables;
 mod fair_queue;
 mod grpc;
 mod http_server;
-mod latest_schemas;
+mod input_checkpoints;
+mod input_gaps;
+mod input_monitor;
+mod input_tables;
 mod leader_election;
 pub mod link_takeover;
 mod lookup_table_loader;
 mod ordered_records;
 mod ordered_runner;
 mod ordered_sink;
+mod ordered_writer;
 mod output_topics;
 mod pipe_context;
 mod pipe_error;
+pub mod pipe_offsets;
 mod pipe_owner_acls;
 mod pipe_transactions;
 mod position_reader;
 mod postgres;
 pub mod postgres_admin;
 mod preview;
+mod record_types;
 mod rest;
 mod schema_decoding;
+mod schema_follower;
 mod sink_positions;
 mod sink_progress;
 mod sink_runner;
 mod sinks;
-mod source_columns;
 mod source_offsets;
 mod source_writer;
 mod sources;
 mod status;
 mod supervisor;
 mod task_scope;
+mod time_slice;
 mod topic_copier;
 mod topic_defects;
 mod topic_patterns;
+mod topic_sink;
 mod worker;
 mod worker_context;
 
@@ -58,7 +68,8 @@ pub use config_store::{PipeStore, StoreError};
 pub use connector_types::KINDS;
 pub use pipe_error::{ErrorReason, PipeError};
 pub use pipe_owner_acls::PipeAuthorizer;
-pub use preview::{PreviewError, latest, sample};
+pub use preview::{PreviewError, decode_sample, latest, sample, sample_layouts};
+pub use record_types::RecordTypes;
 pub use rest::{ConnectServerInfo, SecretError, keep_secrets, route_table, routes};
 pub use sinks::iceberg::rename_column::{
     ColumnRename, RenameError, RenamedColumn, rename_table_column,

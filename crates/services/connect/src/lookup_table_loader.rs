@@ -17,10 +17,8 @@ use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use tokio::sync::watch;
 
-use crate::latest_schemas::LatestSchemas;
 use crate::pipe_error::PipeError;
-use crate::schema_decoding::{Decoding, decode};
-use crate::source_columns::SourceColumns;
+use crate::schema_decoding::{Decoding, RecordDecoder};
 
 /// The poll timeout for the topics that `enrich` transforms read, and the interval at which the
 /// schema of a `convert` transform is refreshed.
@@ -174,8 +172,7 @@ impl Lookups {
         let mut consumer = Consumer::new(client, config)?;
         consumer.assign(next.keys().cloned())?;
         next.iter().try_for_each(|(partition, at)| consumer.seek(partition, *at))?;
-        let (mut schemas, mut tables) = (Schemas::new(client), SourceColumns::default());
-        let mut versions = LatestSchemas::default();
+        let mut decoder = RecordDecoder::new(client, &self.pipe, Decoding::Topic);
         let clock = &*client.env().clock;
         let mut looked_at = clock.monotonic();
         loop {
@@ -191,12 +188,9 @@ impl Lookups {
             for record in records {
                 let topic = &record.partition.topic;
                 let parts = (record.key, record.value, record.timestamp);
-                if let Some(mut item) =
-                    plain(&mut schemas, &mut versions, topic, parts, record.headers).await?
-                {
-                    let columns = tables.of(client, &mut item).await?;
+                if let Some(item) = plain(&mut decoder, topic, parts, record.headers).await? {
                     let mut latest = self.latest.write().unwrap_or_else(PoisonError::into_inner);
-                    latest.put_decoded(item, columns)?;
+                    latest.put_decoded(item)?;
                 }
             }
             if clock.monotonic().saturating_sub(looked_at) >= METADATA_INTERVAL {
@@ -232,9 +226,9 @@ async fn topics(client: &Client, pipe: &Pipe) -> Result<Topics, LookupError> {
 
 async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, LookupError> {
     let topics = topics(client, pipe).await?;
-    let (mut latest, mut schemas, mut next) =
-        (pipe.latest(), Schemas::new(client), BTreeMap::new());
-    let (mut tables, mut versions) = (SourceColumns::default(), LatestSchemas::default());
+    let mut latest = pipe.latest();
+    let mut next = BTreeMap::new();
+    let mut decoder = RecordDecoder::new(client, pipe, Decoding::Topic);
     for partition in topics.iter().flat_map(|(_, partitions)| partitions) {
         let damaged = |error: RecordError| LookupError::Damaged(partition.clone(), error);
         let log = SharedLog::sharing(client, partition.clone(), READ_BYTES_MAX);
@@ -247,11 +241,8 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, LookupError
                     let record = record.map_err(damaged)?;
                     let topic = &partition.topic;
                     let parts = (record.key, record.value, record.timestamp);
-                    if let Some(mut item) =
-                        plain(&mut schemas, &mut versions, topic, parts, record.headers).await?
-                    {
-                        let columns = tables.of(client, &mut item).await?;
-                        latest.put_decoded(item, columns)?;
+                    if let Some(item) = plain(&mut decoder, topic, parts, record.headers).await? {
+                        latest.put_decoded(item)?;
                     }
                 }
             }
@@ -263,6 +254,7 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, LookupError
         }
         next.insert(partition.clone(), at);
     }
+    let mut schemas = decoder.schemas;
     latest.schema = registered(&mut schemas, pipe).await?;
     Ok(LoadedLookups { latest, topics, next, schemas })
 }
@@ -283,8 +275,7 @@ async fn registered(
 
 /// Decodes a schema-encoded key and value to JSON. Returns `None` if they are undecodable.
 async fn plain(
-    schemas: &mut Schemas,
-    versions: &mut LatestSchemas,
+    decoder: &mut RecordDecoder,
     topic: &TopicName,
     (key, value, timestamp_ms): (Option<Bytes>, Option<Bytes>, i64),
     headers: Vec<Header>,
@@ -294,12 +285,9 @@ async fn plain(
     let mut item =
         Item { topic: topic.to_string(), timestamp_ms, key, value, headers, ..Item::default() };
 
-    match decode(schemas, &mut item, Decoding::OF_LOOKUPS).await? {
-        Ok(writer) => versions.note(schemas, &mut item, writer).await?,
-        Err(reason) => {
-            tracing::warn!(%topic, %reason, "`enrich` skipped a lookup record that it cannot decode");
-            return Ok(None);
-        }
+    if let Err(reason) = decoder.decode(&mut item).await? {
+        tracing::warn!(%topic, %reason, "`enrich` skipped a lookup record that it cannot decode");
+        return Ok(None);
     }
     Ok(Some(item))
 }

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
-use keld_client::{Client, ClientError, SharedLog};
+use keld_client::{Client, ClientError, OffsetSpec, SharedLog};
 use keld_pipes::commit_order::RecordOrder;
 use keld_pipes::{Item, Payload};
 use keld_record::{RecordBatch, RecordError};
 use keld_transport::timer;
 use keld_types::{Offset, TopicPartition};
+
+use crate::sink_progress::list_offsets;
 
 /// The size of a fetch. Each partition holds one in memory, with one batch decompressed.
 const FETCH_BYTES: i32 = 256 << 10;
@@ -109,16 +110,13 @@ impl OrderedRecords {
     /// Makes the units before `open_unit` readable. The source must have committed them already, so
     /// that all their records are below the current high watermarks.
     pub(crate) async fn extend(&mut self, open_unit: i64) -> Result<(), ClientError> {
-        let mut requests = Vec::new();
-        for reader in &self.readers {
-            requests.push(reader.log.end());
-        }
-        let ends = try_join_all(requests).await?;
+        let partitions = self.readers.iter().map(|reader| reader.partition.clone()).collect();
+        let ends = list_offsets(&self.client, partitions, OffsetSpec::Latest).await?;
 
         self.open_unit = open_unit;
         self.heads.clear();
-        for (index, (reader, end)) in self.readers.iter_mut().zip(ends).enumerate() {
-            reader.end = end;
+        for (index, reader) in self.readers.iter_mut().enumerate() {
+            reader.end = ends.get(&reader.partition).copied().unwrap_or(reader.end);
             if let Some(order) = reader.peek(&self.client).await? {
                 self.heads.push(Reverse((order, index)));
             }

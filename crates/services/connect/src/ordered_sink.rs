@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use keld_client::ClientError;
 use keld_pipes::Item;
 use keld_schemas::Schema;
 use keld_types::{Offset, TopicName, TopicPartition};
 
-use crate::connector_traits::Review;
+use crate::connector_traits::Sink;
 use crate::pipe_error::PipeError;
-use crate::schema_decoding::Decoding;
 
 /// The ID and the partition count of each input topic that exists.
 pub(crate) type InputTopics = BTreeMap<TopicName, (String, usize)>;
@@ -32,25 +32,41 @@ pub(crate) struct OrderedBatch {
 /// The reason why a sink did not take a batch.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WriteError {
-    /// The destination's rows or constraints do not admit a record of `topic`, and a repeated
-    /// snapshot would make up for any records that the sink skips.
+    /// The table of `topic` cannot be written, but the others may be.
     #[error("{reason}")]
-    Rejected { topic: TopicName, reason: PipeError },
-    #[error("{0}")]
-    Failed(PipeError),
+    Table { topic: TopicName, reason: PipeError },
+    #[error(transparent)]
+    Failed(#[from] PipeError),
+}
+
+impl WriteError {
+    /// Classifies an error that occurred with the table of `topic`.
+    pub(crate) fn of(topic: &TopicName, reason: PipeError) -> Self {
+        if reason.is_transient() {
+            Self::Failed(reason)
+        } else {
+            Self::Table { topic: topic.clone(), reason }
+        }
+    }
+}
+
+impl From<ClientError> for WriteError {
+    fn from(error: ClientError) -> Self {
+        Self::Failed(error.into())
+    }
 }
 
 /// A destination for `sink.transactions=true`. It is dropped after an error.
 pub(crate) trait OrderedSink: Send {
-    /// How the sink needs values that have a registered schema.
-    fn decoding(&self) -> Decoding;
+    /// The sink, for the calls that do not depend on the order of records.
+    fn tables(&mut self) -> &mut dyn Sink;
 
     /// Returns the offset that the destination has stored for each of `partitions`, or 0.
     fn begin(
         &mut self,
         topics: InputTopics,
         partitions: Vec<TopicPartition>,
-    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, PipeError>>;
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, WriteError>>;
 
     /// Takes the next records. The sink commits them only at the end of a unit.
     fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>>;
@@ -61,15 +77,17 @@ pub(crate) trait OrderedSink: Send {
     /// The offset that the destination has stored for `partition`.
     fn stored(&self, partition: &TopicPartition) -> i64;
 
-    /// Compares the destination with what the sink has committed.
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>>;
+    /// Commits the whole units that the sink has buffered, without waiting for its interval.
+    fn commit_buffered(&mut self) -> BoxFuture<'_, Result<(), WriteError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }
 
 /// The error for a record that cannot be written.
 pub(crate) fn rejection(topic: &TopicName, item: &Item, reason: &str) -> PipeError {
     PipeError::data(format!(
         "offset {} of {topic}-{} was rejected, so its transaction is not applied: {reason}; correct \
-         the table, or drop the record with a transform",
+         the table, or correct the source and run `keld pipe resync {topic}`",
         item.offset, item.partition
     ))
 }

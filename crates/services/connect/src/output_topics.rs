@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use keld_client::{
-    Admin, Client, ClientError, ConfigOperation, ConfigResource, ConfigResourceType, NewTopic,
-    ProducerRecord,
+    Admin, Client, ClientError, ConfigResource, ConfigResourceType, NewTopic, ProducerRecord,
 };
 use keld_env::Monotonic;
 use keld_pipes::Class;
@@ -101,11 +100,8 @@ impl TopicLimits {
 /// The kind of data that a pipe writes to a topic, which decides the topic's configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TopicRole {
-    /// A topic for the events of one event class. If the topic exists, its configs are updated to
-    /// those of the class.
-    OneClass,
-    /// A topic shared by events of any event class.
-    Mixed,
+    /// A topic for events.
+    Events,
     DeadLetters,
 }
 
@@ -143,6 +139,36 @@ impl Topics {
         self.known().clear();
     }
 
+    /// Completes once a cached topic among `names` is gone. A transaction would retry it for minutes,
+    /// and hold up the readers of all source positions.
+    pub(crate) async fn until_deleted(&self, names: &[String]) -> PipeError {
+        const INTERVAL: Duration = Duration::from_secs(3);
+        let client = self.admin.client();
+        let clock = &*client.env().clock;
+        let mut suspect = None;
+        loop {
+            clock.sleep_until(clock.monotonic() + INTERVAL).await;
+            let mut topics: Vec<TopicName> =
+                names.iter().map(|it| TopicName::new(it.as_str())).collect();
+            topics.retain(|topic| self.limits(topic.as_str()).is_some());
+            if topics.is_empty() {
+                continue;
+            }
+
+            // The metadata may lack a new topic for a moment.
+            let Ok(metadata) = client.refresh_topics(topics.clone(), false).await else { continue };
+            let missing = topics.into_iter().find(|topic| !metadata.topics.contains_key(topic));
+            if let Some(topic) = &missing
+                && missing == suspect
+            {
+                return PipeError::unavailable(format!(
+                    "topic {topic} was deleted or renamed: creating it again"
+                ));
+            }
+            suspect = missing;
+        }
+    }
+
     /// The reason why the broker would reject a record, if there is one.
     pub(crate) async fn violation(
         &self,
@@ -175,13 +201,10 @@ impl Topics {
         };
         let new = NewTopic {
             replication_factor: replicas,
-            configs: configs.clone(),
+            configs,
             ..NewTopic::new(TopicName::new(name))
         };
         let is_new = self.create_as_owner(new).await?;
-        if role == TopicRole::OneClass && !is_new {
-            self.set(name, configs).await?;
-        }
         let is_large = is_new && role == TopicRole::DeadLetters;
         Ok(self
             .read_limits(name, if is_large { RECORD_BYTES_MAX } else { DEFAULT_RECORD_BYTES_MAX })
@@ -271,27 +294,5 @@ impl Topics {
             .flatten()
             .map(|entry| (entry.name, entry.value))
             .collect())
-    }
-
-    async fn set(&self, name: &str, configs: BTreeMap<String, String>) -> Result<(), PipeError> {
-        let topic = ConfigResource::new(ConfigResourceType::Topic, name);
-        let there = self.configs(&topic).await?;
-        let changes: Vec<(String, ConfigOperation)> = configs
-            .into_iter()
-            .filter(|(name, value)| there.get(name).is_some_and(|it| it.as_ref() != Some(value)))
-            .map(|(name, value)| (name, ConfigOperation::Set(value)))
-            .collect();
-        if changes.is_empty() {
-            return Ok(());
-        }
-        self.permissions.check(AclOperation::AlterConfigs, name)?;
-        let altered = self.admin.alter_configs(&[(topic, changes)].into(), false).await;
-        match altered?.into_values().find_map(Result::err) {
-            None => Ok(()),
-            Some(error) => Err(PipeError::from(ClientError::Api {
-                what: format!("changing the configuration of topic {name}"),
-                error,
-            })),
-        }
     }
 }

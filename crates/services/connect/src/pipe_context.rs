@@ -6,11 +6,12 @@ use std::time::Duration;
 use keld_client::{
     Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetReset,
 };
-use keld_pipes::{Classes, Item, Payload, Pipe};
+use keld_pipes::{Classes, Item, Payload, Pipe, PipeDirection};
 use keld_types::{GroupId, IsolationLevel, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::input_tables::InputTables;
 use crate::pipe_error::PipeError;
 use crate::pipe_owner_acls::OwnerPermissions;
 use crate::status::{StatusReporter, Wait};
@@ -34,10 +35,26 @@ pub(crate) struct PipeContext {
     pub(crate) classes: watch::Receiver<Arc<Classes>>,
     pub(crate) report: Arc<StatusReporter>,
     pub(crate) permissions: Arc<OwnerPermissions>,
+    pub(crate) tables: Arc<InputTables>,
+    /// Whether the pipe is one of `keld pipe run`, which the cluster does not store.
+    pub(crate) is_standalone: bool,
+    /// The pipe with the topics that its patterns match now, if it has patterns.
+    pub(crate) matched: Option<watch::Receiver<Arc<Pipe>>>,
     pub(crate) end: CancellationToken,
 }
 
 impl PipeContext {
+    /// The pipe with the topics that an ordered sink has gained since this run began.
+    pub(crate) fn current_pipe(&self) -> Arc<Pipe> {
+        self.matched.as_ref().map_or_else(|| Arc::clone(&self.pipe), |it| Arc::clone(&it.borrow()))
+    }
+
+    /// Whether the pipe is a sink with `sink.transactions=true`.
+    pub(crate) fn is_ordered_sink(&self) -> bool {
+        self.pipe.target_topic().is_none()
+            && matches!(&self.pipe.way, PipeDirection::Out { options, .. } if options.is("transactions"))
+    }
+
     /// Logs a failure without the pipe's secrets: as a warning if a retry may succeed, and as an
     /// error if the user must act.
     pub(crate) fn log_failure(&self, error: &PipeError, event: &str) {

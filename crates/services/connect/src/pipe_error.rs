@@ -161,6 +161,11 @@ impl PipeError {
         reason.sqlstate.as_deref().unwrap_or_default()
     }
 
+    /// Whether a retry may succeed without any change.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Unavailable { .. })
+    }
+
     /// Whether PostgreSQL rejected a statement because of the values in it.
     pub(crate) fn is_rejected_value(&self) -> bool {
         matches!(self, Self::Data(reason) if reason.sqlstate.is_some())

@@ -1,6 +1,6 @@
 //! Reads the committed source positions from their topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,24 +28,18 @@ pub(crate) async fn read(
     Ok(reader.known)
 }
 
-/// Like [`read`], for the positions of all sources whose record keys end with `suffix`.
-pub(crate) async fn read_ending_with(
-    client: &Client,
-    suffix: String,
-) -> Result<BTreeMap<String, Value>, ClientError> {
-    let mut reader = PositionReader { suffix, ..PositionReader::new(client, "").await? };
-    reader.catch_up().await?;
-    Ok(reader.known)
-}
-
 /// Follows the committed source positions whose record keys start with a prefix.
 pub(crate) struct PositionReader {
     client: Client,
     partition: TopicPartition,
     log: SharedLog,
     prefix: String,
-    suffix: String,
+    /// Selects the keys whose values are parsed. Some values grow with the number of tables.
+    pub(crate) is_wanted: fn(&str) -> bool,
+    infix: &'static str,
     next: Offset,
+    /// The keys that have changed, if the reader is [`Self::containing`] a text.
+    pub(crate) changed: BTreeSet<String>,
     /// The positions, by their keys without the prefix.
     pub(crate) known: BTreeMap<String, Value>,
 }
@@ -57,6 +51,14 @@ pub(crate) fn partition(topic: &str) -> TopicPartition {
 impl PositionReader {
     pub(crate) async fn new(client: &Client, prefix: &str) -> Result<Self, ClientError> {
         Self::of_topic(client, TOPIC, prefix).await
+    }
+
+    /// Follows the positions whose keys contain `infix`, and notes which of them change.
+    pub(crate) async fn containing(
+        client: &Client,
+        infix: &'static str,
+    ) -> Result<Self, ClientError> {
+        Ok(Self { infix, ..Self::new(client, "").await? })
     }
 
     /// Like [`Self::new`], for a mirror of the positions topic.
@@ -74,7 +76,9 @@ impl PositionReader {
             partition,
             log,
             prefix,
-            suffix: String::new(),
+            is_wanted: |_| true,
+            infix: "",
+            changed: BTreeSet::new(),
             next,
             known: BTreeMap::new(),
         })
@@ -114,10 +118,12 @@ impl PositionReader {
         for record in batch.records()? {
             let record = record?;
             let key = record.key.as_ref().map(|key: &Bytes| String::from_utf8_lossy(key));
-            let key = key.as_deref().filter(|key| key.ends_with(&self.suffix));
+            let key =
+                key.as_deref().filter(|key| (self.is_wanted)(key) && key.contains(self.infix));
             let Some(name) = key.and_then(|key| key.strip_prefix(&self.prefix)) else {
                 continue;
             };
+            self.changed.extend((!self.infix.is_empty()).then(|| name.to_owned()));
             let value = record.value.and_then(|value| serde_json::from_slice(&value).ok());
             match value {
                 Some(value) => self.known.insert(name.to_owned(), value),

@@ -2,6 +2,7 @@
 
 pub(crate) mod captured_tables;
 pub(crate) mod config;
+pub(crate) mod snapshot_offsets;
 mod startup;
 mod wire;
 

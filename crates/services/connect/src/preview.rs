@@ -1,9 +1,12 @@
 //! Prepares the input for previewing a pipe without running it: sample records and lookup tables.
 
+use crate::pipe_context::consumed_item;
 use crate::pipe_error::PipeError;
+use crate::schema_decoding::{Decoding, RecordDecoder};
+use crate::sources::file;
 use crate::{connector_types, lookup_table_loader};
-use keld_client::Client;
-use keld_pipes::{Item, LookupTables, Pipe, PipeDirection};
+use keld_client::{Client, ConsumerRecord};
+use keld_pipes::{Item, LineLayout, LookupTables, Pipe, PipeDirection};
 
 /// The reason why the input for a pipe's preview cannot be prepared.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -26,9 +29,32 @@ pub async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, Previe
         .map_err(|error| PreviewError::LookupTable(error.into()))
 }
 
+/// The layout that a `file` source detects in each log line of `bytes`. Empty for other input.
+pub fn sample_layouts(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Vec<LineLayout> {
+    file::options_of(pipe).and_then(|it| file::layouts(it, bytes, now_ns).ok()).unwrap_or_default()
+}
+
+/// Decodes `records` of the pipe's topic, with their types. An undecodable one stays as it is.
+pub async fn decode_sample(
+    client: &Client,
+    pipe: &Pipe,
+    records: Vec<ConsumerRecord>,
+) -> Result<Vec<Item>, PreviewError> {
+    let mut decoder = RecordDecoder::new(client, pipe, Decoding::Topic);
+    let mut items: Vec<Item> = records.into_iter().map(consumed_item).collect();
+    for item in &mut items {
+        decoder.decode(item).await.map_err(PreviewError::Sample)?.ok();
+    }
+    Ok(items)
+}
+
 /// Parses `bytes` as sample input for the pipe's source, and returns the records that the source
 /// would read at time `now_ns`. Does no I/O.
 pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, PreviewError> {
+    if let Some(options) = file::options_of(pipe) {
+        return file::read_sample(options, &pipe.steps, bytes, now_ns)
+            .map_err(PreviewError::Sample);
+    }
     match &pipe.way {
         PipeDirection::In { kind, options, .. } => match connector_types::source(kind) {
             Some(source) => (source.sample)(options, bytes, now_ns).map_err(PreviewError::Sample),

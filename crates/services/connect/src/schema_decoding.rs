@@ -1,45 +1,49 @@
-//! Deserializes keys and values that have a registered schema to JSON.
+//! Decodes a consumed record to JSON with its types, and gives it the form that its sink needs.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use keld_client::{AbsentFields, ClientError, SchemaFault, Schemas};
-use keld_pipes::{Encoded, Item, Payload, Transform};
-use keld_schemas::Schema;
+use keld_client::{AbsentFields, Client, ClientError, SchemaFault, Schemas};
+use keld_pipes::postgres::may_be_event;
+use keld_pipes::{Item, LatestSchema, Payload, Pipe, Transform};
+use keld_schemas::avro::{AvroSchema, Field, Kind, Type, WantedFields};
+use keld_schemas::change_event::leading_wrapper_parts;
+use keld_schemas::json::Json;
+use keld_schemas::{DecodeOptions, Leaf, Readable, Schema, TypedJson};
 use serde::de::IgnoredAny;
-use serde_json::{Map, Value};
 
-/// What the reader of a decoded record needs beyond the fields that are on the wire.
+use crate::pipe_error::PipeError;
+use crate::record_types::RecordTypes;
+
+const UNKNOWN_COLUMNS: &str = "the column types of change events are unknown, so `convert` cannot \
+    adjust the unit of a time: set logical.types=true on the pipes that have changed them";
+
+const UNKNOWN_FILE_COLUMNS: &str = "the column types of some change events are unknown, so their \
+    times are written as counts: set logical.types=true on the pipes that have changed them, or \
+    use the rows of the newest snapshot";
+
+const UNION_COUNTS: &str = "a time in an Avro union is written as a count, which a reader cannot \
+    distinguish from the union's other values: set logical.types=true";
+
+const UNION_NUMBERS: &str = "an Avro union has a time and a number, which are both numbers after a \
+    transform: end with the step `typed` or `convert`";
+
+/// The kind of reader for which a record is decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Decoding {
-    /// How Protobuf fields are shown that are not on the wire.
-    pub(crate) absent: AbsentFields,
-    /// Whether [`Item::logical_fields`] is always filled, and not only for transforms that need it.
-    pub(crate) has_logical_fields: bool,
-}
-
-impl Decoding {
-    /// For transforms and typed columns, to which a Protobuf zero is a value like any other.
-    pub(crate) const WITH_DEFAULTS: Self =
-        Self { absent: AbsentFields::Defaults, has_logical_fields: false };
-
-    /// For the records that `enrich` looks up.
-    pub(crate) const OF_LOOKUPS: Self = Self { has_logical_fields: true, ..Self::WITH_DEFAULTS };
-
-    /// Adds what the transforms `steps` need.
-    pub(crate) fn with_steps(self, steps: &[Transform]) -> Self {
-        let absent = match self.absent {
-            AbsentFields::Omitted if !steps.is_empty() => AbsentFields::Defaults,
-            absent => absent,
-        };
-        let reads_types = self == Self::WITH_DEFAULTS && steps.iter().any(Transform::changes_value);
-        Self { absent, has_logical_fields: self.has_logical_fields || reads_types }
-    }
-
-    /// Whether unset fields replace the values of an existing row, which then needs to know them.
-    fn replaces_rows(self) -> bool {
-        self.absent == AbsentFields::DefaultsAndNulls
-    }
+pub(crate) enum Decoding {
+    /// A sink that writes the plain JSON form.
+    #[default]
+    Json,
+    /// Like `Json`, with Protobuf's zero values, and with decimals as numbers after a transform.
+    JsonLines,
+    /// A topic, or a lookup table of `enrich`.
+    Topic,
+    /// CSV cells.
+    Csv,
+    /// Parquet columns.
+    Columns,
+    /// The rows of a database, in which an unset field replaces an earlier value.
+    Rows,
 }
 
 /// Why a record cannot be decoded. Another attempt would fail too.
@@ -50,129 +54,217 @@ pub(crate) enum UndecodableRecord {
     /// The schema is unknown, or does not describe the data.
     #[error(transparent)]
     Schema(SchemaFault),
-    #[error("a transform has put text in the decimal field {0}: remove or rename the field")]
-    TextInDecimal(String),
 }
 
-/// A key or a value as JSON text, and its schema.
-type Decoded = (String, Arc<Schema>);
+/// The registered schema of a decoded value, if it has one.
+type Decoded = Result<Option<Arc<Schema>>, UndecodableRecord>;
 
-/// Replaces a schema-encoded key and value with JSON, and returns the value's schema. A header that
-/// named a schema is removed. The outer error is a failed registry request, the inner one an
-/// undecodable record.
-pub(crate) async fn decode(
-    schemas: &mut Schemas,
-    item: &mut Item,
+/// Decodes the records of one pipe.
+pub(crate) struct RecordDecoder {
+    pub(crate) schemas: Schemas,
+    pub(crate) types: RecordTypes,
     decoding: Decoding,
-) -> Result<Result<Option<Arc<Schema>>, UndecodableRecord>, ClientError> {
-    decode_for(schemas, item, decoding, &[]).await
+    steps: Vec<Transform>,
+    /// The last value as it was sent, if only conditions are to see zero values and defaults.
+    sent_value: Option<Bytes>,
+    uses_logical_types: bool,
+    /// Whether the sink keeps every event, also one that a snapshot replaces.
+    writes_files: bool,
 }
 
-/// Like [`decode`], for a record that `steps` will transform. An older Avro value gets the fields of
-/// the latest schema that they name, so that `mask` also hides a field that was renamed.
-pub(crate) async fn decode_for(
-    schemas: &mut Schemas,
-    item: &mut Item,
-    decoding: Decoding,
-    steps: &[Transform],
-) -> Result<Result<Option<Arc<Schema>>, UndecodableRecord>, ClientError> {
-    let decoding = decoding.with_steps(steps);
-
-    // A binary key, such as a long or a UUID, may start like one with a schema. It stays as it is.
-    if let Some(key) = &item.key
-        && let Ok(Some((text, schema))) =
-            decode_part(schemas, key, item.header(Schemas::KEY_HEADER.as_bytes()), decoding).await?
-    {
-        let key = encoded(&schema, key, item.header(Schemas::KEY_HEADER.as_bytes()));
-        item.encoded_key = read_types(item, key, decoding, steps);
-        item.key = Some(text.into());
-        item.headers.retain(|(name, _)| name != Schemas::KEY_HEADER);
-    }
-
-    let Payload::Bytes(value) = &item.value else { return Ok(Ok(None)) };
-    let header = item.header(Schemas::VALUE_HEADER.as_bytes());
-    let (mut text, schema) = match decode_part(schemas, value, header, decoding).await? {
-        Ok(Some(decoded)) => decoded,
-        other => return Ok(other.map(|_| None)),
-    };
-    let original = encoded(&schema, value, header);
-    if decoding.replaces_rows()
-        && matches!(*schema, Schema::Protobuf(_))
-        && let Ok(Some((sent, _))) =
-            decode_part(schemas, value, header, Decoding::default()).await?
-    {
-        let fields =
-            |text: &str| serde_json::from_str::<Map<String, Value>>(text).unwrap_or_default();
-        let sent = fields(&sent);
-        let names = fields(&text).into_iter().map(|(name, _)| name);
-        item.absent_fields = names.filter(|name| !sent.contains_key(name)).collect();
-    }
-
-    item.encoded_value = read_types(item, original, decoding, steps);
-    if matches!(*schema, Schema::Avro(_)) && !steps.is_empty() {
-        let texts: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
-        schemas
-            .complete(&item.topic, &schema, &texts.join(" "), &mut text, &mut item.logical_fields)
-            .await?;
-    }
-    item.has_text_decimals = !matches!(*schema, Schema::Json(_));
-    item.value = Payload::Bytes(text.into());
-    item.headers.retain(|(name, _)| name != Schemas::VALUE_HEADER);
-    Ok(Ok(Some(schema)))
-}
-
-/// Prepares a record that `steps` have transformed for a sink that asked for `decoding`. Returns the
-/// value's `schema`, unless the value has left its form.
-pub(crate) fn after_steps(
-    item: &mut Item,
-    schema: Option<Arc<Schema>>,
-    decoding: Decoding,
-    steps: &[Transform],
-) -> Result<Option<Arc<Schema>>, UndecodableRecord> {
-    if steps.iter().any(Transform::is_typed) {
-        return Ok(None);
-    }
-
-    // Such a sink decodes a decimal by its field's name in the schema.
-    if decoding == Decoding::WITH_DEFAULTS
-        && steps.iter().any(Transform::changes_value)
-        && let Payload::Json(value) = &mut item.value
-    {
-        if let Some(name) = item.logical_fields.overwritten_decimal(value) {
-            return Err(UndecodableRecord::TextInDecimal(name.to_owned()));
+impl RecordDecoder {
+    pub(crate) fn new(client: &Client, pipe: &Pipe, decoding: Decoding) -> Self {
+        Self {
+            schemas: Schemas::new(client),
+            types: RecordTypes::new(client),
+            decoding,
+            steps: pipe.steps.clone(),
+            sent_value: None,
+            uses_logical_types: pipe.uses_logical_types,
+            writes_files: pipe.kind().name == "objects",
         }
-        item.logical_fields.decode_decimals("", value);
     }
-    Ok(schema)
-}
 
-fn encoded(schema: &Arc<Schema>, data: &Bytes, header: Option<&[u8]>) -> Encoded {
-    let header = header.map(Bytes::copy_from_slice);
-    Encoded { schema: Arc::clone(schema), data: data.clone(), header }
-}
-
-/// Gives `item` the types of `part`, its key or value, if `decoding` asks for them. Returns `part` if
-/// `steps` or a lookup table may need more of it.
-fn read_types(
-    item: &mut Item,
-    part: Encoded,
-    decoding: Decoding,
-    steps: &[Transform],
-) -> Option<Box<Encoded>> {
-    match (&*part.schema, decoding.has_logical_fields) {
-        (Schema::Json(_), _) => None,
-        (_, false) => (!steps.is_empty()).then(|| part.into()),
-        (Schema::Avro(schema), true) => {
-            if decoding.replaces_rows() || schema.has_logical_types() {
-                item.logical_fields.merge(part.logical_fields());
+    /// Replaces a schema-encoded key and value with JSON, and removes the headers that described them.
+    /// The outer error is a failed request, the inner one an undecodable record.
+    pub(crate) async fn decode(&mut self, item: &mut Item) -> Result<Decoded, PipeError> {
+        let has_steps = !self.steps.is_empty();
+        let absent = match self.decoding {
+            Decoding::Json if !has_steps => AbsentFields::Omitted,
+            Decoding::Rows => AbsentFields::DefaultsAndNulls,
+            _ => AbsentFields::Defaults,
+        };
+        // The `postgres` sink reads the columns of unchanged events itself.
+        let reads_columns = has_steps || matches!(self.decoding, Decoding::Csv | Decoding::Columns);
+        let converts = self.steps.last().is_some_and(|step| step.subject().is_some());
+        if !self.types.apply(item, reads_columns).await? {
+            if converts {
+                item.warning = Some(UNKNOWN_COLUMNS);
+            } else if self.writes_files && self.uses_logical_types {
+                item.warning = Some(UNKNOWN_FILE_COLUMNS);
             }
-            None
         }
-        (Schema::Protobuf(_), true) => {
-            item.logical_fields.merge(part.logical_fields());
-            (decoding == Decoding::OF_LOOKUPS && steps.is_empty()).then(|| part.into())
+
+        // A binary key, such as a long or a UUID, may start like one with a schema. It stays as it is.
+        let options = DecodeOptions { absent, ..DecodeOptions::default() };
+        let header = item.header(Schemas::KEY_HEADER.as_bytes());
+        if let Some(key) = &item.key
+            && let Ok(Some((json, _))) =
+                decode_part(&mut self.schemas, key, header, options, None).await?
+        {
+            item.key = Some(json.text.into());
+            item.key_types = json.types;
+            item.headers.retain(|(name, _)| name != Schemas::KEY_HEADER);
+        }
+
+        let decoded = self.decode_value(item, absent, converts).await?;
+        if !converts
+            && let Ok(Some(schema)) = &decoded
+            && let Schema::Avro(schema) = &**schema
+        {
+            item.warning = item.warning.or(self.union_warning(schema));
+        }
+        Ok(decoded)
+    }
+
+    /// The warning if the output does not show which values of a union are times.
+    fn union_warning(&self, schema: &AvroSchema) -> Option<&'static str> {
+        if schema.shared_types().is_some() || self.steps.iter().any(Transform::is_typed) {
+            return None;
+        }
+
+        let is_value = |it: &Type| !matches!(it.kind, Kind::Null);
+        let is_number = |it: &Type| {
+            matches!(it.kind, Kind::Int | Kind::Long | Kind::Float | Kind::Double)
+                && it.leaf().is_none()
+        };
+        match self.decoding {
+            Decoding::Csv | Decoding::Columns if !self.uses_logical_types => {
+                schema.has_time_union(is_value).then_some(UNION_COUNTS)
+            }
+            Decoding::Topic | Decoding::Columns
+                if self.steps.iter().any(Transform::changes_value) =>
+            {
+                schema.has_time_union(is_number).then_some(UNION_NUMBERS)
+            }
+            _ => None,
         }
     }
+
+    async fn decode_value(
+        &mut self,
+        item: &mut Item,
+        absent: AbsentFields,
+        converts: bool,
+    ) -> Result<Decoded, ClientError> {
+        self.sent_value = None;
+        let Payload::Bytes(value) = &item.value else { return Ok(Ok(None)) };
+        let steps = &self.steps;
+        let needs_all_fields = match self.decoding {
+            Decoding::Topic => false,
+            Decoding::Json | Decoding::JsonLines => self.uses_logical_types,
+            Decoding::Csv | Decoding::Columns | Decoding::Rows => true,
+        };
+        // To a sink, a missing field is null already.
+        let is_wanted = |field: &Field| {
+            let has_value = field.default != Some(Json::Null) || !field.aliases.is_empty();
+            converts
+                || (needs_all_fields && has_value)
+                || steps.iter().any(|step| step.has_path_to(&field.name))
+        };
+        let wanted: WantedFields<'_> = &is_wanted;
+        let latest = (!steps.is_empty() || needs_all_fields).then_some((&*item.topic, wanted));
+
+        let keeps_sent_text = self.decoding == Decoding::Json
+            && !steps.is_empty()
+            && !steps.iter().any(Transform::changes_value);
+        let options = DecodeOptions { absent, keeps_sent_text, reader: None };
+        let header = item.header(Schemas::VALUE_HEADER.as_bytes());
+        let (json, schema) =
+            match decode_part(&mut self.schemas, value, header, options, latest).await? {
+                Ok(Some(decoded)) => decoded,
+                other => return Ok(other.map(|_| None)),
+            };
+
+        item.value = Payload::Bytes(json.text.into());
+        self.sent_value = json.sent_text.map(Bytes::from);
+        if !json.new_fields.is_empty()
+            && let Some(schema) = self.schemas.latest_value_schema(&item.topic).await?
+        {
+            item.latest =
+                Some(LatestSchema { schema, fields: json.new_fields.into(), needs_all_fields });
+            self.sent_value = item.bytes().filter(|_| keeps_sent_text && !needs_all_fields);
+        }
+        item.types = json.types;
+        item.absent_fields = json.absent_fields;
+        item.headers.retain(|(name, _)| name != Schemas::VALUE_HEADER);
+        Ok(Ok(Some(schema)))
+    }
+
+    /// Prepares the last decoded record, after `steps`, for the sink. Returns the value's `schema`,
+    /// unless the value has left its form.
+    pub(crate) fn after_steps(
+        &self,
+        item: &mut Item,
+        schema: Option<Arc<Schema>>,
+        steps: &[Transform],
+    ) -> Option<Arc<Schema>> {
+        if let Some(sent) = &self.sent_value {
+            item.value = Payload::Bytes(sent.clone());
+        }
+
+        let is_wrapped =
+            matches!(&item.value, Payload::Bytes(it) if it.starts_with(b"{\"schema\""));
+        if is_wrapped && self.uses_logical_types && self.decoding == Decoding::Columns {
+            // Parsing finds the types in Kafka Connect's wrapper. The sink reports invalid JSON.
+            item.json().ok();
+        }
+
+        let is_changed = steps.iter().any(Transform::changes_value);
+        let is_as_declared = || {
+            !is_changed
+                && matches!(schema.as_deref(), Some(Schema::Avro(it)) if it.shared_types() == Some(&item.types))
+        };
+        let needs_digits = item.types.has(Leaf::is_binary_decimal)
+            && match self.decoding {
+                Decoding::Topic => false,
+                Decoding::Json => self.uses_logical_types && !has_wrapper(item),
+                Decoding::JsonLines => {
+                    (is_changed || self.uses_logical_types) && !has_wrapper(item)
+                }
+                Decoding::Csv => true,
+                // A table decodes the decimals that its schema declares while it writes them.
+                Decoding::Columns => !is_as_declared(),
+                // A transform may have moved a field that Kafka Connect's wrapper declares.
+                Decoding::Rows => has_wrapper(item),
+            };
+        let shows_times = item.types.has_leaves()
+            && match self.decoding {
+                Decoding::Csv => self.uses_logical_types,
+                Decoding::Rows => steps.iter().any(Transform::moves_fields) && has_wrapper(item),
+                _ => false,
+            };
+
+        let form =
+            shows_times.then_some(Readable::All).or(needs_digits.then_some(Readable::Decimals));
+        if let Some(form) = form
+            && let Ok(mut root) = item.node_mut()
+        {
+            root.make_readable(form);
+        }
+        schema.filter(|_| !steps.iter().any(Transform::is_typed))
+    }
+}
+
+/// Whether `item` is a JSON object without any source of types, so that it needs no decoding.
+pub(crate) fn is_untyped_json(item: &Item) -> bool {
+    let Payload::Bytes(value) = &item.value else { return false };
+    item.headers.is_empty()
+        && value.starts_with(b"{\"")
+        && !value.starts_with(b"{\"schema\"")
+        && !value.starts_with(b"{\"payload\"")
+        && !may_be_event(value)
+        && item.key.as_ref().is_none_or(|key| Schemas::id_of(key).is_none())
 }
 
 /// Decodes a key or a value, if its prefix or its `header` names a schema.
@@ -180,19 +272,20 @@ async fn decode_part(
     schemas: &mut Schemas,
     bytes: &[u8],
     header: Option<&[u8]>,
-    decoding: Decoding,
-) -> Result<Result<Option<Decoded>, UndecodableRecord>, ClientError> {
+    options: DecodeOptions<'_>,
+    latest: Option<(&str, WantedFields<'_>)>,
+) -> Result<Result<Option<(TypedJson, Arc<Schema>)>, UndecodableRecord>, ClientError> {
     if header.is_none() && Schemas::id_of(bytes).is_none() {
         return Ok(Ok(None));
     }
-    match schemas.decode_with(bytes, header, decoding.absent).await {
+    match schemas.decode_typed(bytes, header, options, latest).await {
         // The decoder has replaced invalid UTF-8.
-        Ok((text, schema))
-            if matches!(*schema, Schema::Json(_)) && !bytes.ends_with(text.as_bytes()) =>
+        Ok((json, schema, _))
+            if matches!(*schema, Schema::Json(_)) && !bytes.ends_with(json.text.as_bytes()) =>
         {
             Ok(Err(UndecodableRecord::NotUtf8))
         }
-        Ok(decoded) => Ok(Ok(Some(decoded))),
+        Ok((json, schema, _)) => Ok(Ok(Some((json, schema)))),
         // JSON is readable without its schema, which another registry may have.
         Err(SchemaFault::Value(_)) if serde_json::from_slice::<IgnoredAny>(bytes).is_ok() => {
             Ok(Ok(None))
@@ -200,4 +293,8 @@ async fn decode_part(
         Err(fault @ SchemaFault::Value(_)) => Ok(Err(UndecodableRecord::Schema(fault))),
         Err(SchemaFault::Client(error)) => Err(error),
     }
+}
+
+pub(crate) fn has_wrapper(item: &Item) -> bool {
+    matches!(&item.value, Payload::Json(value) if leading_wrapper_parts(value).is_some())
 }

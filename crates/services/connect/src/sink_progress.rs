@@ -2,12 +2,35 @@
 
 use std::collections::BTreeMap;
 
-use keld_client::{Admin, Client, ClientError, SharedLog};
+use keld_client::{Admin, Client, ClientError, OffsetSpec, SharedLog};
 use keld_record::Record;
-use keld_types::{GroupId, Offset, TopicName, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
 
 /// The fetch size with which to look for an unprocessed record. One batch is enough.
 const PROBE_BYTES: i32 = 16 << 10;
+
+/// Lists the start offsets or the high watermarks of `partitions`, with one request for each leader.
+pub(crate) async fn list_offsets(
+    client: &Client,
+    partitions: Vec<TopicPartition>,
+    spec: OffsetSpec,
+) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
+    let mut offsets = BTreeMap::new();
+    if partitions.is_empty() {
+        return Ok(offsets);
+    }
+
+    let wanted = partitions.into_iter().map(|partition| (partition, spec)).collect();
+    let admin = Admin::new(client.clone());
+    for (partition, listed) in
+        Box::pin(admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted)).await?
+    {
+        let listed =
+            listed.map_err(|error| ClientError::Api { what: partition.to_string(), error })?;
+        offsets.insert(partition, listed.offset);
+    }
+    Ok(offsets)
+}
 
 /// The end offsets that a topic's partitions had at one time, without those that a sink has reached.
 #[derive(Debug)]

@@ -3,33 +3,40 @@
 //! While the sink fails, the node stays in the group and retries with backoff. After a rebalance,
 //! consumption resumes from the committed offsets, so no record is skipped.
 
-use std::collections::BTreeMap;
+mod dead_letter_writes;
+mod retries;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{
-    ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, ProducerConfig,
-    ProducerRecord, RebalanceEvent, RewindCause, Schemas, SharedLog,
+    ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, RebalanceEvent,
+    RewindCause, SharedLog,
 };
 use keld_env::Monotonic;
 use keld_pipes::change_event::{SnapshotMark, snapshot_end};
-use keld_pipes::{Counts, Item, RestartBackoff, Transform};
+use keld_pipes::{Counts, Item};
 use keld_schemas::Schema;
 use keld_transport::timer;
 use keld_types::{Offset, TopicPartition};
 
 use crate::connector_traits::{Batch, Review, Sink, WriteOutcome};
 use crate::dead_letters::DeadLetter;
+use crate::failed_tables::FailedTables;
+use crate::input_gaps::GapRecorder;
 use crate::lookup_table_loader::Lookups;
-use crate::output_topics::{RECORD_BYTES_MAX, Topics};
+use crate::output_topics::Topics;
 use crate::pipe_context::{
     GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, group_id,
 };
 use crate::pipe_error::PipeError;
-use crate::schema_decoding::{after_steps, decode, decode_for};
+use crate::schema_decoding::RecordDecoder;
+use crate::schema_follower::SchemaFollower;
 use crate::sink_positions::{Offsets, SinkPositions};
-use crate::status::{PipeState, Wait};
+use crate::status::{PipeState, TableReporter, Wait};
+use crate::time_slice::TimeSlice;
 
 /// The consumer's poll timeout.
 const POLL: Duration = Duration::from_secs(1);
@@ -48,13 +55,20 @@ struct SinkRunner<'a> {
     sink: Box<dyn Sink>,
     topics: Topics,
     dead_letters: Option<Producer>,
-    schemas: Schemas,
+    decoder: RecordDecoder,
     /// The partitions that are paused because the sink postponed their next record, each with the
     /// time at which its pause ends.
     deferred: BTreeMap<TopicPartition, Monotonic>,
+    /// The partitions whose last write failed. A table stays in `failed` while its records are only
+    /// deferred, so two such tables would suspend each other's timeout forever.
+    set_aside: BTreeSet<TopicPartition>,
     positions: SinkPositions,
     /// Whether the status shows a warning from [`Sink::review`].
     has_sink_warning: bool,
+    gaps: GapRecorder<'a>,
+    failed: FailedTables<'a>,
+    schemas: SchemaFollower,
+    slice: TimeSlice,
 }
 
 /// Runs a sink. Returns the error if it failed, or `None` if it was cancelled.
@@ -69,7 +83,7 @@ pub(crate) async fn drain(
         Err(error) => return Some(error.into()),
     };
     let topics = Topics::new(&job.worker.client, &job.permissions);
-    let schemas = Schemas::new(&job.worker.client);
+    let decoder = RecordDecoder::new(&job.worker.client, &job.pipe, sink.decoding());
     let mut drain = SinkRunner {
         job,
         lookups,
@@ -77,10 +91,15 @@ pub(crate) async fn drain(
         sink,
         topics,
         dead_letters: None,
-        schemas,
+        decoder,
         deferred: BTreeMap::new(),
+        set_aside: BTreeSet::new(),
         positions: SinkPositions::default(),
         has_sink_warning: false,
+        gaps: GapRecorder::new(job),
+        failed: FailedTables::new(job),
+        schemas: SchemaFollower::default(),
+        slice: TimeSlice::default(),
     };
     let ended = tokio::select! {
         biased;
@@ -109,6 +128,7 @@ impl SinkRunner<'_> {
         loop {
             self.resume_deferred();
             let mut records = self.consumer.poll(POLL).await?;
+            self.gaps.check_resets(self.consumer.take_out_of_range()).await?;
             let recreated = self.take_recreated(&mut records)?;
             self.positions.record_poll(&records);
             group_wait.update(&self.consumer);
@@ -195,36 +215,29 @@ impl SinkRunner<'_> {
         offset: Offset,
         reason: &str,
     ) -> Result<(), ClientError> {
+        self.pause_at(partition, offset, self.job.worker.env.clock.monotonic() + DEFERRAL)?;
+        self.job.report.warn(&format!("{partition} is waiting at offset {offset}: {reason}"));
+        Ok(())
+    }
+
+    fn pause_at(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Offset,
+        until: Monotonic,
+    ) -> Result<(), ClientError> {
         self.consumer.seek(partition, offset)?;
         self.consumer.pause(std::slice::from_ref(partition))?;
-        self.deferred.insert(partition.clone(), self.job.worker.env.clock.monotonic() + DEFERRAL);
-        self.job.report.warn(&format!("{partition} is waiting at offset {offset}: {reason}"));
+        self.deferred.insert(partition.clone(), until);
         Ok(())
     }
 
     /// Flushes the sink's due buffers and commits their offsets. Retries until that succeeds or the
     /// group rebalances.
     async fn settle(&mut self) -> Result<(), PipeError> {
-        let mut restarts = RestartBackoff::default();
-        let mut has_failed = false;
-        let safe = loop {
-            let wait = self.wait_for_sink();
-            let settled = self.sink.settle(false).await;
-            drop(wait);
-            match settled {
-                Ok(safe) => break safe,
-                Err(reason) => {
-                    has_failed = true;
-                    if !self.back_off(reason, &mut restarts).await? {
-                        return Ok(());
-                    }
-                }
-            }
+        let Some(safe) = self.retry(&(), |runner, ()| runner.sink.settle(false)).await? else {
+            return Ok(());
         };
-
-        if has_failed {
-            self.job.report.is(PipeState::Running, "");
-        }
         if !safe.is_empty() {
             self.commit_settled(safe).await;
         }
@@ -234,26 +247,11 @@ impl SinkRunner<'_> {
     /// Reports how the destination differs from what the sink has written, and delivers lost
     /// records again. Retries until that succeeds or the group rebalances.
     async fn review(&mut self) -> Result<(), PipeError> {
-        let mut restarts = RestartBackoff::default();
-        let mut has_failed = false;
-        let Review { rewinds, difference, warning } = loop {
-            let wait = self.wait_for_sink();
-            let review = self.sink.review().await;
-            drop(wait);
-            match review {
-                Ok(review) => break review,
-                Err(reason) => {
-                    has_failed = true;
-                    if !self.back_off(reason, &mut restarts).await? {
-                        return Ok(());
-                    }
-                }
-            }
-        };
+        let review = self.retry(&(), |runner, ()| runner.sink.review()).await?;
+        let Some(Review { rewinds, difference, warning, tables }) = review else { return Ok(()) };
+        self.job.report.set_tables(TableReporter::Review, tables);
+        self.failed.report();
 
-        if has_failed {
-            self.job.report.is(PipeState::Running, "");
-        }
         self.job.report.differs(difference);
         if self.deferred.is_empty() && (warning.is_some() || self.has_sink_warning) {
             self.has_sink_warning = warning.is_some();
@@ -262,15 +260,16 @@ impl SinkRunner<'_> {
         for (partition, offset) in rewinds {
             self.rewind(partition, offset).await?;
         }
+        self.schemas.follow(self.job, &mut *self.sink).await;
         Ok(())
     }
 
     /// Reads a partition again from `offset`, because the destination has lost the later records.
-    /// Fails if the topic no longer has them.
+    /// Fails if the topic no longer has them, and no snapshot can replace them.
     async fn rewind(&mut self, partition: TopicPartition, offset: Offset) -> Result<(), PipeError> {
         let log = SharedLog::new(&self.job.worker.client, partition.clone());
         let start = log.start().await?;
-        if start > offset {
+        if start > offset && !self.gaps.is_repairable(&partition).await? {
             return Err(PipeError::data(format!(
                 "the destination is back at offset {offset} of {partition}, but the topic starts \
                  at offset {start}: restore a later state of the destination, or accept the gap: \
@@ -284,6 +283,10 @@ impl SinkRunner<'_> {
             pipe = self.job.pipe.name,
             "the destination is back at offset {offset} of {partition}: writing the later records again"
         );
+        Box::pin(self.gaps.record(&partition, offset..start)).await?;
+        // The destination may also have lost tables and columns that no record reveals.
+        self.schemas = SchemaFollower::default();
+        let offset = offset.max(start);
         self.consumer.seek(&partition, offset)?;
         self.commit(partition, offset, String::new()).await;
         Ok(())
@@ -324,13 +327,16 @@ impl SinkRunner<'_> {
                 RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
                     self.sink.leave(&partitions);
                     self.positions.revoke(&partitions);
+                    partitions.iter().for_each(|partition| self.failed.remove(&partition.topic));
                     self.deferred.retain(|partition, _| !partitions.contains(partition));
+                    self.set_aside.retain(|partition| !partitions.contains(partition));
                     self.job.report.warn("");
                     continue;
                 }
             };
             let committed = self.consumer.committed(&partitions).await;
             let committed = committed?;
+            let mut unread = Vec::new();
             for partition in &partitions {
                 let known = committed.get(partition).and_then(|known| known.as_ref().ok());
                 let note = known.map_or("", |known| &known.metadata);
@@ -339,10 +345,12 @@ impl SinkRunner<'_> {
                         OffsetAndMetadata { offset: known.offset, metadata: note.to_owned() };
                     (partition.clone(), offset)
                 });
+                unread.extend(start.is_none().then(|| partition.clone()));
                 self.positions.record_commit(start.into_iter().collect());
                 let _wait = self.wait_for_sink();
                 self.sink.begin(partition, note).await?;
             }
+            Box::pin(self.gaps.check_new(unread)).await?;
         }
         Ok(is_changed)
     }
@@ -354,13 +362,7 @@ impl SinkRunner<'_> {
         item: &mut Item,
     ) -> Result<Result<(bool, Option<Arc<Schema>>), (String, String)>, PipeError> {
         let steps = &self.job.pipe.steps;
-        let wanted = self.sink.decoding();
-        let decoding = wanted.with_steps(steps);
-        let keeps_value =
-            decoding.absent != wanted.absent && !steps.iter().any(Transform::changes_value);
-        let original = keeps_value.then(|| item.clone());
-
-        let schema = match decode_for(&mut self.schemas, item, wanted, steps).await? {
+        let schema = match self.decoder.decode(item).await? {
             Ok(schema) => schema,
             Err(error) => return Ok(Err(("schema".to_owned(), error.to_string()))),
         };
@@ -369,17 +371,7 @@ impl SinkRunner<'_> {
             Err(failure) => return Ok(Err(failure)),
         };
 
-        // A filter sees zero values and defaults, but does not add them to the sink's output.
-        if let Some(mut original) = original
-            && matches!(schema.as_deref(), Some(Schema::Protobuf(_) | Schema::Avro(_)))
-            && decode(&mut self.schemas, &mut original, wanted).await?.is_ok()
-        {
-            item.value = original.value;
-        }
-        Ok(match after_steps(item, schema, wanted, steps) {
-            Err(error) if is_kept => Err(("schema".to_owned(), error.to_string())),
-            schema => Ok((is_kept, schema.unwrap_or_default())),
-        })
+        Ok(Ok((is_kept, self.decoder.after_steps(item, schema, steps))))
     }
 
     /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.
@@ -388,6 +380,8 @@ impl SinkRunner<'_> {
         let start = batch.items.first().map_or(batch.next, |item| Offset::new(item.offset));
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
         for mut item in std::mem::take(&mut batch.items) {
+            self.slice.yield_if_over(&*self.job.worker.env.clock).await;
+
             let transformed = self.transform(&mut item).await?;
             if !matches!(transformed, Ok((true, _)))
                 && self.sink.follows_snapshots()
@@ -405,20 +399,13 @@ impl SinkRunner<'_> {
                 Err((stage, reason)) => dead_letters.push(DeadLetter { item, stage, reason }),
             }
         }
-        let mut restarts = RestartBackoff::default();
-        let WriteOutcome { note, refused, deferred, is_buffered, rewind } = loop {
-            self.job.permissions.check_inputs(&self.job.pipe)?;
-            let wait = self.wait_for_sink();
-            let written = self.write(&batch, start).await;
-            drop(wait);
-            match written {
-                Ok(written) => break written,
-                Err(error) => {
-                    if !self.back_off(error, &mut restarts).await? {
-                        return Ok(false);
-                    }
-                }
-            }
+
+        self.job.permissions.check_inputs(&self.job.pipe)?;
+        let written =
+            self.retry(&batch, |runner, batch| Box::pin(runner.write(batch, start))).await?;
+        let Some(written) = written else { return Ok(false) };
+        let Some(WriteOutcome { note, refused, deferred, is_buffered, rewind }) = written else {
+            return Ok(true);
         };
         self.job.report.is(PipeState::Running, "");
         if let Some(offset) = rewind {
@@ -436,6 +423,10 @@ impl SinkRunner<'_> {
         } else if self.deferred.remove(&batch.partition).is_some() && self.deferred.is_empty() {
             self.job.report.warn("");
         }
+        if self.deferred.keys().all(|it| it.topic != batch.partition.topic) {
+            self.failed.remove(&batch.partition.topic);
+        }
+
         let rows = batch.items.iter().filter(|item| !SnapshotMark::of(&item.headers).is_empty);
         let mut written = rows.count() as u64;
         for (index, reason) in refused {
@@ -462,7 +453,12 @@ impl SinkRunner<'_> {
     }
 
     /// Writes `batch`, whose first consumed record is at `start`, once the sink could undo that.
-    async fn write(&mut self, batch: &Batch, start: Offset) -> Result<WriteOutcome, PipeError> {
+    /// Returns `None` if its table has failed, and the partition is read again.
+    async fn write(
+        &mut self,
+        batch: &Batch,
+        start: Offset,
+    ) -> Result<Option<WriteOutcome>, PipeError> {
         // The previous batch has usually committed this note already.
         if let Some(metadata) = self.sink.undo_note(&batch.partition).await?
             && self.positions.committed_note(&batch.partition) != Some(metadata.as_str())
@@ -472,86 +468,15 @@ impl SinkRunner<'_> {
             self.consumer.commit_offsets(&offsets).await?;
             self.positions.record_commit(offsets);
         }
-        self.sink.write(batch).await
-    }
 
-    /// Reports a sink failure and backs off. Returns false if the group rebalanced meanwhile.
-    async fn back_off(
-        &mut self,
-        error: PipeError,
-        restarts: &mut RestartBackoff,
-    ) -> Result<bool, PipeError> {
-        let pause = restarts.failed(Duration::ZERO).max(error.retry_after());
-        self.job.log_failure(&error, &format!("sink failed: retrying in {} s", pause.as_secs()));
-        self.job.report.is(PipeState::Failed, &error.to_string());
-
-        let is_same = self.rest(pause).await?;
-        if is_same {
-            self.job.report.restarted();
-        } else {
-            // The failed call may now be another node's, so its error expires as after a restart.
-            self.job.report.failed(&error.to_string(), Duration::ZERO, Duration::ZERO);
-            self.job.report.is(PipeState::Running, "");
-        }
-        Ok(is_same)
-    }
-
-    /// Waits for `pause`, and keeps polling with all partitions paused so that the consumer stays
-    /// in its group. Returns false if the group rebalances.
-    async fn rest(&mut self, pause: Duration) -> Result<bool, PipeError> {
-        let clock = Arc::clone(&self.job.worker.env.clock);
-        let until = clock.monotonic() + pause;
-        while clock.monotonic() < until {
-            let held = self.consumer.assignment();
-            self.consumer.pause(&held)?;
-            let left = until.saturating_sub(clock.monotonic());
-            let records = self.consumer.poll(left.min(POLL)).await?;
-            // Records can only come from newly assigned partitions. Seek back to read them again.
-            for batch in batches(records) {
-                if let Some(first) = batch.items.first() {
-                    self.consumer.seek(&batch.partition, Offset::new(first.offset))?;
-                }
+        self.set_aside.remove(&batch.partition);
+        self.sink.suspend_deferral_timeout(!self.set_aside.is_empty());
+        match self.sink.write(batch).await {
+            Err(error) if !error.is_transient() && self.failed.isolation().is_some() => {
+                self.skip_or_set_aside(batch, start, error).await.map(|()| None)
             }
-            if self.take_partitions().await? {
-                return Ok(false);
-            }
+            written => written.map(Some),
         }
-        let held = self.consumer.assignment();
-        self.consumer.resume(&held)?;
-        Ok(true)
-    }
-
-    /// Writes to the dead-letter topic, and waits for the acknowledgements.
-    async fn post(&mut self, dead_letters: Vec<DeadLetter>) -> Result<(), PipeError> {
-        let (pipe, class) = (&self.job.pipe, self.job.classes.borrow().strictest());
-        let limits = self.topics.dead_letter_limits(&pipe.errors, &class).await?;
-        let records =
-            dead_letters.into_iter().map(|it| it.into_record(pipe, limits.record_bytes_max));
-        let records = records.collect();
-        let _wait = self.job.report.wait_for("the brokers to accept dead-letter records");
-        self.produce(records).await.map_err(PipeError::from)
-    }
-
-    async fn produce(&mut self, records: Vec<ProducerRecord>) -> Result<(), ClientError> {
-        let producer = match &self.dead_letters {
-            Some(producer) => producer.clone(),
-            None => {
-                let config = ProducerConfig {
-                    create_topics: false,
-                    request_bytes_max: RECORD_BYTES_MAX,
-                    ..ProducerConfig::default()
-                };
-                self.dead_letters.insert(Producer::new(&self.job.worker.client, config)?).clone()
-            }
-        };
-        let mut sent = Vec::with_capacity(records.len());
-        for record in records {
-            sent.push(producer.send(record).await?);
-        }
-        for delivery in sent {
-            delivery.await?;
-        }
-        Ok(())
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Consumers with `read_committed` therefore see each record exactly once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use keld_client::ProducerRecord;
@@ -88,7 +88,8 @@ impl Positions {
             value: position.map(|value| value.to_string().into()),
             headers: Vec::new(),
         };
-        positions.into_iter().map(record).collect()
+        // Only the last value of each key counts.
+        BTreeMap::from_iter(positions).into_iter().map(record).collect()
     }
 
     fn note_dead_letter(&mut self, letter: &ProducerRecord) {
@@ -100,6 +101,22 @@ impl Positions {
     /// Writes a source's records and its new read positions in one Kafka transaction. After an
     /// error the source must restart from its committed positions.
     pub(crate) async fn write(
+        &mut self,
+        ctx: &SourceContext,
+        items: Vec<Item>,
+        positions: Vec<Position>,
+    ) -> Result<(), PipeError> {
+        let names: BTreeSet<&String> = items.iter().map(|item| &item.topic).collect();
+        let names: Vec<String> = names.into_iter().cloned().collect();
+        let topics = ctx.writer.topics();
+        tokio::select! {
+            biased;
+            written = Box::pin(self.commit(ctx, items, positions)) => written,
+            error = Box::pin(topics.until_deleted(&names)) => Err(error),
+        }
+    }
+
+    async fn commit(
         &mut self,
         ctx: &SourceContext,
         items: Vec<Item>,

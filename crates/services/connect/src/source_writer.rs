@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use keld_client::{Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
+use keld_client::{Admin, Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
 use keld_pipes::{
     Admission, Class, Classes, Counts, Item, MemoryBudget, Overload, Pipe, PipeDirection,
     SamplingDecision,
@@ -21,10 +21,13 @@ use keld_types::{RequiredAcks, TopicName};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::class_configs::ClassConfigs;
 use crate::dead_letters::DeadLetter;
 use crate::fair_queue::FairQueue;
 use crate::lookup_table_loader::Lookups;
-use crate::output_topics::{BATCH_BYTES, RECORD_BYTES_MAX, TopicRole, Topics, is_record_rejection};
+use crate::output_topics::{
+    BATCH_BYTES, RECORD_BYTES_MAX, TopicLimits, TopicRole, Topics, is_record_rejection,
+};
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
 use crate::pipe_owner_acls::OwnerPermissions;
@@ -93,9 +96,6 @@ impl From<ClientError> for WriteError {
 pub(crate) struct SourceWriter {
     client: Client,
     pipe: Arc<Pipe>,
-    /// The event class that the pipe's `class` setting gives its events by default. Empty if the
-    /// setting is absent.
-    class: String,
     classes: watch::Receiver<Arc<Classes>>,
     lookups: Arc<Lookups>,
     class_state: Mutex<ClassState>,
@@ -150,12 +150,12 @@ impl Drop for MemoryLease<'_> {
 impl SourceWriter {
     /// A writer for a pipe that has a source.
     pub(crate) fn new(job: &PipeContext, lookups: &Arc<Lookups>) -> Self {
-        let PipeContext { worker, pipe, classes, report, permissions, end } = job.clone();
+        let PipeContext { worker, pipe, classes, report, permissions, end, .. } = job.clone();
         let client = worker.client;
-        let (class, memory_bytes) = match &pipe.way {
-            PipeDirection::In { class, memory_bytes, .. } => (class.clone(), *memory_bytes),
+        let memory_bytes = match &pipe.way {
+            PipeDirection::In { memory_bytes, .. } => *memory_bytes,
             // Sink pipes do not use this writer.
-            PipeDirection::Out { .. } => (String::new(), 0),
+            PipeDirection::Out { .. } => 0,
         };
         let class_state = ClassState {
             classes: Arc::clone(&classes.borrow()),
@@ -165,7 +165,6 @@ impl SourceWriter {
         Self {
             client,
             pipe,
-            class,
             classes,
             lookups: Arc::clone(lookups),
             class_state: Mutex::new(class_state),
@@ -213,6 +212,11 @@ impl SourceWriter {
         class_state
     }
 
+    /// The cache of output topics.
+    pub(crate) fn topics(&self) -> Arc<Topics> {
+        Arc::clone(&self.class_state().topics)
+    }
+
     /// The current event classes.
     pub(crate) fn classes(&self) -> Arc<Classes> {
         Arc::clone(&self.class_state().classes)
@@ -254,7 +258,7 @@ impl SourceWriter {
             None => self.lookups.carry(&mut item),
         };
         let class = self.pipe.class_of(classes, &item);
-        let topics = Arc::clone(&self.class_state().topics);
+        let topics = self.topics();
         self.pipe
             .lookup_topics()
             .try_for_each(|it| self.permissions.check(AclOperation::Read, it))?;
@@ -265,11 +269,9 @@ impl SourceWriter {
                     Some(limits) => {
                         self.permissions.check(AclOperation::Write, &topic).map(|()| limits)?
                     }
-                    None if is_of_class => {
-                        topics.ensure(&topic, class, TopicRole::OneClass).await?
-                    }
                     None => {
-                        topics.ensure(&topic, &self.mixed_class(classes), TopicRole::Mixed).await?
+                        let own = is_of_class.then_some(class);
+                        Box::pin(self.open_topic(&topics, &topic, classes, own)).await?
                     }
                 };
                 let headers =
@@ -304,17 +306,40 @@ impl SourceWriter {
         classes: &Classes,
         letter: DeadLetter,
     ) -> Result<ProducerRecord, WriteError> {
-        let topics = Arc::clone(&self.class_state().topics);
+        let topics = self.topics();
         let limits =
             topics.dead_letter_limits(&self.pipe.errors, &self.mixed_class(classes)).await?;
         Ok(letter.into_record(&self.pipe, limits.record_bytes_max))
     }
 
-    /// Returns the event class whose settings configure an output topic that several classes share.
-    /// This is the class in the pipe's `class` setting. Without that setting, it combines the
-    /// strictest settings of all classes.
+    /// Creates `topic` if it is missing, and reports configs that promise less than its events'
+    /// classes. `own` is its class, unless several share it.
+    async fn open_topic(
+        &self,
+        topics: &Topics,
+        topic: &str,
+        classes: &Classes,
+        own: Option<&Class>,
+    ) -> Result<TopicLimits, PipeError> {
+        let mixed = self.mixed_class(classes);
+        let limits = topics.ensure(topic, own.unwrap_or(&mixed), TopicRole::Events).await?;
+
+        let admin = Admin::new(self.client.clone());
+        let configs = ClassConfigs { admin: &admin, permissions: &self.permissions, topic };
+        let warning = match own {
+            Some(class) => configs.apply(class).await.inspect_err(|_| topics.forget())?,
+            None if self.pipe.steps.iter().any(|step| step.class().is_some()) => {
+                configs.read().await?.shortfall(topic, &mixed.of_topic(1))
+            }
+            None => None,
+        };
+        self.report.warn_of_output(topic, warning);
+        Ok(limits)
+    }
+
+    /// The strictest settings among the classes of the pipe's events, for a topic that they share.
     fn mixed_class(&self, classes: &Classes) -> Class {
-        if self.class.is_empty() { classes.strictest() } else { classes.get(&self.class).clone() }
+        classes.strictest_among(|class| self.pipe.may_assign(class))
     }
 
     /// Produces events to topics, and waits until each has the acknowledgement that its event class

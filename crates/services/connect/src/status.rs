@@ -4,20 +4,19 @@
 //! stalled, and after a restart until it has written a record or outlasted the earlier failure.
 //! So is a sink whose copy is known to differ from its source, although it keeps writing.
 
+mod publisher;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use keld_client::{Client, ClientError, Producer, ProducerConfig, ProducerRecord};
 use keld_env::{Clock, Monotonic};
-use keld_pipes::{Counts, MatchCounts, Pipe, Status, TOPIC};
-use keld_transport::timer;
-use keld_types::{PartitionIndex, TopicName};
+use keld_pipes::{
+    Activity, Counts, FileActivity, InputGap, MatchCounts, Pipe, RateMeter, Status, TableStatuses,
+};
 use tokio::sync::Notify;
 
-/// How often a pipe's status is published if only its event counts changed. Other changes are
-/// published immediately.
-const INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) use self::publisher::StatusPublisher;
 
 /// How long a pipe may wait for the cluster before its status reports a stall.
 const CLUSTER_STALL: Duration = Duration::from_secs(20);
@@ -34,11 +33,14 @@ const PROBATION_MIN: Duration = Duration::from_secs(5);
 /// bound is not counted, because it must have been healthy for most of that time.
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
+/// How many dead letters a pipe that has written nothing must have before its status warns.
+const REJECTIONS_MIN: u64 = 10;
+
 /// The state of a pipe on this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PipeState {
     Running,
-    /// Another node runs the pipe, or its listeners are not bound yet.
+    /// Another node runs the pipe, or it has not opened its source or destination yet.
     Waiting,
     Failed,
 }
@@ -61,6 +63,16 @@ impl PipeState {
     }
 }
 
+/// The parts of a pipe that report the states of tables, each without knowing the others.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum TableReporter {
+    Source,
+    Writes,
+    Schemas,
+    Review,
+    Inputs,
+}
+
 /// The status of one pipe on this node.
 #[derive(Debug)]
 pub(crate) struct StatusReporter {
@@ -73,9 +85,14 @@ pub(crate) struct StatusReporter {
     /// A warning that the pipe's status shows in its `reason` field while the pipe is running.
     /// Empty if there is none.
     warning: Mutex<String>,
-    /// The warning about a missing input topic. Another task sets it, so it is kept apart.
+    /// The warning about missing input. Another task sets it, so it is kept apart.
     input_warning: Mutex<String>,
-    /// Whether each `mask` and `remove` has hidden anything. It outlasts restarts after a failure.
+    /// The warnings about the configs of output topics, by topic.
+    output_warnings: Mutex<BTreeMap<String, String>>,
+    rate: Mutex<RateMeter>,
+    tables: Mutex<BTreeMap<TableReporter, TableStatuses>>,
+    gaps: Mutex<BTreeMap<String, InputGap>>,
+    /// The matches of each transform. They outlast restarts after a failure.
     pub(crate) matches: Arc<MatchCounts>,
     /// Wakes the task that publishes pipe statuses when this pipe's status changes.
     news: Arc<Notify>,
@@ -97,6 +114,8 @@ struct Progress {
     waits_started: u64,
     /// Why the sink's copy differs from its source.
     difference: Option<Problem>,
+    /// Why tables are set aside.
+    isolation: Option<Problem>,
 }
 
 #[derive(Clone, Debug)]
@@ -133,7 +152,10 @@ impl Progress {
             since_ms: *since_ms,
         });
         let last_error = self.last_error.clone().filter(|_| now < self.probation_end);
-        last_error.or(stalled).or_else(|| self.difference.clone())
+        last_error
+            .or(stalled)
+            .or_else(|| self.isolation.clone())
+            .or_else(|| self.difference.clone())
     }
 
     /// Records that the pipe failed after running for `ran`, and will restart at the time
@@ -172,6 +194,10 @@ impl StatusReporter {
             progress: Mutex::default(),
             warning: Mutex::default(),
             input_warning: Mutex::default(),
+            output_warnings: Mutex::default(),
+            tables: Mutex::default(),
+            gaps: Mutex::default(),
+            rate: Mutex::new(RateMeter::new(clock.monotonic())),
             news: Arc::clone(news),
         })
     }
@@ -184,9 +210,33 @@ impl StatusReporter {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn tables(&self) -> MutexGuard<'_, BTreeMap<TableReporter, TableStatuses>> {
+        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The records that the pipe has missed, by topic.
+    pub(crate) fn gaps(&self) -> MutexGuard<'_, BTreeMap<String, InputGap>> {
+        self.gaps.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn status(&self) -> Status {
         let mut status = self.lock().clone();
-        let problem = self.progress().problem(self.clock.monotonic());
+        let total = status.counts.values().map(|counts| counts.total()).sum();
+        let now = self.clock.monotonic();
+        status.activity = Some(Activity {
+            records_per_minute: self
+                .rate
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .per_minute(total, now),
+            steps: self.matches.counts(),
+            files: status.activity.and_then(|activity| activity.files),
+        });
+
+        self.tables().values().for_each(|tables| status.tables.merge(tables));
+        status.tables = status.tables.bounded();
+
+        let problem = self.progress().problem(now);
         if let Some(Problem { reason, since_ms }) = problem
             && (PipeState::of(&status) != Some(PipeState::Failed) || status.reason == reason)
         {
@@ -199,6 +249,9 @@ impl StatusReporter {
                 let text = slot.lock().unwrap_or_else(PoisonError::into_inner);
                 warnings.extend((!text.is_empty()).then(|| text.clone()));
             }
+            let outputs = self.output_warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            warnings.extend(outputs.values().next().cloned());
+            warnings.extend(self.rejection_warning(&status));
             status.reason = warnings.join("; ");
         }
         if let Some(pipe) = &self.pipe {
@@ -208,8 +261,21 @@ impl StatusReporter {
                 status.reason = warnings.join("; ");
             }
             status.reason = pipe.redact(&status.reason);
+            for table in status.tables.0.values_mut().filter(|it| !it.reason.is_empty()) {
+                table.reason = pipe.redact(&table.reason);
+            }
         }
         status
+    }
+
+    fn rejection_warning(&self, status: &Status) -> Option<String> {
+        let errors: u64 = status.counts.values().map(|counts| counts.errors).sum();
+        let has_written = status.counts.values().any(|counts| counts.written > 0);
+        let pipe = self.pipe.as_ref().filter(|_| errors >= REJECTIONS_MIN && !has_written)?;
+        Some(format!(
+            "no record was written: the headers in topic {} have the reasons",
+            pipe.errors
+        ))
     }
 
     /// Reports that the pipe failed after running for `ran`, and restarts after `backoff`.
@@ -255,12 +321,43 @@ impl StatusReporter {
 
     /// Sets or clears the reason why the sink's copy differs from its source.
     pub(crate) fn differs(&self, reason: Option<String>) {
-        let mut progress = self.progress();
-        if progress.difference.as_ref().map(|it| &it.reason) != reason.as_ref() {
+        self.set_problem(&mut self.progress().difference, reason);
+    }
+
+    /// Sets or clears the reason why the sink has set tables aside.
+    pub(crate) fn isolates(&self, reason: Option<String>) {
+        self.set_problem(&mut self.progress().isolation, reason);
+    }
+
+    fn set_problem(&self, slot: &mut Option<Problem>, reason: Option<String>) {
+        if slot.as_ref().map(|it| &it.reason) != reason.as_ref() {
             let since_ms = self.clock.wall_ms();
-            progress.difference = reason.map(|reason| Problem { reason, since_ms });
+            *slot = reason.map(|reason| Problem { reason, since_ms });
             self.news.notify_one();
         }
+    }
+
+    /// Replaces the states of tables that `reporter` knows of. Only the first are published at once,
+    /// because they change with each table of a snapshot.
+    pub(crate) fn set_tables(&self, reporter: TableReporter, tables: TableStatuses) {
+        let has_tables = !tables.is_empty();
+        let earlier = self.tables().insert(reporter, tables);
+        if has_tables != earlier.is_some_and(|it| !it.is_empty()) {
+            self.news.notify_one();
+        }
+    }
+
+    /// Reports that the pipe has opened its source or destination.
+    pub(crate) fn opened(&self) {
+        self.is(PipeState::Running, "");
+    }
+
+    /// Reports that another node runs the pipe, which then knows the states of its tables.
+    pub(crate) fn stands_by(&self) {
+        self.tables().retain(|reporter, _| *reporter == TableReporter::Inputs);
+        self.isolates(None);
+        self.differs(None);
+        self.is(PipeState::Waiting, "another node runs the pipe");
     }
 
     /// Sets the warning of a running pipe, or clears it if empty. Returns whether it changed.
@@ -268,9 +365,27 @@ impl StatusReporter {
         self.set_warning(&self.warning, text)
     }
 
-    /// Sets the warning about a missing input topic, or clears it if empty.
+    /// Sets the warning about missing input, or clears it if empty.
     pub(crate) fn warn_of_input(&self, text: &str) {
         self.set_warning(&self.input_warning, text);
+    }
+
+    /// Sets or clears the warning about an output topic.
+    pub(crate) fn warn_of_output(&self, topic: &str, warning: Option<String>) {
+        let mut warnings = self.output_warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        warnings.remove(topic);
+        if let Some(warning) = warning {
+            tracing::warn!("{warning}");
+            warnings.insert(topic.to_owned(), warning);
+            self.news.notify_one();
+        }
+    }
+
+    /// Reports the input of a `file` source.
+    pub(crate) fn follows(&self, files: FileActivity) {
+        if self.lock().activity.get_or_insert_default().files.replace(files).is_none() {
+            self.news.notify_one();
+        }
     }
 
     fn set_warning(&self, slot: &Mutex<String>, text: &str) -> bool {
@@ -293,6 +408,11 @@ impl StatusReporter {
             drop(status);
             self.news.notify_one();
         }
+    }
+
+    /// Notes whether the failure that is reported next comes from the pipe's database.
+    pub(crate) fn set_database_error(&self, is_database_error: bool) {
+        self.lock().is_database_error = is_database_error;
     }
 
     pub(crate) fn restarted(&self) {
@@ -323,71 +443,6 @@ impl StatusReporter {
                 self.is(PipeState::Running, "");
             }
         }
-    }
-}
-
-/// Publishes the statuses of this node's pipes.
-#[derive(Debug)]
-pub(crate) struct StatusPublisher {
-    client: Client,
-    producer: Producer,
-    /// The name of this worker, under which its pipe statuses are published.
-    worker: String,
-    told: BTreeMap<String, Status>,
-}
-
-impl StatusPublisher {
-    pub(crate) fn new(client: &Client, worker: &str) -> Result<Self, ClientError> {
-        let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
-        let producer = Producer::new(client, config)?;
-        Ok(Self {
-            client: client.clone(),
-            producer,
-            worker: worker.to_owned(),
-            told: BTreeMap::new(),
-        })
-    }
-
-    /// Writes the pipe statuses that have changed to `__keld_pipes`, and tombstones for the
-    /// statuses of pipes that no longer run on this node.
-    pub(crate) async fn publish(&mut self, reports: &BTreeMap<String, Arc<StatusReporter>>) {
-        let mut records = Vec::new();
-        for (pipe, report) in reports {
-            let status = report.status();
-            if self.told.get(pipe) != Some(&status) {
-                records.push(status.record(pipe, &self.worker));
-                self.told.insert(pipe.clone(), status);
-            }
-        }
-        let gone = |pipe: &String| !reports.contains_key(pipe);
-        for (pipe, _) in self.told.extract_if(.., |pipe, _| gone(pipe)) {
-            records.push((Status::default().record(&pipe, &self.worker).0, None));
-        }
-        for (key, value) in records {
-            let record = ProducerRecord {
-                topic: TopicName::new(TOPIC),
-                partition: Some(PartitionIndex::new(0)),
-                timestamp: None,
-                key: Some(key.into()),
-                value: value.map(Into::into),
-                headers: Vec::new(),
-            };
-            let sent = match self.producer.send(record).await {
-                Ok(delivery) => delivery.await.map(drop),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = sent {
-                // A failure that was not published must not stay hidden until it changes.
-                self.told.values_mut().for_each(|status| status.state.clear());
-                tracing::debug!(%error, "cannot publish pipe status");
-            }
-        }
-    }
-
-    /// Waits for a status change, or for the publishing interval.
-    pub(crate) async fn wait(&self, news: &Notify) {
-        let clock = &*self.client.env().clock;
-        timer::until(clock, clock.monotonic() + INTERVAL, news.notified()).await.ok();
     }
 }
 

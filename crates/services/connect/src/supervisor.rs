@@ -1,6 +1,5 @@
 //! Runs one pipe on one node, and restarts it with exponential backoff after a failure.
 
-use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +8,13 @@ use futures_util::FutureExt as _;
 use keld_client::ClientError;
 use keld_pipes::{PipeDirection, RestartBackoff};
 use keld_transport::timer;
-use keld_types::TopicName;
+use tokio::sync::watch;
 
 use crate::config_store::PipeStore;
 use crate::connector_traits::{SinkContext, SourceContext};
 use crate::connector_types::{sink, source};
+use crate::input_checkpoints;
+use crate::input_monitor;
 use crate::leader_election::run_as_leader;
 use crate::lookup_table_loader::Lookups;
 use crate::ordered_runner;
@@ -32,9 +33,6 @@ use crate::worker_context::WorkerContext;
 /// How often the permissions of a pipe's owner are checked. Reads and writes check them too.
 const PERMISSION_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often a pipe checks that its input topics exist.
-const INPUT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
 /// Runs and restarts a pipe until it is cancelled.
 pub(crate) async fn supervise(job: PipeContext) {
     let clock = Arc::clone(&job.worker.env.clock);
@@ -48,12 +46,21 @@ pub(crate) async fn supervise(job: PipeContext) {
         let ran = clock.monotonic() - began;
         let pause = restarts.failed(ran);
         job.log_failure(&error, &format!("pipe failed: restarting in {} s", pause.as_secs()));
+        job.report.set_database_error(is_database_error(&job, &error));
         job.report.failed(&job.pipe.redact(&error.to_string()), ran, pause);
         tokio::select! {
             () = job.end.cancelled() => return,
             () = timer::sleep(&*clock, pause) => job.report.restarted(),
         }
     }
+}
+
+fn is_database_error(job: &PipeContext, error: &PipeError) -> bool {
+    // A sink checks its own settings before it connects.
+    let is_own = job.pipe.writes_copies()
+        && matches!(error, PipeError::Config(_))
+        && error.sqlstate().is_empty();
+    matches!(job.pipe.kind().name, "postgres" | "mysql") && !is_own
 }
 
 /// The permission that the pipe's owner lacks, if any.
@@ -82,11 +89,7 @@ async fn attempt(job: &PipeContext) -> Option<PipeError> {
     let job = PipeContext { worker, end: job.end.child_token(), ..job.clone() };
     // This attempt may have other input topics than the last.
     job.report.warn_of_input("");
-    // A source with listeners runs only once they are bound, so that clients can connect.
-    match has_listeners(&job) {
-        true => job.report.is(PipeState::Waiting, "opening the listeners"),
-        false => job.report.is(PipeState::Running, ""),
-    }
+    job.report.is(PipeState::Waiting, "starting");
     let stop_when_denied = async {
         while denial(&job).is_none() {
             timer::sleep(&*job.worker.env.clock, PERMISSION_INTERVAL).await;
@@ -111,17 +114,13 @@ async fn with_matching_topics(job: &PipeContext) -> Option<PipeError> {
         Ok(pipe) => Arc::new(pipe),
         Err(reason) => return Some(reason),
     };
-    let resolved = PipeContext { pipe, ..job.clone() };
+    let matched = watch::Sender::new(Arc::clone(&pipe));
+    let resolved = PipeContext { pipe, matched: Some(matched.subscribe()), ..job.clone() };
     tokio::select! {
         biased;
-        never = matcher.restart_on_change(&resolved.pipe) => match never {},
+        never = matcher.follow(&matched) => match never {},
         ended = Box::pin(once(&resolved)) => ended,
     }
-}
-
-fn has_listeners(job: &PipeContext) -> bool {
-    let PipeDirection::In { kind, .. } = &job.pipe.way else { return false };
-    kind.settings.iter().any(|setting| setting.name == "listen")
 }
 
 /// Runs a pipe once, without restarting it. Returns the error if the pipe failed, or `None` if it
@@ -132,38 +131,25 @@ async fn once(job: &PipeContext) -> Option<PipeError> {
         Err(reason) => return Some(reason),
     };
     let job = &PipeContext { pipe, ..job.clone() };
+    let origins = match job.end.run_until_cancelled(topic_origins(job)).await? {
+        Ok(origins) => Arc::new(origins),
+        Err(error) => return Some(error.into()),
+    };
     let lookups = Arc::new(Lookups::new(&job.pipe, &job.report.matches));
     tokio::select! {
         biased;
         Err(error) = lookups.keep(&job.worker.client) => Some(error.into()),
-        never = warn_of_missing_inputs(job) => match never {},
-        ended = carry(job, &lookups) => ended,
-    }
-}
-
-/// Keeps a warning in the pipe's status while a topic in `from` does not exist. That is no failure,
-/// because the topic's producer may start later.
-async fn warn_of_missing_inputs(job: &PipeContext) -> Infallible {
-    let PipeDirection::Out { from, .. } = &job.pipe.way else {
-        return std::future::pending().await;
-    };
-    let topics: Vec<TopicName> = from.iter().map(|it| TopicName::new(it.as_str())).collect();
-    // An earlier attempt may have left a warning of its sink.
-    job.report.warn("");
-    loop {
-        if let Ok(metadata) = job.worker.client.refresh_topics(topics.clone(), false).await {
-            let missing = topics.iter().find(|topic| !metadata.topics.contains_key(*topic));
-            let warning = missing.map(|topic| {
-                format!("input topic {topic} does not exist: check `from`, or create it")
-            });
-            job.report.warn_of_input(&warning.unwrap_or_default());
-        }
-        timer::sleep(&*job.worker.env.clock, INPUT_CHECK_INTERVAL).await;
+        never = Box::pin(input_monitor::run(job, &origins)) => match never {},
+        never = Box::pin(input_checkpoints::run(job)) => match never {},
+        ended = carry(job, &lookups, &origins) => ended,
     }
 }
 
 /// Reads which topics were mirrors. The user of `keld pipe run` need not have access to them.
 async fn topic_origins(job: &PipeContext) -> Result<TopicOrigins, ClientError> {
+    if matches!(job.pipe.way, PipeDirection::In { .. }) || job.pipe.target_topic().is_some() {
+        return Ok(TopicOrigins::new());
+    }
     let mut store = PipeStore::without_statuses(&job.worker.client);
     match Box::pin(store.catch_up(Duration::ZERO)).await {
         Err(error) if !error.is_topic_denied() => Err(error),
@@ -171,7 +157,11 @@ async fn topic_origins(job: &PipeContext) -> Result<TopicOrigins, ClientError> {
     }
 }
 
-async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<PipeError> {
+async fn carry(
+    job: &PipeContext,
+    lookups: &Arc<Lookups>,
+    origins: &Arc<TopicOrigins>,
+) -> Option<PipeError> {
     match &job.pipe.way {
         PipeDirection::In { kind, options, .. } => {
             let Some(source) = source(kind) else {
@@ -197,19 +187,19 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<PipeError> {
             let Some(sink) = sink(kind) else {
                 return Some(PipeError::config(format!("unknown connector type {}", kind.name)));
             };
-            let (worker, pipe) = (job.worker.clone(), Arc::clone(&job.pipe));
-            let origins = match job.end.run_until_cancelled(topic_origins(job)).await? {
-                Ok(origins) => Arc::new(origins),
-                Err(error) => return Some(error.into()),
-            };
-            let ctx = SinkContext { worker, pipe, options: options.clone(), origins };
-            if options.is("transactions") {
+            let PipeContext { worker, pipe, tables, .. } = job.clone();
+            let origins = Arc::clone(origins);
+            let ctx = SinkContext { worker, pipe, options: options.clone(), origins, tables };
+            if job.is_ordered_sink() {
                 return Box::pin(ordered_runner::run(job, lookups, ctx)).await;
             }
             let opened = async {
+                let wait = job.report.wait_for_destination();
+                let sink = (sink.open)(ctx).await?;
+                drop(wait);
+                job.report.opened();
                 lookups.ready().await;
-                let _wait = job.report.wait_for_destination();
-                (sink.open)(ctx).await
+                Ok::<_, PipeError>(sink)
             };
             let opened = tokio::select! {
                 () = job.end.cancelled() => return None,

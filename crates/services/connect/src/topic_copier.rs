@@ -9,32 +9,25 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use keld_client::{Consumer, ConsumerRecord, ProducerRecord, Schemas};
-use keld_pipes::{Counts, Item, Kind, Options, Payload, Setting, SettingType, Transform};
+use keld_client::{Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, Schemas};
+use keld_pipes::{Counts, Item, Options, Payload, Transform, TypeHeaders};
 use keld_record::Header;
+use keld_schemas::{Leaf, TypeTree};
 use keld_security::acl::AclOperation;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
 use crate::dead_letters::DeadLetter;
-use crate::latest_schemas::LatestSchemas;
+use crate::input_gaps::GapRecorder;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item};
 use crate::pipe_error::PipeError;
 use crate::pipe_transactions::{Consumed, PipeTransactions};
-use crate::schema_decoding::{Decoding, decode_for};
-use crate::source_columns::SourceColumns;
+use crate::schema_decoding::{Decoding, RecordDecoder, has_wrapper, is_untyped_json};
+use crate::time_slice::TimeSlice;
 
-pub(crate) const KIND: Kind = Kind {
-    name: "topic",
-    about: "Writes records to the topic in `to`, exactly once. A pipe with only `from` and `to` uses this sink.",
-    settings: &[Setting {
-        name: "batch",
-        default: Some("5000"),
-        form: SettingType::Number(1, 100_000),
-        about: "the maximum number of records per transaction",
-    }],
-};
+const UNTYPED_DECIMALS: &str = "the output has decimals as bytes, which its readers will take for \
+    text: add the step `typed`, or set logical.types=true";
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -47,9 +40,8 @@ struct TopicCopier<'a> {
     lookups: &'a Lookups,
     to: &'a str,
     topics: Topics,
-    schemas: Schemas,
-    latest: LatestSchemas,
-    columns: SourceColumns,
+    decoder: RecordDecoder,
+    type_headers: TypeHeaders,
 }
 
 /// Runs the pipe. Returns the error if it failed, or `None` if it was cancelled.
@@ -65,15 +57,13 @@ pub(crate) async fn run(
         Err(error) => return Some(error.into()),
     };
     let client = &job.worker.client;
-    let (topics, schemas) = (Topics::new(client, &job.permissions), Schemas::new(client));
     let mut copier = TopicCopier {
         job,
         lookups,
         to,
-        topics,
-        schemas,
-        latest: LatestSchemas::default(),
-        columns: SourceColumns::default(),
+        topics: Topics::new(client, &job.permissions),
+        decoder: RecordDecoder::new(client, &job.pipe, Decoding::Topic),
+        type_headers: TypeHeaders::default(),
     };
     let ended = tokio::select! {
         biased;
@@ -91,14 +81,23 @@ impl TopicCopier<'_> {
         let id = (&*pipe.name, &*worker.name);
         let mut transactions =
             PipeTransactions::init(&worker.client, report, id, TRANSACTION_TIMEOUT).await?;
+        report.opened();
         self.lookups.ready().await;
+        let mut gaps = GapRecorder::new(self.job);
         let mut group_wait = GroupWait::new(report);
         let mut committed = BTreeMap::new();
         loop {
             let records = consumer.poll(POLL_TIMEOUT).await?;
             group_wait.update(consumer);
-            // Nothing is buffered between polls, so a rebalance needs no action.
-            consumer.take_events();
+            gaps.check_resets(consumer.take_out_of_range()).await?;
+            // Nothing is buffered between polls, so a revocation needs no action.
+            for event in consumer.take_events() {
+                let RebalanceEvent::Assigned(mut partitions) = event else { continue };
+                let known = consumer.committed(&partitions).await?;
+                partitions
+                    .retain(|it| !matches!(known.get(it), Some(Ok(at)) if at.offset.get() >= 0));
+                Box::pin(gaps.check_new(partitions)).await?;
+            }
             // Offsets also advance without records, past transaction markers and aborted records.
             let offsets = consumer.next_offsets();
             if records.is_empty() && (offsets.is_empty() || offsets == committed) {
@@ -124,8 +123,11 @@ impl TopicCopier<'_> {
         let mut counts: BTreeMap<TopicName, Counts> = BTreeMap::new();
         // The input partition and offset of each sent record.
         let mut origins: Vec<(TopicPartition, i64)> = Vec::new();
-        transactions.begin()?;
+        let mut outputs = Vec::with_capacity(records.len());
+        let mut slice = TimeSlice::default();
         for record in records {
+            slice.yield_if_over(&*self.job.worker.env.clock).await;
+
             let origin = (record.partition.clone(), record.offset.get());
             let counts = counts.entry(origin.0.topic.clone()).or_default();
             let output = match self.transform(record).await? {
@@ -142,8 +144,15 @@ impl TopicCopier<'_> {
                     self.dead_letter(*letter, &origin).await?
                 }
             };
-            transactions.send(output).await?;
+            outputs.push(output);
             origins.push(origin);
+        }
+
+        // The transaction begins only now, so that slow transforms do not use up its timeout.
+        transactions.begin()?;
+        for output in outputs {
+            slice.yield_if_over(&*self.job.worker.env.clock).await;
+            transactions.send(output).await?;
         }
         if let Some(aborted) = transactions.commit(Some(consumed)).await? {
             self.topics.forget();
@@ -179,28 +188,35 @@ impl TopicCopier<'_> {
         let (key, value) = (record.key.clone(), record.value.clone());
         let mut item = consumed_item(record);
         let mut topic = self.to.to_owned();
-        if !steps.is_empty() {
+        let is_untyped = !steps.is_empty() && is_untyped_json(&item);
+        item.is_inspected = is_untyped;
+        let has_header = |name: &str| !is_untyped && item.header(name.as_bytes()).is_some();
+        let [key_header, value_header] = TypeHeaders::NAMES;
+        let is_typed = has_header(value_header);
+        let writes_types = self.job.pipe.uses_logical_types || has_header(key_header) || is_typed;
+        if steps.is_empty() {
+            self.decoder.types.apply(&mut item, writes_types).await?;
+        } else {
             // Binary data may only look as if it had a schema. A step that needs JSON reports it.
             let headers = item.headers.clone();
-            let writer =
-                decode_for(&mut self.schemas, &mut item, Decoding::default(), steps).await?;
-            if steps.iter().any(Transform::changes_value) {
-                self.latest.note(&mut self.schemas, &mut item, writer.ok().flatten()).await?;
-            }
+            let has_schema =
+                !is_untyped && matches!(self.decoder.decode(&mut item).await?, Ok(Some(_)));
             item.headers = headers;
-            if self.job.pipe.reads_forms() {
-                let columns = self.columns.of(&self.job.worker.client, &mut item).await?;
-                item.note_columns(columns);
-            }
+            let key_types =
+                if item.key == key { item.key_types.clone() } else { TypeTree::Unknown };
+            let types = if has_schema { TypeTree::Unknown } else { item.types.clone() };
+
             let carried = self.lookups.carry(&mut item);
             // A key or value that no transform changes keeps its bytes, and so its schema.
             if !steps.iter().any(Transform::changes_key) {
                 item.key = key;
+                item.key_types = key_types;
             } else {
                 item.headers.retain(|(name, _)| name != Schemas::KEY_HEADER);
             }
             if !steps.iter().any(Transform::changes_value) {
                 item.value = value.map_or(Payload::Nothing, Payload::Bytes);
+                item.types = types;
             } else {
                 item.headers.retain(|(name, _)| name != Schemas::VALUE_HEADER);
             }
@@ -214,6 +230,19 @@ impl TopicCopier<'_> {
                 topic = std::mem::take(&mut item.topic);
             }
         }
+        // JSON without a schema gets no header just because `compute` has copied its timestamp.
+        if !is_typed
+            && item.types.ordinary() == TypeTree::Unknown
+            && self.job.pipe.lookup_topics().next().is_none()
+        {
+            item.types = TypeTree::Unknown;
+        }
+        if writes_types {
+            self.type_headers.write(&mut item);
+        } else if item.types.has(Leaf::is_binary_decimal) && !has_wrapper(&item) {
+            self.job.report.matches.warn(0, UNTYPED_DECIMALS);
+        }
+
         self.job.permissions.check(AclOperation::Write, &topic)?;
         let limits = match self.topics.limits(&topic) {
             Some(limits) => limits,

@@ -67,6 +67,11 @@ impl TopicDefects {
         topics.map(|topic| (format!("{KEY_PREFIX}{topic}"), stored(&topic))).collect()
     }
 
+    /// The first reason of `topic`, if it has any.
+    pub(crate) fn first(&self, topic: &str) -> Option<&str> {
+        self.reasons.get(topic)?.first().map(String::as_str)
+    }
+
     /// The warnings for those topics that `is_captured` accepts.
     pub(crate) fn warnings(&self, is_captured: impl Fn(&str) -> bool) -> Vec<String> {
         let own = self.reasons.iter().filter(|(topic, _)| is_captured(topic));

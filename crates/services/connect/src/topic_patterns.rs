@@ -1,14 +1,20 @@
 //! Replaces the patterns in a sink's `from` by topics, and notices when those change.
 //!
-//! A run of a pipe has a fixed list of topics, so sinks and permission checks never see a pattern.
+//! Sinks and permission checks get a list of topics, and never see a pattern.
+//!
+//! A change restarts the pipe on each node, and each restart rebalances its group. That would abort
+//! the transaction of an ordered sink for as long as its source finds tables, so such a sink takes
+//! new topics between two transactions.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{Admin, Client};
 use keld_pipes::Pipe;
 use keld_security::acl::AclOperation;
 use keld_transport::timer;
+use tokio::sync::watch;
 
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
@@ -34,8 +40,20 @@ impl<'a> TopicMatcher<'a> {
     /// The pipe with the matching topics. As in Kafka, a pattern skips those that the pipe's owner
     /// may not read.
     async fn current(&self) -> Result<Pipe, PipeError> {
+        // In this order, a table that gets its first row is in one of the lists.
+        let mut unused = Vec::new();
+        if self.job.pipe.writes_copies() {
+            let PipeContext { worker, tables, .. } = self.job;
+            let deadline = worker.env.clock.monotonic() + INTERVAL;
+            timer::until(&*worker.env.clock, deadline, tables.refresh_if_allowed(&worker.client))
+                .await
+                .ok();
+            unused = tables.unused_topics();
+        }
         let topics = self.admin.list_topics(false).await?;
-        let names = topics.iter().map(|topic| topic.name.as_str());
+
+        let names =
+            topics.iter().map(|topic| topic.name.as_str()).chain(unused.iter().map(String::as_str));
         let names = names.filter(|name| self.job.pipe.consumes(name));
         let is_readable =
             |name: &&str| self.job.permissions.check(AclOperation::Read, name).is_ok();
@@ -51,21 +69,30 @@ impl<'a> TopicMatcher<'a> {
                 return Ok(pipe);
             }
             self.job.report.warn("`from` matches no topic that the pipe's owner may read");
+            self.job.report.opened();
             timer::sleep(&*self.job.worker.env.clock, INTERVAL).await;
         }
     }
 
-    /// Ends the pipe's run once its topics are no longer those of `resolved`. The next run follows
-    /// at once.
-    pub(crate) async fn restart_on_change(&self, resolved: &Pipe) -> Infallible {
+    /// Passes new topics to an ordered sink through `matched`. After any other change, it ends the
+    /// pipe's run, and the next run follows at once.
+    pub(crate) async fn follow(&self, matched: &watch::Sender<Arc<Pipe>>) -> Infallible {
         loop {
             timer::sleep(&*self.job.worker.env.clock, INTERVAL).await;
-            let current = self.current().await;
-            if current.is_ok_and(|it| it.consumed_topics().ne(resolved.consumed_topics())) {
-                tracing::info!(pipe = resolved.name, "the topics that match `from` have changed");
+            let Ok(current) = self.current().await else { continue };
+            let earlier = Arc::clone(&matched.borrow());
+            if current.consumed_topics().eq(earlier.consumed_topics()) {
+                continue;
+            }
+
+            tracing::info!(pipe = current.name, "the topics that match `from` have changed");
+            if !self.job.is_ordered_sink()
+                || !current.input_topics().is_superset(&earlier.input_topics())
+            {
                 self.job.end.cancel();
                 return std::future::pending().await;
             }
+            matched.send_replace(Arc::new(current));
         }
     }
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use keld_client::Client;
 use keld_env::BoxFuture;
+use keld_metrics::{Labels, MetricFamily};
+use keld_pipes::whole_transactions::DatabaseSources;
 use keld_pipes::{Classes, Ownership, Pipe, PipeDefinition, State};
 use keld_transport::timer;
 use tokio::sync::{Notify, watch};
@@ -48,6 +50,8 @@ pub struct PipeWorker {
 #[derive(Debug)]
 struct RunningPipe {
     declared: PipeDefinition,
+    /// Whether `sink.transactions=auto` was turned on.
+    is_ordered: bool,
     ownership: Option<Ownership>,
     report: Arc<StatusReporter>,
     end: CancellationToken,
@@ -81,29 +85,29 @@ impl PipeWorker {
     /// The event counts and failure gauges of the cluster's pipes, in Prometheus text format.
     pub fn metrics(&self) -> String {
         let reports = self.reports.borrow().clone();
-        let (mut events, mut failures) = (String::new(), String::new());
-        // Pipe, class and topic names contain no characters that need escaping.
+        if reports.is_empty() {
+            return String::new();
+        }
+
+        let mut events = MetricFamily::counter(
+            "keld_pipe_events",
+            "Events by outcome, and by class for a source or by topic for a sink.",
+        );
+        let mut failures = MetricFamily::gauge(
+            "keld_pipe_failed",
+            "1 if the pipe has failed on this node, otherwise 0.",
+        );
         for (pipe, report) in &reports {
             let status = report.status();
-            let is_failed = u8::from(PipeState::of(&status) == Some(PipeState::Failed));
-            failures.push_str(&format!("keld_pipe_failed{{pipe=\"{pipe}\"}} {is_failed}\n"));
+            let labels = Labels::of("pipe", pipe);
             for (class, counts) in &status.counts {
                 for (outcome, count) in counts.named() {
-                    events.push_str(&format!(
-                        "keld_pipe_events_total{{pipe=\"{pipe}\",class=\"{class}\",outcome=\"{outcome}\"}} {count}\n"
-                    ));
+                    events.add(labels.and("class", class).and("outcome", outcome), count);
                 }
             }
+            failures.add(labels, PipeState::of(&status) == Some(PipeState::Failed));
         }
-        if failures.is_empty() {
-            return failures;
-        }
-        format!(
-            "# HELP keld_pipe_events Events by outcome, and by class for a source or by topic for a sink.\n\
-             # TYPE keld_pipe_events counter\n{events}\
-             # HELP keld_pipe_failed 1 if the pipe has failed on this node, otherwise 0.\n\
-             # TYPE keld_pipe_failed gauge\n{failures}"
-        )
+        keld_metrics::encode([events, failures])
     }
 
     /// Spawns a task that `stop` waits for.
@@ -153,6 +157,9 @@ pub fn start_standalone(worker: &WorkerContext, pipes: Vec<Pipe>, classes: Class
             report,
             // The broker applies the ACLs of this process's own user.
             permissions: Arc::default(),
+            tables: Arc::default(),
+            is_standalone: true,
+            matched: None,
             end: running.end.child_token(),
         };
         running.spawn(worker, thread, supervise(job));
@@ -192,9 +199,12 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
             classes_are.send_replace(Arc::new(state.classes.clone()));
         }
         let wanted = wanted(state, &worker.name);
+        let sources =
+            DatabaseSources::new(state.pipes.iter().map(|(name, it)| (name, &it.settings)));
         let mut is_changed = false;
         pipes.retain(|name, one| {
             let stays = wanted.get(name).is_some_and(|declared| **declared == one.declared)
+                && sources.orders(&one.declared.settings) == one.is_ordered
                 && state.owners.get(name) == one.ownership.as_ref();
             if !stays {
                 one.end.cancel();
@@ -206,7 +216,9 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
             if pipes.contains_key(name) {
                 continue;
             }
-            let parsed = Pipe::parse(name, &declared.settings, KINDS).map(Arc::new);
+            let parsed = Pipe::parse(name, &declared.settings, KINDS);
+            let parsed = parsed.map(|pipe| Arc::new(sources.resolve(pipe)));
+            let is_ordered = sources.orders(&declared.settings);
             let report = StatusReporter::new(&clock, &news, parsed.as_ref().ok().cloned());
             let ownership = state.owners.get(name).cloned();
             let end = running.end.child_token();
@@ -219,7 +231,18 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
                     let (report, end) = (Arc::clone(&report), end.clone());
                     let permissions =
                         Arc::new(OwnerPermissions::new(&authorizer, ownership.as_ref()));
-                    let job = PipeContext { worker, pipe, classes, report, permissions, end };
+                    let tables = Arc::default();
+                    let job = PipeContext {
+                        worker,
+                        pipe,
+                        classes,
+                        report,
+                        permissions,
+                        tables,
+                        is_standalone: false,
+                        matched: None,
+                        end,
+                    };
                     running.spawn(&job.worker.clone(), started, supervise(job));
                 }
                 // The pipe was created by a newer release.
@@ -227,9 +250,12 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
             }
             pipes.insert(
                 name.clone(),
-                RunningPipe { declared: declared.clone(), ownership, report, end },
+                RunningPipe { declared: declared.clone(), is_ordered, ownership, report, end },
             );
             is_changed = true;
+        }
+        for (name, one) in &pipes {
+            *one.report.gaps() = state.gaps.get(name).cloned().unwrap_or_default();
         }
         if is_changed {
             let reports = pipes.iter().map(|(name, one)| (name.clone(), Arc::clone(&one.report)));

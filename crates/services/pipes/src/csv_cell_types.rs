@@ -2,16 +2,13 @@
 
 use jiff::civil::Date;
 use keld_schemas::avro::{AvroSchema, Kind, TypeId};
+use keld_schemas::decimal::{self, DecimalType};
 use keld_schemas::json::{Json, Object};
 use keld_schemas::protobuf::ProtobufSchema;
 use serde_json::Value;
 
-use crate::decimals::{avro_decimal, decimal};
 use crate::expression::json_number;
 use crate::pipe_record::DecimalMark;
-
-/// How many `$ref`, `anyOf` and `oneOf` of a JSON Schema are followed for one column.
-const SUBSCHEMAS_MAX: usize = 32;
 
 /// A type that the schema allows for a CSV column. A cell is converted to the first allowed type
 /// that fits it, in the order of these variants.
@@ -26,11 +23,9 @@ pub(crate) enum CellType {
     Date,
     /// The time since the epoch, in units of this many nanoseconds.
     Timestamp(i128),
-    /// Avro's decimal: the unscaled number in two's complement, padded to `size` bytes if given.
-    Decimal {
-        scale: i64,
-        size: Option<usize>,
-    },
+    /// Another date or time: its count, or ISO 8601, which the serializer converts.
+    Time,
+    Decimal(DecimalType),
     /// An object or an array, which the cell holds as JSON.
     Nested,
 }
@@ -43,40 +38,30 @@ pub(crate) fn of_avro(schema: &AvroSchema, name: &str) -> Vec<CellType> {
     let of = |id: &TypeId| {
         let found = schema.get(*id);
         let logical = found.properties.get("logicalType").and_then(Json::as_str);
-        let scale = found.properties.get("scale").and_then(Json::as_i64).unwrap_or_default();
         match (&found.kind, logical) {
             (Kind::Null, _) => CellType::Null,
             (Kind::Boolean, _) => CellType::Boolean,
             (Kind::Int, Some("date")) => CellType::Date,
             (Kind::Long, Some("timestamp-millis")) => CellType::Timestamp(1_000_000),
             (Kind::Long, Some("timestamp-micros")) => CellType::Timestamp(1_000),
+            (Kind::Int | Kind::Long, _) if found.leaf().is_some() => CellType::Time,
             (Kind::Int | Kind::Long, _) => CellType::Integer,
             (Kind::Float | Kind::Double, _) => CellType::Number,
-            (Kind::Bytes, Some("decimal")) => CellType::Decimal { scale, size: None },
-            (Kind::Fixed(_, size), Some("decimal")) => {
-                CellType::Decimal { scale, size: Some(*size) }
+            (Kind::String | Kind::Bytes | Kind::Enum(..) | Kind::Fixed(..), _) => {
+                found.decimal().map_or(CellType::Text, CellType::Decimal)
             }
-            (Kind::String | Kind::Bytes | Kind::Enum(..) | Kind::Fixed(..), _) => CellType::Text,
             (Kind::Array(_) | Kind::Map(_) | Kind::Record(..) | Kind::Union(_), _) => {
                 CellType::Nested
             }
         }
     };
-    match &schema.get(field.of).kind {
-        Kind::Union(branches) => branches.iter().map(of).collect(),
-        _ => vec![of(&field.of)],
-    }
+    schema.branches(&field.of).iter().map(of).collect()
 }
 
-/// Returns the types to which a CSV cell may be converted for the property `name` of the JSON
-/// Schema `root`.
-pub(crate) fn of_json_schema(root: &Value, name: &str) -> Vec<CellType> {
-    let (mut types, mut pending) = (Vec::new(), vec![&root["properties"][name]]);
-    for _ in 0..SUBSCHEMAS_MAX {
-        let Some(schema) = pending.pop() else { break };
-        let pointer = schema["$ref"].as_str().and_then(|it| it.strip_prefix('#'));
-        pending.extend(pointer.and_then(|pointer| root.pointer(pointer)));
-        pending.extend(["anyOf", "oneOf"].iter().filter_map(|it| schema[it].as_array()).flatten());
+/// Returns the types to which a CSV cell may be converted for a property with the JSON `schemas`.
+pub(crate) fn of_json_schema(schemas: &[&Value]) -> Vec<CellType> {
+    let mut types = Vec::new();
+    for schema in schemas {
         let names =
             schema["type"].as_array().map_or(std::slice::from_ref(&schema["type"]), |it| it);
         types.extend(names.iter().filter_map(Value::as_str).map(|name| match name {
@@ -127,10 +112,10 @@ impl CellType {
     fn parse(self, cell: &str, mark: DecimalMark) -> Option<Value> {
         let text = cell.trim();
         let number = || match mark {
-            DecimalMark::Point => decimal(text),
+            DecimalMark::Point => decimal::parse(text),
             // A point may then separate thousands.
             DecimalMark::Comma if text.contains('.') => None,
-            DecimalMark::Comma => decimal(&text.replace(',', ".")),
+            DecimalMark::Comma => decimal::parse(&text.replace(',', ".")),
         };
         // Not `1.000`, which may mean a thousand, or `1.2E+17`, which has lost digits.
         let integer = || text.parse::<i128>().ok().map(|it| json_number(&it.into()));
@@ -152,7 +137,13 @@ impl CellType {
                 let nanoseconds = text.parse::<jiff::Timestamp>().ok()?.as_nanosecond();
                 i64::try_from(nanoseconds.div_euclid(unit)).ok().map(Value::from)
             }),
-            Self::Decimal { scale, size } => avro_decimal(&number()?, scale, size),
+            // The encoder reports too many digits before the point.
+            Self::Decimal(DecimalType { scale, .. }) => number()
+                .filter(|it| it.normalized().fractional_digit_count() <= scale)
+                .map(|it| json_number(&it)),
+            Self::Time => {
+                integer().or_else(|| keld_schemas::TimeValue::parse(text).map(|_| text.into()))
+            }
             Self::Nested => serde_json::from_str(text).ok(),
         }
     }
@@ -167,9 +158,10 @@ impl CellType {
             Self::Boolean => "true or false".to_owned(),
             Self::Date => "a date such as 2026-12-31".to_owned(),
             Self::Timestamp(_) => "a time with a zone, such as 2026-12-31T12:00:00Z".to_owned(),
-            Self::Decimal { scale, .. } => {
+            Self::Decimal(DecimalType { scale, .. }) => {
                 format!("a number such as {example} with at most {scale} decimal places")
             }
+            Self::Time => "an integer, or a date or time in ISO 8601".to_owned(),
             Self::Nested => "JSON".to_owned(),
         }
     }

@@ -87,7 +87,7 @@ fn cells(row: &mut Item) -> Option<&mut Map<String, Value>> {
     }
 }
 
-fn inferred(text: &str, mark: DecimalMark) -> Option<Value> {
+pub(crate) fn inferred(text: &str, mark: DecimalMark) -> Option<Value> {
     if text.is_empty() {
         return Some(Value::Null);
     }

@@ -204,6 +204,9 @@ pub enum RecordError {
     /// type.
     #[error("{0}")]
     Path(keld_filter::JsonPathError),
+    /// A condition cannot be decided.
+    #[error("{0}")]
+    UnknownUnit(keld_filter::UnknownUnit),
     /// The expression of `compute` fails on the record's values.
     #[error("cannot compute the field: {0}")]
     Compute(String),

@@ -230,10 +230,17 @@ impl Classes {
     /// Returns an event class that has the strictest value of each topic setting among all classes.
     /// It configures topics that several classes share.
     pub fn strictest(&self) -> Class {
-        let mut strictest = self.get(DEFAULT_CLASS).clone();
+        self.strictest_among(|_| true)
+    }
+
+    /// Like [`Self::strictest`], among the classes that satisfy `is_used`.
+    pub fn strictest_among(&self, is_used: impl Fn(&Class) -> bool) -> Class {
+        let usual = self.get(DEFAULT_CLASS);
+        let mut candidates = std::iter::once(usual).chain(&self.0);
+        let mut strictest = candidates.find(|class| is_used(class)).unwrap_or(usual).clone();
         let worth =
             |class: &Class| DURABILITIES.iter().position(|known| *known == class.durability);
-        for class in &self.0 {
+        for class in self.0.iter().filter(|class| is_used(class)) {
             strictest.replicas_min = strictest.replicas_min.max(class.replicas_min);
             strictest.retention_ms = match (strictest.retention_ms, class.retention_ms) {
                 (-1, _) | (_, -1) => -1,

@@ -7,19 +7,22 @@
 mod parser;
 #[cfg(test)]
 mod tests;
+mod time_units;
 
 use std::cmp::Ordering;
 use std::num::NonZeroU64;
 
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive as _, Zero as _};
 use keld_filter::{Condition, JsonPath, PathPattern};
-use keld_schemas::LogicalFields;
+use keld_schemas::decimal::{self, DIGITS_MAX};
+use keld_schemas::unchanged_toast::UNCHANGED;
+use keld_schemas::{Leaf, Node, TimeValue, TypeTree};
 use serde_json::Value;
 
 pub(crate) use self::parser::parse_assignment;
-use crate::decimals::{DIGITS_MAX, bounded, decimal};
+use self::time_units::CountUnit;
 use crate::error::RecordError;
-use crate::pipe_record::{Item, Payload, lossless_text};
+use crate::pipe_record::{Item, Payload, lossless_text, within_row};
 
 /// The significant digits of a quotient that is not exact, as in IEEE 754's decimal128.
 const QUOTIENT_DIGITS: NonZeroU64 = NonZeroU64::new(34).expect("not zero");
@@ -37,15 +40,13 @@ pub(crate) struct Assignment {
     expression: Expression,
 }
 
-/// The array items that `[]` stands for, the result for them, and the field that a function returned.
-type Computed<'a> = (Vec<usize>, Scalar, Option<&'a str>);
+/// The array items that `[]` stands for, and the result for them with its type.
+type Computed = (Vec<usize>, (Value, TypeTree));
 
 /// The record on which an expression is evaluated.
 #[derive(Clone, Copy)]
 struct Scope<'a> {
     item: &'a Item,
-    value: &'a Value,
-    types: &'a LogicalFields,
     /// The array items that `[]` stands for.
     indexes: &'a [usize],
 }
@@ -116,6 +117,8 @@ pub(crate) enum Scalar {
     Null,
     Bool(bool),
     Number(BigDecimal),
+    /// A date or a time, as a count of its unit.
+    Time(BigDecimal, CountUnit),
     Text(String),
 }
 
@@ -131,32 +134,63 @@ pub(crate) fn json_number(number: &BigDecimal) -> Value {
     Value::Number(text.parse().expect("plain decimal text is a JSON number"))
 }
 
+fn bounded(number: BigDecimal) -> Result<BigDecimal, String> {
+    Some(number).filter(decimal::is_bounded).ok_or_else(too_long)
+}
+
+fn too_long() -> String {
+    format!("a number has more than {DIGITS_MAX} digits")
+}
+
 impl Scalar {
-    /// The value of the field `name`. A binary decimal is a number.
-    fn of_field(types: &LogicalFields, name: &str, value: Option<&Value>) -> Result<Self, String> {
-        if let Some(digits) = value.and_then(|value| types.decimal(name, value)) {
+    /// The value of a field. A binary decimal is a number.
+    fn of_field(node: Option<Node<'_>>) -> Result<Self, String> {
+        if let Some(digits) = node.and_then(Node::decimal) {
             return Self::Text(digits).number().map(Self::Number);
         }
 
-        Ok(match value {
+        let leaf =
+            node.and_then(|it| it.types.leaf()).filter(|it| !matches!(it, Leaf::AssignedCount(_)));
+        let unit =
+            leaf.and_then(Leaf::unit).map(|(of, nanos)| CountUnit { of, nanos, is_span: false });
+        Ok(match node.map(|it| it.value) {
             None | Some(Value::Null) => Self::Null,
             Some(Value::Bool(value)) => Self::Bool(*value),
             Some(Value::String(text)) => Self::Text(text.clone()),
-            Some(Value::Number(number)) => Self::Number(
-                decimal(number.as_str())
-                    .ok_or_else(|| format!("a number has more than {DIGITS_MAX} digits"))?,
-            ),
+            Some(Value::Number(number)) => {
+                Self::counted(unit, decimal::parse(number.as_str()).ok_or_else(too_long)?)
+            }
             Some(Value::Array(_) | Value::Object(_)) => {
                 return Err("an operand is an object or an array: name one of its fields".into());
             }
         })
     }
 
+    fn counted(unit: Option<CountUnit>, number: BigDecimal) -> Self {
+        match unit {
+            Some(unit) => Self::Time(number, unit),
+            None => Self::Number(number),
+        }
+    }
+
+    fn unit(&self) -> Option<CountUnit> {
+        if let Self::Time(_, unit) = self { Some(*unit) } else { None }
+    }
+
+    /// The value of a time, or of text in ISO 8601, in nanoseconds.
+    fn nanos(&self) -> Option<BigDecimal> {
+        match self {
+            Self::Time(count, unit) if unit.is_time() => Some(count * BigDecimal::from(unit.nanos)),
+            Self::Text(text) => Some(TimeValue::parse(text)?.nanos.into()),
+            _ => None,
+        }
+    }
+
     fn into_json(self) -> Value {
         match self {
             Self::Null => Value::Null,
             Self::Bool(value) => value.into(),
-            Self::Number(number) => json_number(&number),
+            Self::Number(number) | Self::Time(number, _) => json_number(&number),
             Self::Text(text) => text.into(),
         }
     }
@@ -166,15 +200,15 @@ impl Scalar {
         match self {
             Self::Null => String::new(),
             Self::Bool(value) => value.to_string(),
-            Self::Number(number) => json_number(number).to_string(),
+            Self::Number(number) | Self::Time(number, _) => json_number(number).to_string(),
             Self::Text(text) => text.clone(),
         }
     }
 
     fn number(&self) -> Result<BigDecimal, String> {
         let number = match self {
-            Self::Number(number) => Some(number.clone()),
-            Self::Text(text) => decimal(text),
+            Self::Number(number) | Self::Time(number, _) => Some(number.clone()),
+            Self::Text(text) => decimal::parse(text),
             Self::Null | Self::Bool(_) => None,
         };
         number.ok_or_else(|| format!("`{:.40}` is not a number", self.text()))
@@ -193,81 +227,108 @@ impl Scalar {
     /// text. With `is_equality`, two strings are always compared as text, so that `007` differs
     /// from `7`. Returns `None` if the values are not comparable.
     fn compare(&self, other: &Self, is_equality: bool) -> Option<Ordering> {
+        if self.unit().or(other.unit()).is_some()
+            && let Some((one, two)) = self.nanos().zip(other.nanos())
+        {
+            return Some(one.cmp(&two));
+        }
+
         match (self, other, self.number(), other.number()) {
             (Self::Null, Self::Null, ..) => is_equality.then_some(Ordering::Equal),
             (Self::Null, ..) | (_, Self::Null, ..) => None,
             (Self::Text(one), Self::Text(two), ..) if is_equality => Some(one.cmp(two)),
             (.., Ok(one), Ok(two)) => Some(one.cmp(&two)),
-            (Self::Number(_), ..) | (_, Self::Number(_), ..) => None,
+            (Self::Number(_) | Self::Time(..), ..) | (_, Self::Number(_) | Self::Time(..), ..) => {
+                None
+            }
             _ => Some(self.text().cmp(&other.text())),
         }
     }
 }
 
+const OUTSIDE_DAY: &str = "`compute` has moved a time of day past midnight, so it stays a count: \
+    use if() to add or subtract a day";
+
 impl Assignment {
-    /// The name of the field that is set.
-    pub(crate) fn field_name(&self) -> Option<&str> {
-        self.field.last_field()
-    }
-
-    /// The name of the field that is copied with its type, if the expression is only a field.
-    pub(crate) fn copied_name(&self) -> Option<&str> {
-        let Expression::Field(from) = &self.expression else { return None };
-        Some(from.last_field().unwrap_or_default())
-    }
-
-    /// Whether the result may be the unchanged value of a field whose name is `wanted`.
-    pub(crate) fn may_copy(&self, wanted: &dyn Fn(&str) -> bool) -> bool {
-        self.expression.may_return(wanted)
-    }
-
     /// Sets the field. All items are computed from the record as it was before.
     pub(crate) fn apply(&self, item: &mut Item) -> Result<(), RecordError> {
         item.json()?;
-        let results = self.evaluate(item).map_err(RecordError::Compute)?;
+        if item.lacks_row_for(self.field.leading_segments()) {
+            return Ok(());
+        }
 
-        for (indexes, result, origin) in results {
-            let result = result.into_json();
-            if let Some(from) = self.copied_name().or(origin) {
-                item.copy_type(from, self.field_name().unwrap_or_default(), &result);
+        for (indexes, result) in self.evaluate(item).map_err(RecordError::Compute)? {
+            let target = self.field.leading_segments();
+            let is_other_field = match &self.expression {
+                Expression::Field(from) => {
+                    within_row(from.leading_segments()) != within_row(target)
+                }
+                _ => matches!(result.1.leaf(), Some(Leaf::Count(_) | Leaf::ImpliedCount(..))),
+            };
+            if is_other_field && !self.field.has_wildcard() {
+                item.note_replaced(target, &result.1);
             }
-            self.field.put(item.json()?, &indexes, result).map_err(RecordError::Path)?;
+            let time = Node { value: &result.0, types: &result.1 }.time();
+            if time.is_some_and(|it| it.of.is_time_of_day() && it.text().is_none()) {
+                item.warning = item.warning.or(Some(OUTSIDE_DAY));
+            }
+            self.field.put(&mut item.node_mut()?, &indexes, result).map_err(RecordError::Path)?;
         }
         Ok(())
     }
 
-    fn evaluate(&self, item: &Item) -> Result<Vec<Computed<'_>>, String> {
-        let Payload::Json(value) = &item.value else { return Ok(Vec::new()) };
-        let wrapped = LogicalFields::of_wrapper(value);
-        let types = wrapped.as_ref().unwrap_or(&item.logical_fields);
-
+    fn evaluate(&self, item: &Item) -> Result<Vec<Computed>, String> {
         let mut results = Vec::new();
         let mut text_bytes = 0;
-        for indexes in self.field.items(value) {
-            let copied = match &self.expression {
-                Expression::Field(path) => path.get(value, &indexes).and_then(Value::as_str),
-                _ => None,
-            };
-            // A copy of a binary decimal keeps its bytes, which `convert` takes at any length.
-            let result = match copied {
-                Some(text) => Scalar::Text(text.to_owned()),
-                None => {
-                    self.expression.evaluate(Scope { item, value, types, indexes: &indexes })?
-                }
-            };
-            if let (Scalar::Text(text), true) = (&result, self.field.has_wildcard()) {
+        for indexes in self.field.items(item.node().value) {
+            let result = self.result(Scope { item, indexes: &indexes })?;
+            if let (Value::String(text), true) = (&result.0, self.field.has_wildcard()) {
                 text_bytes += text.len();
             }
             if text_bytes > ALL_TEXT_BYTES_MAX {
                 return Err(format!("the results exceed {ALL_TEXT_BYTES_MAX} bytes"));
             }
-            let is_typed_call =
-                matches!(self.expression, Expression::Call(..)) && !item.types().is_empty();
-            let scope = Scope { item, value, types, indexes: &indexes };
-            let origin = is_typed_call.then(|| self.expression.origin(&result, scope)).flatten();
-            results.push((indexes, result, origin));
+            results.push((indexes, result));
         }
         Ok(results)
+    }
+
+    fn result(&self, scope: Scope<'_>) -> Result<(Value, TypeTree), String> {
+        // A copy of a binary decimal keeps its bytes, which `convert` takes at any length.
+        if let Expression::Field(path) = &self.expression
+            && let Some(copied) = scope.field(path).filter(|it| it.value.is_string())
+        {
+            return Ok((copied.value.clone(), copied.types.clone()));
+        }
+
+        let result = self.expression.evaluate(scope)?;
+        let all = &scope.item.types;
+        let unit = result.unit().filter(|unit| unit.is_time());
+        if all.is_uniform() && unit.is_none() {
+            return Ok((result.into_json(), all.ordinary()));
+        }
+
+        // A field that its schema declares as a time stays one.
+        let declared = match scope.field(&self.field).and_then(|it| it.types.leaf()) {
+            Some(Leaf::Count(of) | Leaf::AssignedCount(of)) => Some(of),
+            _ => None,
+        };
+        let leaf = match (self.expression.origin(&result, scope), unit) {
+            (Some(leaf), _) => Some(leaf),
+            (None, Some(unit)) => {
+                Some(declared.and(unit.leaf().time_type()).map_or(unit.leaf(), Leaf::Count))
+            }
+            (None, None) => declared
+                .filter(|_| matches!(result, Scalar::Number(_) | Scalar::Null))
+                .map(Leaf::AssignedCount),
+        };
+        Ok((result.into_json(), leaf.map_or_else(|| all.ordinary(), TypeTree::Leaf)))
+    }
+}
+
+impl<'a> Scope<'a> {
+    fn field(self, path: &PathPattern) -> Option<Node<'a>> {
+        path.get(self.item.node(), self.indexes)
     }
 }
 
@@ -281,19 +342,12 @@ impl Expression {
         }
     }
 
-    fn may_return(&self, wanted: &dyn Fn(&str) -> bool) -> bool {
-        match self {
-            Self::Field(path) => wanted(path.last_field().unwrap_or_default()),
-            _ => self.choices().iter().any(|it| it.may_return(wanted)),
-        }
-    }
-
-    /// The name of the field whose JSON this expression has returned as `result`.
-    fn origin(&self, result: &Scalar, scope: Scope<'_>) -> Option<&str> {
+    /// The logical type of the field whose JSON this expression has returned as `result`.
+    fn origin(&self, result: &Scalar, scope: Scope<'_>) -> Option<Leaf> {
         let chosen = match self {
             Self::Field(path) => {
-                let is_same = *path.get(scope.value, scope.indexes)? == result.clone().into_json();
-                return path.last_field().filter(|_| is_same);
+                let field = scope.field(path)?;
+                return field.types.leaf().filter(|_| *field.value == result.clone().into_json());
             }
             Self::Call(Function::If, all) => {
                 let holds = all.first()?.evaluate(scope).ok()?.is_true().ok()?;
@@ -305,45 +359,46 @@ impl Expression {
     }
 
     fn evaluate(&self, scope: Scope<'_>) -> Result<Scalar, String> {
-        let Scope { item, value, types, indexes } = scope;
+        let item = scope.item;
+        let holds = |item: &Item, condition| {
+            item.is(condition).map(Scalar::Bool).map_err(|it| it.to_string())
+        };
         let text = |bytes: Option<&[u8]>| {
             bytes.map_or(Scalar::Null, |bytes| Scalar::Text(lossless_text(bytes).into_owned()))
         };
         Ok(match self {
             Self::Literal(value) => value.clone(),
-            Self::Field(path) => {
-                let name = path.last_field().unwrap_or_default();
-                Scalar::of_field(types, name, path.get(value, indexes))?
-            }
+            Self::Field(path) => Scalar::of_field(scope.field(path))?,
             Self::KeyField(path) => {
                 let key = item.key.as_deref().unwrap_or_default();
                 let key: Value = serde_json::from_slice(key).unwrap_or_default();
-                let wrapped = LogicalFields::of_wrapper(&key);
-                let types = wrapped.as_ref().unwrap_or(&item.logical_fields);
-                Scalar::of_field(types, path.last_field().unwrap_or_default(), path.get(&key))?
+                let wrapped = TypeTree::of_wrapper(&key);
+                let types = wrapped.as_ref().unwrap_or(&item.key_types);
+                Scalar::of_field(path.node(Node { value: &key, types }))?
             }
             Self::Header(name) => text(item.header(name.as_bytes())),
-            Self::Holds(condition) => Scalar::Bool(item.is(condition)),
+            Self::Holds(condition) => holds(item, condition)?,
             Self::HoldsFor(operand, condition) => {
                 let value = match operand.evaluate(scope)? {
                     Scalar::Null => Payload::Nothing,
                     scalar => Payload::Bytes(scalar.text().into()),
                 };
-                Scalar::Bool(Item { value, ..Item::default() }.is(condition))
+                holds(&Item { value, ..Item::default() }, condition)?
+            }
+            Self::Key if item.key_types.leaf().is_some_and(Leaf::is_binary_decimal) => {
+                Self::KeyField(Vec::new().into()).evaluate(scope)?
             }
             Self::Key => text(item.key.as_deref()),
             Self::Topic => Scalar::Text(item.topic.clone()),
             Self::Partition => Scalar::Number(item.partition.into()),
             Self::Offset => Scalar::Number(item.offset.into()),
-            Self::Timestamp => Scalar::Number(item.timestamp_ms.into()),
+            Self::Timestamp => Scalar::Time(item.timestamp_ms.into(), CountUnit::OF_RECORDS),
             Self::Not(inner) => Scalar::Bool(!inner.evaluate(scope)?.is_true()?),
             Self::Chain(first, rest) => {
                 if let (Self::Field(path), [(operator, Self::Literal(Scalar::Text(literal)))]) =
                     (&**first, &rest[..])
                     && operator.is_comparison()
-                    && let Some(found) = path.get(value, indexes)
-                    && let Some(order) =
-                        types.compare(path.last_field().unwrap_or_default(), found, literal)
+                    && let Some(order) = scope.field(path).and_then(|it| it.compare(literal))
                 {
                     let order = Scalar::Number((order as i8).into());
                     return operator.apply(&order, || Ok(Scalar::Number(BigDecimal::zero())));
@@ -374,16 +429,23 @@ impl Operator {
         left: &Scalar,
         right: impl FnOnce() -> Result<Scalar, String>,
     ) -> Result<Scalar, String> {
-        let order = |right: Scalar| left.compare(&right, false);
+        let order = |right: Scalar| match (left, &right) {
+            (Scalar::Number(_), Scalar::Text(text)) if TimeValue::parse(text).is_some() => {
+                Err(format!(
+                    "a number whose time unit is unknown is compared with {text}: write a number"
+                ))
+            }
+            _ => Ok(left.compare(&right, matches!(self, Self::Equal | Self::NotEqual))),
+        };
         Ok(Scalar::Bool(match self {
             Self::Or => left.is_true()? || right()?.is_true()?,
             Self::And => left.is_true()? && right()?.is_true()?,
-            Self::Equal => left.compare(&right()?, true).is_some_and(Ordering::is_eq),
-            Self::NotEqual => !left.compare(&right()?, true).is_some_and(Ordering::is_eq),
-            Self::Less => order(right()?).is_some_and(Ordering::is_lt),
-            Self::LessOrEqual => order(right()?).is_some_and(Ordering::is_le),
-            Self::Greater => order(right()?).is_some_and(Ordering::is_gt),
-            Self::GreaterOrEqual => order(right()?).is_some_and(Ordering::is_ge),
+            Self::Equal => order(right()?)?.is_some_and(Ordering::is_eq),
+            Self::NotEqual => !order(right()?)?.is_some_and(Ordering::is_eq),
+            Self::Less => order(right()?)?.is_some_and(Ordering::is_lt),
+            Self::LessOrEqual => order(right()?)?.is_some_and(Ordering::is_le),
+            Self::Greater => order(right()?)?.is_some_and(Ordering::is_gt),
+            Self::GreaterOrEqual => order(right()?)?.is_some_and(Ordering::is_ge),
             _ => return self.calculate(left, &right()?),
         }))
     }
@@ -392,6 +454,7 @@ impl Operator {
         if *left == Scalar::Null || *right == Scalar::Null {
             return Ok(Scalar::Null);
         }
+        let unit = CountUnit::of_result(self, left, right)?;
         let (left, right) = (left.number()?, right.number()?);
         let scales = [&left, &right].map(|it| it.fractional_digit_count().max(0));
         // The library drops the scale of a zero or a one, and `0.00` should not become `0`.
@@ -406,7 +469,7 @@ impl Operator {
                 quotient => quotient.with_precision_round(QUOTIENT_DIGITS, RoundingMode::HalfEven),
             },
         };
-        bounded(result).map(Scalar::Number)
+        Ok(Scalar::counted(unit, bounded(result)?))
     }
 }
 
@@ -418,7 +481,8 @@ impl Function {
         let mut values = arguments.iter().map(|it| it.evaluate(scope));
         let first = values.next().transpose()?.unwrap_or(Scalar::Null);
         let rounded = |places: i64, mode| {
-            bounded(first.number()?.with_scale_round(places, mode)).map(Scalar::Number)
+            bounded(first.number()?.with_scale_round(places, mode))
+                .map(|it| Scalar::counted(first.unit(), it))
         };
         match self {
             Self::If => Ok(argument(if first.is_true()? { 1 } else { 2 })?.unwrap_or(Scalar::Null)),
@@ -434,16 +498,24 @@ impl Function {
                         return Err(format!("the result exceeds {TEXT_BYTES_MAX} bytes"));
                     }
                 }
+                if text.contains(UNCHANGED) {
+                    return Err("the event lacks an unchanged large value: set REPLICA IDENTITY FULL on its table".to_owned());
+                }
                 Ok(Scalar::Text(text))
             }
             Self::Min | Self::Max => {
                 let all = [Ok(first)].into_iter().chain(values);
-                let numbers = all.filter(|it| *it != Ok(Scalar::Null)).map(|it| it?.number());
-                let numbers = numbers.collect::<Result<Vec<_>, _>>()?.into_iter();
-                let found = if self == Self::Min { numbers.min() } else { numbers.max() };
-                Ok(found.map_or(Scalar::Null, Scalar::Number))
+                let wanted = if self == Self::Min { Ordering::Less } else { Ordering::Greater };
+                all.filter(|it| *it != Ok(Scalar::Null)).try_fold(Scalar::Null, |best, next| {
+                    let next = next.and_then(|it| Ok(Scalar::counted(it.unit(), it.number()?)))?;
+                    // Of equal numbers, `min` returns the first and `max` the last.
+                    let order = next.compare(&best, false).map(|it| it.then(Ordering::Greater));
+                    Ok(if order.is_none_or(|it| it == wanted) { next } else { best })
+                })
             }
             _ if first == Scalar::Null => Ok(Scalar::Null),
+            // The result for an unchanged large value is unchanged too.
+            _ if matches!(&first, Scalar::Text(text) if text == UNCHANGED) => Ok(first),
             Self::Abs => Ok(Scalar::Number(first.number()?.abs())),
             Self::Ceil => rounded(0, RoundingMode::Ceiling),
             Self::Floor => rounded(0, RoundingMode::Floor),

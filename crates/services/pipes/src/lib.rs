@@ -8,34 +8,38 @@
 //!
 //! `keld-connect` does the I/O. The conditions and paths of transforms are in `keld-filter`.
 
+mod ascii_runs;
 mod avro_paths;
 mod backoff;
 pub mod change_event;
+pub mod class_topics;
 pub mod commit_order;
 mod csv_cell_types;
 pub mod csv_conversion;
-mod decimals;
 mod did_you_mean;
 mod error;
 mod event_priority_class;
+mod event_text;
+pub mod exclusions;
 mod expression;
-mod field_forms;
+mod input_gap;
 pub mod json_request_bodies;
 pub mod line_framing;
+mod literal_placeholders;
+mod log_layout;
 mod log_level;
 mod log_line_parser;
 mod log_normalization;
-mod logical_names;
-pub mod logical_types;
+mod log_reader;
 mod lookup_tables;
 mod memory_budget;
 pub mod mysql;
 pub mod otlp;
 mod pipe;
+mod pipe_activity;
 mod pipe_owner;
 mod pipe_record;
 mod pipe_topics;
-mod plan_caches;
 pub mod postgres;
 pub mod postgres_upsert;
 pub mod rows;
@@ -43,11 +47,13 @@ mod schema_evolution;
 mod schema_serializer;
 mod stored_pipes;
 pub mod syslog;
+mod table_status;
 pub mod timestamps;
 mod transform;
 mod transform_runner;
-mod type_plan;
+mod type_headers;
 mod url_redaction;
+pub mod whole_transactions;
 
 pub use backoff::RestartBackoff;
 pub use error::{
@@ -55,18 +61,23 @@ pub use error::{
     StageError, UnreadableRecord,
 };
 pub use event_priority_class::{Class, Classes, Overload, Priority};
-pub use field_forms::FieldForms;
+pub use input_gap::{InputCheckpoint, InputCheckpoints, InputGap};
+pub use log_layout::dates::{LogZone, UnknownZone};
 pub use log_level::{Level, LevelScale};
 pub use log_line_parser::Line;
 pub use log_normalization::Event;
+pub use log_reader::{Extraction, LineLayout, LineSyntax, LogOptions, LogReader};
 pub use lookup_tables::LookupTables;
 pub use memory_budget::{Admission, MemoryBudget, SamplingDecision};
 pub use pipe::{CLASS, ConnectorTypes, Kind, Options, Pipe, PipeDirection, Setting, SettingType};
+pub use pipe_activity::{Activity, FileActivity, RateMeter, StepCounts};
 pub use pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
-pub use pipe_record::{DecimalMark, Encoded, Item, Payload, SchemaVersions, lossless_text};
-pub use schema_serializer::RegisteredSchema;
+pub use pipe_record::{DecimalMark, Item, LatestSchema, Payload, lossless_text};
+pub use schema_serializer::{RegisteredSchema, StringInput};
 pub use stored_pipes::{
     Change, Counts, PipeDefinition, Record, Refused, State, Status, TOPIC, TopicOrigin,
 };
+pub use table_status::{TableState, TableStatus, TableStatuses};
 pub use transform::{MatchCounts, Transform};
+pub use type_headers::TypeHeaders;
 pub use url_redaction::HIDDEN;

@@ -17,18 +17,8 @@ pub enum Level {
     Fatal,
 }
 
-/// Lower-case level names of Log4j, Logback, syslog, Python, `java.util.logging` and Go loggers.
-const NAMES: [(Level, &[&str]); 6] = [
-    (
-        Level::Fatal,
-        &["fatal", "emerg", "emergency", "alert", "crit", "critical", "panic", "dpanic"],
-    ),
-    (Level::Error, &["error", "err", "severe"]),
-    (Level::Warn, &["warn", "warning"]),
-    (Level::Info, &["info", "notice", "information", "informational", "config"]),
-    (Level::Debug, &["debug", "fine", "finer"]),
-    (Level::Trace, &["trace", "finest", "verbose", "notset"]),
-];
+/// The length of the longest level name, `informational`.
+const NAME_BYTES_MAX: usize = 13;
 
 /// Syslog severity names, indexed by number.
 pub(crate) const SEVERITIES: [&str; 8] =
@@ -50,19 +40,69 @@ impl Level {
     /// Parses a level name of any supported system, such as `WARNING`, `crit` or `INFO2`.
     pub fn of_name(name: &str) -> Option<Self> {
         // OpenTelemetry appends a digit for sub-levels.
-        let name = name.trim().trim_end_matches(['2', '3', '4']);
-        let is_one = |known: &&str| name.eq_ignore_ascii_case(known);
-        NAMES.iter().find(|(_, names)| names.iter().any(&is_one)).map(|(level, _)| *level)
+        let mut name = name.trim().as_bytes();
+        while let [start @ .., b'2'..=b'4'] = name {
+            name = start;
+        }
+        in_lower_case(name, Self::of_full_name)
+    }
+
+    /// Like [`Self::of_name`], for a log line's level column, which may be abbreviated or numbered.
+    pub(crate) fn of_label(label: &str) -> Option<Self> {
+        let ([name @ .., b'0'..=b'9'] | name) = label.as_bytes();
+        in_lower_case(name, |name| Self::of_full_name(name).or_else(|| Self::of_abbreviation(name)))
+    }
+
+    /// The names of Log4j, Logback, syslog, Python, `java.util.logging` and Go loggers.
+    fn of_full_name(name: &[u8]) -> Option<Self> {
+        Some(match name {
+            b"fatal" | b"emerg" | b"emergency" | b"alert" | b"crit" | b"critical" | b"panic"
+            | b"dpanic" => Self::Fatal,
+            b"error" | b"err" | b"severe" => Self::Error,
+            b"warn" | b"warning" => Self::Warn,
+            b"info" | b"notice" | b"information" | b"informational" | b"config" => Self::Info,
+            b"debug" | b"fine" | b"finer" => Self::Debug,
+            b"trace" | b"finest" | b"verbose" | b"notset" => Self::Trace,
+            _ => return None,
+        })
+    }
+
+    /// The short names of Serilog, .NET, zerolog and Logrus.
+    fn of_abbreviation(name: &[u8]) -> Option<Self> {
+        Some(match name {
+            b"ftl" | b"fata" | b"pani" | b"pnc" | b"crt" => Self::Fatal,
+            b"erro" | b"eror" | b"fail" | b"failure" => Self::Error,
+            b"wrn" => Self::Warn,
+            b"inf" => Self::Info,
+            b"dbg" | b"dbug" | b"debu" => Self::Debug,
+            b"trc" | b"trce" | b"trac" | b"vrb" => Self::Trace,
+            _ => return None,
+        })
+    }
+
+    /// Parses the one-letter levels of klog, Android, MongoDB and Telegraf.
+    pub(crate) fn of_letter(letter: &str) -> Option<Self> {
+        let ([letter] | [letter, b'!']) = letter.as_bytes() else { return None };
+        Some(match letter {
+            b'V' | b'T' => Self::Trace,
+            b'D' => Self::Debug,
+            b'I' | b'N' => Self::Info,
+            b'W' => Self::Warn,
+            b'E' => Self::Error,
+            b'F' | b'C' => Self::Fatal,
+            _ => return None,
+        })
     }
 
     /// Infers a level from a word of a log message, including words such as `failed`.
     pub fn of_word(word: &str) -> Option<Self> {
-        let failures = ["errors", "failed", "failure", "exception"];
-        if failures.iter().any(|known| word.eq_ignore_ascii_case(known)) {
-            return Some(Self::Error);
-        }
-        // In free text, `config` is rarely a level.
-        Self::of_name(word).filter(|_| !word.eq_ignore_ascii_case("config"))
+        in_lower_case(word.as_bytes(), |name| match name {
+            b"errors" | b"failed" | b"failure" | b"exception" => Some(Self::Error),
+            // In free text, `config` is rarely a level.
+            b"config" => None,
+            [.., b'2'..=b'4'] => Self::of_name(word),
+            _ => Self::of_full_name(name),
+        })
     }
 
     /// Converts an OpenTelemetry severity number from 1 to 24. Other numbers give `None`.
@@ -101,6 +141,23 @@ impl Level {
             60.. => Self::Fatal,
         }
     }
+}
+
+/// Looks `word` up in lower case. It does not allocate, because each word of a line comes here.
+pub(crate) fn in_lower_case(
+    word: &[u8],
+    find: impl FnOnce(&[u8]) -> Option<Level>,
+) -> Option<Level> {
+    // Every name starts with a letter, and has at least three.
+    if !matches!(word, [b'a'..=b'z' | b'A'..=b'Z', _, _, ..]) {
+        return None;
+    }
+
+    let mut buffer = [0; NAME_BYTES_MAX];
+    let name = buffer.get_mut(..word.len())?;
+    name.copy_from_slice(word);
+    name.make_ascii_lowercase();
+    find(name)
 }
 
 /// The meaning of a numeric log level, which differs between logging libraries.

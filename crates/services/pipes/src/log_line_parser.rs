@@ -5,11 +5,13 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use crate::log_layout::file_layout::FileLayout;
+use crate::log_layout::line_scan::LineScan;
 use crate::log_level::{Level, LevelScale};
 use crate::log_normalization::Event;
-use crate::timestamps;
+use crate::{ascii_runs, timestamps};
 
 /// The fields of a log line, borrowed from the line.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,17 +26,14 @@ pub struct Line<'a> {
     pub message: &'a str,
 }
 
-/// How many words at the start of a log line are searched for a log level.
-const LEVEL_WORDS_MAX: usize = 12;
-
 impl<'a> Line<'a> {
     /// Parses a log line.
     pub fn read(line: &'a str) -> Self {
         let (priority, rest) = syslog_priority(line);
         let (time_ns, message) = leading_time(rest);
         let level = priority.or_else(|| {
-            let mut words = words(message).take(LEVEL_WORDS_MAX);
-            words.find_map(|word| Some((Level::of_word(word)?, word)))
+            let found = FileLayout::default().level(rest, &LineScan::of(rest))?;
+            Some((found.level, found.word))
         });
         Self { level, program: program(message), time_ns, message }
     }
@@ -44,31 +43,50 @@ impl Event {
     /// Converts a log line to a normalized event. If the line is a JSON object, the event is built
     /// from its fields.
     pub fn of_line(text: &str, now_ns: i64) -> Self {
-        Self::of_line_scaled(text, now_ns, LevelScale::Auto)
+        let text = &*without_colours(text);
+        if let Some(fields) = json_object(text) {
+            return Self::of_json(fields.into(), now_ns);
+        }
+        let level = Line::read(text).level.map_or("", |(level, _)| level.name()).to_owned();
+        Self { level, ..Self::of_line_without_level(text, now_ns, LevelScale::Auto) }
     }
 
-    /// Like [`Self::of_line`], but interprets numeric log levels in a JSON line according to
-    /// `scale`.
-    pub fn of_line_scaled(text: &str, now_ns: i64, scale: LevelScale) -> Self {
-        let text = &*without_colours(text);
-        if text.starts_with('{')
-            && let Ok(value @ Value::Object(_)) = serde_json::from_str(text)
-        {
-            return Self::of_json_scaled(value, now_ns, scale);
+    /// Like [`Self::of_line`], for text without colours. Only JSON gets a level.
+    pub(crate) fn of_line_without_level(text: &str, now_ns: i64, scale: LevelScale) -> Self {
+        if let Some(fields) = json_object(text) {
+            return Self::of_json_scaled(fields.into(), now_ns, scale);
         }
-        let line = Line::read(text);
-        Self {
-            ts_ns: line.time_ns.unwrap_or(now_ns),
-            level: line.level.map_or_else(String::new, |(level, _)| level.name().to_owned()),
-            service: line.program.unwrap_or_default().to_owned(),
-            msg: line.message.to_owned(),
-            ..Self::default()
-        }
+        let (time_ns, message) = leading_time(syslog_priority(text).1);
+        let service = program(message).unwrap_or_default().to_owned();
+        Self { service, ..Self::of_text(message, time_ns.unwrap_or(now_ns)) }
     }
 }
 
+pub(crate) fn json_object(text: &str) -> Option<Map<String, Value>> {
+    let mut fields: Map<String, Value> =
+        text.starts_with('{').then(|| serde_json::from_str(text).ok())??;
+
+    // A logger writes its level first, and repeats the key for an attribute of that name.
+    if let Some(own) = first_of_several_levels(text).filter(|it| fields.get("level") != Some(it))
+        && let Some(attribute) = fields.insert("level".to_owned(), own)
+    {
+        fields.entry("level_2").or_insert(attribute);
+    }
+    Some(fields)
+}
+
+fn first_of_several_levels(text: &str) -> Option<Value> {
+    const KEY: &str = "\"level\":";
+    let (before, after) = text.split_once(KEY).filter(|(_, after)| after.contains(KEY))?;
+    let (value, _) = after.split_once(',')?;
+    // This is JSON only if the key is not nested.
+    let mut start: Map<String, Value> =
+        serde_json::from_str(&format!("{before}{KEY}{value}}}")).ok()?;
+    start.shift_remove("level")
+}
+
 /// Removes a terminal's colour codes, such as `ESC[31m`.
-fn without_colours(text: &str) -> Cow<'_, str> {
+pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
     if !text.contains('\x1b') {
         return Cow::Borrowed(text);
     }
@@ -89,13 +107,9 @@ fn without_colours(text: &str) -> Cow<'_, str> {
     Cow::Owned(plain)
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty())
-}
-
 /// Parses a leading syslog priority such as `<34>`, which is facility × 8 + severity (RFC 5424
 /// §6.2.1). Returns its log level, if there is one, and the remaining text.
-fn syslog_priority(line: &str) -> (Option<(Level, &str)>, &str) {
+pub(crate) fn syslog_priority(line: &str) -> (Option<(Level, &str)>, &str) {
     let Some((number, rest)) = line.strip_prefix('<').and_then(|text| text.split_once('>')) else {
         return (None, line);
     };
@@ -113,19 +127,29 @@ fn syslog_priority(line: &str) -> (Option<(Level, &str)>, &str) {
 /// Parses a date and time at the start of a log line, which may be in brackets. Returns it in
 /// nanoseconds since the epoch, if there is one, and the remaining text.
 fn leading_time(text: &str) -> (Option<i64>, &str) {
-    match timestamps::leading(text.trim_start_matches(['[', ' '])) {
-        Some((time, rest)) => (Some(time), rest.trim_start_matches([']', ' ', ':'])),
+    match timestamps::leading(ascii_runs::split(text, |it| matches!(it, b'[' | b' ')).1) {
+        Some((time, rest)) => {
+            (Some(time), ascii_runs::split(rest, |it| matches!(it, b']' | b' ' | b':')).1)
+        }
         None => (None, text),
     }
 }
 
 /// Extracts the program name from `host program[pid]: text` or `program: text`.
 pub(crate) fn program(text: &str) -> Option<&str> {
-    let head = text.split(": ").next().filter(|head| head.len() < text.len())?;
-    let name = head.split_whitespace().last()?;
-    let name = name.split('[').next().unwrap_or(name);
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./@".contains(c);
-    let fits = !name.is_empty() && name.len() <= 64 && name.chars().all(plain);
+    let bytes = text.as_bytes();
+    let end = memchr::memchr_iter(b':', bytes).find(|at| bytes.get(at + 1) == Some(&b' '))?;
+    let before = text.get(..end)?;
+    let word = match ascii_runs::split_end(before, |it| it.is_ascii_graphic()) {
+        (start, word) if !word.is_empty() && matches!(start.as_bytes(), [] | [.., b' ']) => word,
+        _ => before.split_whitespace().next_back()?,
+    };
+
+    let (name, rest) = ascii_runs::split(
+        word,
+        |it| matches!(it, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'/' | b'@'),
+    );
+    let fits = !name.is_empty() && name.len() <= 64 && matches!(rest.as_bytes(), [] | [b'[', ..]);
     (fits && Level::of_word(name).is_none()).then_some(name)
 }
 

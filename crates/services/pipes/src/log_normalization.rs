@@ -39,16 +39,30 @@ const AHEAD_MS: i64 = 60_000;
 const BEHIND_MS: i64 = 24 * 3_600_000;
 
 /// The names that logging libraries use for the timestamp field, in order of preference.
-const TIMES: [&str; 8] =
+pub(crate) const TIMES: [&str; 8] =
     ["ts", "time", "timestamp", "@timestamp", "datetime", "eventTime", "created", "date"];
 const LEVELS: [&str; 7] =
     ["level", "severity", "levelname", "log.level", "severityText", "severitytext", "lvl"];
+/// Where the JSON of ECS, Monolog, Serilog, .NET, PostgreSQL, Loguru, hclog and Logstash has the
+/// level's name.
+const OTHER_LEVELS: [(&str, &str); 10] = [
+    ("log", "/level"),
+    ("level_name", ""),
+    ("@l", ""),
+    ("Level", ""),
+    ("LogLevel", ""),
+    ("error_severity", ""),
+    ("record", "/level/name"),
+    ("@level", ""),
+    ("@fields", "/level"),
+    ("@fields", "/lvl"),
+];
 const SEVERITY_NUMBERS: [&str; 2] = ["severityNumber", "severity_number"];
 const LOGGERS: [&str; 5] = ["logger", "logger_name", "loggerName", "log.logger", "target"];
 const MESSAGES: [&str; 4] = ["message", "msg", "body", "text"];
 const SERVICES: [&str; 4] = ["service", "service.name", "service_name", "application"];
-const TRACES: [&str; 4] = ["trace_id", "traceId", "trace.id", "traceid"];
-const SPANS: [&str; 4] = ["span_id", "spanId", "span.id", "spanid"];
+pub(crate) const TRACES: [&str; 4] = ["trace_id", "traceId", "trace.id", "traceid"];
+pub(crate) const SPANS: [&str; 4] = ["span_id", "spanId", "span.id", "spanid"];
 const MORE: [&str; 2] = ["attrs", "attributes"];
 
 /// A field that every systemd journal entry has.
@@ -154,7 +168,7 @@ impl Event {
     }
 
     /// Serializes the event as a record value.
-    pub fn into_json(self) -> Value {
+    pub fn into_json(mut self) -> Value {
         let known = Level::of_name(&self.level).map(|level| level.name().to_owned());
         let level = match known {
             Some(name) => name,
@@ -164,32 +178,41 @@ impl Event {
         let mut fields = Map::with_capacity(7);
         fields.insert("ts".to_owned(), timestamps::text(self.ts_ns).into());
         fields.insert("level".to_owned(), level.into());
-        for (name, text) in [
-            ("logger", self.logger),
-            ("msg", self.msg),
-            ("service", self.service),
-            ("trace_id", self.trace_id),
-            ("span_id", self.span_id),
-        ] {
-            if !text.is_empty() {
-                fields.insert(name.to_owned(), text.into());
-            }
-        }
+        fields.extend(self.take_texts().map(|(name, text)| (name.to_owned(), Value::String(text))));
         if !self.attrs.is_empty() {
             fields.insert("attrs".to_owned(), self.attrs.into());
         }
         fields.into()
     }
 
+    /// Removes the optional fields that have a value, in the order of the record.
+    pub(crate) fn take_texts(&mut self) -> impl Iterator<Item = (&'static str, String)> {
+        let texts = [
+            ("logger", &mut self.logger),
+            ("msg", &mut self.msg),
+            ("service", &mut self.service),
+            ("trace_id", &mut self.trace_id),
+            ("span_id", &mut self.span_id),
+        ];
+        texts
+            .into_iter()
+            .filter(|(_, text)| !text.is_empty())
+            .map(|(name, text)| (name, std::mem::take(text)))
+    }
+
     /// Converts the event to an [`Item`]. The record timestamp is the event time if that is
     /// plausible, otherwise `now_ms`.
     pub fn into_item(self, now_ms: i64) -> Item {
-        let at_ms = self.ts_ns.div_euclid(1_000_000);
-        let is_right = (now_ms - BEHIND_MS..=now_ms + AHEAD_MS).contains(&at_ms);
         let level = self.level.to_lowercase();
-        let timestamp_ms = if is_right { at_ms } else { now_ms };
+        let timestamp_ms = record_timestamp_ms(self.ts_ns, now_ms);
         Item { level, ..Item::new(self.into_json(), timestamp_ms) }
     }
+}
+
+/// The record timestamp of an event: its time if that is plausible, otherwise `now_ms`.
+pub(crate) fn record_timestamp_ms(ts_ns: i64, now_ms: i64) -> i64 {
+    let at_ms = ts_ns.div_euclid(1_000_000);
+    if (-BEHIND_MS..=AHEAD_MS).contains(&at_ms.saturating_sub(now_ms)) { at_ms } else { now_ms }
 }
 
 /// Finds the first of the field `names` whose value `read` can parse, removes that field from
@@ -213,7 +236,13 @@ fn take_level(fields: &mut Map<String, Value>, scale: LevelScale) -> String {
     for name in LEVELS {
         let Some(value) = fields.get(name) else { continue };
         let text = match integer_of(value) {
-            Some(number) => scale.level(name, number).map(Level::name),
+            // Nextcloud counts from 0 for debug to 4 for fatal, one above zap.
+            Some(number @ 0..=4) if scale == LevelScale::Auto && is_nextcloud(fields) => {
+                LevelScale::Zap.level(name, number - 1).map(Level::name)
+            }
+            Some(number) => {
+                other_level(fields).or_else(|| scale.level(name, number)).map(Level::name)
+            }
             None => value.as_str().map(str::trim).filter(|text| !text.is_empty()),
         };
         // A field that is unreadable or contradicts the severity number stays an attribute.
@@ -223,7 +252,26 @@ fn take_level(fields: &mut Map<String, Value>, scale: LevelScale) -> String {
             return text;
         }
     }
-    severity.or(python).map_or_else(String::new, |level| level.name().to_owned())
+    severity
+        .or(python)
+        .or_else(|| other_level(fields))
+        .map_or_else(String::new, |level| level.name().to_owned())
+}
+
+fn is_nextcloud(fields: &Map<String, Value>) -> bool {
+    ["reqId", "remoteAddr", "app"].iter().all(|name| fields.contains_key(*name))
+}
+
+/// The level in a field that stays an attribute.
+fn other_level(fields: &Map<String, Value>) -> Option<Level> {
+    let named = |(name, pointer): &(&str, &str)| {
+        Level::of_label(fields.get(*name)?.pointer(pointer)?.as_str()?)
+    };
+    let mongodb = || {
+        fields.get("t")?.get("$date")?;
+        Level::of_letter(fields.get("s")?.as_str()?.get(..1)?)
+    };
+    OTHER_LEVELS.iter().find_map(named).or_else(mongodb)
 }
 
 fn integer_of(value: &Value) -> Option<i64> {

@@ -3,34 +3,35 @@
 
 use std::collections::BTreeMap;
 
+use keld_schemas::avro::NewField;
+use keld_schemas::change_event::leading_wrapper_parts;
+use keld_schemas::decimal;
+use keld_schemas::{Leaf, Node, NodeMut, Readable, Segment, TypeTree};
 use serde_json::Value;
 
-use crate::change_event::{ChangeEvent, ChangeKind, is_unchanged, unwrap_payload};
-use crate::decimals::decimal;
+use crate::change_event::{ChangeEvent, ChangeKind, LiteralColumns, unwrap_payload};
 use crate::error::LookupTablesFull;
-use crate::field_forms::{FieldForms, Form, RecordTypes, readable, visit_scalars};
-use crate::logical_types::{
-    LogicalFields, LogicalType, connect_decimal, decode_connect, one_decimal,
-};
-use crate::pipe_record::{Item, Payload, SchemaVersions, lossless_text};
-use crate::plan_caches::{Completions, TypePlans};
-use crate::postgres::Column;
+use crate::pipe_record::{Item, LatestSchema, Payload, lossless_text};
 use crate::schema_serializer::RegisteredSchema;
 
 /// The estimated memory overhead per record in bytes.
 const RECORD_BYTES: u64 = 100;
+
+/// The estimated memory per node of a [`TypeTree`] in bytes.
+const TYPE_BYTES: usize = 200;
+
+/// How many different type trees the rows of a table can share.
+const SHARED_TYPES_MAX: usize = 16;
 
 /// The lookup tables and the schema that a pipe's transforms use.
 #[derive(Clone, Debug)]
 pub struct LookupTables {
     /// The schema with which the pipe's `convert` transform serializes record values.
     pub schema: Option<RegisteredSchema>,
-    pub(crate) plans: TypePlans,
-    pub(crate) completions: Completions,
     /// Whether rows are stored as the `typed` transform writes them.
     pub(crate) is_typed: bool,
-    /// Whether a later transform needs the types of what `enrich` and `typed` write.
-    pub(crate) keeps_forms: bool,
+    /// The setting `logical.types`.
+    pub(crate) uses_logical_types: bool,
     topics: BTreeMap<String, Table>,
     bytes: u64,
     bytes_max: u64,
@@ -42,55 +43,45 @@ struct Table {
     rows: BTreeMap<Box<str>, Row>,
     /// For each key with a logical type: its name in `rows`, by its plain form.
     typed_keys: BTreeMap<Box<str>, Box<str>>,
+    shared_types: Vec<TypeTree>,
+    /// The new fields of the last older row, which the next one shares if it lacks the same.
+    latest: Option<LatestSchema>,
 }
 
 /// The latest value of a key.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
     text: Box<str>,
-    /// The forms of its strings and numbers, each with its position among them.
-    forms: Box<[(usize, Form)]>,
-    /// The types of its Avro decimals, each with its position in [`visit_fields`].
-    decimals: Box<[(usize, LogicalType)]>,
-    /// Its schemas, if it is older Avro.
-    pub(crate) versions: Option<SchemaVersions>,
+    types: TypeTree,
+    /// The memory of `types` and `latest`, unless they are shared.
+    type_bytes: usize,
+    /// Its topic's latest schema, if it is older Avro.
+    pub(crate) latest: Option<LatestSchema>,
 }
 
 impl Row {
-    /// Parses the value for the field `name` of a record, and adds to the record's `forms` and
-    /// `logical_fields`.
-    pub(crate) fn read(
-        &self,
-        name: &str,
-        forms: &mut FieldForms,
-        logical_fields: &mut LogicalFields,
-    ) -> Value {
-        let mut value = serde_json::from_str(&self.text).unwrap_or_default();
-        let (mut decimals, mut position) = (self.decimals.iter().peekable(), 0);
-        if !self.decimals.is_empty() {
-            visit_fields(name, &value, &mut |name, field| {
-                if let Some((_, of)) = decimals.next_if(|(at, _)| *at == position) {
-                    logical_fields.merge(one_decimal(name, field, *of));
-                }
-                position += 1;
-            });
-        }
-
-        let (mut known, mut position) = (self.forms.iter().peekable(), 0);
-        if !self.forms.is_empty() {
-            visit_scalars(name, &mut value, &mut |name, scalar| {
-                if let Some((_, form)) = known.next_if(|(at, _)| *at == position) {
-                    forms.add(name, scalar, *form);
-                }
-                position += 1;
-            });
-        }
-        value
+    /// The value and its types.
+    pub(crate) fn read(&self) -> (Value, TypeTree) {
+        (serde_json::from_str(&self.text).unwrap_or_default(), self.types.clone())
     }
 
     fn bytes(&self, name: &str) -> u64 {
-        let types = size_of_val(&*self.forms) + size_of_val(&*self.decimals);
-        (name.len() + self.text.len() + types) as u64 + RECORD_BYTES
+        (name.len() + self.text.len() + self.type_bytes) as u64 + RECORD_BYTES
+    }
+}
+
+impl Table {
+    /// Returns a shared copy of `types` if there is room for one, and else `types` with their memory.
+    fn share(&mut self, types: TypeTree) -> (TypeTree, usize) {
+        if let Some(shared) = self.shared_types.iter().find(|it| **it == types) {
+            return (shared.clone(), 0);
+        }
+        if self.shared_types.len() < SHARED_TYPES_MAX {
+            self.shared_types.push(types.clone());
+            return (types, 0);
+        }
+        let bytes = types.size() * TYPE_BYTES;
+        (types, bytes)
     }
 }
 
@@ -99,14 +90,17 @@ impl LookupTables {
     pub(crate) fn new<'a>(topics: impl Iterator<Item = &'a str>, bytes_max: u64) -> Self {
         Self {
             schema: None,
-            plans: TypePlans::default(),
-            completions: Completions::default(),
             is_typed: false,
-            keeps_forms: true,
+            uses_logical_types: false,
             topics: topics.map(|topic| (topic.to_owned(), Table::default())).collect(),
             bytes: 0,
             bytes_max,
         }
+    }
+
+    /// The values that `typed` makes readable.
+    pub(crate) fn readable(&self) -> Readable {
+        if self.uses_logical_types { Readable::All } else { Readable::Declared }
     }
 
     /// Inserts, replaces or deletes a key's value in the lookup table of a topic. Fails if the
@@ -119,24 +113,17 @@ impl LookupTables {
     ) -> Result<(), LookupTablesFull> {
         let value = value.map_or(Payload::Nothing, |it| Payload::Bytes(it.to_vec().into()));
         let key = key.map(|it| it.to_vec().into());
-        self.put_decoded(Item { topic: topic.to_owned(), key, value, ..Item::default() }, &[])
+        self.put_decoded(Item { topic: topic.to_owned(), key, value, ..Item::default() })
     }
 
-    /// Like [`Self::put`], for a decoded record with its types. `columns` are those of its table, if
-    /// it is a change event of Keld's sources.
-    pub fn put_decoded(
-        &mut self,
-        mut item: Item,
-        columns: &[Column],
-    ) -> Result<(), LookupTablesFull> {
-        if let Some(value) = item.encoded_value.take().filter(|_| self.keeps_forms) {
-            value.add_protobuf_forms(&mut item);
-        }
+    /// Like [`Self::put`], for a decoded record with its types.
+    pub fn put_decoded(&mut self, mut item: Item) -> Result<(), LookupTablesFull> {
+        let form = self.is_typed.then(|| self.readable());
         let (Some(table), Some(key)) = (self.topics.get_mut(&item.topic), item.key.take()) else {
             return Ok(());
         };
         let plain = name_of(&key);
-        let typed = typed_name_of(&key, &item.logical_fields, columns).filter(|it| *it != plain);
+        let typed = typed_name_of(&key, &item.key_types).filter(|it| *it != plain);
 
         // A tombstone may lack the types that its key's row had.
         let size = |typed: &str| (plain.len() + typed.len()) as u64 + RECORD_BYTES;
@@ -147,21 +134,19 @@ impl LookupTables {
         let old = table.rows.remove(&name);
         self.bytes -= old.as_ref().map_or(0, |old| old.bytes(&name));
         // An event from before a change of the table has no columns, and so an untyped key.
-        let untyped = if columns.is_empty() { None } else { table.rows.remove(&*plain) };
+        let has_columns = item.key_types.has(|leaf| matches!(leaf, Leaf::ImpliedCount(..)));
+        let untyped = if has_columns { table.rows.remove(&*plain) } else { None };
         self.bytes -= untyped.as_ref().map_or(0, |old| old.bytes(&plain));
         let old = old.or(untyped);
 
-        if self.keeps_forms && item.json().is_ok() {
-            item.note_readable_forms();
-        }
-        if let Some(mut value) = stored_value(&mut item, self.is_typed, old.as_ref()) {
-            let forms = match self.keeps_forms {
-                true => row_forms(&mut item, columns, &mut value),
-                false => Box::default(),
-            };
-            let decimals = row_decimals(&item.logical_fields, &value);
-            let versions = item.versions.take();
-            let row = Row { text: value.to_string().into(), forms, decimals, versions };
+        if let Some((value, types)) = stored_value(&mut item, form, old.as_ref()) {
+            let (types, mut type_bytes) = table.share(types);
+            if let Some(own) = item.latest.as_ref().filter(|_| item.latest != table.latest) {
+                type_bytes += own.fields.len() * TYPE_BYTES;
+                table.latest = Some(own.clone());
+            }
+            let latest = item.latest.as_ref().and(table.latest.clone());
+            let row = Row { text: value.to_string().into(), types, type_bytes, latest };
             self.bytes += row.bytes(&name) + typed.as_deref().map_or(0, size);
             table.typed_keys.extend(typed.map(|typed| (plain.as_str().into(), typed)));
             table.rows.insert(name, row);
@@ -172,19 +157,13 @@ impl LookupTables {
         Ok(())
     }
 
-    /// The row of `key` in `topic`. The key is the field `field` of a record that has `types`.
-    pub(crate) fn find(
-        &self,
-        topic: &str,
-        field: &str,
-        key: &Value,
-        types: RecordTypes<'_>,
-    ) -> Option<&Row> {
-        let Table { rows, typed_keys } = self.topics.get(topic)?;
-        let plain = name(key);
-        let is_numeral = |text: &str| decimal(text).is_some();
+    /// The row of `key` in `topic`.
+    pub(crate) fn find(&self, topic: &str, key: Node<'_>) -> Option<&Row> {
+        let Table { rows, typed_keys, .. } = self.topics.get(topic)?;
+        let plain = name(key.value);
+        let is_numeral = |text: &str| decimal::parse(text).is_some();
 
-        if let Some(typed) = typed_name(field, key, types) {
+        if let Some(typed) = typed_name(key) {
             // Equal bytes or counts mean nothing if the row's key has another scale or unit, and
             // the bytes of a decimal can look like another number.
             let is_misleading =
@@ -195,10 +174,11 @@ impl LookupTables {
             return rows.get(&*plain);
         }
 
-        let is_number = key.is_number() || (types.has_text_decimals && is_numeral(&plain));
+        let is_number =
+            key.value.is_number() || (*key.types != TypeTree::Unknown && is_numeral(&plain));
         let by_plain = typed_keys.get(&*plain).filter(|typed| !(is_number && is_numeral(typed)));
         by_plain.and_then(|typed| rows.get(typed)).or_else(|| rows.get(&*plain)).or_else(|| {
-            let mut key = if is_number { plain.parse().ok()? } else { key.clone() };
+            let mut key = if is_number { plain.parse().ok()? } else { key.value.clone() };
             trim_numbers(&mut key);
             rows.get(&*name(&key))
         })
@@ -207,98 +187,72 @@ impl LookupTables {
     /// The latest value of a `key` without a type.
     #[cfg(test)]
     fn get(&self, topic: &str, key: &Value) -> Option<Value> {
-        let row = self.find(topic, "", key, Item::default().types())?;
-        Some(row.read("", &mut FieldForms::default(), &mut LogicalFields::default()))
+        Some(self.find(topic, Node::untyped(key))?.read().0)
     }
 }
 
-/// The name of `key`, the field `field`, by its meaning. `None` if no part of it has a type.
-fn typed_name(field: &str, key: &Value, types: RecordTypes<'_>) -> Option<String> {
-    let plain = key;
-    let mut key = (!types.is_empty()).then(|| plain.clone())?;
-    // Debezium's decimal with a variable scale is an object.
-    types.logical_fields.decode_decimals(field, &mut key);
-    let mut has_type = key != *plain;
-    visit_scalars(field, &mut key, &mut |field, part| {
-        if let Some(typed) = types.typed(field, part).and_then(|it| readable(&it)) {
-            (*part, has_type) = (typed, true);
-        }
-    });
-    trim_numbers(&mut key);
-    has_type.then(|| name(&key))
+/// The name of `key` by its meaning. `None` if no part of it is encoded.
+fn typed_name(key: Node<'_>) -> Option<String> {
+    let is_encoded = key.types.has(|leaf| !matches!(leaf, Leaf::Digits(_)));
+    let mut readable = is_encoded.then(|| key.to_readable(Readable::All))?;
+    trim_numbers(&mut readable);
+    Some(name(&readable))
 }
 
 /// Like [`typed_name`], for the key of a lookup record.
-fn typed_name_of(key: &[u8], logical_fields: &LogicalFields, columns: &[Column]) -> Option<String> {
-    let key = serde_json::from_slice(key).ok()?;
-    let mut forms = FieldForms::default();
-    forms.add_wrapper(&key);
-    forms.add_columns(columns, &key);
-
-    let types = RecordTypes { logical_fields, forms: &forms, has_text_decimals: false };
-    typed_name("", &unwrap_payload(key).1, types)
+fn typed_name_of(key: &[u8], types: &TypeTree) -> Option<String> {
+    let mut key =
+        NodeMut { value: &mut serde_json::from_slice(key).ok()?, types: &mut types.clone() };
+    key.remove_wrapper();
+    typed_name(key.as_node())
 }
 
 /// Removes the trailing zeros of the numbers in a key with several fields.
 fn trim_numbers(key: &mut Value) {
-    visit_scalars("", key, &mut |_, part| {
-        if let Some(number) = part.is_number().then(|| name(part).parse().ok()).flatten() {
-            *part = number;
-        }
-    });
+    match key {
+        Value::Array(items) => items.iter_mut().for_each(trim_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(trim_numbers),
+        Value::Number(_) => *key = name(key).parse().unwrap_or_default(),
+        _ => {}
+    }
 }
 
-/// The JSON to store for a lookup record. Avro keeps its plain form, which is a released output,
-/// unless the pipe `is_typed`. `None` deletes the row.
-fn stored_value(item: &mut Item, is_typed: bool, old: Option<&Row>) -> Option<Value> {
-    if item.json().is_err() {
+/// The row of a change event, or else the value. Avro keeps its plain form, which is a released
+/// output, unless the pipe has `typed`, which gives it `form`. `None` deletes the row.
+fn stored_value(
+    item: &mut Item,
+    form: Option<Readable>,
+    old: Option<&Row>,
+) -> Option<(Value, TypeTree)> {
+    let Ok(mut root) = item.node_mut() else {
         // A value that is not JSON is looked up as text.
-        return Some(lossless_text(&item.bytes()?).into_owned().into());
+        return Some((lossless_text(&item.bytes()?).into_owned().into(), TypeTree::Unknown));
+    };
+    if let Some(form) = form.or(leading_wrapper_parts(root.value).map(|_| Readable::Decimals)) {
+        root.remove_wrapper();
+        root.make_readable(form);
     }
 
-    let mut value = item.json().ok()?.take();
-    if is_typed {
-        item.logical_fields.make_readable(&mut value);
-    }
-    content(value, old.map(|old| &*old.text))
-}
+    let ChangeEvent { kind, mut row, source, .. } = ChangeEvent::new(root.value.take());
+    let is_event = kind != ChangeKind::Plain;
+    let mut types = if is_event { root.types.field("after").clone() } else { root.types.clone() };
 
-/// The forms for [`Row`] of `row`, the stored value of `item`.
-fn row_forms(item: &mut Item, columns: &[Column], row: &mut Value) -> Box<[(usize, Form)]> {
-    item.forms.add_columns(columns, row);
-    let (mut forms, mut position) = (Vec::new(), 0);
-    visit_scalars("", row, &mut |name, scalar| {
-        let is_text = item.has_text_decimals && scalar.as_str().and_then(decimal).is_some();
-        let form = item.types().form(name, scalar).or(is_text.then_some(Form::Text));
-        forms.extend(form.map(|form| (position, form)));
-        position += 1;
-    });
-    forms.into()
-}
+    if let Some(latest) = item.latest.as_mut().filter(|_| is_event) {
+        let of_row = |new: &NewField| {
+            let parent = new.parent.strip_prefix(&[Segment::Field("after".to_owned())])?;
+            Some(NewField { parent: parent.to_vec(), ..new.clone() })
+        };
+        latest.fields = latest.fields.iter().filter_map(of_row).collect();
+    }
 
-/// The decimals for [`Row`] of `row`, a stored value that has `types`.
-fn row_decimals(types: &LogicalFields, row: &Value) -> Box<[(usize, LogicalType)]> {
-    let (mut decimals, mut position) = (Vec::new(), 0);
-    if !types.is_empty() {
-        visit_fields("", row, &mut |name, field| {
-            let of = types.decimal(name, field).and_then(|_| types.type_of(name, field));
-            decimals.extend(of.map(|of| (position, of)));
-            position += 1;
-        });
+    let cells = row.as_object_mut().filter(|_| is_event).into_iter().flatten();
+    let literals = LiteralColumns::of_source(&source);
+    for (name, cell) in cells.filter(|(name, cell)| literals.is_unchanged(name, cell)) {
+        let (old, old_types) = old.map(Row::read).unwrap_or_default();
+        cell.clone_from(&old[name.as_str()]);
+        types.set(&[Segment::Field(name.clone())], old_types.field(name).clone());
     }
-    decimals.into()
-}
-
-/// Calls `visit` with `value`, the field `name`, and with each field in it. An array stands for its
-/// items. The JSON parser's depth limit bounds the recursion.
-fn visit_fields(name: &str, value: &Value, visit: &mut dyn FnMut(&str, &Value)) {
-    if let Value::Array(items) = value {
-        return items.iter().for_each(|item| visit_fields(name, item, visit));
-    }
-    visit(name, value);
-    for (name, field) in value.as_object().into_iter().flatten() {
-        visit_fields(name, field, visit);
-    }
+    (!row.is_null()).then_some((row, types))
 }
 
 /// Normalizes a key, so that `5`, `5.0`, `"5"` and `{"id":5}` are equal.
@@ -324,30 +278,9 @@ fn name_of(key: &[u8]) -> String {
     let read = is_json.then(|| serde_json::from_slice(key).ok()).flatten();
     let Some(parsed) = read else { return lossless_text(key).into_owned() };
 
-    let (schema, mut payload) = unwrap_payload(parsed);
-    decode_connect(&schema.unwrap_or_default(), &mut payload, decimal_number);
-    name(&payload)
-}
-
-fn decimal_number(schema: &Value, value: &Value) -> Option<Value> {
-    connect_decimal(schema, value)?.parse().ok()
-}
-
-/// Returns the JSON to store in a lookup table for a record value: the row if the value is a
-/// Debezium change event, or else the value itself. Returns `None` for a delete event.
-fn content(value: Value, old: Option<&str>) -> Option<Value> {
-    let ChangeEvent { kind, mut row, row_schema, .. } = ChangeEvent::new(value);
-
-    let cells = row.as_object_mut().filter(|_| kind != ChangeKind::Plain);
-    let cells = cells.into_iter().flat_map(|row| row.iter_mut());
-    let mut unchanged = cells.filter(|(_, cell)| is_unchanged(cell)).peekable();
-    if unchanged.peek().is_some() {
-        let old: Value = serde_json::from_str(old.unwrap_or("{}")).unwrap_or_default();
-        unchanged.for_each(|(name, cell)| cell.clone_from(&old[name.as_str()]));
-    }
-
-    decode_connect(&row_schema.unwrap_or_default(), &mut row, decimal_number);
-    Some(row).filter(|row| !row.is_null())
+    let types = TypeTree::of_wrapper(&parsed).unwrap_or_default();
+    let readable = Node { value: &parsed, types: &types }.to_readable(Readable::Decimals);
+    name(&unwrap_payload(readable).1)
 }
 
 #[cfg(test)]
@@ -381,7 +314,8 @@ mod tests {
         let price = json!({ "name": name, "parameters": { "scale": "2" } });
         let value =
             json!({ "schema": { "type": "map", "values": price }, "payload": { "eu": "B88=" } });
-        assert_eq!(content(value, None), Some(json!({ "eu": 19.99 })));
+        let stored = stored_value(&mut Item::new(value, 0), None, None);
+        assert_eq!(stored.map(|it| it.0), Some(json!({ "eu": 19.99 })));
     }
 
     #[test]
@@ -393,16 +327,16 @@ mod tests {
         {
             let schema =
                 keld_schemas::avro::AvroSchema::parse(schema, &[], true).expect("a schema");
-            let (types, key) = (LogicalFields::of_avro(&schema, &plain), plain.to_string());
+            let (types, key) = (schema.shared_types().expect("shared").clone(), plain.to_string());
             let mut latest = LookupTables::new(["a"].into_iter(), 1000);
             let record = Item { topic: "a".into(), key: Some(key.into()), ..Item::default() };
-            let record = Item { logical_fields: types, ..record };
+            let record = Item { key_types: types, ..record };
             let row = Item { value: Payload::Json(json!(7)), ..record.clone() };
-            latest.put_decoded(row, &[]).expect("room");
+            latest.put_decoded(row).expect("room");
             let found = [plain, typed, json!(5)].map(|key| latest.get("a", &key));
             assert_eq!(found, [Some(json!(7)), Some(json!(7)), None]);
 
-            latest.put_decoded(record, &[]).expect("room");
+            latest.put_decoded(record).expect("room");
             assert_eq!(latest.bytes, 0);
         }
     }

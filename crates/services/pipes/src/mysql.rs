@@ -11,8 +11,10 @@ mod binary_json;
 mod capture;
 mod column_types;
 mod cursor;
+mod definitions;
 mod envelope;
 mod events;
+mod foreign_keys;
 mod gtid;
 mod progress;
 mod rows;
@@ -20,15 +22,18 @@ mod statements;
 mod table_map;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod values;
 
 pub use self::capture::{BinlogCapture, CapturedBatch};
 pub use self::column_types::{ColumnDefinition, UnsupportedTable, quoted_name};
 pub use self::cursor::PacketCursor;
+pub use self::definitions::TableDefinition;
 pub use self::envelope::MySqlEnvelope;
 pub use self::events::{BinlogError, BinlogEvent, EventReader};
+pub use self::foreign_keys::ForeignKeys;
 pub use self::gtid::GtidSet;
-pub use self::progress::{BinlogPosition, TableStates};
+pub use self::progress::{BinlogPosition, Cascade, TableStates};
 pub use self::rows::SnapshotRows;
 
 /// The two servers, whose binlogs differ in GTIDs, compression and column metadata.

@@ -22,6 +22,8 @@
 
 use std::collections::BTreeMap;
 
+use keld_config::edition::{PIPE_SETTING, UserSettings};
+use keld_schemas::TypeTree;
 use regex::Regex;
 
 use crate::did_you_mean::did_you_mean;
@@ -29,8 +31,9 @@ use crate::error::{ConfigError, RecordError, StageError};
 use crate::event_priority_class::{Class, Classes};
 use crate::lookup_tables::LookupTables;
 use crate::pipe_owner::OWNER_SETTING;
-use crate::pipe_record::{Item, Payload};
+use crate::pipe_record::Item;
 use crate::transform::{MatchCounts, Transform, steps};
+use crate::type_headers::TypeHeaders;
 use crate::url_redaction::{HIDDEN, is_url, redact};
 
 /// A source or sink type: its name and the settings that it accepts.
@@ -141,6 +144,10 @@ impl Options {
         self.text(name) == "true"
     }
 
+    pub(crate) fn turn_on(&mut self, name: &str) {
+        self.0.insert(name.to_owned(), "true".to_owned());
+    }
+
     /// The non-empty elements of a comma-separated setting.
     pub fn list(&self, name: &str) -> impl Iterator<Item = &str> {
         self.text(name).split(',').map(str::trim).filter(|part| !part.is_empty())
@@ -164,6 +171,8 @@ pub struct Pipe {
     pub way: PipeDirection,
     /// The transforms that the pipe applies to each record, in order.
     pub steps: Vec<Transform>,
+    /// The setting `logical.types`.
+    pub uses_logical_types: bool,
     /// The name of the pipe's dead-letter topic.
     pub errors: String,
     /// The memory limit of the `enrich` lookup tables in bytes.
@@ -220,7 +229,8 @@ const LATEST_BYTES_MAX: u64 = 64 << 20;
 const MEMORY_BYTES_MIN: u64 = 65_536;
 
 /// The names of the general pipe settings, which are not specific to a source or sink type.
-const COMMON: [&str; 11] = [
+const COMMON: [&str; 13] = [
+    PIPE_SETTING,
     "source",
     "to",
     "class",
@@ -230,12 +240,16 @@ const COMMON: [&str; 11] = [
     "errors.topic",
     "nodes",
     "enrich.bytes.max",
+    LOGICAL_TYPES,
     OWNER_SETTING,
     "step.",
 ];
 
 /// The character that stands for any characters in a pattern of `from`.
 pub(crate) const WILDCARD: char = '*';
+
+/// The setting that makes `typed` and the sinks write every known type as such.
+const LOGICAL_TYPES: &str = "logical.types";
 
 /// The name of the sink that writes to the topic in `to`.
 const TOPIC_SINK: &str = "topic";
@@ -248,6 +262,8 @@ impl Pipe {
         kinds: ConnectorTypes,
     ) -> Result<Self, ConfigError> {
         check_name(name)?;
+        let written = settings.clone();
+        let settings = &with_edition(settings)?;
         let get =
             |key: &str| settings.get(key).map(|value| value.trim()).filter(|it| !it.is_empty());
         let bytes = |key: &str, usual: u64| match get(key).map(|text| (text, text.parse())) {
@@ -322,6 +338,11 @@ impl Pipe {
                 format!("must be a principal: write User:{owner}"),
             ));
         }
+        let flag = get(LOGICAL_TYPES).unwrap_or("false");
+        let uses_logical_types = flag
+            .to_ascii_lowercase()
+            .parse()
+            .map_err(|_| invalid_value(LOGICAL_TYPES, flag, "must be true or false".to_owned()))?;
         let steps = steps(settings)?;
         for topic in steps.iter().filter_map(Transform::topic) {
             check_topic(topic, "route")?;
@@ -349,9 +370,18 @@ impl Pipe {
             })
         });
         let nodes = nodes.collect::<Result<_, _>>()?;
-        let settings = settings.clone();
+        let settings = written;
         let name = name.to_owned();
-        let pipe = Self { name, way, steps, errors, latest_bytes_max, nodes, settings };
+        let pipe = Self {
+            name,
+            way,
+            steps,
+            errors,
+            latest_bytes_max,
+            nodes,
+            uses_logical_types,
+            settings,
+        };
         pipe.check_loops(&[]).map(|()| pipe)
     }
 
@@ -392,13 +422,8 @@ impl Pipe {
     pub fn latest(&self) -> LookupTables {
         let mut tables = LookupTables::new(self.lookup_topics(), self.latest_bytes_max);
         tables.is_typed = self.steps.iter().any(Transform::is_typed);
-        tables.keeps_forms = self.subject().is_some() || self.lookup_topics().count() > 1;
+        tables.uses_logical_types = self.uses_logical_types;
         tables
-    }
-
-    /// Whether a transform needs [`Item::forms`].
-    pub fn reads_forms(&self) -> bool {
-        self.subject().is_some() || self.lookup_topics().next().is_some()
     }
 
     /// Applies all of the pipe's transforms to `item`. Returns false if the item is filtered out.
@@ -406,7 +431,7 @@ impl Pipe {
         self.carry_counted(item, latest, &MatchCounts::default())
     }
 
-    /// Like [`Self::carry`], and records in `matches` whether each `mask` and `remove` hid anything.
+    /// Like [`Self::carry`], and records in `matches` whether each transform matched.
     pub fn carry_counted(
         &self,
         item: &mut Item,
@@ -417,22 +442,39 @@ impl Pipe {
             let error = RecordError::Unparsed(reason);
             return Err(StageError { stage: "source".to_owned(), error });
         }
-        item.is_inspected |= !self.reads_forms();
+        if let Some(warning) = item.warning.take() {
+            matches.input_warning.get_or_init(|| warning);
+        }
 
-        // A tombstone must reach the target, or its key would never be deleted there.
-        let keeps_value =
-            item.value == Payload::Nothing && matches!(self.way, PipeDirection::Out { .. });
-        latest.run_steps(item, &self.steps, |index, step, item| {
+        let stored_types = item.types.clone();
+        let is_kept = latest.run_steps(item, &self.steps, |index, step, item| {
             let failed = |error| StageError { stage: format!("step.{}", index + 1), error };
-            if keeps_value && step.changes_value() {
+            if step.skips(item) {
                 return Ok(true);
             }
             if step.is_protective() {
                 matches.record(index, step.hide(item).map_err(failed)?);
                 return Ok(true);
             }
-            step.apply(item, latest).map_err(failed)
-        })
+            let is_kept = step.apply(item, latest).map_err(failed)?;
+            let of_schema = step.subject().and_then(|_| latest.schema.as_ref()?.warning());
+            if let Some(warning) = item.warning.take().or(of_schema) {
+                matches.warn(index, warning);
+            }
+            matches.record(index, !std::mem::take(&mut item.has_missed) && is_kept);
+            Ok(is_kept)
+        })?;
+
+        // The columns that a source stores describe only its unchanged events in their own topic.
+        let is_retyped = item.replaced.iter().any(|path| stored_types.at(path).leaf().is_some());
+        if matches!(self.way, PipeDirection::In { .. })
+            && (self.uses_logical_types || is_retyped)
+            && item.types.ordinary() == TypeTree::Plain
+            && self.steps.iter().any(|step| step.changes_value() || step.topic().is_some())
+        {
+            TypeHeaders::default().write(item);
+        }
+        Ok(is_kept)
     }
 
     /// Returns the event class of `item`. A class set by a transform comes first, then the pipe's
@@ -447,7 +489,7 @@ impl Pipe {
     /// Predicts the event class of an event with the log level `level`, without running the
     /// transforms. Returns `None` if a transform may change the class.
     pub fn class_before_steps<'a>(&self, classes: &'a Classes, level: &str) -> Option<&'a Class> {
-        let is_sure = self.steps.iter().all(|step| step.class().is_none());
+        let is_sure = self.steps.iter().all(|step| step.class().is_none() && !step.is_parse());
         is_sure.then(|| self.class_of_level(classes, level))
     }
 
@@ -508,6 +550,17 @@ impl Kind {
             setting.name == name || setting.name.ends_with('.') && name.starts_with(setting.name)
         })
     }
+}
+
+/// Adds the settings that the pipe's edition sets.
+fn with_edition(
+    settings: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>, ConfigError> {
+    let given = UserSettings::of_pipe(settings).map_err(|error| ConfigError::InvalidSetting {
+        key: PIPE_SETTING.to_owned(),
+        reason: error.to_string(),
+    })?;
+    Ok(given.completed())
 }
 
 fn unknown(what: &'static str, name: &str, hint: String) -> ConfigError {

@@ -1,24 +1,17 @@
 //! The record type that flows through a pipe.
 
-mod schemas;
-
 use std::borrow::Cow;
-use std::sync::LazyLock;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use memchr::memmem::Finder;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use keld_filter::{Condition, Content, RecordView, read_json};
+use keld_schemas::avro::NewField;
 use keld_schemas::change_event::is_keld_source;
+use keld_schemas::{Node, NodeMut, Schema, Segment, TypeTree};
 
-pub use self::schemas::{Encoded, SchemaVersions};
 use crate::error::RecordError;
-use crate::field_forms::{FieldForms, Form, RecordTypes, readable, visit_scalars};
-use crate::logical_types::LogicalFields;
-
-/// Finds the start of `source.version` in a change event of Keld's sources.
-static KELD_VERSION: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"keld-"));
 
 /// The bytes that the JSON text of a small record takes.
 const TEXT_CAPACITY: usize = 256;
@@ -45,32 +38,48 @@ pub struct Item {
     pub level: String,
     /// The event class, if a `class` transform has set one.
     pub class: Option<String>,
+    /// Set by a transform whose field, pattern, key or condition matches nothing, until it is counted.
+    pub has_missed: bool,
     /// `Some` with the input's decimal mark if the record is a CSV row. Its cells are then strings
     /// until a schema gives them types.
     pub untyped: Option<DecimalMark>,
     /// Why the source could not parse the record. It then goes to the dead-letter topic.
     pub parse_error: Option<String>,
-    /// The logical types of an Avro key and value, if a transform or the sink needs them.
-    pub logical_fields: LogicalFields,
-    /// The top-level fields of a Protobuf value that were not on the wire, if the sink needs them.
+    /// The types of the value. [`Item::node_mut`] changes both together.
+    pub types: TypeTree,
+    /// The types of the key.
+    pub key_types: TypeTree,
+    /// The paths to which transforms have moved other fields. A declaration under such a name, in the
+    /// schema or the source table, no longer applies.
+    pub replaced: Vec<Vec<Segment>>,
+    /// The top-level fields that the writer did not send, and that a target table may lack.
     pub absent_fields: Vec<String>,
-    /// Whether a string without a logical type is text, and never the bytes of a decimal. That holds
-    /// for Avro, Protobuf, Kafka Connect's wrapper and the change events of Keld's sources.
-    pub has_text_decimals: bool,
-    /// The types that `logical_fields` lacks, for `convert` and `enrich`.
-    pub forms: FieldForms,
-    /// Whether [`Item::json`] need not note the types that the value itself declares. It does so
+    /// Whether [`Item::json`] has looked for the types that the value itself declares. It does so
     /// once, because a transform may then remove the wrapper or the envelope.
     pub is_inspected: bool,
-    /// Whether the value's logical types are those of the schema of `convert`.
-    pub has_target_types: bool,
-    /// The key before it was decoded. The pipe reads its types if a transform needs them.
-    pub encoded_key: Option<Box<Encoded>>,
-    /// Like `encoded_key`, for the value.
-    pub encoded_value: Option<Box<Encoded>>,
-    /// The schemas of an older Avro value, or of the row that `enrich` has just added, until the pipe
-    /// has applied the latest one.
-    pub versions: Option<SchemaVersions>,
+    /// Whether its pipe has `logical.types=true`, so that a sink creates a column for each type.
+    pub uses_logical_types: bool,
+    /// The latest schema of the topic, if the value is older Avro.
+    pub latest: Option<LatestSchema>,
+    /// A warning for the pipe's status, until it is reported.
+    pub warning: Option<&'static str>,
+}
+
+/// The latest Avro schema of an older value's topic.
+#[derive(Clone, Debug)]
+pub struct LatestSchema {
+    /// The schema.
+    pub schema: Arc<Schema>,
+    /// Its fields that the value lacks, and that the pipe may need.
+    pub fields: Arc<[NewField]>,
+    /// Whether the sink needs all of them, and not only those that transforms name.
+    pub needs_all_fields: bool,
+}
+
+impl PartialEq for LatestSchema {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.schema, &other.schema) && self.fields == other.fields
+    }
 }
 
 /// The character between the whole and the fractional part of the numbers in CSV cells.
@@ -103,6 +112,16 @@ pub fn lossless_text(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
+/// `path` without the fields of an envelope that lead to the row.
+pub(crate) fn within_row(path: &[Segment]) -> &[Segment] {
+    match path {
+        [Segment::Field(name), rest @ ..] if name == "payload" || name == "after" => {
+            within_row(rest)
+        }
+        _ => path,
+    }
+}
+
 impl Item {
     /// An item with only a value and a timestamp.
     pub fn new(value: Value, timestamp_ms: i64) -> Self {
@@ -111,73 +130,59 @@ impl Item {
 
     /// The value as mutable JSON, parsed on first use.
     pub fn json(&mut self) -> Result<&mut Value, RecordError> {
+        self.node_mut().map(|node| node.value)
+    }
+
+    /// The value with its types, parsed on first use.
+    pub fn node_mut(&mut self) -> Result<NodeMut<'_>, RecordError> {
         if let Payload::Bytes(bytes) = &self.value {
             let read = read_json(bytes);
             self.value =
                 Payload::Json(read.map_err(|error| RecordError::NotJson(error.to_string()))?);
         }
-        match &mut self.value {
-            Payload::Json(value) => {
-                if !std::mem::replace(&mut self.is_inspected, true) {
-                    self.has_text_decimals |= self.forms.add_wrapper(value)
-                        || value.get("source").is_some_and(is_keld_source);
-                }
-                Ok(value)
-            }
-            Payload::Nothing | Payload::Bytes(_) => Err(RecordError::Tombstone),
+        let Payload::Json(value) = &mut self.value else { return Err(RecordError::Tombstone) };
+
+        if !std::mem::replace(&mut self.is_inspected, true) && self.types == TypeTree::Unknown {
+            // Keld's sources write decimals as digits, even if their columns are unknown here.
+            let of_event =
+                || value.get("source").is_some_and(is_keld_source).then_some(TypeTree::Plain);
+            self.types = TypeTree::of_wrapper(value).or_else(of_event).unwrap_or_default();
+        }
+        Ok(NodeMut { value, types: &mut self.types })
+    }
+
+    /// The value with its types, once [`Self::node_mut`] has parsed it.
+    pub(crate) fn node(&self) -> Node<'_> {
+        let value = if let Payload::Json(value) = &self.value { value } else { &Value::Null };
+        Node { value, types: &self.types }
+    }
+
+    /// Notes that `path` is about to get the value of another field, which has `types`.
+    pub(crate) fn note_replaced(&mut self, path: &[Segment], types: &TypeTree) {
+        let is_same = types.leaf().is_some() && self.types.at(path) == types;
+        if self.types != TypeTree::Unknown && !is_same {
+            self.replaced.push(path.to_vec());
         }
     }
 
-    /// Applies [`LogicalFields::make_readable`] to the value. A tombstone stays one.
-    pub fn make_readable(&mut self) -> Result<(), RecordError> {
-        if self.value != Payload::Nothing {
-            self.json()?;
-        }
-        if let Payload::Json(value) = &mut self.value {
-            self.logical_fields.make_readable(value);
-        }
-        Ok(())
+    /// Whether a transform has given the column `name` of the row the value of another field.
+    pub fn has_replaced(&self, name: &str) -> bool {
+        self.replaced
+            .iter()
+            .any(|path| matches!(within_row(path), [Segment::Field(own)] if own == name))
     }
 
-    /// Notes the forms that decimals get as numbers and bytes in Base64, before they are rewritten.
-    pub(crate) fn note_readable_forms(&mut self) {
-        let mut value = std::mem::take(&mut self.value);
-        let mut found = Vec::new();
-        if let (Payload::Json(value), false) = (&mut value, self.types().is_empty()) {
-            visit_scalars("", value, &mut |name, value| {
-                let form = match self.types().form(name, value) {
-                    Some(Form::Characters(None)) => Form::Base64(None),
-                    Some(Form::Characters(Some(scale)) | Form::Base64(Some(scale))) => {
-                        Form::Number(scale)
-                    }
-                    _ => return,
-                };
-                let value = self.types().typed(name, value).and_then(|it| readable(&it));
-                found.extend(value.map(|value| (name.to_owned(), value, form)));
-            });
-        }
-        self.value = value;
-        found.iter().for_each(|(name, value, form)| self.forms.add(name, value, *form));
-    }
-
-    /// The row of a change event of Keld's sources. Other values are not parsed.
-    pub fn captured_row(&mut self) -> Option<&Map<String, Value>> {
-        if let Payload::Bytes(bytes) = &self.value {
-            KELD_VERSION.find(bytes)?;
-        }
-        let value = &*self.json().ok().filter(|it| is_keld_source(&it["source"]))?;
-        value["after"].as_object().or_else(|| value["before"].as_object())
-    }
-
-    /// Notes that a transform has moved or copied `value` from the field `from` to the field `to`.
-    pub(crate) fn copy_type(&mut self, from: &str, to: &str, value: &Value) {
-        self.logical_fields.copy(from, to, value);
-        self.forms.copy(from, to, value);
-    }
-
-    pub(crate) fn types(&self) -> RecordTypes<'_> {
-        let Self { logical_fields, forms, has_text_decimals, .. } = self;
-        RecordTypes { logical_fields, forms, has_text_decimals: *has_text_decimals }
+    /// Whether `path` leads into the `after` of a delete or truncate event. A field there would make
+    /// sinks write a row.
+    pub(crate) fn lacks_row_for(&self, path: &[Segment]) -> bool {
+        let value = self.node().value;
+        let (event, path) = match path {
+            [Segment::Field(name), rest @ ..] if name == "payload" => (&value["payload"], rest),
+            _ => (value, path),
+        };
+        matches!(path, [Segment::Field(name), _, ..] if name == "after")
+            && event.get("after").is_none_or(Value::is_null)
+            && (event["op"] == "d" || event["op"] == "t")
     }
 
     /// The serialized value, or `None` for a tombstone.
@@ -208,9 +213,9 @@ impl Item {
     }
 
     /// Whether the item satisfies `condition`.
-    pub fn is(&self, condition: &Condition) -> bool {
+    pub fn is(&self, condition: &Condition) -> Result<bool, RecordError> {
         let header = |name: &[u8]| self.header(name);
-        condition.holds(&RecordView {
+        let view = RecordView {
             topic: &self.topic,
             partition: self.partition,
             offset: self.offset,
@@ -221,8 +226,9 @@ impl Item {
                 Payload::Bytes(bytes) => Content::Bytes(bytes),
                 Payload::Json(value) => Content::Json(value),
             },
-            types: &self.logical_fields,
+            types: [&self.key_types, &self.types],
             header: &header,
-        })
+        };
+        condition.holds(&view).map_err(RecordError::UnknownUnit)
     }
 }

@@ -5,11 +5,17 @@ use std::collections::BTreeSet;
 use keld_types::wildcard_matches;
 
 use crate::error::ConfigError;
-use crate::event_priority_class::Classes;
+use crate::event_priority_class::{Class, Classes};
 use crate::pipe::{CLASS, Pipe, PipeDirection, WILDCARD};
 use crate::transform::Transform;
 
 impl Pipe {
+    /// Whether the pipe keeps the current rows of tables, which a repeated snapshot replaces.
+    pub fn writes_copies(&self) -> bool {
+        matches!(&self.way, PipeDirection::Out { kind, options, .. }
+            if kind.name == "postgres" || kind.name == "table" && options.text("mode") == "upsert")
+    }
+
     /// The patterns in `from`.
     pub fn topic_patterns(&self) -> impl Iterator<Item = &str> {
         self.input_entries().filter(|entry| entry.contains(WILDCARD))
@@ -48,14 +54,9 @@ impl Pipe {
         let mut topics = BTreeSet::from([self.errors.clone()]);
         match &self.way {
             PipeDirection::In { kind, .. } if matches!(kind.name, "postgres" | "mysql") => {}
-            PipeDirection::In { to, class, .. } => {
-                let is_used = |name: &&str| {
-                    class.is_empty()
-                        || class == name
-                        || self.steps.iter().any(|step| step.class() == Some(name))
-                };
-                let names = classes.iter().map(|class| class.name.as_str()).filter(is_used);
-                topics.extend(names.map(|name| to.replace(CLASS, name)));
+            PipeDirection::In { to, .. } => {
+                let used = classes.iter().filter(|class| self.may_assign(class));
+                topics.extend(used.map(|class| to.replace(CLASS, &class.name)));
             }
             PipeDirection::Out { .. } => match self.target_topic() {
                 Some(to) => topics.extend([to.to_owned()]),
@@ -65,6 +66,14 @@ impl Pipe {
         }
         topics.extend(self.steps.iter().filter_map(Transform::topic).map(str::to_owned));
         topics
+    }
+
+    /// Whether an event of this source pipe can get `class`.
+    pub fn may_assign(&self, class: &Class) -> bool {
+        let PipeDirection::In { class: own, .. } = &self.way else { return false };
+        own.is_empty()
+            || *own == class.name
+            || self.steps.iter().any(|step| step.class() == Some(&class.name))
     }
 
     /// The topics that `from` names, without patterns.

@@ -11,12 +11,13 @@
 //! A row has i16 columns, each `n` (null), `u` (unchanged TOAST value), or `t` with i32 length and
 //! text. Times are microseconds since 2000.
 
-mod column_forms;
 mod date_conversion;
+mod event_types;
 mod exact_values;
 mod generated_columns;
 mod oversized_rows;
 mod quoting;
+pub mod replacements;
 mod snapshot_cursor;
 mod table_shape;
 mod typed_rows;
@@ -29,6 +30,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::event_types::{event_field_names, event_types, may_be_event};
 pub use self::generated_columns::{GeneratedColumn, GeneratedQuery};
 pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
@@ -39,7 +41,7 @@ pub use self::types::{ArrayElement, Type};
 pub use self::wal_reader::{
     Commit, UnreadRows, WalBatch, WalEffect, WalError, WalMessage, WalPosition, WalReader,
 };
-use crate::change_event::{SNAPSHOT_EMPTY, UNCHANGED};
+use crate::change_event::{LiteralColumns, SNAPSHOT_EMPTY, UNCHANGED};
 use crate::pipe_record::{Item, Payload};
 
 /// Microseconds from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
@@ -78,10 +80,12 @@ pub struct Table {
     pub schema: String,
     /// The table name.
     pub name: String,
-    /// The topic of the table's changes.
+    /// The topic of the table's changes, or empty if the table is excluded.
     pub topic: String,
     /// The columns, in row order.
     pub columns: Vec<Column>,
+    /// The names of the columns that events omit.
+    pub excluded: Vec<String>,
 }
 
 /// A PostgreSQL column value in text format. `Ok(None)` is `NULL`, and `Err` is an unchanged TOAST
@@ -199,7 +203,13 @@ impl PgOutputDecoder {
 
     /// Describes a table, and gives it the topic that Debezium would.
     pub fn new_table(&self, schema: String, name: String, columns: Vec<Column>) -> Table {
-        Table { topic: topic_name([&self.name, &schema, &name]), schema, name, columns }
+        Table {
+            topic: topic_name([&self.name, &schema, &name]),
+            schema,
+            name,
+            columns,
+            excluded: Vec::new(),
+        }
     }
 
     /// Sets which `columns` of the table with OID `relation` get Debezium's placeholder value
@@ -351,7 +361,9 @@ impl Change<'_> {
     /// Writes a row, or only its key columns, as a JSON object.
     fn object(&self, out: &mut Vec<u8>, row: &[Cell], is_key: bool) {
         let cells = self.table.columns.iter().zip(row);
-        let cells = cells.filter(|(column, _)| !is_key || column.is_key);
+        let cells = cells.filter(|(column, _)| {
+            column.is_key || !is_key && !self.table.excluded.contains(&column.name)
+        });
         let mut before = b'{';
         for (column, cell) in cells {
             out.push(before);
@@ -392,10 +404,18 @@ impl Change<'_> {
         let at_ms = if self.is_snapshot { self.now_ms } else { *time_ms };
         // Serialize directly, since most changes reach their topic without a transform.
         let mut out = Vec::with_capacity(512);
+        let mut literals = LiteralColumns::default();
         for (label, row) in [("{\"before\":", before), (",\"after\":", after)] {
             out.extend(label.as_bytes());
             match row {
-                Some(row) => self.object(&mut out, row, false),
+                Some(row) => {
+                    let start = out.len();
+                    self.object(&mut out, row, false);
+                    literals.find(&out[start..], |name| {
+                        let mut cells = self.table.columns.iter().zip(row);
+                        cells.any(|(column, cell)| cell.is_err() && column.name == name)
+                    });
+                }
                 None => out.extend(b"null"),
             }
         }
@@ -412,6 +432,7 @@ impl Change<'_> {
             out.extend(label.as_bytes());
             text(&mut out, value);
         }
+        out.extend(literals.into_field().as_bytes());
         let place = match self.is_snapshot {
             true => "\"txId\":null,\"lsn\":null".to_owned(),
             false => format!("\"txId\":{transaction},\"lsn\":{place}"),

@@ -11,6 +11,7 @@ mod stale_rows;
 
 use std::collections::BTreeMap;
 
+use keld_schemas::{Leaf, Node, Readable, TypeTree};
 use serde_json::Value;
 
 use self::envelope::{Fields, Operation};
@@ -19,7 +20,7 @@ use self::key_change::KeyChange;
 pub use self::stale_rows::{CREATE_STALE_ROWS, Referrer};
 use crate::change_event::{ChangeKind, SnapshotMark, is_unchanged};
 use crate::pipe_record::{Item, Payload};
-use crate::postgres::{Type, identifier, literal, quoted};
+use crate::postgres::{Type, identifier, literal, quoted, replacements};
 
 /// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,6 +63,8 @@ pub struct TargetColumn {
     /// The column's own type, if the source column has another. A value that this type would round
     /// then stops the sink.
     pub checked_type: Option<Type>,
+    /// Whether U+FFFD replaces each NUL character, which PostgreSQL would reject.
+    pub replaces_nul: bool,
 }
 
 /// Whether `INSERT` and `UPDATE` statements may set a PostgreSQL column.
@@ -99,16 +102,22 @@ struct NetChange {
 type Changes = BTreeMap<String, NetChange>;
 
 impl TargetColumn {
-    /// Converts a value of `item` for this column to JSON that PostgreSQL accepts. Debezium and
+    /// Converts a value with `types` for this column to JSON that PostgreSQL accepts. Debezium and
     /// Avro encode times as numbers, and decimals and bytes as strings.
-    fn cell(&self, item: &Item, mut value: Value) -> Value {
-        if self.of.is_json() {
-            item.logical_fields.decode_decimals(&self.name, &mut value);
+    fn cell(&self, value: Value, types: &TypeTree) -> Value {
+        let node = Node { value: &value, types };
+        let converted = match self.of.is_json() {
+            true => {
+                types.has(Leaf::is_binary_decimal).then(|| node.to_readable(Readable::Decimals))
+            }
+            false => self.of.convert_logical(node),
+        };
+        let value = converted.unwrap_or(value);
+        let mut cell = self.of.cell(&value).unwrap_or(value);
+        if self.replaces_nul {
+            replacements::replace_nul(self.of, &mut cell);
         }
-        let logical = item.logical_fields.type_of(&self.name, &value);
-        let converted = logical.and_then(|logical| self.of.convert_logical(logical, &value));
-        let value = converted.or_else(|| self.of.convert_protobuf_time(&value)).unwrap_or(value);
-        self.of.cell(&value).unwrap_or(value)
+        cell
     }
 }
 
@@ -138,7 +147,7 @@ impl TargetTable {
             }
             let operation =
                 envelope::operation(item).map_err(|error| invalid(error.to_string()))?;
-            let must_exist = matches!(operation, Operation::Delete(_));
+            let must_exist = matches!(operation, Operation::Delete(..));
             if let Some(statement) = self.delete_old_row(item, must_exist) {
                 self.flush(std::mem::take(&mut changes), &mut statements);
                 statements.push(statement);
@@ -146,9 +155,9 @@ impl TargetTable {
                     continue;
                 }
             }
-            let (fields, is_delete) = match operation {
-                Operation::Upsert(row) => (row, false),
-                Operation::Delete(_) if self.keys.is_empty() => {
+            let (fields, types, is_delete) = match operation {
+                Operation::Upsert(row, types) => (row, types, false),
+                Operation::Delete(..) if self.keys.is_empty() => {
                     // The tombstone that follows a delete event of such a table names no row.
                     if item.key.is_none() && item.value == Payload::Nothing {
                         continue;
@@ -156,7 +165,7 @@ impl TargetTable {
                     let reason = "has no primary key, so a row cannot be deleted";
                     return Err(invalid(format!("{} {reason}", self.name)));
                 }
-                Operation::Delete(before) => (before, true),
+                Operation::Delete(before, types) => (before, types, true),
                 Operation::Truncate if self.applies_truncate => {
                     changes.clear();
                     statements.push(self.delete_all());
@@ -164,11 +173,14 @@ impl TargetTable {
                 }
                 Operation::Truncate => {
                     let reason = "the source table was truncated: that is applied only with \
-                                  sink.truncate=true and a topic of one partition";
+                                  sink.truncate=true, or in edition 5 to a table that the pipe \
+                                  created and fills from one topic (docs/pipes/sinks.md); it also \
+                                  needs whole transactions or a topic of one partition";
                     return Err(invalid(reason.to_owned()));
                 }
             };
-            let key = self.key(item, item.key.as_deref(), &fields, is_delete).map_err(invalid)?;
+            let key =
+                self.key(item, item.key.as_deref(), &fields, &types, is_delete).map_err(invalid)?;
             let key_change = self.key_change(item, &key);
             if key_change.is_some() {
                 self.flush(std::mem::take(&mut changes), &mut statements);
@@ -177,7 +189,7 @@ impl TargetTable {
                 Some(KeyChange::Prepare(statement)) => statements.push(statement),
                 Some(KeyChange::Unpark(id)) => {
                     let mut row = key;
-                    let unchanged = self.merge(item, &mut row, fields)?;
+                    let unchanged = self.merge(item, &mut row, fields, &types)?;
                     self.unpark(&id, row, &unchanged, &mut statements);
                     continue;
                 }
@@ -191,7 +203,7 @@ impl TargetTable {
             let change = changes.entry(id).or_default();
             if is_delete {
                 *change = NetChange { is_deleted: true, ..NetChange::default() };
-            } else if !self.merge(item, change.row.get_or_insert(key), fields)?.is_empty() {
+            } else if !self.merge(item, change.row.get_or_insert(key), fields, &types)?.is_empty() {
                 change.is_partial = true;
             }
         }
@@ -213,8 +225,9 @@ impl TargetTable {
     pub fn rounds(&self, (name, of): (&str, Type), items: &[Item]) -> bool {
         let Some(column) = self.column(name) else { return false };
         items.iter().any(|item| {
-            let Ok(Operation::Upsert(row)) = envelope::operation(item) else { return false };
-            row.get(name).is_some_and(|value| of.rounds(&column.cell(item, value.clone())))
+            let Ok(Operation::Upsert(row, types)) = envelope::operation(item) else { return false };
+            row.get(name)
+                .is_some_and(|value| of.rounds(&column.cell(value.clone(), types.field(name))))
         })
     }
 
@@ -227,7 +240,7 @@ impl TargetTable {
         }
         let (mut old, mut row) = (envelope::old_row(item)?, Fields::new());
         old.retain(|name, _| self.column(name).is_some());
-        self.merge(item, &mut row, old).ok()?;
+        self.merge(item, &mut row, old, item.types.field("before")).ok()?;
         let names = Some(self.writable_names(&row)).filter(|names| !names.is_empty())?;
         // Some types, such as `json`, have no equality operator.
         let equal = |name: &String| {
@@ -256,6 +269,7 @@ impl TargetTable {
         item: &Item,
         row: &mut Fields,
         fields: Fields,
+        types: &TypeTree,
     ) -> Result<Vec<&TargetColumn>, UpsertError> {
         let mut unchanged = Vec::new();
         for (name, value) in fields {
@@ -270,12 +284,12 @@ impl TargetTable {
                     self.name
                 ))
             })?;
-            if is_unchanged(&value) {
+            if is_unchanged(&value) && envelope::literals(item).is_unchanged(&name, &value) {
                 unchanged.push(column);
                 continue;
             }
 
-            let cell = column.cell(item, value);
+            let cell = column.cell(value, types.field(&name));
             if column.checked_type.is_some_and(|of| of.rounds(&cell)) {
                 return Err(UpsertError::Table(format!(
                     "column {name} of table {} is {}, which would round a value of the source: \
@@ -311,20 +325,26 @@ impl TargetTable {
         item: &Item,
         key: Option<&[u8]>,
         row: &Fields,
+        types: &TypeTree,
         is_delete: bool,
     ) -> Result<Fields, String> {
         let key = key.and_then(envelope::key);
         let column = |name: &String| {
             let alone = key.as_ref().filter(|key| self.keys.len() == 1 && !key.is_object());
-            let of_key = key.as_ref().and_then(|key| key.get(name)).or(alone);
-            let found = if is_delete { of_key.or(row.get(name)) } else { row.get(name).or(of_key) };
-            let found = found.filter(|value| !value.is_null()).ok_or_else(|| {
+            let of_key = key
+                .as_ref()
+                .and_then(|key| key.get(name))
+                .map(|it| (it, item.key_types.field(name)));
+            let of_key = of_key.or(alone.map(|it| (it, &item.key_types)));
+            let of_row = row.get(name).map(|it| (it, types.field(name)));
+            let found = if is_delete { of_key.or(of_row) } else { of_row.or(of_key) };
+            let (found, types) = found.filter(|(value, _)| !value.is_null()).ok_or_else(|| {
                 format!(
                     "the record has no field {name}, which is in the primary key of {}",
                     self.name
                 )
             })?;
-            let cell = self.column(name).map(|column| column.cell(item, found.clone()));
+            let cell = self.column(name).map(|column| column.cell(found.clone(), types));
             Ok((name.clone(), cell.unwrap_or_else(|| found.clone())))
         };
         self.keys.iter().map(column).collect()

@@ -1,237 +1,134 @@
-//! Gives an older Avro value, or an older row of `enrich`, the defaults and aliases of its topic's
-//! latest schema.
+//! Decides which fields of its topic's latest schema an older Avro value, or row of `enrich`, gets.
 //!
-//! A field is supplied if a transform names it or the schema of `convert` needs it. One that only a
-//! condition names is withdrawn before the record is written, so that a filter changes no value.
+//! A field is supplied if a transform names it, or the sink or the schema of `convert` needs it. One
+//! that only a condition names is withdrawn again, so that a filter changes no value.
 
-use std::sync::{Arc, PoisonError};
+use keld_filter::JsonPath;
+use keld_schemas::avro::NewField;
+use keld_schemas::{NodeMut, Readable, Segment};
 
-use keld_schemas::avro::{AvroSchema, Field, TypeId};
-use keld_schemas::{LogicalFields, Schema};
-use serde_json::{Map, Value};
-
-use crate::avro_paths::{ITEMS, child_type, fields_of};
-use crate::logical_names::has_word;
-use crate::pipe_record::{Item, Payload, SchemaVersions};
-use crate::plan_caches::{Completion, Completions, NewField, PLANS_MAX};
+use crate::avro_paths::ITEMS;
+use crate::pipe_record::{Item, LatestSchema};
 use crate::schema_serializer::RegisteredSchema;
 use crate::transform::Transform;
 
-/// The maximum number of types that are compared for one pair of schemas, which may be recursive.
-const TYPES_MAX: usize = 2000;
-
-/// The maximum depth at which a field is supplied.
-const DEPTH_MAX: usize = 16;
-
-impl Completions {
-    /// The completion for [`Item::versions`], which it takes. `step` is the index of the `enrich` that
-    /// has just added a row, or `None` for the record itself. `None` if no field is needed.
-    pub(crate) fn take(
-        &self,
-        item: &mut Item,
-        steps: &[Transform],
-        step: Option<usize>,
-        target: Option<&RegisteredSchema>,
-    ) -> Option<Arc<Completion>> {
-        let versions = item.versions.take()?;
-        let key = (&versions, step, target.map(|it| it.id));
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(found) = all.iter().find(|it| (&it.versions, it.step, it.target_id) == key) {
-            return (!found.fields.is_empty()).then(|| Arc::clone(found));
-        }
-
-        if all.len() >= PLANS_MAX {
-            all.clear();
-        }
-        let new = Arc::new(Completion::new(versions, steps, step, target));
-        all.push(Arc::clone(&new));
-        Some(new)
-    }
+/// Supplies and withdraws the fields of one record.
+pub(crate) struct Evolution<'a> {
+    /// The schema of `convert`.
+    target: Option<&'a RegisteredSchema>,
+    /// The path of each field that only conditions need, and that of its alias.
+    temporary: Vec<(JsonPath, Option<JsonPath>)>,
 }
 
-impl Completion {
-    fn new(
-        versions: SchemaVersions,
-        steps: &[Transform],
-        step: Option<usize>,
-        target: Option<&RegisteredSchema>,
-    ) -> Self {
-        let place = step.map_or(Some(Vec::new()), |at| steps[at].row_place());
-        let (mut fields, mut is_envelope) = (Vec::new(), false);
-        if let (Schema::Avro(writer), Schema::Avro(latest), Some(place)) =
-            (&*versions.writer, &*versions.latest, &place)
-            && latest.name() == versions.writer.name()
-        {
-            let roots = row_type(writer).zip(row_type(latest)).filter(|_| step.is_some());
-            is_envelope = roots.is_some();
-            let roots = roots.unwrap_or((writer.root(), latest.root()));
-            fields = new_fields(writer, latest, roots, place.clone());
-        }
-
-        let later = &steps[step.map_or(0, |at| at + 1)..];
-        let later = || later.iter().filter(|it| it.subject().is_none());
-        fields.retain_mut(|field| {
-            let is_moved = later().any(|it| {
-                it.moves_fields() && field.parent.iter().any(|name| has_word(&it.text, name))
-            });
-            let names = |it: &Transform, name: &str| {
-                let row = place.as_ref().and_then(|place| place.last());
-                let is_in_row = is_moved || row.is_none_or(|row| has_word(&it.text, row));
-                is_in_row && has_word(&it.text, name)
-            };
-            let is_in_target =
-                |name: &str| target.is_some_and(|it| it.has_field(&field.parent, name));
-
-            let alias = field.alias.as_deref();
-            let is_written = is_in_target(&field.name)
-                && match alias {
-                    Some(alias) => !is_in_target(alias),
-                    // Avro's schema resolution gives the reader's default.
-                    None => !target.is_some_and(|it| it.has_default(&field.parent, &field.name)),
-                };
-            let is_needed = is_written
-                || later().any(|it| it.has_path_to(&field.name) && names(it, &field.name));
-            let keeps_alias = alias
-                .is_some_and(|alias| later().any(|it| it.has_path_to(alias) && names(it, alias)));
-            let is_changed = later().any(|it| {
-                it.changes_value() && it.has_path_to(&field.name) && names(it, &field.name)
-            });
-            field.is_temporary = !is_written && !is_changed && !is_moved;
-            is_needed && !keeps_alias
-        });
-
-        let (target_id, place) = (target.map(|it| it.id), place.unwrap_or_default());
-        Self { versions, step, target_id, place, is_envelope, fields }
+impl<'a> Evolution<'a> {
+    pub(crate) fn new(target: Option<&'a RegisteredSchema>) -> Self {
+        Self { target, temporary: Vec::new() }
     }
 
-    /// Adds the fields to `item`. With `is_typed`, defaults get the form that `typed` writes.
-    pub(crate) fn supply(&self, item: &mut Item, is_typed: bool) {
-        let Schema::Avro(latest) = &*self.versions.latest else { return };
-        if self.fields.is_empty() || item.json().is_err() {
-            return;
-        }
-        let Payload::Json(mut value) = std::mem::take(&mut item.value) else { return };
-
-        for field in &self.fields {
-            let Some(alias) = &field.alias else { continue };
-            visit_records(&mut value, &field.parent, &mut |record| {
-                if let Some(moved) = record.shift_remove(alias) {
-                    item.copy_type(alias, &field.name, &moved);
-                    record.insert(field.name.clone(), moved);
-                }
-            });
-        }
-
-        let defaults = || self.fields.iter().filter(|it| it.alias.is_none());
-        let mut types = LogicalFields::default();
-        if let Some(own) = self.place.iter().try_fold(&mut value, |it, name| it.get_mut(name)) {
-            let mut all = match self.is_envelope {
-                true => Map::from_iter([("after".to_owned(), own.clone())]).into(),
-                false => own.clone(),
-            };
-            latest
-                .complete_json(&mut all, &mut types, &|name| defaults().any(|it| it.name == name));
-            let mut all = if self.is_envelope { all["after"].take() } else { all };
-
-            // `complete_json` selects by name, so it may also have added fields at other paths.
-            for field in defaults() {
-                let (parent, mut default) = (&field.parent[self.place.len()..], None);
-                visit_records(&mut all, parent, &mut |record| {
-                    default = default.take().or_else(|| record.remove(&field.name));
-                });
-                let Some(default) = default else { continue };
-                let mut named: Value = Map::from_iter([(field.name.clone(), default)]).into();
-                if is_typed {
-                    types.make_readable(&mut named);
-                }
-                visit_records(own, parent, &mut |record| {
-                    record.entry(&field.name).or_insert_with(|| named[&field.name].clone());
-                });
+    pub(crate) fn complete_record(
+        &mut self,
+        item: &mut Item,
+        latest: &LatestSchema,
+        steps: &[Transform],
+    ) {
+        let is_named = |name: &str| steps.iter().any(|step| step.has_path_to(name));
+        for new in latest.fields.iter() {
+            let is_for_steps = self.is_needed(new, steps, None);
+            // To a sink, a missing field is null already. A copy of a masked alias would show its value.
+            let is_for_sink = latest.needs_all_fields
+                && new.alias.as_deref().map_or(!new.default.0.is_null(), |it| !is_named(it));
+            if (is_for_steps || is_for_sink)
+                && let Ok(mut root) = item.node_mut()
+            {
+                new.add_to(&mut root, !is_for_steps);
+                item.absent_fields.extend((!is_for_steps).then(|| new.name.clone()));
             }
         }
-        item.logical_fields.merge(types);
-        item.value = Payload::Json(value);
+        if latest.needs_all_fields {
+            self.temporary.clear();
+        }
+    }
+
+    /// Completes the row at `place` for the `later` steps. Its defaults get the `form` of `typed`.
+    pub(crate) fn complete_row(
+        &mut self,
+        item: &mut Item,
+        latest: &LatestSchema,
+        place: &JsonPath,
+        later: &[Transform],
+        form: Option<Readable>,
+    ) {
+        let Ok(mut root) = item.node_mut() else { return };
+        for mut new in latest.fields.iter().cloned() {
+            new.parent = [place.segments(), &new.parent].concat();
+            if let Some(form) = form {
+                NodeMut { value: &mut new.default.0, types: &mut new.default.1 }
+                    .make_readable(form);
+            }
+            if self.is_needed(&new, later, place.last_field()) {
+                new.add_to(&mut root, false);
+            }
+        }
+    }
+
+    /// `row` is the name of the field in which `enrich` has put the record of `new`.
+    fn is_needed(&mut self, new: &NewField, steps: &[Transform], row: Option<&str>) -> bool {
+        let segment_name = |segment: &Segment| match segment {
+            Segment::Field(name) => name.clone(),
+            Segment::Item(_) => ITEMS.to_owned(),
+        };
+        let parent: Vec<String> = new.parent.iter().map(segment_name).collect();
+        let name = new.name.as_str();
+        let alias = new.alias.as_deref();
+        let is_moved = steps
+            .iter()
+            .any(|it| it.moves_fields() && parent.iter().any(|name| it.has_path_to(name)));
+        let names = |step: &Transform, name: &str| {
+            step.has_path_to(name) && (is_moved || row.is_none_or(|row| step.has_path_to(row)))
+        };
+        let is_named = |name: &str| steps.iter().any(|step| names(step, name));
+
+        let is_written = self.target.is_some_and(|target| {
+            target.has_field(&parent, name)
+                && match alias {
+                    Some(alias) => !target.has_field(&parent, alias),
+                    // Avro's schema resolution gives the reader's default.
+                    None => !target.has_default(&parent, name),
+                }
+        });
+        if !(is_written || is_named(name)) || alias.is_some_and(is_named) {
+            return false;
+        }
+
+        let is_changed = steps.iter().any(|step| step.changes_value() && names(step, name));
+        if !is_written && !is_changed && !is_moved {
+            let path = |name: &str| JsonPath::from(new.path_of(name));
+            self.temporary.push((path(name), alias.map(path)));
+        }
+        true
     }
 
     /// Removes the fields that only conditions needed.
-    pub(crate) fn withdraw(&self, item: &mut Item) {
-        let Payload::Json(value) = &mut item.value else { return };
-        for field in self.fields.iter().rev().filter(|it| it.is_temporary) {
-            visit_records(value, &field.parent, &mut |record| {
-                let removed = record.shift_remove(&field.name);
-                record.extend(field.alias.clone().zip(removed));
-            });
-        }
-    }
-}
-
-/// Calls `visit` with each object at `path`.
-fn visit_records(
-    value: &mut Value,
-    path: &[String],
-    visit: &mut dyn FnMut(&mut Map<String, Value>),
-) {
-    match (path, value) {
-        ([], Value::Object(record)) => visit(record),
-        ([first, rest @ ..], Value::Array(items)) if first == ITEMS => {
-            items.iter_mut().for_each(|item| visit_records(item, rest, visit));
-        }
-        ([first, rest @ ..], Value::Object(record)) => {
-            if let Some(inner) = record.get_mut(first) {
-                visit_records(inner, rest, visit);
+    pub(crate) fn withdraw(&mut self, item: &mut Item) {
+        while let Some((path, alias)) = self.temporary.pop() {
+            let Ok(mut root) = item.node_mut() else { return };
+            if let Some((taken, alias)) = path.take_node(&mut root).zip(alias) {
+                // Cannot fail: the parent is the object from which the field was just taken.
+                alias.put_node(&mut root, taken).ok();
             }
         }
-        _ => {}
     }
-}
-
-/// The type of the row, if `schema` is the envelope of a change event.
-fn row_type(schema: &AvroSchema) -> Option<TypeId> {
-    child_type(schema, schema.root(), "op").and(child_type(schema, schema.root(), "after"))
-}
-
-/// The fields that `latest` has and `writer` lacks below `roots`, each after its parents.
-fn new_fields(
-    writer: &AvroSchema,
-    latest: &AvroSchema,
-    roots: (TypeId, TypeId),
-    place: Vec<String>,
-) -> Vec<NewField> {
-    let (mut found, mut pending) = (Vec::new(), std::collections::VecDeque::from([(roots, place)]));
-    for _ in 0..TYPES_MAX {
-        let Some(((old, new), parent)) = pending.pop_front() else { break };
-        if parent.len() > DEPTH_MAX {
-            break;
-        }
-        let below = |name: &str| [&parent[..], &[name.to_owned()]].concat();
-        let items = child_type(writer, old, ITEMS).zip(child_type(latest, new, ITEMS));
-        pending.extend(items.map(|items| (items, below(ITEMS))));
-
-        let Some((old, new)) = fields_of(writer, old).zip(fields_of(latest, new)) else { continue };
-        for field in new {
-            let same = old.iter().find(|it| it.name == field.name);
-            let source = same.or_else(|| old.iter().find(|it| field.aliases.contains(&it.name)));
-            if same.is_none() {
-                let (name, alias) = (field.name.clone(), source.map(|it| it.name.clone()));
-                found.push(NewField { parent: parent.clone(), name, alias, is_temporary: false });
-            }
-            let is_nested = |it: &&Field| {
-                fields_of(writer, it.of).is_some() || child_type(writer, it.of, ITEMS).is_some()
-            };
-            pending
-                .extend(source.filter(is_nested).map(|it| ((it.of, field.of), below(&field.name))));
-        }
-    }
-    found
 }
 
 #[cfg(test)]
 mod tests {
-    use keld_schemas::Format;
+    use std::sync::Arc;
+
+    use keld_schemas::{DecodeOptions, Format, Framed, Schema};
     use serde_json::json;
 
     use super::*;
-    use crate::LookupTables;
+    use crate::{LookupTables, Payload};
 
     fn record(fields: &str) -> Arc<Schema> {
         let text = format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
@@ -243,10 +140,11 @@ mod tests {
         let latest = record(
             r#"{"name":"name","type":"int","aliases":["n"]},{"name":"tier","type":"int","default":7}"#,
         );
-        Item {
-            versions: Some(SchemaVersions { writer, latest }),
-            ..Item::new(json!({ "n": 1 }), 0)
-        }
+        let options = DecodeOptions { reader: Some((&latest, &|_| true)), ..Default::default() };
+        let framed = Framed::split(&[0, 0, 0, 0, 1, 2], None).expect("a prefix");
+        let fields = framed.to_typed_json(&writer, options).expect("valid").new_fields.into();
+        let latest = Some(LatestSchema { schema: latest, fields, needs_all_fields: false });
+        Item { latest, ..Item::new(json!({ "n": 1 }), 0) }
     }
 
     fn carried(mut item: Item, steps: &[&str], tables: &LookupTables) -> Item {
@@ -294,7 +192,7 @@ mod tests {
             // Each pipe has its own tables.
             let mut tables = LookupTables::new(["v"].into_iter(), 1000);
             let row = Item { topic: "v".into(), key: Some("1".into()), ..old_record() };
-            tables.put_decoded(row, &[]).expect("room");
+            tables.put_decoded(row).expect("room");
 
             let item = Item::new(json!({ "id": 1 }), 0);
             let item = carried(item, &["enrich v by .id as .r", step], &tables);

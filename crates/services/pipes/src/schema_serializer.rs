@@ -9,18 +9,18 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use keld_filter::read_json;
-use keld_schemas::Schema;
 use keld_schemas::change_event::leading_wrapper_parts;
 use keld_schemas::json::{Json, JsonError, Object};
+use keld_schemas::{Leaf, Schema, TypeTree};
 use serde_json::{Map, Value};
 
+pub use self::avro_units::StringInput;
 use self::avro_units::UnitConverter;
 use self::protobuf_bytes::BytesConverter;
 use crate::avro_paths::{ITEMS, child_type, fields_of};
 use crate::change_event::is_keld_source;
 use crate::csv_cell_types::{self, CellType};
 use crate::error::RecordError;
-use crate::logical_names::LogicalNames;
 use crate::pipe_record::{DecimalMark, Item, Payload};
 
 /// A schema with its Schema Registry id.
@@ -34,14 +34,34 @@ pub struct RegisteredSchema {
     document: OnceLock<Value>,
     /// Whether this is an Avro schema with a decimal, which also takes numbers and numerals.
     has_decimals: bool,
+    strings: StringInput,
+    warning: OnceLock<String>,
 }
 
 impl RegisteredSchema {
     /// The schema that is registered with `id`.
     pub fn new(id: i32, schema: Arc<Schema>) -> Self {
         let has_decimals =
-            matches!(&*schema, Schema::Avro(avro) if LogicalNames::of(avro).has_decimals());
-        Self { id, schema, document: OnceLock::new(), has_decimals }
+            matches!(&*schema, Schema::Avro(avro) if avro.has_leaf(Leaf::is_binary_decimal));
+        Self {
+            id,
+            schema,
+            document: OnceLock::new(),
+            has_decimals,
+            strings: StringInput::Unstated,
+            warning: OnceLock::new(),
+        }
+    }
+
+    /// States the meaning of strings without a type.
+    #[must_use]
+    pub fn with_strings(self, strings: StringInput) -> Self {
+        Self { strings, ..self }
+    }
+
+    /// A warning about the first text that was read as the bytes of a decimal.
+    pub fn warning(&self) -> Option<&str> {
+        self.warning.get().map(String::as_str)
     }
 
     /// Whether this is an Avro schema.
@@ -54,9 +74,7 @@ impl RegisteredSchema {
     pub fn serialize(&self, item: &Item) -> Result<Bytes, RecordError> {
         // A time in another representation is always refused, so other records need no search for one.
         self.encode(item, false).or_else(|error| match *self.schema {
-            Schema::Avro(_) | Schema::Protobuf(_) if !item.has_target_types => {
-                self.encode(item, true)
-            }
+            Schema::Avro(_) | Schema::Protobuf(_) => self.encode(item, true),
             _ => Err(error),
         })
     }
@@ -130,9 +148,11 @@ impl RegisteredSchema {
     /// The value of `item` with the types, scales and units of the schema, or `None` if it needs no
     /// conversion.
     fn prepared(&self, item: &Item, converts_times: bool) -> Result<Option<Value>, RecordError> {
-        let mut types = item.types();
-        let converts =
-            !item.has_target_types && (converts_times || self.has_decimals || !types.is_empty());
+        let has_same_types =
+            matches!(&*self.schema, Schema::Avro(it) if it.shared_types() == Some(&item.types));
+        let may_differ =
+            self.has_decimals || item.types.has_leaves() || self.strings == StringInput::Readable;
+        let converts = converts_times || (may_differ && !has_same_types);
         let value = match (item.untyped, &item.value) {
             (Some(mark), Payload::Json(Value::Object(cells))) => Some(self.typed(cells, mark)?),
             (_, Payload::Json(value)) if converts => Some(value.clone()),
@@ -141,22 +161,27 @@ impl RegisteredSchema {
         };
         let Some(mut value) = value else { return Ok(None) };
 
+        let is_event =
+            item.types == TypeTree::Unknown && value.get("source").is_some_and(is_keld_source);
+        let types = if is_event { &TypeTree::Plain } else { &item.types };
+
         match &*self.schema {
             Schema::Avro(schema) if converts => {
-                types.has_text_decimals |= value.get("source").is_some_and(is_keld_source);
-                let converter = UnitConverter { schema, types, converts_times };
-                let converted = converter.convert(schema.root(), "", &mut value);
+                let strings =
+                    if item.uses_logical_types { StringInput::Numerals } else { self.strings };
+                let warning = &self.warning;
+                let converter = UnitConverter { schema, strings, warning, converts_times };
+                let converted = converter.convert(schema.root(), "", &mut value, types);
                 converted.map_err(|reason| RecordError::Schema { id: self.id, reason })?;
             }
             Schema::Protobuf(schema) if converts => {
-                BytesConverter { schema, types, converts_times }
-                    .convert("", &mut value, &|root| root);
+                BytesConverter { schema, converts_times }.convert(&mut value, types, &|root| root);
             }
             // Kafka Connect's wrapper declares the form of its own decimals.
             Schema::Json(_) if converts && leading_wrapper_parts(&value).is_none() => {
                 let root = self.document();
                 let top = json_decimals::expanded(root, vec![root]);
-                json_decimals::convert(root, &top, types, "", &mut value);
+                json_decimals::convert(root, &top, types, &mut value);
             }
             _ => {}
         }
@@ -183,7 +208,10 @@ impl RegisteredSchema {
         match &*self.schema {
             Schema::Avro(schema) => csv_cell_types::of_avro(schema, name),
             Schema::Protobuf(schema) => csv_cell_types::of_protobuf(schema, name),
-            Schema::Json(_) => csv_cell_types::of_json_schema(self.document(), name),
+            Schema::Json(_) => {
+                let root = self.document();
+                csv_cell_types::of_json_schema(&json_decimals::children(root, &[root], name))
+            }
         }
     }
 }

@@ -4,9 +4,12 @@
 //! |---|---|
 //! | `pipe/NAME` | the pipe's `settings`, `paused`, `stopped` if it is true, and its `keld.owner` |
 //! | `resync/NAME/TOPIC` | the ID of the newest request to read the table of that topic again |
+//! | `gap/NAME/TOPIC` | the [`InputGap`] of the pipe in that topic |
+//! | `checkpoints/NAME` | the pipe's [`InputCheckpoints`] |
 //! | `origin/TOPIC` | the [`TopicOrigin`] of a former mirror that a sink reads |
 //! | `classes` | the `settings` of the event classes |
-//! | `status/NAME/NODE` | the pipe's status on a node: `state`, `reason`, `since`, `restarts`, `at`, `counts` |
+//! | `class-topic/TOPIC` | the configs that the topic last got from its event class, unless they are the built-in ones |
+//! | `status/NAME/NODE` | the pipe's status on a node: `state`, `reason`, `since`, `restarts`, `at`, `counts`, `activity`, `tables` |
 //!
 //! A tombstone deletes an entry. Unknown records leave the state unchanged.
 
@@ -15,10 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::class_topics::Configs;
 use crate::error::{ChangeError, UnreadableRecord};
 use crate::event_priority_class::Classes;
+use crate::input_gap::{InputCheckpoints, InputGap};
 use crate::pipe::{ConnectorTypes, Pipe};
+use crate::pipe_activity::Activity;
 use crate::pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
+use crate::table_status::TableStatuses;
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.
 pub const TOPIC: &str = keld_definitions::PIPES_TOPIC;
@@ -37,10 +44,16 @@ pub struct State {
     pub owners: BTreeMap<String, Ownership>,
     /// The ID of the newest request to read a captured table again, by pipe name and topic.
     pub resyncs: BTreeMap<(String, String), i64>,
+    /// The records that pipes have missed, by pipe name and then by topic.
+    pub gaps: BTreeMap<String, BTreeMap<String, InputGap>>,
+    /// The offsets that pipes have reached at least, by pipe name.
+    pub checkpoints: BTreeMap<String, InputCheckpoints>,
     /// The origins of former mirror topics, by topic.
     pub origins: BTreeMap<String, TopicOrigin>,
     /// The event classes.
     pub classes: Classes,
+    /// The configs that each topic last got from its event class.
+    pub class_topics: BTreeMap<String, Configs>,
     /// The reported statuses, by pipe name and node.
     pub statuses: BTreeMap<(String, String), Status>,
 }
@@ -96,6 +109,15 @@ pub struct Status {
     pub at: Vec<String>,
     /// The pipe's event counts, keyed by event class for a source and by topic for a sink.
     pub counts: BTreeMap<String, Counts>,
+    /// The pipe's input, transforms and rate. Nodes of earlier releases report none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub activity: Option<Activity>,
+    /// The tables that the pipe captures or copies.
+    #[serde(skip_serializing_if = "TableStatuses::is_empty")]
+    pub tables: TableStatuses,
+    /// Whether the last restart was caused by the pipe's database, and not by its settings or ACLs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_database_error: bool,
 }
 
 /// Event counts by outcome, since the node started the pipe.
@@ -143,6 +165,19 @@ pub enum Change {
         /// The request's ID, which must exceed those of the table's earlier requests.
         id: i64,
     },
+    /// Stores that a pipe has missed records.
+    Gap {
+        /// The pipe's name.
+        pipe: String,
+        /// The input topic.
+        topic: String,
+        /// The missed records.
+        gap: InputGap,
+    },
+    /// Forgets the gaps of the named pipe.
+    AcceptGaps(String),
+    /// Replaces the checkpoints of the named pipe.
+    Checkpoints(String, InputCheckpoints),
     /// Stores a pipe of another cluster, paused and with its owner.
     Import {
         /// The pipe's name.
@@ -154,6 +189,8 @@ pub enum Change {
     },
     /// Stores the origin of the named topic.
     Origin(String, TopicOrigin),
+    /// Stores the configs that the named topic has got from its event class.
+    ClassTopic(String, Configs),
     /// Replaces the settings of the event classes.
     Classes(BTreeMap<String, String>),
 }
@@ -184,6 +221,11 @@ impl Counts {
             ("shed", self.shed),
             ("errors", self.errors),
         ]
+    }
+
+    /// The number of events with any outcome.
+    pub fn total(self) -> u64 {
+        self.named().iter().map(|(_, count)| count).sum()
     }
 
     /// Adds `more` to these counts.
@@ -263,6 +305,10 @@ fn status_key(pipe: &str, node: &str) -> Vec<u8> {
     format!("status/{pipe}/{node}").into_bytes()
 }
 
+fn gap_key(pipe: &str, topic: &str) -> Vec<u8> {
+    format!("gap/{pipe}/{topic}").into_bytes()
+}
+
 fn resync_key(pipe: &str, topic: &str) -> Vec<u8> {
     format!("resync/{pipe}/{topic}").into_bytes()
 }
@@ -309,11 +355,33 @@ impl State {
                 self.classes = Classes::parse(&decode::<ClassesRecord>(key, value)?.settings)?;
             }
             ("classes", None) => self.classes = Classes::default(),
+            ("class-topic", Some(value)) => {
+                self.class_topics.insert(name.to_owned(), decode(key, value)?);
+            }
+            ("class-topic", None) => {
+                self.class_topics.remove(name);
+            }
+            ("checkpoints", Some(value)) => {
+                self.checkpoints.insert(name.to_owned(), decode(key, value)?);
+            }
+            ("checkpoints", None) => {
+                self.checkpoints.remove(name);
+            }
             ("origin", Some(value)) => {
                 self.origins.insert(name.to_owned(), decode(key, value)?);
             }
             ("origin", None) => {
                 self.origins.remove(name);
+            }
+            ("gap", value) => {
+                let (pipe, topic) = name
+                    .split_once('/')
+                    .ok_or_else(|| UnreadableRecord::UnknownKey(key.to_owned()))?;
+                let gaps = self.gaps.entry(pipe.to_owned()).or_default();
+                match value {
+                    Some(value) => gaps.insert(topic.to_owned(), decode(key, value)?),
+                    None => gaps.remove(topic),
+                };
             }
             ("resync", value) => {
                 let (pipe, topic) = name
@@ -411,6 +479,11 @@ impl State {
                 let record = || (format!("origin/{topic}").into_bytes(), encode(origin));
                 Ok(Vec::from_iter(is_new.then(record)))
             }
+            Change::ClassTopic(topic, configs) => {
+                let is_new = self.class_topics.get(topic) != Some(configs);
+                let record = || (format!("class-topic/{topic}").into_bytes(), encode(configs));
+                Ok(Vec::from_iter(is_new.then(record)))
+            }
             Change::Pause(name) => paused(name, true, false),
             Change::Stop(name) => paused(name, true, true),
             Change::Resume(name) => paused(name, false, false),
@@ -420,18 +493,14 @@ impl State {
                 let is_new = known.is_none_or(|known| known < id);
                 Ok(Vec::from_iter(is_new.then(|| (resync_key(pipe, topic), encode(id)))))
             }
-            Change::Delete(name) => {
-                declared(name)?;
-                let statuses = self.statuses.keys().filter(|(pipe, _)| pipe == name);
-                let statuses = statuses.map(|(pipe, node)| (status_key(pipe, node), None));
-                let resyncs = self.resyncs.keys().filter(|(pipe, _)| pipe == name);
-                let resyncs = resyncs.map(|(pipe, topic)| (resync_key(pipe, topic), None));
-                Ok([(format!("pipe/{name}").into_bytes(), None)]
-                    .into_iter()
-                    .chain(statuses)
-                    .chain(resyncs)
-                    .collect())
+            Change::Gap { pipe, topic, gap } => {
+                declared(pipe).map(|_| self.add_gap(pipe, topic, gap))
             }
+            Change::AcceptGaps(name) => declared(name).map(|_| self.delete_gaps(name)),
+            Change::Checkpoints(name, new) => {
+                declared(name).map(|_| self.set_checkpoints(name, new))
+            }
+            Change::Delete(name) => declared(name).map(|_| self.delete_pipe(name)),
             Change::Classes(settings) => {
                 let classes = Classes::parse(settings)?;
                 for (name, declared) in &self.pipes {
@@ -447,6 +516,38 @@ impl State {
                 Ok(vec![(b"classes".to_vec(), value)])
             }
         }
+    }
+
+    fn delete_pipe(&self, name: &str) -> Vec<Record> {
+        let statuses = self.statuses.keys().filter(|(pipe, _)| pipe == name);
+        let statuses = statuses.map(|(pipe, node)| (status_key(pipe, node), None));
+        let resyncs = self.resyncs.keys().filter(|(pipe, _)| pipe == name);
+        let resyncs = resyncs.map(|(pipe, topic)| (resync_key(pipe, topic), None));
+        [(format!("pipe/{name}").into_bytes(), None)]
+            .into_iter()
+            .chain(statuses)
+            .chain(resyncs)
+            .chain(self.delete_gaps(name))
+            .chain(self.set_checkpoints(name, &InputCheckpoints::new()))
+            .collect()
+    }
+
+    fn set_checkpoints(&self, pipe: &str, new: &InputCheckpoints) -> Vec<Record> {
+        let new = Some(new).filter(|it| !it.is_empty());
+        let record = || (format!("checkpoints/{pipe}").into_bytes(), new.and_then(encode));
+        Vec::from_iter((self.checkpoints.get(pipe) != new).then(record))
+    }
+
+    fn add_gap(&self, pipe: &str, topic: &str, found: &InputGap) -> Vec<Record> {
+        let known = self.gaps.get(pipe).and_then(|gaps| gaps.get(topic));
+        let mut gap = known.cloned().unwrap_or_default();
+        gap.add(found);
+        Vec::from_iter((known != Some(&gap)).then(|| (gap_key(pipe, topic), encode(&gap))))
+    }
+
+    fn delete_gaps(&self, pipe: &str) -> Vec<Record> {
+        let topics = self.gaps.get(pipe).into_iter().flat_map(BTreeMap::keys);
+        topics.map(|topic| (gap_key(pipe, topic), None)).collect()
     }
 
     /// Returns the owner to store when `requester` creates or replaces the pipe `name` with

@@ -15,17 +15,22 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 pub fn text(ns: i64) -> String {
     // An `i64` of nanoseconds covers only the years 1677 to 2262.
     let time = EPOCH.saturating_add(SignedDuration::from_nanos(ns));
-    format!("{}T{}Z", time.date(), time_of_day(time))
+    let digits = fraction_digits(time);
+    format!("{time:.digits$}Z")
 }
 
 /// Formats the time of day with three, six or nine fractional digits as needed.
 pub(crate) fn time_of_day(time: DateTime) -> String {
-    let digits = match time.subsec_nanosecond() {
+    let digits = fraction_digits(time);
+    format!("{:.digits$}", time.time())
+}
+
+fn fraction_digits(time: DateTime) -> usize {
+    match time.subsec_nanosecond() {
         ns if ns % 1_000_000 == 0 => 3,
         ns if ns % 1000 == 0 => 6,
         _ => 9,
-    };
-    format!("{:.digits$}", time.time())
+    }
 }
 
 /// The UTC date and time of a timestamp in microseconds, within the years −9999 to 9999.
@@ -62,20 +67,21 @@ pub fn leading(text: &str) -> Option<(i64, &str)> {
 /// Parses a timestamp at the start of `text` like [`leading`], but returns its seconds and
 /// nanoseconds separately.
 fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
-    let bytes = text.as_bytes();
-    for (at, wanted) in b"0000-00-00T00:00:00".iter().enumerate() {
-        let byte = bytes.get(at)?;
-        let fits = match wanted {
-            b'0' => byte.is_ascii_digit(),
-            b'T' => matches!(byte, b'T' | b't' | b' '),
-            other => byte == other,
-        };
-        if !fits {
-            return None;
-        }
+    let bytes: &[u8; 19] = text.as_bytes().first_chunk()?;
+    let is_shaped = matches!(bytes, [_, _, _, _, b'-', _, _, b'-', _, _, b'T' | b't' | b' ', ..])
+        && matches!(bytes, [.., b':', _, _, b':', _, _]);
+    if !is_shaped {
+        return None;
     }
-    let pair = |at: usize| text.get(at..at + 2)?.parse::<i8>().ok();
-    let (year, second) = (text.get(..4)?.parse().ok()?, pair(17)?);
+
+    let pair = |at: usize| match bytes.get(at..)? {
+        [tens @ b'0'..=b'9', ones @ b'0'..=b'9', ..] => {
+            Some(((*tens - b'0') * 10 + (*ones - b'0')).cast_signed())
+        }
+        _ => None,
+    };
+    let year = i16::from(pair(0)?) * 100 + i16::from(pair(2)?);
+    let second = pair(17)?;
     // Second 60 is a leap second.
     let is_leap = second == 60;
     let second = second - i8::from(is_leap);
@@ -95,7 +101,11 @@ fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
 
 /// Parses a leading `Z`, `+02:00`, `+0200` or `+02` into an offset in seconds. An offset with minutes
 /// may follow a space. `UTC+2` and `GMT+02:00` are offsets too. The default is UTC.
-fn zone(text: &str) -> (i64, &str) {
+pub(crate) fn zone(text: &str) -> (i64, &str) {
+    let ([b' ', start @ ..] | start) = text.as_bytes();
+    if !matches!(start, [b'Z' | b'z' | b'U' | b'G' | b'+' | b'-', ..]) {
+        return (0, text);
+    }
     if let Some(rest) = text.strip_prefix(['Z', 'z']) {
         return (0, rest);
     }

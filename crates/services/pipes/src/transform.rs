@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! typed                               decimals as numbers, times in ISO 8601, bytes in Base64
+//! parse access                        take fields out of a line of text
 //! filter .level != trace              keep only matching records
 //! rename .attrs.uid .attrs.user       move a field
 //! project .ts .msg .attrs.user        keep only these fields
@@ -18,8 +19,10 @@
 //!
 //! Conditions have the syntax of `keld consume --where`.
 
+mod log4j_pattern;
 mod mask;
 mod match_counts;
+mod parse;
 mod words;
 
 use std::collections::BTreeMap;
@@ -28,15 +31,15 @@ use serde_json::{Map, Value};
 
 use self::mask::Mask;
 pub use self::match_counts::MatchCounts;
+use self::parse::Parse;
 use self::words::{first_word, words};
 use crate::did_you_mean::did_you_mean;
 use crate::error::{ConfigError, InvalidTransform, RecordError};
 use crate::expression::{Assignment, parse_assignment};
-use crate::logical_names::LogicalNames;
-use crate::logical_types::LogicalFields;
 use crate::lookup_tables::LookupTables;
-use crate::pipe_record::{Item, Payload};
+use crate::pipe_record::{Item, Payload, within_row};
 use keld_filter::{Condition, JsonPath, PathPattern};
+use keld_schemas::{Node, NodeMut, TypeTree};
 
 /// A parsed transform of a pipe.
 #[derive(Clone, Debug)]
@@ -49,6 +52,7 @@ pub struct Transform {
 #[derive(Clone, Debug)]
 enum Action {
     Typed,
+    Parse(Box<Parse>),
     Filter(Condition),
     Rename { from: JsonPath, to: JsonPath },
     Project(Vec<JsonPath>),
@@ -65,13 +69,15 @@ enum Action {
 /// The maximum number of transforms in a pipe.
 const STEPS_MAX: usize = 100;
 
-const ACTIONS: [&str; 12] = [
+const ACTIONS: [&str; 13] = [
     "filter", "rename", "project", "remove", "mask", "compute", "key", "enrich", "route", "class",
-    "convert", "typed",
+    "convert", "typed", "parse",
 ];
 
 /// A valid `mask` transform, for error messages.
 const MASK: &str = r#"mask ."Card Number" keep 4 '[0-9]+'"#;
+
+const BINARY_KEY: &str = "`key` writes the bytes of a decimal: set logical.types=true for digits";
 
 impl Transform {
     /// Parses a transform. The error shows a valid example.
@@ -95,6 +101,11 @@ impl Transform {
         Ok(match word {
             "typed" if rest.is_empty() => Action::Typed,
             "typed" => return Err(wrong("typed")),
+            "parse" => Action::Parse(Box::new(Parse::new(rest).map_err(|reason| {
+                format!(
+                    "invalid `parse`: {reason}; for example, write `parse log4j '%d %p %c - %m%n'`"
+                )
+            })?)),
             "filter" if rest.is_empty() => return Err(wrong("filter .level != trace")),
             "filter" => Action::Filter(condition(rest)?),
             "rename" => {
@@ -185,74 +196,33 @@ impl Transform {
         matches!(self.action, Action::Typed)
     }
 
-    /// Whether the transform compares or computes with logical types.
-    pub(crate) fn reads_types(&self) -> bool {
-        match &self.action {
-            Action::Route { when, .. } | Action::Class { when, .. } => when.is_some(),
-            action => matches!(
-                action,
-                Action::Typed | Action::Filter(_) | Action::Compute(_) | Action::Enrich { .. }
-            ),
-        }
-    }
-
-    /// Whether the transform may read or move a logical field of a schema that has `names`.
-    pub(crate) fn may_read(&self, names: &LogicalNames) -> bool {
-        let may_hold = |path: &JsonPath| {
-            path.last_field().is_none_or(|name| names.are_in(name) || names.parents_are_in(name))
-        };
-        match &self.action {
-            Action::Typed => true,
-            Action::Rename { from: path, .. } | Action::Enrich { key: path, .. } => may_hold(path),
-            Action::Compute(assignment) if assignment.copied_name().is_some() => {
-                names.are_in(&self.text)
-            }
-            _ => self.reads_types() && names.are_operands_in(&self.text),
-        }
-    }
-
-    /// Whether the transform may change the type of a logical field of a schema that has `names`.
-    pub(crate) fn may_change(&self, names: &LogicalNames) -> bool {
-        match &self.action {
-            Action::Typed | Action::Enrich { .. } => true,
-            Action::Rename { .. } | Action::Mask(_) => names.are_in(&self.text),
-            Action::Compute(assignment) => {
-                assignment.field_name().is_none_or(|name| names.are_in(name))
-                    || self.may_copy(names)
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether this is a `compute` whose result may be a logical field of a schema that has `names`.
-    pub(crate) fn may_copy(&self, names: &LogicalNames) -> bool {
-        matches!(&self.action, Action::Compute(it) if it.may_copy(&|name| names.are_in(name)))
+    /// Whether `item` passes untouched. A tombstone must reach the target, or its key would never be
+    /// deleted there.
+    pub fn skips(&self, item: &Item) -> bool {
+        matches!(item.value, Payload::Nothing) && self.changes_value()
     }
 
     /// Whether the transform may put an object at another path, or replace one.
-    pub(crate) fn moves_fields(&self) -> bool {
+    pub fn moves_fields(&self) -> bool {
         matches!(self.action, Action::Rename { .. } | Action::Enrich { .. })
     }
 
-    /// Whether a path in the transform may have the field `name`.
-    pub(crate) fn has_path_to(&self, name: &str) -> bool {
-        let is_name = |letter: char| letter.is_alphanumeric() || letter == '_';
-        let mut parts = self.text.split('.').skip(1).map(|it| it.trim_start_matches('"'));
-        parts.any(|it| it.strip_prefix(name).is_some_and(|rest| !rest.starts_with(is_name)))
+    /// Whether every number that remains in the value has its path and its unit.
+    pub fn keeps_numbers(&self) -> bool {
+        !self.changes_value() || self.is_protective() || matches!(self.action, Action::Project(_))
     }
 
-    /// The field names of the path at which `enrich` puts its row.
-    pub(crate) fn row_place(&self) -> Option<Vec<String>> {
-        let Action::Enrich { place, .. } = &self.action else { return None };
-        let mut probe = Value::from(Map::new());
-        place.put(&mut probe, true.into()).ok()?;
+    /// Whether a path in the transform may have the field `name`.
+    pub fn has_path_to(&self, name: &str) -> bool {
+        let is_name = |letter: char| letter.is_alphanumeric() || letter == '_';
+        let mut parts = self.text.split('.').skip(1).map(|it| it.trim_start_matches(['"', '\'']));
+        self.subject().is_none()
+            && parts.any(|it| it.strip_prefix(name).is_some_and(|rest| !rest.starts_with(is_name)))
+    }
 
-        let (mut names, mut at) = (Vec::new(), &probe);
-        while let Some((name, inner)) = at.as_object().and_then(|it| it.iter().next()) {
-            names.push(name.clone());
-            at = inner;
-        }
-        at.is_boolean().then_some(names)
+    /// The path at which `enrich` puts its row.
+    pub(crate) fn row_place(&self) -> Option<&JsonPath> {
+        if let Action::Enrich { place, .. } = &self.action { Some(place) } else { None }
     }
 
     /// Whether the transform hides data, so that it is a risk if it matches nothing.
@@ -276,6 +246,16 @@ impl Transform {
         let Action::Mask(mask) = &self.action else { return None };
         let mistake = mask.mistake()?;
         Some(format!("invalid transform `{}`: {mistake}; for example, write `{MASK}`", self.text))
+    }
+
+    /// Whether this is a `parse` transform.
+    pub fn is_parse(&self) -> bool {
+        matches!(self.action, Action::Parse(_))
+    }
+
+    /// Whether this is a `parse` transform that expects a whole log line.
+    pub fn parses_line(&self) -> bool {
+        matches!(&self.action, Action::Parse(parse) if parse.reads_line())
     }
 
     /// Whether the transform sets the record's key.
@@ -318,13 +298,12 @@ impl Transform {
     /// Applies a `mask` or `remove` transform. Returns whether it changed the item.
     pub(crate) fn hide(&self, item: &mut Item) -> Result<bool, RecordError> {
         match &self.action {
-            Action::Mask(mask) => Ok(mask.apply(item.json()?)),
+            Action::Mask(mask) => Ok(mask.apply(&mut item.node_mut()?)),
             Action::Remove(paths) => {
-                let value = item.json()?;
+                let mut root = item.node_mut()?;
                 let mut is_found = false;
                 for path in paths {
-                    is_found |= path.change(value, &mut |_| {});
-                    path.remove(value);
+                    is_found |= path.remove(&mut root);
                 }
                 Ok(is_found)
             }
@@ -334,82 +313,99 @@ impl Transform {
 
     /// Applies the transform. Returns false if the item is filtered out.
     pub fn apply(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, RecordError> {
-        let holds = |when: &Option<Condition>| when.as_ref().is_none_or(|when| item.is(when));
+        let holds = |when: &Option<Condition>| when.as_ref().map_or(Ok(true), |when| item.is(when));
         match &self.action {
+            _ if self.skips(item) => {}
             Action::Typed => {
-                if latest.keeps_forms && item.json().is_ok() {
-                    item.note_readable_forms();
-                }
-                item.make_readable()?;
+                let mut root = item.node_mut()?;
+                root.remove_wrapper();
+                root.make_readable(latest.readable());
             }
-            Action::Filter(condition) => return Ok(item.is(condition)),
+            Action::Parse(parse) => item.has_missed = !parse.apply(item),
+            Action::Filter(condition) => return item.is(condition),
             Action::Rename { from, to } => {
-                if let Some(taken) = from.take(item.json()?) {
-                    let [old, new] = [from, to].map(|path| path.last_field().unwrap_or_default());
-                    item.copy_type(old, new, &taken);
-                    to.put(item.json()?, taken).map_err(RecordError::Path)?;
+                item.has_missed = from.get(item.json()?).is_none();
+                // Only the old row may become the `after` of a delete event.
+                if item.lacks_row_for(to.segments()) && !self.has_path_to("before") {
+                    return Ok(true);
+                }
+                if let Some(taken) = from.take_node(&mut item.node_mut()?) {
+                    if within_row(from.segments()) != within_row(to.segments()) {
+                        item.note_replaced(to.segments(), &taken.1);
+                    }
+                    to.put_node(&mut item.node_mut()?, taken).map_err(RecordError::Path)?;
                 }
             }
             Action::Project(paths) => {
-                let value = item.json()?;
-                let mut projected = Value::from(Map::new());
+                let mut root = item.node_mut()?;
+                let ordinary = root.types.ordinary();
+                let mut all = NodeMut {
+                    value: &mut std::mem::replace(root.value, Map::new().into()),
+                    types: &mut std::mem::replace(root.types, ordinary),
+                };
                 for path in paths {
-                    path.move_to(value, &mut projected).map_err(RecordError::Path)?;
+                    path.move_to(&mut all, &mut root).map_err(RecordError::Path)?;
                 }
-                *value = projected;
             }
             Action::Remove(_) | Action::Mask(_) => {
                 self.hide(item)?;
             }
             Action::Compute(assignment) => assignment.apply(item)?,
             Action::Key(path) => {
-                let key = match path.get(item.json()?) {
-                    None | Some(Value::Null) => None,
-                    Some(Value::String(text)) => Some(text.clone()),
-                    Some(other) => Some(other.to_string()),
+                item.json()?;
+                let found = path.node(item.node()).filter(|it| !it.value.is_null());
+                let digits = found.filter(|it| it.value.is_string()).and_then(Node::decimal);
+                let warning =
+                    digits.as_ref().filter(|_| !item.uses_logical_types).and(Some(BINARY_KEY));
+                // A string loses its quotes, and so is no longer the JSON of its type.
+                (item.key, item.key_types) = match found.map(|it| (it.value, it.types)) {
+                    None => (None, TypeTree::Unknown),
+                    Some((Value::String(text), _)) => {
+                        let digits = digits.filter(|_| item.uses_logical_types);
+                        (Some(digits.unwrap_or_else(|| text.clone()).into()), TypeTree::Unknown)
+                    }
+                    Some((other, types)) => (Some(other.to_string().into()), types.clone()),
                 };
-                item.key = key.map(Into::into);
+                item.warning = item.warning.or(warning);
+                item.has_missed = item.key.is_none();
             }
             Action::Enrich { topic, key, place, is_needed } => {
                 item.json()?;
-                let Payload::Json(value) = &item.value else { return Err(RecordError::Tombstone) };
-                let asked = key.get(value).filter(|key| !key.is_null());
-                let [from, to] = [key, place].map(|path| path.last_field().unwrap_or_default());
-                let find = |key: &Value| latest.find(topic, from, key, item.types());
-                // In Kafka Connect's wrapper, a decimal with a variable scale is an object.
-                let by_digits = || {
-                    let asked = asked.filter(|it| it.is_object())?;
-                    find(&LogicalFields::of_wrapper(value)?.decimal(from, asked)?.parse().ok()?)
-                };
-                match asked.and_then(find).or_else(by_digits) {
+                if [key, place].iter().any(|path| item.lacks_row_for(path.segments())) {
+                    return Ok(true);
+                }
+                let asked = key.node(item.node()).filter(|key| !key.value.is_null());
+                match asked.and_then(|key| latest.find(topic, key)) {
                     Some(row) => {
-                        let found = row.read(to, &mut item.forms, &mut item.logical_fields);
-                        item.versions.clone_from(&row.versions);
-                        place.put(item.json()?, found).map_err(RecordError::Path)?;
+                        item.latest.clone_from(&row.latest);
+                        place
+                            .put_node(&mut item.node_mut()?, row.read())
+                            .map_err(RecordError::Path)?;
                     }
                     None if *is_needed => {
-                        let key = asked.unwrap_or(&Value::Null).to_string();
+                        let key = asked.map_or(&Value::Null, |key| key.value).to_string();
                         return Err(RecordError::KeyNotFound { topic: topic.clone(), key });
                     }
-                    None => {}
+                    None => item.has_missed = true,
                 }
             }
             Action::Route { topic, when } => {
-                if holds(when) {
+                item.has_missed = !holds(when)?;
+                if !item.has_missed {
                     item.topic.clone_from(topic);
                 }
             }
             Action::Class { name, when } => {
-                if holds(when) {
+                item.has_missed = !holds(when)?;
+                if !item.has_missed {
                     item.class = Some(name.clone());
                 }
             }
-            // A tombstone has no schema.
-            Action::Convert { .. } if item.value == Payload::Nothing => {}
             Action::Convert { subject } => {
                 let unknown = || RecordError::NoSchema(subject.clone());
                 let registered = latest.schema.as_ref().ok_or_else(unknown)?;
                 item.value = Payload::Bytes(registered.serialize(item)?);
+                item.types = TypeTree::Unknown;
             }
         }
         Ok(true)

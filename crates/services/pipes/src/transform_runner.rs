@@ -2,35 +2,41 @@
 
 use crate::lookup_tables::LookupTables;
 use crate::pipe_record::Item;
+use crate::schema_evolution::Evolution;
 use crate::transform::Transform;
 
 impl LookupTables {
-    /// Calls `apply` with each of `steps` and its index, until one returns false. Gives `item` the
-    /// types and the fields of newer schemas that the steps need.
-    pub(crate) fn run_steps<E>(
+    /// Calls `apply` with each of `steps` and its index, until one returns false. Gives `item`, and
+    /// each row that `enrich` adds, the fields of newer schemas that the steps need.
+    pub fn run_steps<E>(
         &self,
         item: &mut Item,
         steps: &[Transform],
-        apply: impl Fn(usize, &Transform, &mut Item) -> Result<bool, E>,
+        mut apply: impl FnMut(usize, &Transform, &mut Item) -> Result<bool, E>,
     ) -> Result<bool, E> {
-        let target = self.schema.as_ref();
-        self.plans.load(item, steps, target);
+        item.uses_logical_types = self.uses_logical_types;
+        let mut evolution = Evolution::new(self.schema.as_ref());
+        let latest = item.latest.take();
+        if let Some(latest) = &latest {
+            evolution.complete_record(item, latest, steps);
+        }
 
-        let mut supplied = Vec::new();
         for (index, step) in steps.iter().enumerate() {
-            let previous = index.checked_sub(1);
-            if let Some(completion) = self.completions.take(item, steps, previous, target) {
-                completion.supply(item, self.is_typed && previous.is_some());
-                supplied.push(completion);
-            }
             if step.subject().is_some() {
-                supplied.drain(..).rev().for_each(|it| it.withdraw(item));
+                evolution.withdraw(item);
             }
             if !apply(index, step, item)? {
                 return Ok(false);
             }
+            // `enrich` leaves the schemas of its row in the item.
+            if let Some((row, place)) = item.latest.take().zip(step.row_place()) {
+                let form = self.is_typed.then(|| self.readable());
+                evolution.complete_row(item, &row, place, &steps[index + 1..], form);
+            }
         }
-        supplied.iter().rev().for_each(|it| it.withdraw(item));
+
+        evolution.withdraw(item);
+        item.latest = latest;
         Ok(true)
     }
 }

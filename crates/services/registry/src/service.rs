@@ -17,11 +17,12 @@ use crate::record::Record;
 use crate::state::{Applied, State};
 use crate::validation::{SchemaCache, ValidationError, ValidationSettings, find, validator};
 use keld_client::{
-    Admin, Append, Client, ClientError, ConfigResource, ConfigResourceType, LogRead, NewTopic,
-    SharedLog,
+    Admin, Append, Client, ClientError, ConfigResource, ConfigResourceType, NewTopic, SharedLog,
+    StateRead,
 };
 use keld_env::Env;
 use keld_http::access::Identity;
+use keld_metrics::MetricFamily;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -64,6 +65,8 @@ pub struct Registry {
     position: watch::Sender<Option<Offset>>,
     /// Whether the ACLs denied the last read of `_schemas`.
     is_denied: watch::Sender<bool>,
+    /// The error of the last read, if the client's outage policy has ended the wait for it.
+    outage: watch::Sender<Option<String>>,
     /// Wakes the task that reads the `_schemas` topic, which sleeps while the topic does not exist.
     wanted: Notify,
     /// A lock that lets only one request at a time write to `_schemas`, because each write depends
@@ -98,6 +101,7 @@ impl Registry {
             applied: RwLock::new(AppliedState { state: Arc::default(), next: Offset::ZERO }),
             position: watch::Sender::new(None),
             is_denied: watch::Sender::new(false),
+            outage: watch::Sender::new(None),
             wanted: Notify::new(),
             write_lock: Mutex::new(()),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
@@ -137,11 +141,9 @@ impl Registry {
                 self.conflicts.load(Ordering::Relaxed),
             ),
         ];
-        let lines = gauges.map(|(name, help, value)| {
-            let name = format!("keld_registry_{name}");
-            format!("# TYPE {name} gauge\n# HELP {name} {help}\n{name} {value}\n")
-        });
-        lines.concat() + "# EOF\n"
+        keld_metrics::encode_response(gauges.map(|(name, help, value)| {
+            MetricFamily::gauge(&format!("keld_registry_{name}"), help).with_value(value)
+        }))
     }
 
     /// Handles a request, responding only after its changes are written. Times out after 30 s.
@@ -160,6 +162,7 @@ impl Registry {
             biased;
             answer = self.respond(call, caller) => answer,
             error = self.denied() => Err(error),
+            error = self.unavailable() => Err(error),
             () = self.env.clock.sleep_until(deadline) => {
                 let message = format!("timed out reading or writing the topic {TOPIC}; see the brokers' logs");
                 Err(RegistryError::new(RegistryErrorKind::Timeout, message))
@@ -181,6 +184,7 @@ impl Registry {
             biased;
             () = loaded => {}
             error = self.denied() => return Err(error),
+            error = self.unavailable() => return Err(error),
         }
         let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
         compare(&applied.state, subject, from, to)
@@ -194,6 +198,14 @@ impl Registry {
             let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
             find(&applied.state, &self.parsed, expected, framed)
         }))
+    }
+
+    /// Completes when the client has stopped waiting for the leader of `_schemas`.
+    async fn unavailable(&self) -> RegistryError {
+        let mut outage = self.outage.subscribe();
+        let cause = outage.wait_for(Option::is_some).await.ok().and_then(|cause| cause.clone());
+        let message = format!("cannot read the topic {TOPIC}: {}", cause.unwrap_or_default());
+        RegistryError::new(RegistryErrorKind::Timeout, message)
     }
 
     /// Completes when the ACLs deny this instance's user the `_schemas` topic.
@@ -418,7 +430,7 @@ impl Registry {
     async fn follow(log: SharedLog, registry: Weak<Self>) {
         let mut next = Offset::ZERO;
         loop {
-            let read = log.read(next, READ_WAIT).await;
+            let read = log.read_state(next, READ_WAIT).await;
             let Some(registry) = registry.upgrade() else { return };
             next = registry.apply_read(next, read).await;
         }
@@ -426,15 +438,17 @@ impl Registry {
 
     /// Applies the records fetched from `_schemas` at offset `next` to the registry state, or
     /// handles the fetch error. Returns the offset for the next fetch.
-    async fn apply_read(&self, next: Offset, read: Result<LogRead, ClientError>) -> Offset {
+    async fn apply_read(&self, next: Offset, read: Result<StateRead, ClientError>) -> Offset {
         let is_denied = read.as_ref().is_err_and(ClientError::is_topic_denied);
         self.is_denied.send_if_modified(|known| std::mem::replace(known, is_denied) != is_denied);
+        let outage = read.as_ref().err().filter(|error| self.client.has_abandoned(error));
+        self.outage.send_replace(outage.map(ToString::to_string));
         match read {
             Err(_) if is_denied => {
                 self.env.clock.sleep_until(self.env.clock.monotonic() + DENIED_BACKOFF).await;
                 next
             }
-            Ok(read) => {
+            Ok(StateRead::Records(read)) => {
                 let is_caught_up = read.next >= read.high_watermark;
                 let next = read.next;
                 let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
@@ -452,7 +466,7 @@ impl Registry {
                 });
                 next
             }
-            Err(ClientError::Topic { .. }) => {
+            Ok(StateRead::Missing) => {
                 // Without a topic, the empty state is already up to date.
                 self.position.send_if_modified(|known| {
                     known.is_none().then(|| *known = Some(Offset::ZERO)).is_some()
@@ -464,9 +478,7 @@ impl Registry {
                 }
                 next
             }
-            Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                self.rebuild(next).await
-            }
+            Ok(StateRead::StartOver(start)) => self.rebuild(next, start).await,
             Err(error) => {
                 tracing::debug!(%error, "{TOPIC} cannot be read");
                 self.back_off().await;
@@ -497,18 +509,15 @@ impl Registry {
 
     /// Rebuilds the registry state from the start of `_schemas`, after that topic was recreated or
     /// truncated.
-    async fn rebuild(&self, next: Offset) -> Offset {
-        match self.log.start().await {
-            Ok(start) if start != next => {
-                tracing::warn!(from = %next, to = %start, "reading {TOPIC} again from its start");
-                let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
-                *applied = AppliedState { state: Arc::default(), next: start };
-                start
-            }
-            Ok(_) | Err(_) => {
-                self.back_off().await;
-                next
-            }
+    async fn rebuild(&self, next: Offset, start: Offset) -> Offset {
+        if start == next {
+            self.back_off().await;
+            return next;
         }
+
+        tracing::warn!(from = %next, to = %start, "reading {TOPIC} again from its start");
+        let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
+        *applied = AppliedState { state: Arc::default(), next: start };
+        start
     }
 }

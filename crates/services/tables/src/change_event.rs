@@ -2,8 +2,12 @@
 
 use std::sync::Arc;
 
-use keld_pipes::change_event::{ChangeEvent, ChangeKind, is_unchanged, source_lsn, unwrap_payload};
+use keld_pipes::change_event::{
+    ChangeEvent, ChangeKind, LiteralColumns, source_lsn, unwrap_payload,
+};
 use keld_pipes::lossless_text;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use crate::error::RecordError;
@@ -38,6 +42,41 @@ pub(crate) struct RowChange {
     pub(crate) lsn: Option<i64>,
 }
 
+/// The parts of an envelope that a table stores. Building `source` and `before` as JSON values costs
+/// more than the row itself.
+#[derive(Deserialize)]
+struct Envelope<'a> {
+    op: &'a str,
+    after: Value,
+    source: SourcePosition,
+}
+
+#[derive(Deserialize)]
+struct SourcePosition {
+    lsn: Option<i64>,
+    literals: Option<IgnoredAny>,
+}
+
+/// Takes a record's value apart, and finds its LSN. Returns `None` if it is not JSON.
+fn read_event(value: Option<&[u8]>) -> Option<(ChangeEvent, Option<i64>)> {
+    let bytes = value.unwrap_or(b"null");
+    if bytes.starts_with(br#"{"before":"#)
+        && let Ok(Envelope { op: op @ ("c" | "r" | "u"), after, source }) =
+            serde_json::from_slice(bytes)
+        && source.literals.is_none()
+    {
+        let kind = if op == "u" { ChangeKind::Update } else { ChangeKind::Insert };
+        return Some((
+            ChangeEvent { kind, row: after, ..ChangeEvent::new(Value::Null) },
+            source.lsn,
+        ));
+    }
+
+    let event = ChangeEvent::new(serde_json::from_slice(bytes).ok()?);
+    let lsn = source_lsn(&event.source);
+    Some((event, lsn))
+}
+
 impl Fields {
     /// Wraps the fields of a JSON object, and decodes those that `hint` declares as binary
     /// decimals.
@@ -62,11 +101,10 @@ impl RowChange {
         mut hint: Option<Arc<TypeHint>>,
     ) -> Result<Self, RecordError> {
         let not_an_object = RecordError::NotAChange("the value is not a JSON object");
-        let Ok(value) = value.map_or(Ok(Value::Null), serde_json::from_slice) else {
+        let Some((ChangeEvent { kind, row, row_schema, source, .. }, lsn)) = read_event(value)
+        else {
             return Err(not_an_object);
         };
-        let ChangeEvent { kind, row, source, row_schema, .. } = ChangeEvent::new(value);
-        let lsn = source_lsn(&source);
         let is_envelope = kind != ChangeKind::Plain;
         let operation = match kind {
             ChangeKind::Plain if row.is_null() => Operation::Delete,
@@ -83,7 +121,14 @@ impl RowChange {
         }
 
         if let Some(schema) = row_schema {
-            hint = Some(Arc::new(TypeHint::of_connect(&schema)));
+            let mut declared = TypeHint::of_connect(&schema);
+            let payload = hint.as_ref().and_then(|hint| hint.child("payload"));
+            if let Some(actual) =
+                if is_envelope { payload.and_then(|it| it.child("after")) } else { payload }
+            {
+                declared.take_units(actual);
+            }
+            hint = Some(Arc::new(declared));
         } else if is_envelope {
             hint = hint.and_then(|hint| hint.field("after").cloned());
         }
@@ -91,9 +136,10 @@ impl RowChange {
             let no_row = RecordError::NotAChange("the event has no row in `after`");
             return Err(if is_envelope { no_row } else { not_an_object });
         };
+        let literals = LiteralColumns::of_source(&source);
         let mut unchanged = Vec::new();
         values.retain(|name, value| {
-            let is_kept = !is_unchanged(value);
+            let is_kept = !literals.is_unchanged(name, value);
             unchanged.extend((!is_kept).then(|| name.clone()));
             is_kept
         });

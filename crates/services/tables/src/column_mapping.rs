@@ -10,12 +10,13 @@
 //! | `_other` | fields that have no column, as JSON, so that nothing is lost |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use ring::digest::{SHA256, digest};
 use serde_json::Value;
 
 use crate::change_event::{Fields, Operation};
-use crate::datum::Datum;
+use crate::datum::{Datum, any_primitive, lacks_unit};
 use crate::error::{RecordError, TableError};
 use crate::iceberg_schema::{ColumnType, Field, Schema, is_free};
 use crate::partition::{PartitionSpec, TimeTransform};
@@ -128,6 +129,11 @@ pub struct Layout {
     /// The IDs of the Iceberg fields that the table's partition specs, sort orders or identifier
     /// fields refer to.
     pinned: BTreeSet<i32>,
+    /// A hash of the table's columns.
+    version: [u8; 16],
+    column_without_unit: OnceLock<String>,
+    /// Set once [`Self::admit`] has parsed a record.
+    has_sample: OnceLock<()>,
 }
 
 /// The evolved Iceberg schema that can store a batch of rows, and whether existing data files stay
@@ -205,11 +211,15 @@ impl Layout {
                 table.location()
             )));
         }
+        let hash = digest(&SHA256, format!("{:?}", table.schema().fields).as_bytes());
         let is_small = table.bytes().is_some_and(|bytes| bytes <= rules.rewrite_bytes_max);
         Ok(Self {
             is_legacy: mode.is_none() && table.schema().has_column(OTHER),
             may_rewrite: is_small && (rules.mode == Mode::Upsert || !table.has_deletes()),
             pinned: table.pinned_ids(),
+            version: hash.as_ref().first_chunk().copied().unwrap_or_default(),
+            column_without_unit: OnceLock::new(),
+            has_sample: OnceLock::new(),
             rules: Arc::clone(rules),
             table: Arc::clone(table),
         })
@@ -223,6 +233,11 @@ impl Layout {
             column.is_some_and(|it| it.kind.to_string() != hint.column_type().to_string())
         };
         self.rules.declared.iter().filter(is_ignored).map(|(name, _)| name.as_str())
+    }
+
+    /// The first timestamp column for which [`Self::admit`] has seen a number without a unit.
+    pub fn column_without_unit(&self) -> Option<&str> {
+        self.column_without_unit.get().map(String::as_str)
     }
 
     /// Whether the table has a column `name` of type `string`.
@@ -265,7 +280,7 @@ impl Layout {
     }
 
     /// The type that the pipe's settings give a new column.
-    fn declared_type(&self, name: &str, hint: Option<&TypeHint>) -> Option<ColumnType> {
+    pub(crate) fn declared_type(&self, name: &str, hint: Option<&TypeHint>) -> Option<ColumnType> {
         let of_partitioning = || {
             self.rules.partitioning.as_ref().filter(|(_, column)| column == name)?;
             Some(hint.map(TypeHint::column_type).filter(is_time).unwrap_or(ColumnType::Timestamptz))
@@ -277,11 +292,13 @@ impl Layout {
     pub fn admit(&self, record: Record) -> Result<Row, RecordError> {
         let columns = &self.table.schema().fields;
         let is_lenient = self.is_legacy || self.rules.keeps_mismatches;
-        let (row, fields) = match self.rules.mode {
+        let (mut row, fields) = match self.rules.mode {
             Mode::Upsert => Row::of_change(record)?,
             Mode::Append => {
-                let row = Row { record, change: None };
-                if is_lenient && !columns.iter().any(|column| column.is_required) {
+                let row = Row { record, change: None, fitted: None };
+                // No record can be refused here, so only the first is checked, for its units.
+                let is_first = self.has_sample.set(()).is_ok();
+                if is_lenient && !is_first && !columns.iter().any(|column| column.is_required) {
                     return Ok(row);
                 }
                 let fields = row.fields(self.value_format());
@@ -292,14 +309,40 @@ impl Layout {
         if matches!(operation, Some(Operation::Delete | Operation::Truncate)) {
             return Ok(row);
         }
-        let check = |column: &Field| {
-            let value = fields.values.get(&column.name).unwrap_or(&Value::Null);
+
+        let note_unit = |name: &String, kind: &ColumnType, value: &Value, hint| {
+            if any_primitive(value, kind, hint, lacks_unit) && !self.is_own(name) {
+                self.column_without_unit.get_or_init(|| name.clone());
+            }
+        };
+        let declared = self
+            .rules
+            .declared
+            .keys()
+            .chain(self.rules.partitioning.iter().map(|(_, column)| column));
+        for name in declared.filter(|name| !self.table.schema().has_column(name)) {
+            let hint = self.hint(&fields, name);
+            if let Some((value, kind)) = fields.values.get(name).zip(self.declared_type(name, hint))
+            {
+                note_unit(name, &kind, value, hint);
+            }
+        }
+
+        let mut exact_fields = 0;
+        let mut check = |column: &Field| {
+            let mut is_partial = false;
+            let present = fields.values.get(&column.name);
+            let value = present.unwrap_or(&Value::Null);
             let hint = self.hint(&fields, &column.name);
+            note_unit(&column.name, &column.kind, value, hint);
             let is_inherited = || row.change.iter().any(|it| it.unchanged.contains(&column.name));
-            let outcome = match Datum::of_json(value, &column.kind, hint, &mut false) {
+            let outcome = match Datum::of_json(value, &column.kind, hint, &mut is_partial) {
                 _ if self.is_own(&column.name) => return Ok(()),
                 Some(Datum::Null) if column.is_required && !is_inherited() => Err(""),
-                Some(_) => Ok(()),
+                Some(_) => {
+                    exact_fields += usize::from(present.is_some() && !is_partial && column.id != 0);
+                    Ok(())
+                }
                 None => self.widen(column, value, hint).map(drop),
             };
             match outcome {
@@ -312,7 +355,7 @@ impl Layout {
                 _ => Ok(()),
             }
         };
-        columns.iter().try_for_each(check)?;
+        columns.iter().try_for_each(&mut check)?;
         let configured = self.rules.declared.keys();
         for name in configured.chain(self.rules.partitioning.iter().map(|(_, column)| column)) {
             if !self.table.schema().has_column(name)
@@ -321,6 +364,7 @@ impl Layout {
                 check(&Field::new(name, kind))?;
             }
         }
+        row.fitted = (exact_fields == fields.values.len()).then_some(self.version);
         Ok(row)
     }
 
@@ -362,17 +406,41 @@ impl Layout {
     /// Returns the table's schema with the columns added or widened that are needed to store
     /// `rows`.
     pub fn evolve(&self, rows: &[PendingRow]) -> Evolution {
+        // Parsing a row again is the largest cost of a commit.
+        let is_fitted =
+            |it: &PendingRow| it.row.fitted == Some(self.version) && it.inherited.is_empty();
+        let unchecked = if rows.iter().all(is_fitted) { &[] } else { rows };
+        let format = self.value_format();
+        self.evolve_for(rows, unchecked.iter().map(|row| row.fields(format)))
+    }
+
+    /// Returns the table's schema with a column for each field of the change event `sample`, unless
+    /// it has them all.
+    pub fn with_columns_of(&self, sample: Record) -> Option<Schema> {
+        let committed = self.table.schema();
+        let (_, mut fields) = Row::of_change(sample).ok()?;
+        fields.values.retain(|name, _| !committed.has_column(name));
+        match self.evolve_for(&[], std::iter::once(fields)) {
+            Evolution::Extended(schema) if schema.fields != committed.fields => Some(schema),
+            _ => None,
+        }
+    }
+
+    fn evolve_for(
+        &self,
+        rows: &[PendingRow],
+        values: impl Iterator<Item = Fields> + Clone,
+    ) -> Evolution {
         let committed = self.table.schema();
         let mut schema = committed.clone();
         self.add_own_columns(&mut schema, rows);
         let own_columns = schema.fields.len();
-        let format = self.value_format();
         for _ in 0..PASSES_MAX {
             let before = schema.fields.clone();
             let names = before.iter().map(|column| column.name.clone());
             let mut positions: BTreeMap<String, usize> = names.zip(0..).collect();
-            for row in rows {
-                self.adapt(&mut schema.fields, &mut positions, &row.fields(format));
+            for fields in values.clone() {
+                self.adapt(&mut schema.fields, &mut positions, &fields);
             }
             if schema.fields == before {
                 break;

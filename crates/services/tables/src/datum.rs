@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use keld_pipes::timestamps;
+use keld_schemas::{Leaf, Node, TimeValue, TypeTree};
 use keld_types::base64;
 use serde_json::{Map, Number, Value};
 
@@ -10,6 +11,7 @@ use crate::iceberg_schema::{ColumnType, Field};
 use crate::type_hints::{Encoding, TypeHint, latin1};
 
 pub(crate) const DAY_US: i64 = 86_400_000_000;
+const DAY_NS: i128 = 86_400_000_000_000;
 
 /// A value of a column. Types that Iceberg can promote to each other share a variant.
 #[derive(Clone, PartialEq, PartialOrd, Debug, Default)]
@@ -51,29 +53,38 @@ impl Datum {
         hint: Option<&TypeHint>,
         is_partial: &mut bool,
     ) -> Option<Self> {
-        let mut child = |value: &Value, field: &Field| {
-            let hint = hint.and_then(|hint| hint.child(&field.name));
+        let named = |name: &str| hint.and_then(|hint| hint.child(name));
+        let mut child = |value: &Value, field: &Field, hint: Option<&TypeHint>| {
             let datum = Self::of_json(value, &field.kind, hint, is_partial)?;
             (!field.is_required || datum != Self::Null).then_some(datum)
         };
         match (kind, value) {
             (_, Value::Null) => Some(Self::Null),
             (ColumnType::List(element), Value::Array(items)) => {
-                items.iter().map(|item| child(item, element)).collect::<Option<_>>().map(Self::List)
+                let items = items.iter().enumerate();
+                let items = items
+                    .map(|(index, item)| child(item, element, hint.and_then(|it| it.item(index))));
+                items.collect::<Option<_>>().map(Self::List)
             }
             (ColumnType::Map(pair), Value::Object(entries)) => {
                 let entry = |(key, value): (&String, &Value)| {
+                    let value = child(value, &pair[1], named(key))?;
                     let key = match pair[0].kind {
                         ColumnType::String => Self::text(key),
                         ref kind => primitive(&key.parse().ok()?, kind, None)?,
                     };
-                    Some(Self::Struct(vec![key, child(value, &pair[1])?]))
+                    Some(Self::Struct(vec![key, value]))
                 };
                 entries.iter().map(entry).collect::<Option<_>>().map(Self::List)
             }
             (ColumnType::Struct(fields), Value::Object(values)) => {
-                let field =
-                    |field: &Field| child(values.get(&field.name).unwrap_or(&Value::Null), field);
+                let field = |field: &Field| {
+                    child(
+                        values.get(&field.name).unwrap_or(&Value::Null),
+                        field,
+                        named(&field.name),
+                    )
+                };
                 let stored: Vec<Self> = fields.iter().map(field).collect::<Option<_>>()?;
                 let count = stored.iter().filter(|datum| **datum != Self::Null).count();
                 *is_partial |= count < values.values().filter(|value| !value.is_null()).count();
@@ -162,7 +173,25 @@ pub(crate) fn has_json_form(kind: &ColumnType) -> bool {
 
 fn primitive(value: &Value, kind: &ColumnType, hint: Option<&TypeHint>) -> Option<Datum> {
     let encoding = hint.map_or(Encoding::Plain, TypeHint::encoding);
+    let is_time_of_day = hint.and_then(TypeHint::is_time_of_day);
+
+    // The branches of a union share a column, in which a time must not pass for an amount.
+    let logical = if let Encoding::Count { logical, .. } = encoding { logical } else { None };
     Some(match (kind, value) {
+        (ColumnType::Decimal(_, 1..), _) if logical.is_some() => return None,
+        (ColumnType::Date | ColumnType::Timestamp | ColumnType::Timestamptz, Value::Number(_))
+            if hint.is_some_and(TypeHint::is_decimal_digits) =>
+        {
+            return None;
+        }
+        (
+            ColumnType::Date | ColumnType::Time | ColumnType::Timestamp | ColumnType::Timestamptz,
+            Value::Number(_),
+        ) if is_time_of_day.is_some_and(|it| it != (*kind == ColumnType::Time)) => return None,
+        (ColumnType::Date, Value::Number(_)) if is_time_of_day.is_some() => {
+            let ns = nanoseconds(value, encoding).filter(|ns| ns % DAY_NS == 0)?;
+            Datum::Long(i32::try_from(ns / DAY_NS).ok()?.into())
+        }
         (ColumnType::Boolean, Value::Bool(value)) => Datum::Boolean(*value),
         (ColumnType::Int | ColumnType::Date, Value::Number(number)) => {
             Datum::Long(i32::try_from(number.as_i64()?).ok()?.into())
@@ -207,7 +236,10 @@ fn primitive(value: &Value, kind: &ColumnType, hint: Option<&TypeHint>) -> Optio
             Datum::Long(microseconds(value, encoding)?)
         }
         (ColumnType::String, Value::String(text)) => Datum::text(text),
-        (ColumnType::String, other) => Datum::Bytes(other.to_string().into()),
+        (ColumnType::String, other) => match hint.map(|hint| with_iso_times(other, hint)) {
+            Some(Value::String(text)) => Datum::text(&text),
+            readable => Datum::Bytes(readable.as_ref().unwrap_or(other).to_string().into()),
+        },
         (ColumnType::Uuid, Value::String(text)) => {
             let digits = text.replace('-', "");
             let is_uuid = digits.len() == 32 && digits.bytes().all(|it| it.is_ascii_hexdigit());
@@ -226,21 +258,66 @@ fn primitive(value: &Value, kind: &ColumnType, hint: Option<&TypeHint>) -> Optio
     })
 }
 
-/// Whether `value` has a time with a fraction of a microsecond, which a column of this type drops.
-pub(crate) fn has_nanoseconds(value: &Value, kind: &ColumnType, hint: Option<&TypeHint>) -> bool {
-    let child = |value: &Value, field: &Field| {
-        has_nanoseconds(value, &field.kind, hint.and_then(|hint| hint.child(&field.name)))
+/// `value` for a text column, in which a count would have no unit. The JSON parser's depth limit
+/// bounds the recursion.
+fn with_iso_times(value: &Value, hint: &TypeHint) -> Value {
+    let child = |value: &Value, hint: Option<&TypeHint>| {
+        hint.map_or_else(|| value.clone(), |hint| with_iso_times(value, hint))
+    };
+    match (value, hint.encoding()) {
+        (Value::Array(items), _) => {
+            items.iter().enumerate().map(|(index, item)| child(item, hint.item(index))).collect()
+        }
+        (Value::Object(fields), _) => {
+            fields.iter().map(|(name, it)| (name.clone(), child(it, hint.child(name)))).collect()
+        }
+        (_, Encoding::Count { logical: Some(leaf @ Leaf::Count(_)), .. }) => {
+            let time = Node { value, types: &TypeTree::Leaf(leaf) }.time();
+            time.and_then(TimeValue::text).map_or_else(|| value.clone(), Value::String)
+        }
+        _ => value.clone(),
+    }
+}
+
+/// A question about a primitive value, its column type and its encoding.
+type PrimitiveTest = fn(&Value, &ColumnType, Encoding) -> bool;
+
+/// Whether `test` holds for `value` or for a part of it.
+pub(crate) fn any_primitive(
+    value: &Value,
+    kind: &ColumnType,
+    hint: Option<&TypeHint>,
+    test: PrimitiveTest,
+) -> bool {
+    let child = |value: &Value, field: &Field, name: &str| {
+        any_primitive(value, &field.kind, hint.and_then(|hint| hint.child(name)), test)
     };
     match (kind, value) {
         (ColumnType::List(element), Value::Array(items)) => {
-            items.iter().any(|item| child(item, element))
+            items.iter().enumerate().any(|(index, item)| {
+                any_primitive(item, &element.kind, hint.and_then(|it| it.item(index)), test)
+            })
         }
         (ColumnType::Map(pair), Value::Object(entries)) => {
-            entries.values().any(|value| child(value, &pair[1]))
+            entries.iter().any(|(key, value)| child(value, &pair[1], key))
         }
-        (ColumnType::Struct(fields), Value::Object(values)) => {
-            fields.iter().any(|field| values.get(&field.name).is_some_and(|it| child(it, field)))
-        }
+        (ColumnType::Struct(fields), Value::Object(values)) => fields
+            .iter()
+            .any(|field| values.get(&field.name).is_some_and(|it| child(it, field, &field.name))),
+        _ => test(value, kind, hint.map_or(Encoding::Plain, TypeHint::encoding)),
+    }
+}
+
+/// Whether `value` is a timestamp whose unit is inferred from its magnitude.
+pub(crate) fn lacks_unit(value: &Value, kind: &ColumnType, encoding: Encoding) -> bool {
+    matches!(kind, ColumnType::Timestamp | ColumnType::Timestamptz)
+        && value.is_number()
+        && encoding == Encoding::Plain
+}
+
+/// Whether `value` is a time with a fraction of a microsecond, which a column of this type drops.
+pub(crate) fn has_nanoseconds(value: &Value, kind: &ColumnType, encoding: Encoding) -> bool {
+    match (kind, value) {
         (
             ColumnType::Time | ColumnType::Timestamp | ColumnType::Timestamptz,
             Value::String(text),
@@ -249,12 +326,12 @@ pub(crate) fn has_nanoseconds(value: &Value, kind: &ColumnType, hint: Option<&Ty
             fraction.bytes().take_while(u8::is_ascii_digit).skip(6).any(|digit| digit != b'0')
         }
         (ColumnType::Timestamp | ColumnType::Timestamptz, _) => {
-            let ns = match hint.map_or(Encoding::Plain, TypeHint::encoding) {
-                Encoding::Millis | Encoding::Micros => None,
-                Encoding::Nanos => value.as_i64(),
-                _ => {
-                    value.as_i64().filter(|it| sentinel_us(*it).is_none()).map(timestamps::of_whole)
+            let ns = match encoding {
+                Encoding::Plain => {
+                    let count = value.as_i64().filter(|it| sentinel_us(*it).is_none());
+                    count.map(|it| i128::from(timestamps::of_whole(it)))
                 }
+                encoding => nanoseconds(value, encoding),
             };
             ns.is_some_and(|ns| ns % 1000 != 0)
         }
@@ -275,20 +352,36 @@ fn sentinel_us(number: i64) -> Option<i64> {
     [1_000_000, 1000, 1].into_iter().filter_map(|unit| number.checked_mul(unit)).find(is_sentinel)
 }
 
+/// The exact value of a time whose unit `encoding` states.
+fn nanoseconds(value: &Value, encoding: Encoding) -> Option<i128> {
+    let unit_ns = match encoding {
+        Encoding::Millis => 1_000_000,
+        Encoding::Micros => 1000,
+        Encoding::Nanos => 1,
+        Encoding::Count { unit_ns, .. } => unit_ns,
+        Encoding::Message => {
+            return Some(Node { value, types: &TypeTree::Leaf(Leaf::Timestamp) }.time()?.nanos);
+        }
+        _ => return None,
+    };
+    let fractional = || {
+        decimal::parse(value.as_number()?.as_str(), 38, 9).filter(|_| encoding == Encoding::SECONDS)
+    };
+    value.as_i64().map(|count| i128::from(count) * i128::from(unit_ns)).or_else(fractional)
+}
+
 /// Parses a timestamp string or number into microseconds, which is Iceberg's precision.
 pub(crate) fn microseconds(value: &Value, encoding: Encoding) -> Option<i64> {
     let ns = match (value, encoding) {
         (Value::String(text), _) => return timestamps::us_of_text(text.trim()),
-        (_, Encoding::Millis) => return value.as_i64()?.checked_mul(1000),
-        (_, Encoding::Micros) => return value.as_i64(),
-        (_, Encoding::Nanos) => value.as_i64()?,
-        _ => match value.as_i64() {
+        (_, Encoding::Plain) => match value.as_i64() {
             Some(number) if sentinel_us(number).is_some() => return sentinel_us(number),
             // A saturated value is beyond the year 2262, so its unit was guessed wrongly.
             Some(number) => Some(timestamps::of_whole(number))
                 .filter(|ns| ns.unsigned_abs() < i64::MAX.unsigned_abs())?,
             None => timestamps::of_real(value.as_f64()?)?,
         },
+        _ => return nanoseconds(value, encoding)?.div_euclid(1000).try_into().ok(),
     };
     Some(ns.div_euclid(1000))
 }

@@ -1,7 +1,9 @@
 //! Gives a row of an upsert table the same checksum as the source row from which it was written.
 //!
-//! The source's values are converted to the types of the table's columns first. A field without a
-//! column, or one that does not fit it, is compared with its JSON in `_other`.
+//! Both are written as canonical text. A field without a column, or one that does not fit it, is
+//! compared with its JSON in `_other`.
+
+mod canonical_text;
 
 use std::sync::Arc;
 
@@ -17,7 +19,6 @@ use crate::iceberg_schema::Field;
 use crate::key_positions::{FileKeys, KeyHash, key_hash};
 use crate::parquet_reader::{FileParts, Projection};
 use crate::table::Table;
-use crate::type_hints::TypeHint;
 
 /// The checksums of rows under one schema of a table.
 #[derive(Debug)]
@@ -25,10 +26,8 @@ pub struct RowChecksums {
     layout: Layout,
     /// The table's columns that are read.
     fields: Vec<Field>,
-    /// The name of each source column, and its index in `fields` if the table has it.
-    columns: Vec<(String, Option<usize>)>,
-    /// A row without values, which has the types of the source's columns.
-    hints: Fields,
+    /// Each source column, and its index in `fields` if the table has it.
+    columns: Vec<(Column, Option<usize>)>,
 }
 
 /// The keys of the rows to read.
@@ -44,7 +43,7 @@ impl KeySelection {
     }
 }
 
-fn checksum(values: impl Iterator<Item = Datum>) -> u64 {
+fn checksum(values: impl Iterator<Item = String>) -> u64 {
     let mut context = Context::new(&SHA256);
     for value in values {
         context.update(format!("{value:?};").as_bytes());
@@ -53,12 +52,11 @@ fn checksum(values: impl Iterator<Item = Datum>) -> u64 {
 }
 
 impl RowChecksums {
-    /// Compares the `source` columns. `has_times` is the setting `sink.source.times`.
+    /// Compares the `source` columns.
     pub fn new(
         rules: &Arc<ColumnRules>,
         table: &Arc<Table>,
         source: &[Column],
-        has_times: bool,
     ) -> Result<Self, TableError> {
         let layout = Layout::new(rules, table)?;
         let mut fields = table.schema().fields.clone();
@@ -68,27 +66,33 @@ impl RowChecksums {
         });
 
         let mut columns = Vec::new();
-        for Column { name, .. } in source {
+        for column @ Column { name, .. } in source {
             let index = fields.iter().position(|field| field.name == *name);
-            columns.push((name.clone(), index.filter(|_| !layout.is_own(name))));
+            columns.push((column.clone(), index.filter(|_| !layout.is_own(name))));
         }
-        let hint = TypeHint::of_change_events(source, has_times).field("after").cloned();
-        Ok(Self { layout, fields, columns, hints: Fields { hint, ..Fields::default() } })
+        Ok(Self { layout, fields, columns })
     }
 
-    fn convert(&self, name: &str, index: Option<usize>, value: &Value) -> Datum {
-        if value.is_null() {
-            return Datum::Null;
-        }
-        let hint = self.layout.hint(&self.hints, name);
-        let field = index.and_then(|index| self.fields.get(index));
-        let datum = field.and_then(|field| Datum::of_json(value, &field.kind, hint, &mut false));
-        datum.unwrap_or_else(|| Datum::Struct(vec![Datum::text(&value.to_string())]))
+    fn source_text(&self, (column, index): &(Column, Option<usize>), row: &Value) -> String {
+        let value = &row[&column.name];
+        let text =
+            index.and_then(|index| self.fields.get(index)).and_then(|Field { kind, .. }| {
+                canonical_text::of_source(value, column.of, kind).or_else(|| {
+                    // Only the pipe's settings say that an integer of the source is a time.
+                    self.layout
+                        .declared_type(&column.name, None)
+                        .filter(|_| !column.of.is_temporal())?;
+                    let no_fields = Fields::default();
+                    let hint = self.layout.hint(&no_fields, &column.name);
+                    canonical_text::of_declared(value, kind, hint)
+                })
+            });
+        text.unwrap_or_else(|| format!("JSON {value}"))
     }
 
     /// The checksum of a source row, as a change event has it in `after`.
     pub fn of_source(&self, row: &Value) -> u64 {
-        checksum(self.columns.iter().map(|(name, index)| self.convert(name, *index, &row[name])))
+        checksum(self.columns.iter().map(|column| self.source_text(column, row)))
     }
 
     /// The projection of all rows of a file.
@@ -122,9 +126,13 @@ impl RowChecksums {
             let bytes = |index| stored(index).and_then(Datum::as_bytes).unwrap_or_default();
             let other: Value = serde_json::from_slice(bytes(other_index)).unwrap_or_default();
 
-            let cells = self.columns.iter().map(|(name, index)| match stored(*index) {
-                None | Some(Datum::Null) => self.convert(name, *index, &other[name]),
-                Some(datum) => datum.clone(),
+            let cells = self.columns.iter().map(|column| {
+                match stored(column.1).zip(column.1.and_then(|index| self.fields.get(index))) {
+                    None | Some((Datum::Null, _)) => self.source_text(column, &other),
+                    Some((datum, field)) => {
+                        canonical_text::of_stored(datum, &field.kind).unwrap_or_default()
+                    }
+                }
             });
             rows.push((String::from_utf8_lossy(bytes(key_index)).into_owned(), checksum(cells)));
             Ok(())

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::column_mapping::{self, HEADERS, KEY, LSN, Layout, OFFSET, OTHER, TIME};
 use crate::data_file::{Content, EncodedFile, OffsetRange, Partition};
-use crate::datum::{Datum, has_nanoseconds};
+use crate::datum::{Datum, any_primitive, has_nanoseconds};
 use crate::error::TableError;
 use crate::iceberg_schema::{ColumnType, Field};
 use crate::parquet_writer::{FileWriter, ROW_GROUP_BYTES_MAX};
@@ -86,7 +86,8 @@ impl RowEncoder<'_> {
                 let hint = self.layout.hint(&fields, name);
                 let datum = Datum::of_json(value, &column.kind, hint, &mut is_partial);
                 is_partial |= datum.is_none()
-                    || !self.layout.is_legacy() && has_nanoseconds(value, &column.kind, hint);
+                    || !self.layout.is_legacy()
+                        && any_primitive(value, &column.kind, hint, has_nanoseconds);
                 let rounds = self.layout.is_legacy() && column.kind == ColumnType::Double;
                 let nearest = || value.as_f64().filter(|_| rounds).map(Datum::Double);
                 values[*index] = datum.or_else(nearest).unwrap_or_default();

@@ -49,6 +49,8 @@ pub struct Row {
     /// The change that the record makes to the row of its key. `None` unless the table is in upsert
     /// mode.
     pub(crate) change: Option<Change>,
+    /// The hash of the columns that store every field of the row, if the table had such columns.
+    pub(crate) fitted: Option<[u8; 16]>,
 }
 
 /// The effect of a record in upsert mode.
@@ -148,7 +150,7 @@ impl Row {
         };
         let snapshot = SnapshotMark::of(&headers);
         let change = Some(Change { operation, key, unchanged, lsn, key_change, snapshot });
-        Ok((Self { record, change }, fields))
+        Ok((Self { record, change, fitted: None }, fields))
     }
 
     /// The record's offset.

@@ -76,13 +76,18 @@ impl Inference {
                 }
             }
             (ColumnType::List(element), Value::Array(items)) => {
-                for item in items {
-                    self.adapt(&mut element.kind, item, child(""), depth + 1);
+                for (index, item) in items.iter().enumerate() {
+                    self.adapt(
+                        &mut element.kind,
+                        item,
+                        hint.and_then(|it| it.item(index)),
+                        depth + 1,
+                    );
                 }
             }
             (ColumnType::Map(pair), Value::Object(entries)) => {
-                for value in entries.values() {
-                    self.adapt(&mut pair[1].kind, value, child(""), depth + 1);
+                for (key, value) in entries {
+                    self.adapt(&mut pair[1].kind, value, child(key), depth + 1);
                 }
             }
             (current, _) if fits(value, current, hint) => {}

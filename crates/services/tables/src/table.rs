@@ -184,7 +184,8 @@ impl Table {
         false
     }
 
-    pub(crate) fn has_snapshot(&self) -> bool {
+    /// Whether the table has had a commit.
+    pub fn has_snapshot(&self) -> bool {
         self.snapshot().is_some()
     }
 

@@ -1,5 +1,8 @@
 //! Column types that a record's schema or the user declares, and how JSON encodes their values.
 
+mod overlay;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use keld_pipes::postgres::{ArrayElement, Column};
@@ -30,6 +33,13 @@ enum Shape {
     Struct(Vec<(String, Arc<TypeHint>)>),
     List(Box<TypeHint>),
     Map(Box<TypeHint>),
+    /// A value whose column is inferred from its JSON, with the hints of some children and of all others.
+    Inferred(Vec<(String, Arc<TypeHint>)>, Arc<TypeHint>),
+    /// The items of a list or the values of a map whose types differ, as the branches of a union do:
+    /// the hints of some by index or key, and of all others.
+    Varying(BTreeMap<String, TypeHint>, Box<TypeHint>),
+    /// An object or an array that is stored as JSON text, with the hints of its children.
+    JsonText(Box<TypeHint>),
 }
 
 /// How a primitive value is written in JSON.
@@ -41,6 +51,15 @@ pub(crate) enum Encoding {
     Millis,
     Micros,
     Nanos,
+    /// A date or a time, as a count of this many nanoseconds.
+    Count {
+        unit_ns: i64,
+        is_time_of_day: bool,
+        /// With `logical.types=true`, the type by which it stays a time in a column for other values.
+        logical: Option<keld_schemas::Leaf>,
+    },
+    /// Protobuf's `Timestamp` message.
+    Message,
     /// Binary data as a string with one character (up to U+00FF) per byte, as in Avro's JSON
     /// encoding.
     Latin1,
@@ -52,6 +71,13 @@ pub(crate) enum Encoding {
     },
 }
 
+impl Encoding {
+    pub(crate) const SECONDS: Self =
+        Self::Count { unit_ns: 1_000_000_000, is_time_of_day: false, logical: None };
+    const DAYS: Self =
+        Self::Count { unit_ns: 86_400_000_000_000, is_time_of_day: false, logical: None };
+}
+
 /// Decodes bytes that are written as one character each.
 pub(crate) fn latin1(text: &str) -> Option<Vec<u8>> {
     text.chars().map(|letter| u8::try_from(letter).ok()).collect()
@@ -60,7 +86,7 @@ pub(crate) fn latin1(text: &str) -> Option<Vec<u8>> {
 impl TypeHint {
     /// The types that [`Self::parse`] accepts, for messages.
     pub const SYNTAX: &'static str = "boolean, int, long, float, double, decimal(P,S), date, \
-        time, time(ms), time(us), timestamp, timestamp(ms), timestamp(us), text, uuid, binary, \
+        time, time(s|ms|us|ns), timestamp, timestamp(s|ms|us|ns), text, uuid, binary, \
         list<TYPE> or map<TYPE>";
 
     fn plain(kind: ColumnType) -> Self {
@@ -81,13 +107,19 @@ impl TypeHint {
             let value = value.strip_prefix("string,").unwrap_or(value);
             return Some(Self(Shape::Map(Box::new(Self::parse(value)?))));
         }
+        let (name, unit) = text.split_at(text.find('(').unwrap_or(text.len()));
+        let encoding = match unit {
+            "" => Some(Encoding::Plain),
+            "(s)" => Some(Encoding::SECONDS),
+            "(ms)" => Some(Encoding::Millis),
+            "(us)" => Some(Encoding::Micros),
+            "(ns)" => Some(Encoding::Nanos),
+            _ => None,
+        };
         Some(match &*text {
-            "time" => Self::plain(ColumnType::Timestamptz),
-            "time(ms)" => Self(Shape::Primitive(ColumnType::Timestamptz, Encoding::Millis)),
-            "time(us)" => Self(Shape::Primitive(ColumnType::Timestamptz, Encoding::Micros)),
+            _ if name == "time" => Self(Shape::Primitive(ColumnType::Timestamptz, encoding?)),
+            _ if name == "timestamp" => Self(Shape::Primitive(ColumnType::Timestamp, encoding?)),
             "text" => Self::plain(ColumnType::String),
-            "timestamp(ms)" => Self(Shape::Primitive(ColumnType::Timestamp, Encoding::Millis)),
-            "timestamp(us)" => Self(Shape::Primitive(ColumnType::Timestamp, Encoding::Micros)),
             name if name.starts_with("fixed") => return None,
             name => Self::plain(ColumnType::primitive(name)?),
         })
@@ -113,6 +145,10 @@ impl TypeHint {
         let field = |column: &Column| {
             if let Some(name) = column.of.debezium_time_name().filter(|_| has_times) {
                 return Some((column.name.clone(), Arc::new(of_connect_name(name, false)?)));
+            }
+            // PostgreSQL's 24:00:00 does not fit Iceberg's `time`.
+            if column.of.is_temporal() && column.of.debezium_time_name().is_none() {
+                return Some((column.name.clone(), Arc::new(Self::plain(ColumnType::Long))));
             }
             if let Some(element) = column.of.array_element() {
                 let element = Self::plain(match element {
@@ -167,15 +203,38 @@ impl TypeHint {
 
     /// Returns the declared type of the field `name`, if this is a struct type with such a field.
     pub(crate) fn field(&self, name: &str) -> Option<&Arc<Self>> {
-        let Shape::Struct(fields) = &self.0 else { return None };
-        fields.iter().find(|(known, _)| known == name).map(|(_, hint)| hint)
+        let (fields, others) = match &self.0 {
+            Shape::Struct(fields) => (fields, None),
+            Shape::Inferred(fields, others) => {
+                (fields, Some(others).filter(|it| ***it != Self::default()))
+            }
+            _ => return None,
+        };
+        fields.iter().find(|(known, _)| known == name).map(|(_, hint)| hint).or(others)
     }
 
     /// The declared type of a struct's field, a list's elements or a map's values.
     pub(crate) fn child(&self, name: &str) -> Option<&Self> {
+        self.shared_child(name).map(|hint| hint.select(&name))
+    }
+
+    /// The type of a list's item at `index`.
+    pub(crate) fn item(&self, index: usize) -> Option<&Self> {
+        self.shared_child("").map(|hint| hint.select(&index))
+    }
+
+    fn shared_child(&self, name: &str) -> Option<&Self> {
         match &self.0 {
             Shape::List(inner) | Shape::Map(inner) => Some(inner),
+            Shape::JsonText(inner) => inner.shared_child(name),
             _ => self.field(name).map(Arc::as_ref),
+        }
+    }
+
+    fn select(&self, key: &dyn ToString) -> &Self {
+        match &self.0 {
+            Shape::Varying(listed, others) => listed.get(&key.to_string()).unwrap_or(others),
+            _ => self,
         }
     }
 
@@ -184,6 +243,21 @@ impl TypeHint {
             Shape::Primitive(_, encoding) => encoding,
             _ => Encoding::Plain,
         }
+    }
+
+    /// Whether a count starts at midnight instead of the epoch. `None` if no unit is known.
+    pub(crate) fn is_time_of_day(&self) -> Option<bool> {
+        match &self.0 {
+            Shape::Primitive(_, Encoding::Count { is_time_of_day, .. }) => Some(*is_time_of_day),
+            Shape::Primitive(kind, Encoding::Millis | Encoding::Micros | Encoding::Nanos) => {
+                Some(*kind == ColumnType::Time)
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_decimal_digits(&self) -> bool {
+        matches!(self.0, Shape::Primitive(ColumnType::Decimal(..), Encoding::Plain))
     }
 
     pub(crate) fn is_double(&self) -> bool {
@@ -200,6 +274,11 @@ impl TypeHint {
     pub(crate) fn nested_type(&self, depth: usize) -> ColumnType {
         match &self.0 {
             Shape::Primitive(kind, _) => kind.clone(),
+            Shape::Inferred(..) => ColumnType::Unknown,
+            Shape::Varying(listed, others) => {
+                listed.values().next().unwrap_or(others).nested_type(depth)
+            }
+            Shape::JsonText(_) => ColumnType::String,
             _ if depth >= DEPTH_MAX => ColumnType::String,
             Shape::List(element) => ColumnType::list(element.nested_type(depth + 1)),
             Shape::Map(value) => ColumnType::map(value.nested_type(depth + 1)),
@@ -276,7 +355,7 @@ fn of_logical(logical: LogicalType, precision: Option<i64>, is_latin1: bool) -> 
         TimeUnit::Nanos => Encoding::Nanos,
     };
     let (kind, encoding) = match logical {
-        LogicalType::Date => (ColumnType::Date, Encoding::Plain),
+        LogicalType::Date => (ColumnType::Date, Encoding::DAYS),
         LogicalType::Time(TimeUnit::Nanos) => return None,
         LogicalType::Time(unit) => (ColumnType::Time, counted(unit)),
         LogicalType::Timestamp(unit) => (ColumnType::Timestamptz, counted(unit)),

@@ -144,7 +144,7 @@ pub(super) async fn catch_up(
 }
 
 /// Waits briefly. Returns false if `deadline` has passed.
-async fn pause(client: &Client, deadline: Monotonic) -> bool {
+pub(super) async fn pause(client: &Client, deadline: Monotonic) -> bool {
     let clock = &*client.env().clock;
     timer::sleep(clock, POLL).await;
     clock.monotonic() < deadline

@@ -3,7 +3,7 @@
 //! The two databases print values and sort text differently. So the rows are sent to the copy's
 //! server, in the types that hold their values, and are matched by key instead of by range.
 
-use keld_pipes::postgres::{Type, TypedColumn, typed_rows};
+use keld_pipes::postgres::{Type, TypedColumn, replacements, typed_rows};
 use serde_json::Value;
 
 use super::checksums::{ChecksumTable, LOOKUP_KEYS, TableColumn};
@@ -17,6 +17,8 @@ pub(super) struct MySqlTable {
     pub(super) reader: TableReader,
     columns: Vec<TypedColumn>,
     checksums: ChecksumTable,
+    /// Whether the copy has `sink.unsupported=replace`.
+    replaces: bool,
 }
 
 /// The columns of `reader`, starting with its key.
@@ -39,20 +41,21 @@ impl MySqlTable {
         reader: TableReader,
         mut converter: PgConnection,
         compared: &[TableColumn],
+        replaces: bool,
     ) -> Result<Self, VerifyError> {
-        let portable = reader.columns();
-        let types: Vec<Type> = portable.iter().map(|column| column.of).collect();
-        let typed = portable.into_iter().zip(converter.type_names(&types).await?);
-        let typed = typed.map(|(it, sql_type)| TypedColumn { name: it.name, of: it.of, sql_type });
+        let types: Vec<Type> = compared.iter().map(|column| column.of).collect();
+        let typed = converter.type_names(&types).await?.into_iter().zip(compared);
+        let typed =
+            typed.map(|(sql_type, it)| TypedColumn { name: it.name.clone(), of: it.of, sql_type });
 
         let checksums = ChecksumTable::new(converter, "", compared);
-        Ok(Self { reader, columns: typed.collect(), checksums })
+        Ok(Self { reader, columns: typed.collect(), checksums, replaces })
     }
 
     /// The next rows in key order, and whether more may follow.
     pub(super) async fn next_page(&mut self) -> Result<(Rows, bool), VerifyError> {
-        let page = self.reader.next_page(LOOKUP_KEYS).await?;
-        self.convert(&page);
+        let mut page = self.reader.next_page(LOOKUP_KEYS).await?;
+        self.convert(&mut page);
         Ok((self.checksums.rows("true").await?, page.len() == LOOKUP_KEYS))
     }
 
@@ -60,8 +63,8 @@ impl MySqlTable {
     pub(super) async fn look_up(&mut self, keys: &[Key]) -> Result<Rows, VerifyError> {
         let mut rows = Rows::new();
         for keys in keys.chunks(LOOKUP_KEYS) {
-            let found = self.reader.look_up(keys).await?;
-            self.convert(&found);
+            let mut found = self.reader.look_up(keys).await?;
+            self.convert(&mut found);
             rows.extend(self.checksums.rows("true").await?);
         }
         Ok(rows)
@@ -74,8 +77,8 @@ impl MySqlTable {
         report: &mut (dyn FnMut(usize) + Send),
     ) -> Result<(), VerifyError> {
         loop {
-            let page = self.reader.next_page(LOOKUP_KEYS).await?;
-            self.convert(&page);
+            let mut page = self.reader.next_page(LOOKUP_KEYS).await?;
+            self.convert(&mut page);
             self.checksums.read_all(checksums, report).await?;
             if page.len() < LOOKUP_KEYS {
                 return Ok(());
@@ -84,7 +87,14 @@ impl MySqlTable {
     }
 
     /// Makes `rows` the table whose checksums the copy's server computes.
-    fn convert(&mut self, rows: &[Value]) {
+    fn convert(&mut self, rows: &mut [Value]) {
+        for row in rows.iter_mut().filter(|_| self.replaces) {
+            replacements::rename_fields(row);
+            for column in &self.columns {
+                replacements::replace_nul(column.of, &mut row[&column.name]);
+            }
+        }
+
         // MySQL does not show which transaction wrote a row, so all have the same `xmin`.
         self.checksums.set_table(&typed_rows(&self.columns, rows.iter().map(|row| (0, row))));
     }

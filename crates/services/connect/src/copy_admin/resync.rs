@@ -1,12 +1,15 @@
 //! Asks a `postgres` source to read one table again, and follows the request.
 
+use std::time::Duration;
+
 use keld_client::Client;
 use keld_pipes::{Change, PipeDirection, State};
 
 use super::{CopyError, SourceTable, postgres_pipes, read_state, source_tables};
 use crate::config_store::PipeStore;
 use crate::connector_types::KINDS;
-use crate::postgres::captured_tables;
+use crate::input_tables::InputTable;
+use crate::postgres::captured_tables::{self, CapturedTable};
 use crate::source_offsets;
 use crate::topic_defects::TopicDefects;
 
@@ -62,7 +65,7 @@ impl Resync {
                 )));
             }
         };
-        check_pipes(&state, source)?;
+        check_pipes(&state, (&source.pipe.name, &source.topic), &source.captured)?;
 
         let pipe = source.pipe.name.clone();
         let topic = source.topic.clone();
@@ -96,25 +99,49 @@ impl Resync {
     }
 }
 
+/// Asks for a snapshot after the newest one of `table`. Any number of calls and nodes cause only one.
+pub(crate) async fn request_repair(
+    store: &mut PipeStore,
+    topic: &str,
+    table: &InputTable,
+) -> Result<(), CopyError> {
+    let InputTable { source, captured } = table;
+    match captured.resync.filter(|response| response.after >= captured.snapshot) {
+        Some(response) if response.is_accepted => return Ok(()),
+        Some(_) => return Err(CopyError::Refused(format!("pipe {source} no longer captures it"))),
+        None => {}
+    }
+
+    store.catch_up(Duration::ZERO).await?;
+    check_pipes(store.state(), (source, topic), captured)?;
+    let id = captured.resync.map_or(0, |response| response.id).saturating_add(1);
+    let change = Change::Resync { pipe: source.clone(), topic: topic.to_owned(), id };
+    store.change_as(&change, KINDS, None).await?;
+    Ok(())
+}
+
 /// Fails if the source is paused, or if the snapshot would stop a sink with all its tables.
-fn check_pipes(state: &State, source: &SourceTable) -> Result<(), CopyError> {
-    let name = &source.pipe.name;
+fn check_pipes(
+    state: &State,
+    (name, topic): (&str, &str),
+    table: &CapturedTable,
+) -> Result<(), CopyError> {
     if state.pipes.get(name).is_some_and(|pipe| pipe.is_paused) {
         return Err(CopyError::Refused(format!("pipe {name} is paused: resume it first")));
     }
-    if source.captured.columns.iter().any(|column| column.is_key) {
+    if table.columns.iter().any(|column| column.is_key) {
         return Ok(());
     }
 
     for sink in postgres_pipes(state) {
         if let PipeDirection::Out { options, .. } = &sink.way
-            && sink.consumes(&source.topic)
-            && !options.is("snapshot.delete")
+            && sink.consumes(topic)
+            && options.text("snapshot.delete") == "false"
         {
             return Err(CopyError::Refused(format!(
                 "{} has no primary key, so pipe {} would stop instead of doubling its rows: set \
                  sink.snapshot.delete=true first",
-                source.qualified_name(),
+                table.qualified_name(),
                 sink.name
             )));
         }

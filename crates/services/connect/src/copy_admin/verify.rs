@@ -6,14 +6,15 @@
 use std::time::Duration;
 
 use keld_client::{Client, ClientError};
+use keld_pipes::exclusions::Exclusions;
 use keld_pipes::mysql::GtidSet;
-use keld_pipes::postgres::{identifier, quoted};
+use keld_pipes::postgres::{identifier, quoted, replacements};
 use keld_pipes::{Options, Pipe, PipeDirection};
 use keld_types::TopicName;
 use serde::Serialize;
 
 use super::checksums::{self, ChecksumTable, TableColumn};
-use super::comparison::{Comparison, TablePair, catch_up};
+use super::comparison::{Comparison, TablePair, catch_up, pause};
 use super::event_rows::{EventRows, PostgresRows};
 use super::iceberg_pair::IcebergPair;
 use super::mysql_table::{self, MySqlTable};
@@ -33,6 +34,9 @@ use crate::worker_context::AllowedDirectories;
 /// Without `row_security = off`, a policy would hide rows instead of causing an error.
 const SESSION_SETTINGS: &str =
     "SET default_transaction_read_only = on; SET row_security = off; SET jit = off";
+
+/// How long a sink that has all records may take to add a table or a column that no record has.
+const SCHEMA_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of comparing one table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -159,7 +163,9 @@ impl OpenSource {
 
         let name = format!("{}.{}", identifier(&table.schema), identifier(&table.name));
         let mut connection = connect(client, &table.pipe).await?;
-        let columns = checksums::columns(&mut connection, &name).await?;
+        let mut columns = checksums::columns(&mut connection, &name).await?;
+        let exclusions = Exclusions::new(options(&table.pipe));
+        columns.retain(|it| !exclusions.has_column(&table.qualified_name(), &it.name));
         if columns.is_empty() {
             return Err(VerifyError::SourceGone);
         }
@@ -295,9 +301,16 @@ impl CopyPair {
     ) -> Result<Result<TablePair, MissingPart>, VerifyError> {
         let mut copy = connect(client, &self.sink).await?;
         let setting = options(&self.sink).text("table");
-        let (name, exists) = find_table(client, &mut copy, setting, &self.topic).await?;
+        let captured = self.source.as_ref().ok().map(|table| &table.captured);
+        let (name, exists) = find_table(&mut copy, (setting, &self.topic), captured).await?;
         if !exists {
             return Ok(Err(MissingPart::Table(name)));
+        }
+        let replaces = options(&self.sink).text("unsupported") == "replace";
+        for column in columns.iter_mut().filter(|_| replaces) {
+            if let Some(name) = replacements::column_name(&column.name) {
+                column.name = name;
+            }
         }
         let copied = checksums::columns(&mut copy, &quoted(&name)).await?;
         let is_copied = |name: &str| copied.iter().any(|it| it.name == name);
@@ -316,7 +329,9 @@ impl CopyPair {
             }
             SourceConnection::MySql(reader) => {
                 let converter = connect(client, &self.sink).await?;
-                Original::MySql(Box::new(MySqlTable::new(*reader, converter, &columns).await?))
+                Original::MySql(Box::new(
+                    MySqlTable::new(*reader, converter, &columns, replaces).await?,
+                ))
             }
         };
         let copy = ChecksumTable::new(copy, &quoted(&name), &columns);
@@ -343,9 +358,19 @@ impl CopyPair {
             lag => lag?,
         };
 
-        let OpenSource { connection, columns, estimate, .. } =
-            Box::pin(OpenSource::new(client, table)).await?;
-        let pair = Box::pin(self.postgres_pair(client, (connection, columns), estimate)).await?;
+        let deadline = deadline.min(client.env().clock.monotonic() + SCHEMA_TIMEOUT);
+        let pair = loop {
+            let OpenSource { connection, columns, estimate, .. } =
+                Box::pin(OpenSource::new(client, table)).await?;
+            let pair =
+                Box::pin(self.postgres_pair(client, (connection, columns), estimate)).await?;
+            if pair.is_ok()
+                || !table.captured.topic.has_same_columns
+                || !pause(client, deadline).await
+            {
+                break pair;
+            }
+        };
         Ok(pair.map_err(|lacked| match lag {
             Some(lag) => self.report(Verdict::Unknown, format!("{lacked}, and {lag}")),
             None => self.report(

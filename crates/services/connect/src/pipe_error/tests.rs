@@ -69,7 +69,11 @@ fn storage_errors_are_classified_by_kind() {
     let kinds = [ErrorKind::PermissionDenied, ErrorKind::NotFound, ErrorKind::TimedOut];
     assert_eq!(kinds.map(of_io), ["denied", "config", "unavailable"]);
 
-    let denied = StoreError::Denied { location: "s3://b".to_owned(), reason: String::new() };
+    let denied = StoreError::Denied {
+        location: "s3://b".to_owned(),
+        reason: String::new(),
+        is_expired: false,
+    };
     let timeout = StoreError::Timeout { location: "s3://b".to_owned() };
     assert_eq!(PipeError::from(denied).cause_name(), "denied");
     assert_eq!(PipeError::from(timeout).cause_name(), "unavailable");

@@ -5,22 +5,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{Client, ClientError};
-use keld_pipes::postgres::Column;
+use keld_pipes::mysql::TableDefinition;
+use keld_pipes::postgres::{Column, event_types};
 use keld_pipes::{Item, Pipe};
+use keld_types::TopicName;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::pipe_error::PipeError;
 use crate::position_reader;
 
 /// The key prefix under which the `postgres` source stores each captured table's columns among its
 /// source positions. The full key is `table/TOPIC`.
 pub(crate) const KEY_PREFIX: &str = "table/";
 
+/// The note on a table with [`TopicContent::lacks_snapshot`].
+pub(crate) const WITHOUT_SNAPSHOT: &str =
+    "its earlier rows were not read: source.snapshot.initial=false";
+
 /// The maximum length of [`CapturedTable::earlier`].
 const EARLIER_MAX: usize = 16;
 
 /// The columns of a captured table.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct CapturedTable {
     /// The table's schema and name.
     #[serde(default)]
@@ -47,6 +53,31 @@ pub(crate) struct CapturedTable {
     /// The table's previous lists of columns, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) earlier: Vec<EarlierColumns>,
+    #[serde(default)]
+    pub(crate) topic: TopicContent,
+    /// The declared columns of a MySQL table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) definition: Option<TableDefinition>,
+}
+
+/// The facts about the topic of a captured table. The default is that none is known.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TopicContent {
+    /// Whether records have the table's columns, because the source has no transforms.
+    pub(crate) has_same_columns: bool,
+    /// Whether the table has never had a row, so that the topic need not exist.
+    pub(crate) is_unused: bool,
+    /// Whether `source.snapshot.initial=false` has left out rows.
+    pub(crate) lacks_snapshot: bool,
+    /// The ID of the topic that received the newest snapshot.
+    pub(crate) id: Option<String>,
+    /// The end offset of each partition before the newest repeated snapshot. Empty if unknown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) snapshot_offsets: Vec<i64>,
+    /// Whether that snapshot has yet to write its first record.
+    #[serde(skip)]
+    pub(crate) awaits_offsets: bool,
 }
 
 /// The times and bytes among the columns of the events with a timestamp in `since_ms..until_ms`.
@@ -79,7 +110,32 @@ impl CapturedTable {
             is_snapshot_open: known.is_some_and(|it| it.is_snapshot_open),
             resync: known.and_then(|it| it.resync),
             earlier: known.map(|it| it.history(now_ms)).unwrap_or_default(),
+            topic: known.map_or_else(
+                || TopicContent { is_unused: true, ..TopicContent::default() },
+                |it| it.topic.clone(),
+            ),
+            definition: known.and_then(|it| it.definition.clone()),
         }
+    }
+
+    /// The table as `SCHEMA.TABLE`, or an empty string if the source did not store its name.
+    pub(crate) fn qualified_name(&self) -> String {
+        self.name.as_ref().map(|(schema, name)| format!("{schema}.{name}")).unwrap_or_default()
+    }
+
+    /// Begins a snapshot at `now_ms` that replaces the earlier records.
+    pub(crate) fn begin_repeated_snapshot(&mut self, now_ms: i64) {
+        self.snapshot = now_ms.max(self.snapshot + 1);
+        self.is_snapshot_open = true;
+        self.topic.lacks_snapshot = false;
+        self.topic.id = None;
+        self.topic.snapshot_offsets.clear();
+        self.topic.awaits_offsets = true;
+    }
+
+    /// The position that stores this description of `topic`.
+    pub(crate) fn position(&self, topic: &str) -> (String, Option<Value>) {
+        (format!("{KEY_PREFIX}{topic}"), Some(serde_json::json!(self)))
     }
 
     /// The value of `earlier` for a description that replaces this one at `until_ms`.
@@ -110,6 +166,12 @@ impl CapturedTable {
         found.map_or(&[], |it| &it.columns)
     }
 
+    /// Whether one of the columns `names` is a date or a time in any stored list.
+    pub(crate) fn has_had_units(&self, names: &[String]) -> bool {
+        let mut columns = self.earlier.iter().flat_map(|it| &it.columns).chain(&self.columns);
+        columns.any(|it| it.of.is_temporal() && names.contains(&it.name))
+    }
+
     /// Whether the records of the newest repeated snapshot fit a table with these columns and key.
     pub(crate) fn fits_snapshot(&self) -> bool {
         self.snapshot >= self.since_ms || self.extends_snapshot
@@ -117,7 +179,7 @@ impl CapturedTable {
 }
 
 /// Whether `new` has the key of `old`, and each of its columns with the same or a wider type.
-fn is_extension(old: &[Column], new: &[Column]) -> bool {
+pub(crate) fn is_extension(old: &[Column], new: &[Column]) -> bool {
     let is_kept = |old: &Column| {
         let same = new.iter().find(|it| it.name == old.name && it.is_key == old.is_key);
         same.is_some_and(|it| it.of == old.of || it.of.is_wider_than(old.of))
@@ -144,11 +206,73 @@ pub(crate) fn note_columns(
     tables: &BTreeMap<String, CapturedTable>,
     items: &mut [Item],
 ) {
-    if pipe.reads_forms() {
-        for item in items {
-            item.note_columns(tables.get(&item.topic).map_or(&[], |table| &table.columns));
+    if pipe.steps.is_empty() {
+        return;
+    }
+
+    let mut known = BTreeMap::new();
+    for item in items {
+        if let Some((topic, table)) = tables.get_key_value(&item.topic) {
+            let types = known.entry(topic).or_insert_with(|| event_types(&table.columns));
+            [item.key_types, item.types] = types.clone();
         }
     }
+}
+
+/// Updates `tables` for the `items` that `pipe` is about to write. Returns the positions to store
+/// with them.
+pub(crate) fn note_records(
+    pipe: &Pipe,
+    tables: &mut BTreeMap<String, CapturedTable>,
+    items: &[Item],
+) -> Vec<(String, Option<Value>)> {
+    let used: BTreeSet<&String> = items.iter().map(|item| &item.topic).collect();
+    let mut positions = Vec::new();
+    for (topic, table) in tables {
+        let has_types = pipe.kind().name != "mysql" || table.definition.is_some();
+        let has_same_columns = pipe.steps.is_empty() && has_types;
+        let is_first = table.topic.is_unused && used.contains(topic);
+        if is_first || table.topic.has_same_columns != has_same_columns {
+            table.topic.is_unused &= !is_first;
+            table.topic.has_same_columns = has_same_columns;
+            positions.push(table.position(topic));
+        }
+    }
+    positions
+}
+
+/// The topics of `items` whose IDs `tables` lack.
+pub(crate) fn unidentified(
+    tables: &BTreeMap<String, CapturedTable>,
+    items: &[Item],
+) -> Vec<TopicName> {
+    let mut topics: BTreeSet<&str> = items.iter().map(|item| item.topic.as_str()).collect();
+    topics.retain(|topic| {
+        tables.get(*topic).is_some_and(|it| it.topic.has_same_columns && it.topic.id.is_none())
+    });
+    topics.into_iter().map(TopicName::new).collect()
+}
+
+/// Notes the IDs of `topics`, which have just been written. Returns the positions to store.
+pub(crate) async fn identify(
+    client: &Client,
+    tables: &mut BTreeMap<String, CapturedTable>,
+    topics: Vec<TopicName>,
+) -> Result<Vec<(String, Option<Value>)>, ClientError> {
+    let mut positions = Vec::new();
+    if topics.is_empty() {
+        return Ok(positions);
+    }
+
+    let metadata = client.refresh_topics(topics.clone(), false).await?;
+    for topic in &topics {
+        if let Some((table, found)) = tables.get_mut(topic.as_str()).zip(metadata.topics.get(topic))
+        {
+            table.topic.id = Some(found.id.to_string());
+            positions.push(table.position(topic.as_str()));
+        }
+    }
+    Ok(positions)
 }
 
 /// Returns the tables that the source `pipe` has captured, by topic.
@@ -163,42 +287,6 @@ pub(crate) async fn of_pipe(
     };
     let tables = stored.into_iter();
     Ok(tables.filter_map(|(topic, it)| Some((topic, serde_json::from_value(it).ok()?))).collect())
-}
-
-/// Returns the columns of the table whose changes go to `topic`, or none if no source has stored any.
-pub(crate) async fn columns(client: &Client, topic: &str) -> Result<Vec<Column>, PipeError> {
-    Ok(table(client, topic).await?.map(|table| table.columns).unwrap_or_default())
-}
-
-/// Returns the table whose changes go to `topic`, if a source has stored it.
-pub(crate) async fn table(
-    client: &Client,
-    topic: &str,
-) -> Result<Option<CapturedTable>, PipeError> {
-    Ok(stored_table(client, topic).await?)
-}
-
-/// Like [`table`], for a reader that works without types. It needs no ACL on the positions topic.
-pub(crate) async fn table_if_allowed(
-    client: &Client,
-    topic: &str,
-) -> Result<Option<CapturedTable>, PipeError> {
-    match stored_table(client, topic).await {
-        // A client with `DESCRIBE` but not `READ` finds the topic, and is denied the fetch.
-        Err(error) if error.is_topic_denied() => Ok(None),
-        table => Ok(table?),
-    }
-}
-
-async fn stored_table(client: &Client, topic: &str) -> Result<Option<CapturedTable>, ClientError> {
-    let suffix = format!("/{KEY_PREFIX}{topic}");
-    let positions = match position_reader::read_ending_with(client, suffix).await {
-        Err(ClientError::Topic { .. }) => return Ok(None),
-        positions => positions?,
-    };
-    let tables = positions.values().filter_map(|table| CapturedTable::deserialize(table).ok());
-    // A deleted pipe may have written to the same topic.
-    Ok(tables.max_by_key(|table| table.since_ms))
 }
 
 #[cfg(test)]

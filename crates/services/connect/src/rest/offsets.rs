@@ -3,17 +3,12 @@
 //! A sink's offsets are those of its consumer group. A source's are its stored positions, each
 //! named `NODE/INPUT`, where `NODE` is `*` for a position that all nodes share.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use keld_client::{Admin, ApiError, Client, ClientError, GroupOffset, ProducerRecord};
+use keld_client::{Admin, ApiError, Client, ClientError, GroupOffset};
 use keld_pipes::{Pipe, PipeDirection};
-use keld_transport::timer;
-use keld_types::{
-    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
-};
+use keld_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -23,15 +18,11 @@ use super::error::{RestError, RestResult};
 use super::pause_resume_restart::PipeEditor;
 use crate::config_store::make_topic;
 use crate::pipe_context::group_id;
-use crate::pipe_transactions::PipeTransactions;
+use crate::pipe_error::PipeError;
+use crate::pipe_offsets::{
+    await_empty_group, fence, positions, reset_sink, reset_source, store, worker_of,
+};
 use crate::source_offsets;
-use crate::status::StatusReporter;
-
-/// How long to wait for the members of a stopped sink to leave its group.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
-const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The name of the JSON field in which the Connect REST API wraps a source position that is not a
 /// JSON object.
@@ -93,7 +84,7 @@ pub(super) async fn read(client: &Client, pipe: &Pipe) -> Result<Vec<Value>, Cli
                 if position.is_object() { position } else { json!({ POSITION: position }) };
             json!({ "partition": { "name": name }, "offset": offset })
         };
-        return Ok(positions(client, pipe).await?.into_iter().map(entry).collect());
+        return Ok(positions(client, &pipe.name).await?.into_iter().map(entry).collect());
     }
     let committed = Admin::new(client.clone()).list_group_offsets(&group_id(pipe), None).await?;
     let entries = committed.into_iter().map(|(at, committed)| {
@@ -120,21 +111,10 @@ pub(super) async fn alter(editor: &mut PipeEditor, name: &str, body: &[u8]) -> R
 /// Deletes all offsets, so that the connector starts as a new one does.
 pub(super) async fn reset(editor: &mut PipeEditor, name: &str) -> RestResult {
     let pipe = stopped_pipe(editor, name).await?;
-    let client = &editor.client;
-    if let PipeDirection::In { .. } = pipe.way {
-        let stored = positions(client, &pipe).await?;
-        let workers: BTreeSet<&str> = stored.keys().filter_map(|name| worker_of(name)).collect();
-        for worker in workers {
-            let transactions = fence(client, &pipe, worker).await?;
-            // The stopping source may have committed more since the first read.
-            let names = positions(client, &pipe).await?.into_keys();
-            let own = names.filter(|name| worker_of(name) == Some(worker));
-            store(transactions, &pipe, own.map(|name| (name, None)).collect()).await?;
-        }
-    } else {
-        let (admin, group) = (Admin::new(client.clone()), group_id(&pipe));
-        if await_empty_group(client, &group).await? {
-            check(admin.delete_groups(&[group]).await?)?;
+    match pipe.way {
+        PipeDirection::In { .. } => reset_source(&editor.client, name, is_node).await?,
+        PipeDirection::Out { .. } => {
+            reset_sink(&editor.client, &pipe.name, &group_id(&pipe)).await?
         }
     }
     Ok(success("reset"))
@@ -215,27 +195,6 @@ async fn alter_sink(
     Ok(())
 }
 
-/// Waits until the group has no members. Returns whether it exists.
-async fn await_empty_group(client: &Client, group: &GroupId) -> Result<bool, RestError> {
-    let (admin, clock) = (Admin::new(client.clone()), &*client.env().clock);
-    let deadline = clock.monotonic() + LEAVE_TIMEOUT;
-    loop {
-        match admin.describe_groups(std::slice::from_ref(group)).await?.remove(group) {
-            Some(Ok(found)) if found.members.is_empty() => return Ok(found.state != "Dead"),
-            Some(Ok(_)) => {}
-            Some(Err(error)) if error.code != ErrorCode::GROUP_ID_NOT_FOUND => {
-                return Err(RestError::internal(format!("cannot describe group {group}: {error}")));
-            }
-            Some(Err(_)) | None => return Ok(false),
-        }
-        if clock.monotonic() >= deadline {
-            let message = format!("group {group} still has members: retry once they have left");
-            return Err(RestError::internal(message));
-        }
-        timer::sleep(clock, LEAVE_POLL_INTERVAL).await;
-    }
-}
-
 /// Fails with the first error in the `results` of a request that alters or deletes a consumer
 /// group's offsets.
 fn check<K: std::fmt::Display>(
@@ -257,7 +216,7 @@ async fn alter_source(
 ) -> Result<(), RestError> {
     let mut by_worker: BTreeMap<String, Vec<_>> = BTreeMap::new();
     for Entry { partition: SourcePartition { name }, offset } in entries {
-        let Some(worker) = worker_of(&name) else {
+        let Some(worker) = worker_of(&name).filter(|worker| is_node(worker)) else {
             let message = format!("invalid partition name {name}: use a name that GET returns");
             return Err(RestError::invalid(message));
         };
@@ -269,55 +228,16 @@ async fn alter_source(
     }
     make_topic(client, source_offsets::TOPIC).await?;
     for (worker, changes) in by_worker {
-        store(fence(client, pipe, &worker).await?, pipe, changes).await?;
+        let stored = store(fence(client, &pipe.name, &worker).await?, &pipe.name, changes).await;
+        stored.map_err(|error| match error {
+            PipeError::Data(_) => RestError::invalid(error),
+            error => error.into(),
+        })?;
     }
     Ok(())
 }
 
-async fn positions(client: &Client, pipe: &Pipe) -> Result<BTreeMap<String, Value>, ClientError> {
-    match source_offsets::read(client, &format!("{}/", pipe.name)).await {
-        // No source has stored a position yet.
-        Err(ClientError::Topic { .. }) => Ok(BTreeMap::new()),
-        positions => positions,
-    }
-}
-
-/// Returns the `NODE` part of a stored source position's name, which has the form `NODE/INPUT`. It
-/// is a node ID, or `*` for all nodes.
-fn worker_of(name: &str) -> Option<&str> {
-    let (worker, _) = name.split_once('/')?;
-    (worker == "*" || worker.parse::<u32>().is_ok()).then_some(worker)
-}
-
-/// Takes over the source's transactional ID, so that an instance that is still running can no longer
-/// commit positions.
-async fn fence(client: &Client, pipe: &Pipe, worker: &str) -> Result<PipeTransactions, RestError> {
-    let report = StatusReporter::new(&client.env().clock, &Arc::default(), None);
-    let init = PipeTransactions::init(client, &report, (&pipe.name, worker), TRANSACTION_TIMEOUT);
-    Ok(init.await?)
-}
-
-/// Stores or deletes a source's read positions in one Kafka transaction.
-async fn store(
-    mut transactions: PipeTransactions,
-    pipe: &Pipe,
-    changes: Vec<(String, Option<Value>)>,
-) -> Result<(), RestError> {
-    transactions.begin()?;
-    for (name, position) in changes {
-        let record = ProducerRecord {
-            topic: TopicName::new(source_offsets::TOPIC),
-            partition: Some(PartitionIndex::new(0)),
-            timestamp: None,
-            key: Some(format!("{}/{name}", pipe.name).into()),
-            value: position.map(|value| value.to_string().into()),
-            headers: Vec::new(),
-        };
-        transactions.send(record).await?;
-    }
-    let Some(aborted) = transactions.commit(None).await? else {
-        return Ok(());
-    };
-    let reason = aborted.into_iter().find_map(|(_, reason)| reason).unwrap_or_default();
-    Err(RestError::invalid(format!("the broker rejected the offsets: {reason}")))
+/// Whether `worker` is a node's ID or `*`, and not the name of a `keld pipe run`.
+fn is_node(worker: &str) -> bool {
+    worker == "*" || worker.parse::<u32>().is_ok()
 }

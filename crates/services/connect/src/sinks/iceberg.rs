@@ -4,6 +4,7 @@
 //! with its files. So neither a restart nor a zombie writer can duplicate or skip a record.
 
 mod catalog;
+pub(crate) mod cloud_store;
 mod compaction;
 mod defects;
 mod directory_commit;
@@ -14,6 +15,7 @@ mod rest_catalog;
 mod rest_client;
 mod settings;
 mod snapshot_gate;
+mod source_schema;
 pub(crate) mod storage;
 pub(crate) mod table_reader;
 mod vended_credentials;
@@ -26,6 +28,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_client::Client;
+use keld_pipes::{TableState, TableStatuses};
 use keld_tables::{Mode, Record, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
@@ -39,7 +42,9 @@ use super::schema_hints::SchemaHints;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
 };
+use crate::input_tables::InputTables;
 use crate::pipe_error::PipeError;
+use crate::postgres::captured_tables::CapturedTable;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, TopicOrigins, position_note};
 
@@ -68,6 +73,8 @@ struct TableSink {
     settings: Arc<Settings>,
     hints: SchemaHints,
     origins: Arc<TopicOrigins>,
+    sources: Arc<InputTables>,
+    uses_logical_types: bool,
     tables: BTreeMap<TopicName, BufferedTable>,
     /// For each partition, the offset up to which its records are committed to an Iceberg table. An
     /// entry is removed when [`Sink::settle`] returns it, so that the consumer group commits it.
@@ -146,7 +153,12 @@ impl TableSink {
         let tls = ctx.worker.outbound_tls(&ctx.options)?;
         let settings = Settings::new(&ctx.worker.env, &ctx.worker.folders, tls, &ctx.pipe).await?;
         let origins = Arc::clone(&ctx.origins);
-        Ok(Self { origins, ..Self::new(ctx.worker.client.clone(), Arc::new(settings)) })
+        Ok(Self {
+            origins,
+            sources: Arc::clone(&ctx.tables),
+            uses_logical_types: ctx.pipe.uses_logical_types,
+            ..Self::new(ctx.worker.client.clone(), Arc::new(settings))
+        })
     }
 
     fn new(client: Client, settings: Arc<Settings>) -> Self {
@@ -156,6 +168,8 @@ impl TableSink {
             settings,
             hints: SchemaHints::default(),
             origins: Arc::default(),
+            sources: Arc::default(),
+            uses_logical_types: false,
             tables,
             durable,
             has_open_batch: false,
@@ -231,7 +245,6 @@ impl TableSink {
 
     async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, PipeError> {
         self.detect_recreated_topic(batch).await?;
-        let hints = self.hints.of(batch);
         let is_full = self.is_full();
         let unassigned = || {
             PipeError::unavailable(format!(
@@ -242,10 +255,14 @@ impl TableSink {
         let table = self.tables.get_mut(&batch.partition.topic).ok_or_else(unassigned)?;
         let source_hint = match self.settings.rules.mode {
             Mode::Upsert => {
-                table.source_types.hint(&self.client, batch, self.settings.has_source_times).await?
+                table
+                    .source_types
+                    .hint((&self.client, &self.sources), batch, self.settings.has_source_times)
+                    .await?
             }
             Mode::Append => None,
         };
+        let hints = self.hints.of(batch, source_hint.as_ref());
         let mut waiting = None;
         if self.settings.rules.mode == Mode::Upsert && table.partition_count > 1 && !self.is_ordered
         {
@@ -293,7 +310,7 @@ impl TableSink {
                 key: item.key.clone(),
                 value: item.bytes(),
                 headers: item.headers.clone(),
-                hint: hint.or_else(|| source_hint.clone()),
+                hint,
             };
             match layout.admit(if has_gaps { record.detached() } else { record }) {
                 Ok(row) => {
@@ -302,6 +319,9 @@ impl TableSink {
                 }
                 Err(error) => refused.push((index, error.to_string())),
             }
+        }
+        if let Some(column) = layout.column_without_unit() {
+            table.writer.defects.column_without_unit = Some(column.to_owned());
         }
         table.writer.defects.note_batch(&batch.items, &refused);
         table.writer.defects.has_numeric_times |=
@@ -380,20 +400,39 @@ impl Sink for TableSink {
         self.settings.rules.mode == Mode::Upsert
     }
 
+    fn replaces_rows(&self, _topic: &TopicName) -> bool {
+        self.follows_snapshots()
+    }
+
+    fn follow_schema<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+        table: &'a CapturedTable,
+    ) -> BoxFuture<'a, Result<bool, PipeError>> {
+        Box::pin(self.adopt_schema(topic, table))
+    }
+
     fn decoding(&self) -> Decoding {
-        Decoding::WITH_DEFAULTS
+        Decoding::Columns
     }
 
     fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
         Box::pin(async move {
             let mut warnings = Vec::new();
+            let mut tables = TableStatuses::default();
             for (topic, table) in &mut self.tables {
-                warnings.extend(table.writer.review(topic.as_str(), &mut table.partitions).await?);
+                if let Some(warning) =
+                    table.writer.review(topic.as_str(), &mut table.partitions).await?
+                {
+                    tables.raise(topic.as_str(), TableState::Failed, &warning);
+                    warnings.push(warning);
+                }
+                warnings.extend(table.writer.defects.unit_warning(topic.as_str()));
             }
             let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
 
             // This comes last, because an error would lose the rewinds.
-            let mut review = Review { warning, ..Review::default() };
+            let mut review = Review { warning, tables, ..Review::default() };
             for (partition, buffer) in self.tables.values_mut().flat_map(|it| &mut it.partitions) {
                 if std::mem::take(&mut buffer.must_rewind) {
                     self.durable.remove(partition);

@@ -19,9 +19,12 @@ use keld_types::{Offset, TopicPartition};
 
 use self::commit_log::CommitLog;
 use self::file_format::FileLayout;
+use super::iceberg::cloud_store;
 use super::iceberg::storage::{self, Storage};
 use super::schema_hints::SchemaHints;
-use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::connector_traits::{
+    Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
+};
 use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, position_note};
@@ -37,7 +40,7 @@ const KIND: Kind = Kind {
             name: "location",
             default: None,
             form: SettingType::Text,
-            about: "a directory or s3://BUCKET/PREFIX, under which files are stored by topic name",
+            about: "a directory, or a bucket and prefix after s3://, gs://, az:// or abfss://, under which files are stored by topic name",
         },
         Setting {
             name: "format",
@@ -74,6 +77,11 @@ const KIND: Kind = Kind {
         storage::S3_KEY,
         storage::S3_SECRET,
         storage::S3_SESSION_TOKEN,
+        cloud_store::CREDENTIALS,
+        cloud_store::CREDENTIALS_ENDPOINT,
+        cloud_store::ENDPOINT,
+        cloud_store::ACCOUNT,
+        cloud_store::SECRET,
         CA_CERTIFICATES,
     ],
 };
@@ -157,7 +165,7 @@ impl ObjectSink {
             self.assign(partition).await?;
         }
 
-        let hints = self.hints.of(batch);
+        let hints = self.hints.of(batch, None);
         let buffer = self.buffers.entry(partition.clone()).or_default();
         let mut refused = Vec::new();
         for (index, (item, hint)) in batch.items.iter().zip(hints).enumerate() {
@@ -261,11 +269,16 @@ impl Sink for ObjectSink {
     }
 
     fn decoding(&self) -> Decoding {
-        Decoding::WITH_DEFAULTS
+        self.layout.decoding()
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(self.buffer(batch))
+    }
+
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
+        let review = Review { warning: self.layout.warning.get().cloned(), ..Review::default() };
+        Box::pin(std::future::ready(Ok(review)))
     }
 
     fn settle(

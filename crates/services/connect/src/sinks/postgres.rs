@@ -13,117 +13,49 @@ mod bookkeeping;
 mod copy_state;
 mod defects;
 mod ordered;
+mod own_tables;
 mod privileges;
 mod rebuild;
 mod review;
+mod settings;
+mod source_schema;
 mod tables;
 mod target;
 mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_client::AbsentFields;
 use keld_env::{Env, Monotonic};
 use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::literal;
 use keld_pipes::postgres_upsert::{TargetTable, new_table};
-use keld_pipes::{Item, Kind, PipeDirection, Setting, SettingType};
+use keld_pipes::{Item, PipeDirection, TableStatuses};
 use keld_types::{GroupId, Offset, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
 use self::bisection::{Deferral, Insertion, UNIQUE_VIOLATION, insert};
 use self::copy_state::LockedCopy;
 pub(crate) use self::ordered::open_ordered;
+use self::own_tables::TableRules;
+use self::settings::KIND;
 pub(crate) use self::tables::{check, find_table, table_name};
 use self::target::CachedTarget;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
 };
+use crate::input_tables::InputTables;
 use crate::pipe_context::group_id;
 use crate::pipe_error::PipeError;
-use crate::postgres::{PgConfig, PgConnection, config};
+use crate::postgres::captured_tables::CapturedTable;
+use crate::postgres::{PgConfig, PgConnection};
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, TopicOrigins, position_note};
 use crate::sink_progress::TopicEnds;
-use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
-
-const KIND: Kind = Kind {
-    name: "postgres",
-    about: "Upserts records into PostgreSQL tables by primary key. A tombstone deletes the row.",
-    settings: &[
-        config::HOST,
-        config::PORT,
-        config::TLS,
-        CA_CERTIFICATES,
-        config::SSL_MODE,
-        config::SSL_ROOT_CERT,
-        config::SSL_CERT,
-        config::SSL_KEY,
-        config::SSL_PASSWORD,
-        config::CHANNEL_BINDING,
-        config::DATABASE,
-        Setting {
-            name: "user",
-            default: None,
-            form: SettingType::Text,
-            about: "a user that can write to the tables and create the table keld_offsets",
-        },
-        config::PASSWORD,
-        Setting {
-            name: "table",
-            default: Some(""),
-            form: SettingType::Text,
-            about: "the target table; {topic} is replaced by the topic name; if empty, the last part of the topic name",
-        },
-        Setting {
-            name: "auto.create",
-            default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether to create a missing table from the first records, and to add and widen columns as in the table of a postgres or mysql source",
-        },
-        Setting {
-            name: "auto.alter",
-            default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether a table whose source has a new key, or a column type that is not merely wider, is emptied, altered and refilled by the snapshot; needs sink.auto.create and sink.snapshot.delete",
-        },
-        Setting {
-            name: "truncate",
-            default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition, or sink.transactions=true",
-        },
-        Setting {
-            name: "snapshot.delete",
-            default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether to delete the rows that a repeated snapshot of the source table lacks, or only to report them",
-        },
-        Setting {
-            name: "exact",
-            default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether the pipe stops at a value of a postgres or mysql source that its column would round, or only warns of the column",
-        },
-        Setting {
-            name: "transactions",
-            default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether to apply the transactions of a source with source.transactions=true whole and in commit order, on one node, without foreign key checks and ordinary triggers",
-        },
-        Setting {
-            name: "foreign.key.wait.ms",
-            default: Some("300000"),
-            form: SettingType::Number(0, 86_400_000),
-            about: "how long a record that violates a foreign key, or needs the old row of a key change, waits for other records, in milliseconds; with sink.transactions=true, no record waits",
-        },
-    ],
-};
 
 /// The timeout for a statement, below the consumer's maximum poll interval.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(240);
@@ -140,20 +72,28 @@ struct PostgresSink {
     /// The ID and partition count of each input topic. A changed ID reveals a recreated topic.
     topics: BTreeMap<TopicName, (String, usize)>,
     origins: Arc<TopicOrigins>,
+    sources: Arc<InputTables>,
     creates_tables: bool,
-    /// The setting `sink.auto.alter`.
-    rebuilds_tables: bool,
+    rules: TableRules,
+    /// The topics whose tables the pipe created, and nothing else writes.
+    own_tables: BTreeSet<TopicName>,
+    /// The topics whose tables the pipe is about to create.
+    uncreated: BTreeSet<TopicName>,
+    /// The topics whose tables are logs of changes. Unlike `targets`, this outlives a failed write.
+    change_logs: BTreeSet<TopicName>,
+    /// Why the session could not turn foreign keys and triggers off for whole transactions.
+    replica_role_error: Option<PipeError>,
     /// Whether the table `keld_moved_rows` is known to exist.
     has_moved_rows: bool,
     /// Whether the table `keld_stale_rows` is known to exist.
     has_stale_rows: bool,
-    applies_truncate: bool,
-    /// The setting `sink.snapshot.delete`.
-    applies_snapshots: bool,
     /// The setting `sink.transactions`.
     is_transactional: bool,
     is_exact: bool,
+    replaces_unsupported: bool,
     foreign_key_wait: Duration,
+    /// Whether `foreign_key_wait` does not expire, because a table is set aside.
+    is_wait_suspended: bool,
     /// For each partition with a record postponed by a foreign key violation: the record's offset,
     /// and when it was first postponed.
     waiting: BTreeMap<TopicPartition, (i64, Monotonic)>,
@@ -172,20 +112,21 @@ struct PostgresSink {
     incomplete_tables: Vec<String>,
     /// The warnings for the tables' other defects at the last review.
     defects: Vec<String>,
+    /// The tables that differed or had a defect at the last review.
+    differing: TableStatuses,
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
-    let sink = PostgresSink::new(&ctx).map(|sink| Box::new(sink) as Box<dyn Sink>);
-    Box::pin(std::future::ready(sink))
+    Box::pin(async move {
+        let mut sink = PostgresSink::new(&ctx)?;
+        let connection = sink.connected().await?;
+        sink.release(connection, true);
+        Ok(Box::new(sink) as Box<dyn Sink>)
+    })
 }
 
 impl PostgresSink {
     fn new(ctx: &SinkContext) -> Result<Self, PipeError> {
-        let owns_tables = ctx.options.is("auto.create") && ctx.options.is("snapshot.delete");
-        if ctx.options.is("auto.alter") && !owns_tables {
-            let needed = "sink.auto.create=true and sink.snapshot.delete=true";
-            return Err(PipeError::config(format!("sink.auto.alter=true needs {needed}")));
-        }
         Ok(Self {
             env: ctx.worker.env.clone(),
             client: ctx.worker.client.clone(),
@@ -201,14 +142,17 @@ impl PostgresSink {
             topics: BTreeMap::new(),
             origins: Arc::clone(&ctx.origins),
             creates_tables: ctx.options.is("auto.create"),
-            rebuilds_tables: ctx.options.is("auto.alter"),
+            rules: TableRules::new(&ctx.options)?,
+            own_tables: BTreeSet::new(),
+            uncreated: BTreeSet::new(),
+            change_logs: BTreeSet::new(),
+            replica_role_error: None,
             has_moved_rows: false,
             has_stale_rows: false,
-            applies_truncate: ctx.options.is("truncate"),
-            applies_snapshots: ctx.options.is("snapshot.delete"),
             is_transactional: ctx.options.is("transactions"),
             is_exact: ctx.options.is("exact"),
             foreign_key_wait: Duration::from_millis(ctx.options.number("foreign.key.wait.ms")),
+            is_wait_suspended: false,
             waiting: BTreeMap::new(),
             targets: BTreeMap::new(),
             written: BTreeMap::new(),
@@ -218,6 +162,9 @@ impl PostgresSink {
             difference: None,
             incomplete_tables: Vec::new(),
             defects: Vec::new(),
+            differing: TableStatuses::default(),
+            sources: Arc::clone(&ctx.tables),
+            replaces_unsupported: ctx.options.text("unsupported") == "replace",
         })
     }
 
@@ -229,8 +176,8 @@ impl PostgresSink {
         connection.rows("SET lock_timeout = '30s'").await?;
         if self.is_transactional {
             let privilege = "SET ON PARAMETER session_replication_role";
-            let set = connection.rows(transactions::REPLICA_ROLE).await;
-            set.map_err(|error| self.config.suggest_grant(error, privilege))?;
+            let set = connection.attempt(transactions::REPLICA_ROLE).await?;
+            self.replica_role_error = set.err().map(|it| self.config.suggest_grant(it, privilege));
         }
         connection.timeout = Some(STATEMENT_TIMEOUT);
         self.prepare_offsets(&mut connection).await?;
@@ -265,13 +212,14 @@ impl PostgresSink {
     }
 
     fn deletes_stale_rows(&self, topic: &TopicName) -> bool {
-        self.applies_snapshots && !self.shares_table(topic)
+        self.covers(self.rules.snapshot_delete, topic) && !self.shares_table(topic)
     }
 
     fn may_defer(&self, partition: &TopicPartition) -> bool {
         let now = self.env.clock.monotonic();
         let since = self.waiting.get(partition).map_or(now, |(_, since)| *since);
         now < since + self.foreign_key_wait
+            || (self.is_wait_suspended && !self.foreign_key_wait.is_zero())
     }
 
     /// Records that the partition's record at `offset` is postponed because it violates a foreign
@@ -300,6 +248,12 @@ impl PostgresSink {
         topic: &TopicName,
         items: &[Item],
     ) -> Result<(), PipeError> {
+        if copy.state.is_change_log(target) {
+            self.change_logs.insert(topic.clone());
+        } else {
+            self.change_logs.remove(topic);
+        }
+
         if !target.keys.is_empty() {
             target.referrers = std::mem::take(&mut copy.referrers);
         }
@@ -469,16 +423,58 @@ impl Sink for PostgresSink {
         self.written.retain(|partition, _| !partitions.contains(partition));
     }
 
+    fn suspend_deferral_timeout(&mut self, is_suspended: bool) {
+        // The table that was set aside gets the whole wait to catch up.
+        if self.is_wait_suspended && !is_suspended {
+            let now = self.env.clock.monotonic();
+            for (_, since) in self.waiting.values_mut() {
+                *since = now;
+            }
+        }
+        self.is_wait_suspended = is_suspended;
+    }
+
     fn follows_snapshots(&self) -> bool {
         true
     }
 
+    fn replaces_rows(&self, topic: &TopicName) -> bool {
+        // A table that the sink has failed to create has no rows.
+        self.deletes_stale_rows(topic) || self.uncreated.contains(topic)
+    }
+
+    fn is_change_log(&self, topic: &TopicName) -> bool {
+        self.change_logs.contains(topic) && !self.uncreated.contains(topic)
+    }
+
+    fn follow_schema<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+        table: &'a CapturedTable,
+    ) -> BoxFuture<'a, Result<bool, PipeError>> {
+        Box::pin(async move {
+            let mut connection = self.connected().await?;
+            let followed = self.adopt_schema(&mut connection, topic, table).await;
+            self.release(connection, followed.is_ok());
+            followed
+        })
+    }
+
     fn decoding(&self) -> Decoding {
-        Decoding { absent: AbsentFields::DefaultsAndNulls, has_logical_fields: true }
+        Decoding::Rows
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(async move {
+            let renamed = self.with_column_names(&batch.partition.topic, &batch.items).await?;
+            let renamed = renamed.map(|items| Batch {
+                partition: batch.partition.clone(),
+                items,
+                next: batch.next,
+                schemas: Vec::new(),
+            });
+            let batch = renamed.as_ref().unwrap_or(batch);
+
             let mut connection = self.connected().await?;
             // Without a cached description, `carry` has a result.
             let written = loop {
@@ -500,7 +496,12 @@ impl Sink for PostgresSink {
             }
             if self.env.clock.monotonic() < self.review_at {
                 let difference = self.difference.clone();
-                return Ok(Review { difference, warning: self.warning(), rewinds: Vec::new() });
+                return Ok(Review {
+                    difference,
+                    warning: self.warning(),
+                    rewinds: Vec::new(),
+                    tables: self.differing.clone(),
+                });
             }
 
             let mut connection = self.connected().await?;

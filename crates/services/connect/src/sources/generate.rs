@@ -56,6 +56,7 @@ fn run(ctx: SourceContext) -> SourceFuture {
         let clock = &*ctx.worker.env.clock;
         let (rate, count) = (ctx.options.number("rate"), ctx.options.number("count"));
         let (mut positions, known) = Positions::begin(&ctx, PositionScope::Cluster).await?;
+        ctx.report.opened();
         let mut made = known.get("made").and_then(Value::as_u64).unwrap_or_default();
         loop {
             let most = if count == 0 { u64::MAX } else { count - made.min(count) };

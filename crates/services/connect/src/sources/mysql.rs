@@ -5,10 +5,12 @@
 //! | no position | start at the server's current GTIDs; every table needs a snapshot |
 //! | tables need a snapshot | for each: begin a consistent read, stream up to its position, read it |
 //! | the binlog does not continue the position | start at the current GTIDs, and read all tables again |
+//! | a foreign key may have changed a table | count its rows, and read it again unless that rules it out |
 //! | otherwise | stream from the position |
 //!
 //! Records and the position are written in one transaction. Nothing is stored in the database.
 
+mod cascades;
 mod catalog;
 mod checkpoint;
 mod connection;
@@ -17,6 +19,7 @@ mod key_ranges;
 mod packets;
 pub(crate) mod preflight;
 mod snapshot;
+mod status;
 mod stream;
 mod table_key;
 pub(crate) mod table_reader;
@@ -26,15 +29,16 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use keld_env::Monotonic;
-use keld_pipes::mysql::{BinlogCapture, BinlogError, MySqlEnvelope};
-use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order};
+use keld_pipes::mysql::{BinlogCapture, BinlogError, Cascade, GtidSet, MySqlEnvelope};
+use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order, exclusions};
 use keld_transport::timer;
 
-use self::catalog::TableScope;
+use self::catalog::{TableScope, is_shadow};
 use self::checkpoint::Checkpoint;
 use self::connection::MySqlConnection;
 pub(crate) use self::packets::MySqlError;
 use self::snapshot::SNAPSHOT_BACKOFF;
+use self::stream::PausedBinlog;
 use crate::config_store::PipeStore;
 use crate::connector_traits::{Source, SourceContext, SourceFuture};
 use crate::pipe_error::PipeError;
@@ -75,6 +79,8 @@ const KIND: Kind = Kind {
             form: SettingType::Text,
             about: "tables to capture, comma separated; if empty, all tables of the database, including later ones",
         },
+        exclusions::TABLES,
+        exclusions::COLUMNS,
         Setting {
             name: "prefix",
             default: Some(""),
@@ -82,6 +88,13 @@ const KIND: Kind = Kind {
             about: "the prefix of the topics, which are named PREFIX.DATABASE.TABLE; if empty, the pipe's name",
         },
         commit_order::TRANSACTIONS,
+        exclusions::INITIAL_SNAPSHOT,
+        Setting {
+            name: "snapshot.cascades",
+            default: Some("true"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether a table with a key is read again after a foreign key has changed it without row events, or only named in the status",
+        },
         Setting {
             name: "snapshot.rows",
             default: Some("0"),
@@ -102,9 +115,6 @@ const BYTES_MAX: usize = 4 << 20;
 
 /// The interval between checks of the server's settings and tables, unless DDL causes one earlier.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
-
-/// The maximum number of warnings in the pipe's status.
-const WARNINGS_MAX: usize = 20;
 
 /// The server's error for a binlog that it cannot send.
 const BINLOG_UNREADABLE: u64 = 1236;
@@ -129,11 +139,19 @@ struct Session<'a> {
     scope: TableScope,
     /// The connection for catalog queries.
     control: MySqlConnection,
+    /// Whether `control` may see triggers. A later grant does not apply to it.
+    sees_triggers: bool,
     server_id: u64,
     replica_id: u32,
     checkpoint: Checkpoint<'a>,
     /// Follows `__keld_pipes` for resync requests.
     requests: PipeStore,
+    binlog: Option<PausedBinlog>,
+    /// The transactions that the catalog reflects, until the stream has reached them.
+    catalog_position: Option<GtidSet>,
+    /// The tables that are left out as temporary copies of a migration tool.
+    shadows: Vec<String>,
+    cascades_at: Monotonic,
     refresh_at: Monotonic,
     snapshot_at: Monotonic,
     snapshot_backoff: Duration,
@@ -148,8 +166,8 @@ impl<'a> Session<'a> {
     async fn open(ctx: &'a SourceContext) -> Result<Self, MySqlError> {
         let env = &ctx.worker.env;
         let config = PgConfig::new(&ctx.worker.folders, &ctx.options)?;
-        let scope = TableScope::new(&ctx.options);
         let mut control = MySqlConnection::open(env, &config).await?;
+        let scope = TableScope::read(&mut control, &ctx.options).await?;
         let server_id = control.server_id().await?;
         let replica_id = match ctx.options.number("server.id") {
             // Administrators choose small IDs.
@@ -164,16 +182,22 @@ impl<'a> Session<'a> {
             database: scope.database.clone(),
         };
         let capture = BinlogCapture::new(envelope, server_id, control.charsets().await?);
+        let sees_triggers = scope.sees_triggers(&mut control).await?;
         let executed = control.executed().await?;
         let checkpoint = Checkpoint::load(ctx, capture, executed).await?;
         Ok(Self {
             config,
             scope,
             control,
+            sees_triggers,
             server_id,
             replica_id: u32::try_from(replica_id).unwrap_or(u32::MAX),
             checkpoint,
             requests: PipeStore::without_statuses(&ctx.worker.client),
+            binlog: None,
+            catalog_position: None,
+            shadows: Vec::new(),
+            cascades_at: env.clock.monotonic(),
             refresh_at: env.clock.monotonic(),
             snapshot_at: env.clock.monotonic(),
             snapshot_backoff: SNAPSHOT_BACKOFF,
@@ -183,7 +207,38 @@ impl<'a> Session<'a> {
         })
     }
 
+    fn now(&self) -> Monotonic {
+        self.checkpoint.ctx.worker.env.clock.monotonic()
+    }
+
+    /// Requests a snapshot of each table that an earlier run has captured differently.
+    fn follow_scope(&mut self) {
+        let scope = &self.scope;
+        let tables = &mut self.checkpoint.capture.tables;
+        if scope.ignores_case
+            && !tables.ignores_case
+            && scope.database != scope.database.to_lowercase()
+        {
+            tables.request_all("an earlier release has dropped its changes");
+        }
+        tables.ignores_case = scope.ignores_case;
+
+        let earlier = std::mem::replace(&mut tables.exclusions, scope.exclusions.clone());
+        for table in tables.topics.clone().into_keys() {
+            if scope.exclusions.differs_from(&earlier, &scope.qualified(&table)) {
+                tables.request_snapshot(&table, "its exclusions were changed");
+            }
+        }
+    }
+
     async fn run(&mut self) -> Result<Infallible, MySqlError> {
+        self.follow_scope();
+        Box::pin(self.refresh()).await?;
+        if self.checkpoint.is_new() && !self.checkpoint.ctx.options.is("snapshot.initial") {
+            Box::pin(self.skip_snapshots()).await?;
+        }
+        self.checkpoint.ctx.report.opened();
+
         loop {
             let reason = match Box::pin(self.snapshot_and_stream()).await {
                 Ok(()) => continue,
@@ -238,19 +293,33 @@ impl<'a> Session<'a> {
 
     /// Reads the server's settings and tables again, if that is due.
     async fn refresh(&mut self) -> Result<(), MySqlError> {
-        let now = self.checkpoint.ctx.worker.env.clock.monotonic();
+        let now = self.now();
         if !std::mem::take(&mut self.checkpoint.capture.is_catalog_stale) && now < self.refresh_at {
             return Ok(());
         }
         self.refresh_at = now + REFRESH_INTERVAL;
-        let problems = preflight::settings(&mut self.control, &self.scope).await?;
+        let problems = preflight::settings(&mut self.control, &self.scope, false).await?;
         if !problems.errors.is_empty() {
             return Err(MySqlError::Settings(problems.errors.join(" ")));
         }
         self.server_warnings = problems.warnings;
 
-        let catalog = self.scope.catalog(&mut self.control, None).await?;
+        let mut catalog = self.scope.catalog(&mut self.control, None).await?;
+        self.read_dependencies().await?;
+        self.catalog_position = Some(self.control.executed().await?);
+
         let capture = &mut self.checkpoint.capture;
+        let exists = |table: &str| {
+            catalog.contains_key(table)
+                || capture.tables.topics.contains_key(table)
+                || !self.scope.wants(table)
+        };
+        let new = catalog
+            .keys()
+            .filter(|it| self.scope.listed.is_empty() && !capture.tables.topics.contains_key(*it));
+        self.shadows = new.filter(|table| is_shadow(table, exists)).cloned().collect();
+        catalog.retain(|table, _| !self.shadows.contains(table));
+
         let is_ignored = |table: &&String| {
             !self.scope.wants(table) || catalog.get(table.as_str()).is_some_and(Result::is_err)
         };
@@ -258,50 +327,13 @@ impl<'a> Session<'a> {
         for table in &capture.ignored {
             capture.tables.request_snapshot(table, "it was not captured for a time");
         }
+        let is_gone =
+            |table: &String, _: &mut Cascade| !catalog.get(table).is_some_and(Result::is_ok);
+        let gone: Vec<_> = capture.tables.cascades.extract_if(.., is_gone).collect();
+        for (table, _) in gone {
+            capture.tables.request_snapshot(&table, "it was not captured for a time");
+        }
         capture.catalog = catalog;
         Ok(())
-    }
-
-    /// Names each table whose topic does not describe its rows, and the reason.
-    fn report_warnings(&self) {
-        let Checkpoint { ctx, capture, .. } = &self.checkpoint;
-        let name = |table: &str| format!("table {}.{table}", self.scope.database);
-        let mut warnings: Vec<String> = self.reset_warning.iter().cloned().collect();
-        warnings.extend(self.scope.warnings(&capture.catalog));
-        warnings.extend(self.checkpoint.defects());
-        for (table, error) in &self.snapshot_errors {
-            warnings.push(format!("the snapshot of {} failed: {error}", name(table)));
-        }
-        for (table, columns) in &capture.tables.invalid_dates {
-            let noun = if columns.contains(", ") { "columns" } else { "column" };
-            warnings.push(format!(
-                "{} has zero or invalid dates in {noun} {columns}, which are null in events, or \
-                 1970-01-01 if the column is NOT NULL",
-                name(table)
-            ));
-        }
-        warnings.extend(self.server_warnings.iter().cloned());
-        for (table, reason) in &capture.tables.pending {
-            match capture.catalog.get(table) {
-                Some(Ok(_)) if capture.tables.cursors.contains_key(table) => {
-                    warnings.push(format!("{} is being read in parts", name(table)));
-                }
-                Some(Ok(_)) => {
-                    warnings.push(format!("{} is being read again: {reason}", name(table)))
-                }
-                None if self.scope.listed.is_empty() => {
-                    warnings.push(format!("{} no longer exists, but its copies stay", name(table)));
-                }
-                _ => {}
-            }
-        }
-
-        let more = warnings.len().saturating_sub(WARNINGS_MAX);
-        warnings.truncate(WARNINGS_MAX);
-        warnings.extend((more > 0).then(|| format!("and {more} more warnings")));
-        let warning = warnings.join("; ");
-        if ctx.report.warn(&warning) && !warning.is_empty() {
-            tracing::warn!(pipe = ctx.pipe.name, "{warning}");
-        }
     }
 }

@@ -12,6 +12,8 @@
 mod checkpoint;
 pub(crate) mod cleanup;
 mod ddl_event_trigger;
+mod descriptions;
+mod excluded;
 mod failover;
 mod generated_columns;
 mod key_ranges;
@@ -31,7 +33,7 @@ use std::time::Duration;
 
 use keld_client::Client;
 use keld_pipes::postgres::{PgOutputDecoder, WalPosition};
-use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order};
+use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order, exclusions};
 
 use self::checkpoint::{Checkpoint, SlotClaim, StoredState};
 use self::generated_columns::GeneratedColumns;
@@ -76,6 +78,8 @@ const KIND: Kind = Kind {
             form: SettingType::Text,
             about: "tables to capture, comma separated, such as public.orders; if empty, all tables, which needs a superuser",
         },
+        exclusions::TABLES,
+        exclusions::COLUMNS,
         Setting {
             name: "prefix",
             default: Some(""),
@@ -104,9 +108,10 @@ const KIND: Kind = Kind {
         Setting {
             name: "slot.failover",
             default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether to make the replication slot a failover slot, which PostgreSQL 17 synchronizes to standbys",
+            form: SettingType::Word(&["true", "false", "auto"]),
+            about: "whether to make the replication slot a failover slot, which PostgreSQL 17 synchronizes to standbys; auto is true if the server can",
         },
+        exclusions::INITIAL_SNAPSHOT,
         Setting {
             name: "snapshot.rows",
             default: Some("0"),
@@ -117,7 +122,7 @@ const KIND: Kind = Kind {
             name: "snapshot.migrations",
             default: Some("auto"),
             form: SettingType::Word(&["auto", "true", "false"]),
-            about: "whether a table is read again after a migration that changes its rows without change events, or only named in the status; auto is true unless the pipe first ran before version 0.4.0",
+            about: "whether a table is read again after a migration that changes its rows without change events, or only named in the status; auto is true, except for a pipe that release 0.3 or earlier started",
         },
     ],
 };
@@ -233,13 +238,21 @@ impl<'a> Session<'a> {
             Self { config, control, checkpoint, slot, publications, changes, generated, requests };
         session.enable_failover().await?;
         session.detect_migrations().await?;
+        session.checkpoint.follow_exclusions().await?;
         Ok(session)
     }
 
     async fn run(mut self) -> Result<Infallible, PipeError> {
+        // Without a snapshot, only the changes after the creation of the slot are captured.
+        let ctx = self.checkpoint.ctx;
+        if ctx.options.is("snapshot.initial") || !self.checkpoint.tables.is_empty() {
+            ctx.report.opened();
+        }
         if self.checkpoint.position.is_none() {
             self.initial_snapshot().await?;
         }
+        ctx.report.opened();
+
         let clock = &*self.checkpoint.ctx.worker.env.clock;
         loop {
             let split_lsn = self.checkpoint.split_lsn;
@@ -270,6 +283,11 @@ impl<'a> Session<'a> {
             created => created?,
         };
         self.enable_failover().await?;
+        if self.checkpoint.tables.is_empty() && !self.checkpoint.ctx.options.is("snapshot.initial")
+        {
+            return Box::pin(self.skip_snapshot(snapshot.lsn)).await;
+        }
+
         // If the snapshot is interrupted, the slot still has the deletes of the rows written so far.
         let tables = system_catalogs::tables(&mut self.control, self.publications.scope()).await?;
         self.checkpoint.pending =

@@ -294,7 +294,8 @@ impl<'a> Parser<'a> {
                 let is_exponent = matches!(std::mem::replace(&mut previous, letter), 'e' | 'E');
                 is_name(letter) || letter == '.' || is_exponent && matches!(letter, '+' | '-')
             });
-            let number = decimal(text).ok_or_else(|| format!("`{text:.40}` is not a number"))?;
+            let number =
+                decimal::parse(text).ok_or_else(|| format!("`{text:.40}` is not a number"))?;
             return Ok(Expression::Literal(Scalar::Number(number)));
         }
         Ok(match self.take_while(is_name) {

@@ -8,12 +8,15 @@
 //! | XA prepare | closes the transaction, and keeps its records until `XA COMMIT` |
 //! | commit, or a statement without `BEGIN` | closes the transaction |
 
+mod unlogged;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::column_types::{ColumnDefinition, ColumnType, UnsupportedTable};
-use super::cursor::PacketCursor;
+use super::definitions::TableDefinition;
 use super::envelope::{BinlogOrigin, MySqlEnvelope, RecordBuilder};
 use super::events::{BinlogError, BinlogEvent, EventBody, RowOperation};
+use super::foreign_keys::{ForeignKeys, TableName, table_name};
 use super::gtid::GtidSet;
 use super::progress::{BinlogPosition, LastTransaction, TableStates};
 use super::rows::RowDecoder;
@@ -44,6 +47,18 @@ pub struct BinlogCapture {
     pub ignored: BTreeSet<String>,
     /// Set by each statement that may have changed `catalog`.
     pub is_catalog_stale: bool,
+    /// The foreign keys, unless the binlog has their changes.
+    pub foreign_keys: Option<ForeignKeys>,
+    /// Whether the caller must read `foreign_keys` and `indirect_writers` again before the next
+    /// transaction.
+    pub are_dependencies_stale: bool,
+    /// The number of rows that a table has unless a cascade has deleted some. The caller starts each
+    /// count at a snapshot.
+    pub row_counts: BTreeMap<String, usize>,
+    /// The views and the tables with triggers, in lower case. A statement on one can change any table.
+    pub indirect_writers: BTreeSet<String>,
+    /// The declared columns of the tables, as of `position`. The caller sets them at a snapshot.
+    pub definitions: BTreeMap<String, TableDefinition>,
     charsets: BTreeMap<usize, String>,
     server: u64,
     file: String,
@@ -67,6 +82,8 @@ pub struct CapturedBatch {
     pub boundary: Option<usize>,
     /// The newest columns of the tables that the records belong to, by table.
     pub columns: BTreeMap<String, Vec<Column>>,
+    /// The tables whose definitions have changed.
+    pub altered: BTreeSet<String>,
     bytes: usize,
 }
 
@@ -82,6 +99,8 @@ struct OpenTransaction {
     written: u64,
     /// The captured tables by the binlog's ID. Their columns are `None` if they cannot be parsed.
     maps: BTreeMap<u64, (String, Option<Vec<LoggedColumn>>)>,
+    /// The parents of cascading foreign keys by the binlog's ID, with their columns if those matter.
+    parents: BTreeMap<u64, (TableName, Option<Vec<LoggedColumn>>)>,
     changed: BTreeSet<String>,
     /// The records of an XA transaction, or `None` once they are incomplete.
     held: Option<Vec<Item>>,
@@ -101,6 +120,11 @@ impl BinlogCapture {
             catalog: BTreeMap::new(),
             ignored: BTreeSet::new(),
             is_catalog_stale: true,
+            foreign_keys: None,
+            are_dependencies_stale: false,
+            row_counts: BTreeMap::new(),
+            indirect_writers: BTreeSet::new(),
+            definitions: BTreeMap::new(),
             charsets,
             server,
             file: String::new(),
@@ -216,6 +240,7 @@ impl BinlogCapture {
             events: 0,
             written,
             maps: BTreeMap::new(),
+            parents: BTreeMap::new(),
             changed: BTreeSet::new(),
             held: Some(Vec::new()),
         })
@@ -236,9 +261,13 @@ impl BinlogCapture {
         match &event.body {
             EventBody::TableMap { id, database, table, columns } => {
                 open.maps.remove(id);
-                if *database == self.envelope.database && self.is_captured(table) {
-                    open.maps.insert(*id, (table.clone(), self.columns(table, columns)));
+                if self.is_same_name(database, &self.envelope.database)
+                    && let Some(table) = self.captured(table)
+                {
+                    let columns = self.columns(&table, columns);
+                    open.maps.insert(*id, (table, columns));
                 }
+                self.map_parent(open, *id, table_name(database, table), columns);
                 false
             }
             EventBody::Rows { id, operation, columns, rows } => {
@@ -246,6 +275,7 @@ impl BinlogCapture {
                     open.changed.insert(table.clone());
                 }
                 if is_new {
+                    self.follow_parent(open, (*id, *operation), rows);
                     self.rows(open, event, (*id, *operation, *columns), rows, now_ms);
                 }
                 false
@@ -267,8 +297,18 @@ impl BinlogCapture {
         }
     }
 
-    fn is_captured(&self, table: &str) -> bool {
-        self.tables.topics.contains_key(table) && !self.ignored.contains(table)
+    fn is_same_name(&self, one: &str, other: &str) -> bool {
+        one == other || self.tables.ignores_case && one.to_lowercase() == other.to_lowercase()
+    }
+
+    /// The name that the catalog has for `table`, if its changes are captured.
+    fn captured(&self, table: &str) -> Option<String> {
+        let topics = &self.tables.topics;
+        let name = match topics.get_key_value(table) {
+            Some((name, _)) => name,
+            None => topics.keys().find(|name| self.is_same_name(name, table))?,
+        };
+        (!self.ignored.contains(name)).then(|| name.clone())
     }
 
     fn columns(&self, table: &str, event: &[u8]) -> Option<Vec<LoggedColumn>> {
@@ -282,6 +322,18 @@ impl BinlogCapture {
                 if definition.name == special.name && definition.of == ColumnType::Binary {
                     definition.of = special.of;
                 }
+            }
+        }
+
+        let qualified = format!("{}.{table}", self.envelope.database);
+        for column in &mut columns {
+            let definition = &column.definition;
+            if self.tables.exclusions.has_column(&qualified, &definition.name) {
+                // Rows without a part of their key would overwrite each other.
+                if definition.is_key {
+                    return None;
+                }
+                column.is_internal = true;
             }
         }
         Some(columns)
@@ -314,12 +366,12 @@ impl BinlogCapture {
         };
 
         let builder = self.builder(table, &open.gtid_text, event, now_ms);
-        let mut decoder =
-            RowDecoder { columns, cursor: PacketCursor(rows), invalid_dates: BTreeSet::new() };
+        let mut decoder = RowDecoder::new(columns, rows);
         let items = match decoder.records(operation, &builder) {
             Ok(items) => items,
             Err(reason) => return self.tables.request_snapshot(table, reason),
         };
+        self.count_rows(table, operation, decoder.count, open.is_xa);
         self.tables.note_invalid_dates(table, decoder.invalid_dates);
         let visible = columns.iter().filter(|column| !column.is_internal);
         self.batch
@@ -391,35 +443,31 @@ impl BinlogCapture {
                 self.tables.request_snapshot(table, "changes in the binlog were rolled back");
             }
         } else {
-            self.is_catalog_stale |= !text.starts_with("SAVEPOINT");
-            let effect = statements::effect(text, database, &self.envelope.database);
-            self.apply(effect, &open.gtid_text, event, now_ms);
+            self.note_definition_change(open, text);
+            // Such a server may log the name in another case than the statement has.
+            let own = self.envelope.database.as_str();
+            let database = if self.is_same_name(database, own) { own } else { database };
+            let effect = statements::effect(text, database, own);
+            self.apply(effect, open, event, now_ms);
         }
         is_last
     }
 
-    fn apply(&mut self, effect: Effect, gtid: &str, event: &BinlogEvent, now_ms: i64) {
-        let names = match effect {
-            Effect::None => return,
-            Effect::DropsDatabase => return self.tables.request_all("its database was dropped"),
-            Effect::Truncates(table) if self.is_captured(&table) => {
-                let record = self.builder(&table, gtid, event, now_ms).record("t", None, None, 0);
+    fn apply(&mut self, effect: Effect, open: &OpenTransaction, event: &BinlogEvent, now_ms: i64) {
+        match effect {
+            Effect::None => {}
+            Effect::DropsDatabase => self.tables.request_all("its database was dropped"),
+            Effect::Truncates(table) => {
+                let Some(table) = self.captured(&table) else { return };
+                let record =
+                    self.builder(&table, &open.gtid_text, event, now_ms).record("t", None, None, 0);
                 let time_ms = self.later_time_ms(now_ms);
                 self.emit(vec![record], time_ms);
                 self.later_time_ms(now_ms);
-                return;
+                self.row_counts.insert(table, 0);
             }
-            Effect::Truncates(table) => BTreeSet::from([table]),
-            Effect::Changes(tables) => tables,
-        };
-
-        // With `lower_case_table_names`, a statement may spell a table differently.
-        let names: BTreeSet<String> = names.iter().map(|name| name.to_lowercase()).collect();
-        let known = self.tables.topics.keys();
-        let changed: Vec<String> =
-            known.filter(|table| names.contains(&table.to_lowercase())).cloned().collect();
-        for table in changed {
-            self.tables.request_snapshot(&table, "a statement changed it without row events");
+            Effect::Alters(table, clauses) => self.alter(&table, &clauses),
+            Effect::Changes(tables) => self.change_without_rows(&tables, open.has_begun),
         }
     }
 }

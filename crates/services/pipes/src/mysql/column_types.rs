@@ -40,6 +40,9 @@ pub enum UnsupportedTable {
     /// The table has no primary key, and this storage engine is not InnoDB.
     #[error("engine {0} has no consistent snapshots: add a primary key")]
     EngineWithoutKey(String),
+    /// `source.exclude.columns` matches this key column.
+    #[error("column {0} is in its key: remove it from source.exclude.columns")]
+    ExcludedKey(String),
 }
 
 /// Time types hold their number of fractional digits.

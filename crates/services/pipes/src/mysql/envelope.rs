@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::MySqlFlavor;
 use super::column_types::ColumnDefinition;
+use crate::change_event::LiteralColumns;
 use crate::pipe_record::{Item, Payload};
 use crate::postgres::{NEW_KEY, OLD_KEY, topic_name};
 
@@ -132,8 +133,14 @@ impl RecordBuilder {
             out.extend_from_slice(label.as_bytes());
             out.extend_from_slice(image.map_or(&b"null"[..], |it| it.object.as_slice()));
         }
+
+        let mut literals = LiteralColumns::default();
+        for image in before.into_iter().chain(after) {
+            literals.find(&image.object, |_| false);
+        }
+        let literals = literals.into_field();
         let end = format!(
-            ",\"source\":{source},\"row\":{row}}},\"op\":\"{op}\",\"ts_ms\":{now_ms},\"transaction\":null}}"
+            ",\"source\":{source}{literals},\"row\":{row}}},\"op\":\"{op}\",\"ts_ms\":{now_ms},\"transaction\":null}}"
         );
         out.extend_from_slice(end.as_bytes());
         Item {

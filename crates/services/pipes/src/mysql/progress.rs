@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::gtid::GtidSet;
+use crate::exclusions::Exclusions;
 
 /// How far the binlog is in topics.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -89,6 +90,27 @@ pub struct TableStates {
     /// The first unread key of each pending table whose snapshot is read in parts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cursors: BTreeMap<String, String>,
+    /// The tables that a foreign key may have changed since their last snapshot began.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cascades: BTreeMap<String, Cascade>,
+    /// The tables that a statement has changed, until the source knows whether they have triggers.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unseen_triggers: BTreeSet<String>,
+    /// The exclusions with which the topics are written.
+    #[serde(default, skip_serializing_if = "Exclusions::is_empty")]
+    pub exclusions: Exclusions,
+    /// Whether names are compared as `lower_case_table_names` requires. Release 0.4 did not do that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_case: bool,
+}
+
+/// The possible changes of a table by foreign keys.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Cascade {
+    /// The table whose change was the first cause.
+    pub cause: String,
+    /// Whether rows can only have been deleted, which their number reveals.
+    pub only_deletes: bool,
 }
 
 impl TableStates {
@@ -103,6 +125,7 @@ impl TableStates {
     /// Asks for a new snapshot of every table.
     pub fn request_all(&mut self, reason: &str) {
         self.cursors.clear();
+        self.unseen_triggers.clear();
         self.pending = self.topics.keys().map(|table| (table.clone(), reason.to_owned())).collect();
     }
 

@@ -72,9 +72,48 @@ pub(super) struct RowDecoder<'a> {
     pub(super) columns: &'a [LoggedColumn],
     pub(super) cursor: PacketCursor<'a>,
     pub(super) invalid_dates: BTreeSet<String>,
+    /// The number of changed rows that have been decoded.
+    pub(super) count: usize,
 }
 
-impl RowDecoder<'_> {
+impl<'a> RowDecoder<'a> {
+    pub(super) fn new(columns: &'a [LoggedColumn], rows: &'a [u8]) -> Self {
+        Self { columns, cursor: PacketCursor(rows), invalid_dates: BTreeSet::new(), count: 0 }
+    }
+
+    /// The names, in lower case, of the columns that an update changes in any row. Returns `None` if
+    /// the event does not tell.
+    pub(super) fn updated_columns(&mut self) -> Option<BTreeSet<String>> {
+        let count = Some(self.columns.len()).filter(|count| *count > 0)?;
+        for _image in 0..2 {
+            self.cursor
+                .bytes(count.div_ceil(8))
+                .filter(|present| (0..count).all(|at| bit(present, at)))?;
+        }
+
+        let mut names = BTreeSet::new();
+        while !self.cursor.0.is_empty() {
+            let cells = self.raw_row()?.into_iter().zip(self.raw_row()?).zip(self.columns);
+            let changed = cells.filter(|((before, after), _)| before != after);
+            names.extend(changed.map(|(_, column)| column.definition.name.to_lowercase()));
+        }
+        Some(names)
+    }
+
+    /// The bytes of each value of a row, which are none for `NULL`.
+    fn raw_row(&mut self) -> Option<Vec<&'a [u8]>> {
+        let nulls = self.cursor.bytes(self.columns.len().div_ceil(8))?;
+        let mut cells = Vec::with_capacity(self.columns.len());
+        for (index, column) in self.columns.iter().enumerate() {
+            let start = self.cursor.0;
+            if !bit(nulls, index) {
+                values::of_binlog(column, &mut self.cursor)?;
+            }
+            cells.push(start.get(..start.len() - self.cursor.0.len())?);
+        }
+        Some(cells)
+    }
+
     /// The error says why the table must be read again.
     pub(super) fn records(
         &mut self,
@@ -99,12 +138,12 @@ impl RowDecoder<'_> {
         }
 
         let mut records = Vec::new();
-        let mut number = 0;
+
         while !self.cursor.0.is_empty() {
             let before = has_before.then(|| self.row().ok_or(UNREADABLE)).transpose()?;
             let after = has_after.then(|| self.row().ok_or(UNREADABLE)).transpose()?;
-            records.extend(builder.change(before.as_ref(), after.as_ref(), number));
-            number += 1;
+            records.extend(builder.change(before.as_ref(), after.as_ref(), self.count));
+            self.count += 1;
         }
         Ok(records)
     }

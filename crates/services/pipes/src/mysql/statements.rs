@@ -4,8 +4,11 @@
 //! every table that it names, which at worst costs a snapshot.
 
 use std::collections::BTreeSet;
-use std::iter::Peekable;
-use std::str::Chars;
+
+use super::tokens::{Token, has, list, skip, tokens};
+
+/// The reserved words between the verb of a statement and its table.
+const MODIFIERS: &str = "OR REPLACE LOW_PRIORITY HIGH_PRIORITY DELAYED IGNORE INTO TABLE IF EXISTS";
 
 /// The effect of a statement on the tables of one database. Names are as written.
 #[derive(PartialEq, Eq, Debug)]
@@ -14,28 +17,9 @@ pub(super) enum Effect {
     Truncates(String),
     /// The rows of these tables may have changed without row events.
     Changes(BTreeSet<String>),
+    /// The clauses of an `ALTER TABLE` that names one table, for its definition to judge.
+    Alters(String, Vec<Token>),
     DropsDatabase,
-}
-
-#[derive(PartialEq, Debug)]
-enum Token {
-    Word(String),
-    Quoted(String),
-    Symbol(char),
-}
-
-impl Token {
-    fn name(&self) -> Option<&str> {
-        match self {
-            Self::Word(name) | Self::Quoted(name) => Some(name.as_str()),
-            Self::Symbol(_) => None,
-        }
-    }
-
-    /// Whether this is one of the space-separated `keywords`.
-    fn is(&self, keywords: &str) -> bool {
-        matches!(self, Self::Word(word) if keywords.split(' ').any(|it| it.eq_ignore_ascii_case(word)))
-    }
 }
 
 /// Classifies `text`, which ran with the default database `default`.
@@ -43,17 +27,19 @@ pub(super) fn effect(text: &str, default: &str, database: &str) -> Effect {
     let tokens = tokens(text);
     let at = |index: usize, keywords: &str| tokens.get(index).is_some_and(|it| it.is(keywords));
     let names = |tokens: &[Token]| tables(tokens, default, database);
-    let after = |index: usize| tokens.get(index..).unwrap_or_default();
-    // The table that is named at `index`, with or without its database, and the tokens after it.
-    let target = |index: usize| {
-        let length = if tokens.get(index + 1) == Some(&Token::Symbol('.')) { 3 } else { 1 };
-        (names(after(index).get(..length).unwrap_or_default()), after(index + length))
+    // A database whose name differs in case may be this one or another.
+    let exact_name = |target: &[Token]| {
+        let owner = if let [owner, _, _] = target { owner.name() } else { Some(default) };
+        names(target).pop_first().filter(|_| owner == Some(database))
     };
+    let rest = skip(tokens.get(1..).unwrap_or_default(), MODIFIERS);
 
     if at(0, "TRUNCATE") {
-        let (mut table, _) = target(if at(1, "TABLE") { 2 } else { 1 });
-        return table.pop_first().map_or(Effect::None, Effect::Truncates);
+        let (target, _) = split_target(rest);
+        return exact_name(target)
+            .map_or_else(|| Effect::Changes(names(target)), Effect::Truncates);
     }
+
     let replaces = at(0, "CREATE") && at(1, "OR");
     let object = if replaces { 3 } else { 1 };
     if (replaces || at(0, "DROP")) && at(object, "DATABASE SCHEMA") {
@@ -61,48 +47,35 @@ pub(super) fn effect(text: &str, default: &str, database: &str) -> Effect {
             |token: &Token| token.name().is_some_and(|it| it.eq_ignore_ascii_case(database));
         return if tokens.iter().any(is_own) { Effect::DropsDatabase } else { Effect::None };
     }
-    if replaces && at(object, "TABLE") {
-        return Effect::Changes(target(object + 1).0);
+    // Later tables are only read, as by the `REPLACE … SELECT` of `pt-table-checksum`.
+    if at(0, "INSERT REPLACE") || replaces && at(object, "TABLE") {
+        return Effect::Changes(names(split_target(rest).0));
     }
-    if at(0, "ALTER") && at(1, "TABLE") && !at(2, "IF") {
-        let (table, clauses) = target(2);
-        // `RENAME TO` and `EXCHANGE PARTITION` also change a second table.
-        return match clauses.iter().any(|token| token.is("RENAME EXCHANGE CONVERT")) {
-            true => Effect::Changes(names(after(2))),
-            false if clauses.split(is_top_level_comma()).all(keeps_rows) => Effect::None,
-            false => Effect::Changes(table),
+
+    if at(0, "ALTER") && (at(1, "TABLE") || at(1, "ONLINE") && at(2, "TABLE")) {
+        let rest =
+            if at(1, "ONLINE") { skip(rest.get(1..).unwrap_or_default(), MODIFIERS) } else { rest };
+        let (target, clauses) = split_target(rest);
+        return match exact_name(target) {
+            _ if list(clauses).any(names_second_table) => Effect::Changes(names(rest)),
+            Some(table) => Effect::Alters(table, clauses.to_vec()),
+            None => Effect::Changes(names(target)),
         };
     }
 
     let is_harmless = at(0, "CREATE GRANT REVOKE ANALYZE OPTIMIZE FLUSH SAVEPOINT RELEASE")
         || at(0, "ALTER DROP RENAME") && !at(1, "TABLE TABLES IGNORE ONLINE");
-    if is_harmless { Effect::None } else { Effect::Changes(names(after(1))) }
+    if is_harmless { Effect::None } else { Effect::Changes(names(rest)) }
 }
 
-fn is_top_level_comma() -> impl FnMut(&Token) -> bool {
-    let mut depth = 0_i64;
-    move |token: &Token| {
-        depth += i64::from(*token == Token::Symbol('(')) - i64::from(*token == Token::Symbol(')'));
-        depth == 0 && *token == Token::Symbol(',')
-    }
+/// Splits `tokens` after their first table, which may have its database.
+fn split_target(tokens: &[Token]) -> (&[Token], &[Token]) {
+    let length = if tokens.get(1) == Some(&Token::Symbol('.')) { 3 } else { 1 };
+    tokens.split_at(length.min(tokens.len()))
 }
 
-/// Whether a clause of `ALTER TABLE` leaves the key and the values of existing rows as they are.
-fn keeps_rows(clause: &[Token]) -> bool {
-    let has = |keywords: &str| clause.iter().any(|token| token.is(keywords));
-    let [first, rest @ ..] = clause else { return true };
-    let then = |keywords: &str| rest.first().is_some_and(|token| token.is(keywords));
-    if first.is("ADD") {
-        // A new column is harmless if it is null in existing rows.
-        let has_default = clause.windows(2).any(|it| it[0].is("DEFAULT") && !it[1].is("NULL"));
-        return !has_default && !has("NOT AS TIMESTAMP AUTO_INCREMENT SERIAL PRIMARY VERSIONING");
-    }
-    if first.is("DROP") {
-        let is_primary =
-            clause.iter().filter_map(Token::name).any(|it| it.eq_ignore_ascii_case("PRIMARY"));
-        return then("INDEX KEY CHECK FOREIGN") && !is_primary;
-    }
-    first.is("ALGORITHM LOCK COMMENT AUTO_INCREMENT FORCE ENABLE DISABLE ALTER ENGINE ROW_FORMAT")
+fn names_second_table(clause: &[Token]) -> bool {
+    has(clause, "TABLE") || has(clause, "RENAME") && !has(clause, "INDEX KEY COLUMN")
 }
 
 /// Every name in `tokens` that could be a table of `database`.
@@ -127,71 +100,10 @@ fn tables(tokens: &[Token], default: &str, database: &str) -> BTreeSet<String> {
     tables
 }
 
-fn tokens(text: &str) -> Vec<Token> {
-    let is_word = |letter: &char| {
-        letter.is_ascii_alphanumeric() || "_$".contains(*letter) || !letter.is_ascii()
-    };
-    let mut letters = text.chars().peekable();
-    let mut tokens = Vec::new();
-    while let Some(letter) = letters.next() {
-        match (letter, letters.peek().copied()) {
-            ('/', Some('*')) => skip_comment(&mut letters),
-            ('*', Some('/')) => {
-                letters.next();
-            }
-            ('#', _) => while letters.next_if(|it| *it != '\n').is_some() {},
-            ('-', Some('-')) if letters.clone().nth(1).is_none_or(char::is_whitespace) => {
-                while letters.next_if(|it| *it != '\n').is_some() {}
-            }
-            ('\'', _) => {
-                quoted(&mut letters, letter);
-                tokens.push(Token::Symbol(letter));
-            }
-            ('`' | '"', _) => tokens.push(Token::Quoted(quoted(&mut letters, letter))),
-            _ if is_word(&letter) => {
-                let mut word = String::from(letter);
-                word.extend(std::iter::from_fn(|| letters.next_if(is_word)));
-                tokens.push(Token::Word(word));
-            }
-            _ if letter.is_whitespace() => {}
-            _ => tokens.push(Token::Symbol(letter)),
-        }
-    }
-    tokens
-}
-
-/// Skips a comment. Of `/*!80000 … */` and `/*M!100500 … */`, which are code, skips only the start.
-fn skip_comment(letters: &mut Peekable<Chars<'_>>) {
-    letters.next();
-    letters.next_if_eq(&'M');
-    if letters.next_if_eq(&'!').is_some() {
-        while letters.next_if(char::is_ascii_digit).is_some() {}
-        return;
-    }
-    while let Some(letter) = letters.next() {
-        if letter == '*' && letters.next_if_eq(&'/').is_some() {
-            return;
-        }
-    }
-}
-
-fn quoted(letters: &mut Peekable<Chars<'_>>, quote: char) -> String {
-    let mut text = String::new();
-    while let Some(letter) = letters.next() {
-        if letter == '\\' && quote != '`' {
-            text.extend(letters.next());
-        } else if letter != quote || letters.next_if_eq(&quote).is_some() {
-            text.push(letter);
-        } else {
-            break;
-        }
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mysql::TableDefinition;
 
     #[test]
     fn only_statements_that_may_change_rows_cost_a_snapshot() {
@@ -205,6 +117,10 @@ mod tests {
             ("ALTER TABLE other MODIFY t int", "shop", false),
             ("CREATE TABLE other LIKE t", "shop", false),
             ("DROP INDEX i ON t", "shop", false),
+            ("REPLACE INTO `percona`.`checksums` SELECT count(*) FROM `shop`.`t`", "shop", false),
+            ("ALTER ONLINE TABLE IF EXISTS t RENAME INDEX a TO b", "shop", false),
+            ("INSERT IGNORE INTO t SELECT * FROM other", "shop", true),
+            ("TRUNCATE SHOP.t", "", true),
             ("DROP TABLE t", "elsewhere", false),
             ("UPDATE other SET a = 'it''s t' -- t", "shop", false),
             ("/* tool */ alter table `shop`.`t` add c int default 1", "", true),
@@ -218,7 +134,13 @@ mod tests {
             ("UPDATE t SET a = 1", "shop", true),
         ] {
             let found = effect(text, default, "shop");
-            let has_table = matches!(&found, Effect::Changes(tables) if tables.contains("t"));
+            let has_table = match &found {
+                Effect::Changes(tables) => tables.contains("t"),
+                Effect::Alters(table, clauses) => {
+                    table == "t" && !TableDefinition::default().alter(clauses)
+                }
+                _ => false,
+            };
             assert_eq!(has_table, changes, "{text}: {found:?}");
         }
         assert_eq!(effect("truncate shop.`a``b`", "", "shop"), Effect::Truncates("a`b".into()));

@@ -34,7 +34,8 @@ const CHAR: u8 = 254;
 pub(super) struct LoggedColumn {
     pub(super) definition: ColumnDefinition,
     pub(super) storage: Storage,
-    /// Whether this is the hash that MariaDB adds for a unique index on a long column.
+    /// Whether events omit the column: it is excluded, or is the hash that MariaDB adds for a unique
+    /// index on a long column.
     pub(super) is_internal: bool,
 }
 

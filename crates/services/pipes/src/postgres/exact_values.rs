@@ -2,15 +2,14 @@
 //! values that a column would round, and widens columns.
 
 use bigdecimal::BigDecimal;
+use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, Readable, TimeUnit};
 use keld_types::base64;
 use serde_json::Value;
 
-use super::date_conversion::{self, DAY_US};
 use super::types::{
     ARRAYS, BIGINT, BYTES, DATE, DOUBLE, INTEGER, NUMERIC, REAL, SMALLINT, TEXT, TIME, TIMESTAMP,
     TIMESTAMP_WITH_ZONE, Type, UUID,
 };
-use crate::logical_types::{LogicalType, avro_bytes, decimal_text};
 
 const CHAR: u32 = 1042;
 const VARCHAR: u32 = 1043;
@@ -38,51 +37,70 @@ impl Type {
         Self::of(array.map_or(id, |(_, array)| *array))
     }
 
-    /// Converts a decoded Avro value to the form that [`Self::cell`] expects for this column type.
-    /// Returns `None` if the column takes the value as it is, such as a timestamp in a `bigint`.
-    pub(crate) fn convert_logical(self, logical: LogicalType, value: &Value) -> Option<Value> {
-        if let Value::Array(items) = value {
+    /// The type of a new column for `node`, if it has a logical type or is an array of one. Without
+    /// `uses_logical_types`, only the types of Avro count.
+    pub(crate) fn of_node(node: Node<'_>, uses_logical_types: bool) -> Option<Self> {
+        let types = if node.value.is_array() { node.types.item(0) } else { node.types };
+        let logical = match types.leaf()? {
+            Leaf::Count(of) | Leaf::AssignedCount(of) => of,
+            Leaf::Decimal { .. } | Leaf::VariableDecimal(_) => LogicalType::VariableScaleDecimal,
+            Leaf::Bytes(BinaryForm::Latin1) => LogicalType::Bytes,
+            Leaf::Digits(scale) if uses_logical_types || !node.value.is_string() => {
+                LogicalType::Decimal(scale)
+            }
+            _ if !uses_logical_types => return None,
+            Leaf::Bytes(_) => LogicalType::Bytes,
+            Leaf::Timestamp => LogicalType::Timestamp(TimeUnit::Nanos),
+            leaf => leaf.time_type()?,
+        };
+        Some(Self::of_logical(logical, node.value))
+    }
+
+    /// Converts a typed value to the form that [`Self::cell`] expects for this column type. Returns
+    /// `None` if the column takes the value as it is, such as a timestamp in a `bigint`.
+    pub(crate) fn convert_logical(self, node: Node<'_>) -> Option<Value> {
+        if node.value.is_array() && !node.types.is_uniform() {
             let element = ARRAYS.iter().find(|(_, array)| *array == self.id);
             let element = element.map_or(self, |(id, _)| Self::of(*id));
-            let convert = |item| element.convert_logical(logical, item);
-            return Some(
-                items.iter().map(|it| convert(it).unwrap_or_else(|| it.clone())).collect(),
-            );
+            let convert = |item: Node<'_>| {
+                element.convert_logical(item).unwrap_or_else(|| item.value.clone())
+            };
+            return Some(node.items().map(convert).collect());
         }
 
-        let text = match logical {
-            LogicalType::Bytes | LogicalType::Decimal(_) if self.id == BYTES => {
-                base64::encode(&avro_bytes(value)?)
+        let text = match node.types.leaf() {
+            None if self.is_time() => return Self::time_text(Node::untyped(node.value)),
+            None => {
+                return node
+                    .types
+                    .has(Leaf::is_binary_decimal)
+                    .then(|| node.to_readable(Readable::Decimals));
             }
-            LogicalType::Bytes if self.id == UUID => {
-                format!("{:032x}", u128::from_be_bytes(avro_bytes(value)?.try_into().ok()?))
+            Some(Leaf::Bytes(_) | Leaf::Decimal { .. }) if self.id == BYTES => {
+                base64::encode(&node.bytes()?)
             }
-            LogicalType::Bytes => return None,
-            LogicalType::Decimal(scale) => decimal_text(&avro_bytes(value)?, scale)?,
-            LogicalType::VariableScaleDecimal => {
-                decimal_text(&avro_bytes(&value["value"])?, value["scale"].as_i64()?)?
+            Some(Leaf::Bytes(_)) if self.id == UUID => {
+                format!("{:032x}", u128::from_be_bytes(node.bytes()?.try_into().ok()?))
             }
-            _ if !self.is_time() => return None,
-            LogicalType::Date => return Self::of(DATE).cell(value),
-            LogicalType::Time(unit) => {
-                return Self::of(TIME).cell(&unit.microseconds(value.as_i64()?)?.into());
-            }
-            LogicalType::Timestamp(unit) | LogicalType::LocalTimestamp(unit) => {
-                // Only Debezium's numbers for infinity overflow.
-                let us = unit.microseconds(value.as_i64()?).unwrap_or(value.as_i64()?);
-                return Self::of(TIMESTAMP).cell(&us.into());
-            }
+            Some(leaf) if leaf.is_binary_decimal() => node.decimal()?,
+            Some(_) if !self.is_time() => return None,
+            Some(_) => return Self::time_text(node),
         };
         Some(text.into())
     }
 
-    /// Converts Protobuf's `Timestamp` message to text, if this is a column for times.
-    pub(crate) fn convert_protobuf_time(self, value: &Value) -> Option<Value> {
-        value.as_object().filter(|fields| self.is_time() && fields.len() == 2)?;
-        let us = value["seconds"].as_i64()?.checked_mul(1_000_000)?;
-        let us = us.checked_add(value["nanos"].as_i64()? / 1000)?;
-        let time = format!(" {}", date_conversion::format_time(us.rem_euclid(DAY_US))?);
-        date_conversion::format_date(us.div_euclid(DAY_US), &time).map(Value::from)
+    /// The text of a date or a time, whatever its unit.
+    pub(crate) fn time_text(node: Node<'_>) -> Option<Value> {
+        if node.types.leaf().and_then(Leaf::time_type) == Some(LogicalType::Date) {
+            return Self::of(DATE).cell(node.value);
+        }
+
+        // Debezium's numbers for infinity are the extremes, or overflow.
+        let time = node.time()?;
+        let count = node.value.as_i64();
+        let extreme = count.filter(|it| [i64::MIN, i64::MAX].contains(it));
+        let us = extreme.or(time.nanos.div_euclid(1000).try_into().ok()).or(count)?;
+        Self::of(if time.of.is_time_of_day() { TIME } else { TIMESTAMP }).cell(&us.into())
     }
 
     /// Whether PostgreSQL would round `cell`, a result of [`Self::cell`], to store it in this type.
@@ -159,7 +177,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::logical_types::TimeUnit;
+    use keld_schemas::TypeTree;
 
     const NUMERIC_10_2: Type = Type { id: NUMERIC, modifier: 655_366 };
 
@@ -174,7 +192,10 @@ mod tests {
             (BYTES, LogicalType::Bytes, json!("h\u{ff}"), Some(json!("aP8="))),
             (TEXT, LogicalType::Bytes, json!("hi"), None),
         ] {
-            assert_eq!(Type::of(id).convert_logical(logical, &value), expected, "{id} {value}");
+            let leaf = TypeTree::Leaf(Leaf::declared(logical, BinaryForm::Latin1));
+            let types = if value.is_array() { TypeTree::array([leaf]) } else { leaf };
+            let node = Node { value: &value, types: &types };
+            assert_eq!(Type::of(id).convert_logical(node), expected, "{id} {value}");
         }
     }
 

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::typed_rows::{TypedColumn, typed_rows};
-use crate::change_event::{UNCHANGED, is_unchanged};
+use crate::change_event::{LiteralColumns, UNCHANGED};
 
 /// A generated column of a captured table.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,6 +37,7 @@ impl GeneratedColumn {
         let mut needed = Vec::new();
         let mut has_unknown_values = false;
         for (index, event) in events.iter_mut().enumerate() {
+            let literals = LiteralColumns::of_source(&event["source"]);
             let Some(row) = event.get_mut("after").and_then(Value::as_object_mut) else { continue };
             // An event from before a migration may lack an input, and a snapshot follows it.
             let has_inputs = self.inputs.iter().all(|input| row.contains_key(&input.name));
@@ -44,7 +45,11 @@ impl GeneratedColumn {
                 continue;
             }
 
-            let unchanged = self.inputs.iter().filter(|it| is_unchanged(&row[&it.name])).count();
+            let unchanged = self
+                .inputs
+                .iter()
+                .filter(|it| literals.is_unchanged(&it.name, &row[&it.name]))
+                .count();
             if unchanged == 0 {
                 needed.push(index);
             } else {

@@ -166,6 +166,13 @@ impl Type {
         .to_owned()
     }
 
+    /// A value of this type as change events have it, from which a sink can infer a column's type.
+    pub fn sample(self) -> Value {
+        let text =
+            if matches!(self.id, REAL | DOUBLE) { "0.5".to_owned() } else { self.placeholder() };
+        self.value(&text).unwrap_or_else(|| text.into())
+    }
+
     pub(crate) fn is_json(self) -> bool {
         matches!(self.id, JSON | JSONB)
     }

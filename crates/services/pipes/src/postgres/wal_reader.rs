@@ -253,6 +253,7 @@ impl WalReader {
     ) -> Result<Option<WalEffect>, WalError> {
         let transaction = self.transaction.as_mut().ok_or(WalError::Malformed)?;
         transaction.received += 1;
+        items.retain(|item| !item.topic.is_empty());
         let mut effect = None;
         let mut undecided = None;
         if let [kind @ (b'I' | b'U' | b'D'), a, b, c, d, ..] = *change {

@@ -1,10 +1,10 @@
 //! Reads the change that a record makes to the target table, with the logical types of Kafka
 //! Connect's schema decoded.
 
+use keld_schemas::{Node, TypeTree};
 use serde_json::{Map, Value};
 
-use crate::change_event::{ChangeEvent, ChangeKind, unwrap_payload};
-use crate::logical_types::{connect_decimal, decode_connect};
+use crate::change_event::{ChangeEvent, ChangeKind, LiteralColumns, unwrap_payload};
 use crate::pipe_record::{Item, Payload};
 use crate::postgres::Type;
 
@@ -13,9 +13,9 @@ pub(super) type Fields = Map<String, Value>;
 
 /// The change that one Kafka record makes to the target PostgreSQL table.
 pub(super) enum Operation {
-    Upsert(Fields),
+    Upsert(Fields, TypeTree),
     /// Deletes a row. Holds the columns of the old row that the record contains.
-    Delete(Fields),
+    Delete(Fields, TypeTree),
     Truncate,
 }
 
@@ -35,10 +35,16 @@ pub(super) fn event(item: &Item) -> Result<ChangeEvent, EnvelopeError> {
         Payload::Bytes(bytes) => serde_json::from_slice(bytes)?,
     });
     if let Some(schema) = &event.row_schema {
-        decode_connect(schema, &mut event.row, logical_text);
-        decode_connect(schema, &mut event.before, logical_text);
+        let types = TypeTree::of_connect(schema);
+        decode(&mut event.row, &types);
+        decode(&mut event.before, &types);
     }
     Ok(event)
+}
+
+/// The columns whose values only look like placeholders. This parses the record again.
+pub(super) fn literals(item: &Item) -> LiteralColumns {
+    event(item).map(|it| LiteralColumns::of_source(&it.source)).unwrap_or_default()
 }
 
 /// The row before an update or a delete, if the change event has it.
@@ -55,11 +61,15 @@ pub(super) fn old_row(item: &Item) -> Option<Fields> {
 
 pub(super) fn operation(item: &Item) -> Result<Operation, EnvelopeError> {
     let ChangeEvent { kind, row, before, .. } = event(item)?;
+    // The types of a wrapped row are under `payload`, so they are not applied a second time.
+    let types = |part: &str| {
+        if kind == ChangeKind::Plain { item.types.clone() } else { item.types.field(part).clone() }
+    };
     match (kind, row, before) {
         (ChangeKind::Truncate, ..) => Ok(Operation::Truncate),
-        (_, Value::Object(row), _) => Ok(Operation::Upsert(row)),
-        (_, Value::Null, Value::Object(before)) => Ok(Operation::Delete(before)),
-        (_, Value::Null, _) => Ok(Operation::Delete(Fields::new())),
+        (_, Value::Object(row), _) => Ok(Operation::Upsert(row, types("after"))),
+        (_, Value::Null, Value::Object(before)) => Ok(Operation::Delete(before, types("before"))),
+        (_, Value::Null, _) => Ok(Operation::Delete(Fields::new(), TypeTree::Unknown)),
         _ => Err(EnvelopeError::NotAnObject),
     }
 }
@@ -69,22 +79,24 @@ pub(super) fn operation(item: &Item) -> Result<Operation, EnvelopeError> {
 pub(super) fn key(bytes: &[u8]) -> Option<Value> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (schema, mut key) = unwrap_payload(text.parse().unwrap_or_else(|_| text.into()));
-    decode_connect(&schema.unwrap_or_default(), &mut key, logical_text);
+    decode(&mut key, &schema.as_ref().map(TypeTree::of_connect).unwrap_or_default());
     Some(key)
 }
 
-/// The text of an encoded decimal, date or time.
-fn logical_text(schema: &Value, value: &Value) -> Option<Value> {
-    connect_decimal(schema, value).map(Value::from).or_else(|| temporal(schema, value))
-}
-
-/// Formats a date or a time in the unit that `schema` names, which may differ from the unit of the
-/// target column.
-fn temporal(schema: &Value, value: &Value) -> Option<Value> {
-    let (name, mut number) = (schema["name"].as_str()?, value.as_i64()?);
-    // The extremes stand for infinity.
-    if name.starts_with("io.debezium.time.Nano") && ![i64::MIN, i64::MAX].contains(&number) {
-        number = number.div_euclid(1000);
+/// Replaces the binary decimals and the counts of times in `value` with their text.
+fn decode(value: &mut Value, types: &TypeTree) {
+    match (types, value) {
+        (TypeTree::Array(_), Value::Array(items)) => {
+            items.iter_mut().enumerate().for_each(|(index, it)| decode(it, types.item(index)));
+        }
+        (TypeTree::Object(_), Value::Object(fields)) => {
+            fields.iter_mut().for_each(|(name, it)| decode(it, types.field(name)));
+        }
+        (TypeTree::Leaf(_), value) => {
+            let node = Node { value, types };
+            let text = node.decimal().map(Value::from).or_else(|| Type::time_text(node));
+            *value = text.unwrap_or_else(|| value.take());
+        }
+        _ => {}
     }
-    Some(Type::of_connect_schema(schema)).filter(|of| of.is_temporal())?.cell(&number.into())
 }

@@ -53,7 +53,8 @@ impl TargetTable {
             return None;
         }
         let other = |name: &str| {
-            self.key(item, Some(item.header(name.as_bytes())?), &Fields::new(), true).ok()
+            self.key(item, Some(item.header(name.as_bytes())?), &Fields::new(), &item.types, true)
+                .ok()
         };
         let (is_delete, old, new) = match other(NEW_KEY) {
             Some(new) => (true, key.clone(), new),

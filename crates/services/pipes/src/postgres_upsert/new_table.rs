@@ -3,6 +3,7 @@
 //! The columns are the fields of the records. A column's type comes from the source table, or else
 //! from the record's Kafka Connect or Avro schema, or else from its JSON values.
 
+use keld_schemas::Node;
 use serde_json::Value;
 
 use super::envelope::{self, Operation};
@@ -20,7 +21,7 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
     let mut types: Vec<(String, Option<Type>)> = Vec::new();
     let mut keys: Option<Vec<String>> = None;
     for item in items {
-        let Ok(Operation::Upsert(mut row)) = envelope::operation(item) else { continue };
+        let Ok(Operation::Upsert(mut row, row_types)) = envelope::operation(item) else { continue };
         let names = match item.key.as_deref().and_then(envelope::key) {
             None | Some(Value::Null) => Vec::new(),
             Some(Value::Object(fields)) => {
@@ -48,10 +49,15 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
                 Some(Type::of_connect_schema(fields.find(|field| field["field"] == *name)?))
             };
             let logical = || {
-                let logical = item.logical_fields.type_of(&name, &value)?;
-                Some(Type::of_logical(logical, &value))
+                let both = [&row_types, &item.key_types]
+                    .map(|it| Node { value: &value, types: it.field(&name) });
+                both.into_iter().find_map(|node| Type::of_node(node, item.uses_logical_types))
             };
-            let of = captured.map(Type::portable).or_else(declared).or_else(logical);
+            let of = captured.map(Type::portable).or_else(declared);
+            let of = match item.has_replaced(&name) && captured.is_some() {
+                true => Type::of_node(Node { value: &value, types: row_types.field(&name) }, true),
+                false => of.or_else(logical),
+            };
             let of = of.or_else(|| Type::of_json(&value));
             match types.iter_mut().find(|(known, _)| *known == name) {
                 None => types.push((name, of)),

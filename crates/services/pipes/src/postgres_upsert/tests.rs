@@ -19,6 +19,7 @@ fn target() -> TargetTable {
         sql_type: sql_type.to_owned(),
         writable: Writable::Always,
         checked_type: None,
+        replaces_nul: false,
     };
     TargetTable {
         name: "shop.orders".to_owned(),

@@ -1,13 +1,29 @@
 //! Gives the decimals, times and bytes of a value the scale, the unit and the form of an Avro schema.
 
+use std::sync::OnceLock;
+
 use keld_schemas::avro::{AvroSchema, Kind, Type, TypeId};
-use keld_schemas::json::Json;
-use keld_schemas::{LogicalType, TimeUnit, TypedValue};
+use keld_schemas::decimal::{self, DecimalType};
+use keld_schemas::{Leaf, LogicalType, Node, TimeValue, TypeTree};
+use keld_types::base64;
 use serde_json::{Map, Value};
 
-use crate::decimals::{avro_decimal, decimal};
-use crate::field_forms::RecordTypes;
-use crate::logical_types::decimal_text;
+/// The meaning of a string without a type in an Avro decimal or in bytes. `"19.99"` is a numeral, and
+/// also the five bytes of 2114127281.21.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StringInput {
+    /// Like `Printed`, for `convert`.
+    Unstated,
+    /// A decimal is a numeral, and other bytes have one character each.
+    Numerals,
+    /// The input may be printed plain JSON, in which many small decimals look like `"12"`. Those are
+    /// bytes, with a warning. A numeral with a point is refused.
+    Printed,
+    /// Avro's JSON encoding: a string is bytes. One that can be both causes a warning.
+    AvroJson,
+    /// A numeral is its number, and bytes are in Base64.
+    Readable,
+}
 
 /// The branch of the target type for a value, and the value in its form. `None` changes nothing.
 type Converted<'s> = Result<Option<(&'s Type, Value)>, String>;
@@ -15,7 +31,8 @@ type Converted<'s> = Result<Option<(&'s Type, Value)>, String>;
 /// Converts the fields of one record for the target `schema`.
 pub(super) struct UnitConverter<'a> {
     pub(super) schema: &'a AvroSchema,
-    pub(super) types: RecordTypes<'a>,
+    pub(super) strings: StringInput,
+    pub(super) warning: &'a OnceLock<String>,
     /// Whether a time is also read from ISO 8601 and from Protobuf's `Timestamp`.
     pub(super) converts_times: bool,
 }
@@ -23,45 +40,62 @@ pub(super) struct UnitConverter<'a> {
 impl UnitConverter<'_> {
     /// Converts `value`, the field `name`, for the type `id`. Fails if that would change its meaning.
     /// The JSON parser's depth limit bounds the recursion.
-    pub(super) fn convert(&self, id: TypeId, name: &str, value: &mut Value) -> Result<(), String> {
+    pub(super) fn convert(
+        &self,
+        id: TypeId,
+        name: &str,
+        value: &mut Value,
+        types: &TypeTree,
+    ) -> Result<(), String> {
+        let is_union = matches!(self.schema.get(id).kind, Kind::Union(_));
         let branches = self.schema.branches(&id).iter().map(|it| self.schema.get(*it));
-        let time = self.converts_times.then(|| self.time(id, name, value)).flatten();
-        if time.is_some() || value.is_string() || value.is_number() {
-            let branches: Vec<_> = branches.collect();
-            let converted = match time {
-                Some((of, count)) => in_unit(&branches, of, count),
-                None => self.scalar(&branches, name, value),
-            };
-            let converted = converted.map_err(|reason| format!("field {name}: {reason}"))?;
-            let Some((branch, converted)) = converted else { return Ok(()) };
-            *value = match (&self.schema.get(id).kind, &branch.kind) {
+        if value.is_string()
+            || value.is_number()
+            || value.as_object().is_some_and(|it| it.len() <= 2)
+        {
+            let converted =
+                self.leaf(&branches.clone().collect::<Vec<_>>(), name, Node { value, types });
+            if let Some((branch, converted)) =
+                converted.map_err(|reason| format!("field {name}: {reason}"))?
+            {
                 // Without its name, an earlier branch could take the value.
-                (Kind::Union(_), kind) => {
-                    let name = kind.named().map_or_else(|| kind.word().into(), |it| it.name.full());
-                    Map::from_iter([(name, converted)]).into()
-                }
-                _ => converted,
-            };
-            return Ok(());
+                *value = if is_union {
+                    Map::from_iter([(branch_name(branch), converted)]).into()
+                } else {
+                    converted
+                };
+                return Ok(());
+            }
         }
 
-        for branch in branches {
+        for (branch, id) in branches.zip(self.schema.branches(&id)) {
             match (&branch.kind, &mut *value) {
                 (Kind::Array(item), Value::Array(items)) => {
-                    return items.iter_mut().try_for_each(|it| self.convert(*item, name, it));
+                    let mut items = items.iter_mut().enumerate();
+                    return items.try_for_each(|(index, it)| {
+                        self.convert(*item, name, it, types.item(index))
+                    });
                 }
                 (Kind::Map(item), Value::Object(entries)) => {
                     return entries
                         .iter_mut()
-                        .try_for_each(|(key, it)| self.convert(*item, key, it));
+                        .try_for_each(|(key, it)| self.convert(*item, key, it, types.field(key)));
                 }
                 (Kind::Record(_, record), Value::Object(fields))
                     if fields.keys().all(|key| record.fields.iter().any(|it| it.name == *key)) =>
                 {
                     return record.fields.iter().try_for_each(|field| {
                         let value = fields.get_mut(&field.name);
-                        value.map_or(Ok(()), |it| self.convert(field.of, &field.name, it))
+                        value.map_or(Ok(()), |it| {
+                            self.convert(field.of, &field.name, it, types.field(&field.name))
+                        })
                     });
+                }
+                // Avro's JSON encoding names the branch.
+                (Kind::Record(..) | Kind::Array(_), Value::Object(named)) if is_union => {
+                    if let Some(inner) = named.get_mut(&branch_name(branch)) {
+                        return self.convert(*id, name, inner, &types.ordinary());
+                    }
                 }
                 _ => {}
             }
@@ -69,93 +103,126 @@ impl UnitConverter<'_> {
         Ok(())
     }
 
-    /// The time in `value`, if it is text or a `Timestamp` that the type `id` cannot take as it is.
-    fn time(&self, id: TypeId, name: &str, value: &Value) -> Option<(LogicalType, i64)> {
-        let mut kinds = self.schema.branches(&id).iter().map(|it| &self.schema.get(*it).kind);
-        match value {
-            Value::String(text) if !kinds.any(|it| matches!(it, Kind::String | Kind::Enum(..))) => {
-                parse_time(text)
-            }
-            Value::Object(_) if !kinds.any(|it| matches!(it, Kind::Record(..) | Kind::Map(_))) => {
-                let mut named: Value = Map::from_iter([(name.to_owned(), value.clone())]).into();
-                self.types.logical_fields.make_readable(&mut named);
-                parse_time(named[name].as_str()?)
-            }
-            _ => None,
-        }
-    }
-
-    fn scalar<'s>(&self, branches: &[&'s Type], name: &str, value: &Value) -> Converted<'s> {
+    fn leaf<'s>(&self, branches: &[&'s Type], name: &str, node: Node<'_>) -> Converted<'s> {
         let find = |wanted: fn(&Type) -> bool| branches.iter().copied().find(|it| wanted(it));
         let to_decimal = find(|it| matches!(it.logical_type(), Some(LogicalType::Decimal(_))));
+        let to_variable = find(|it| it.connect_type() == Some(LogicalType::VariableScaleDecimal));
         let to_bytes = find(|it| it.logical_type() == Some(LogicalType::Bytes));
         let to_text = find(|it| matches!(it.kind, Kind::String | Kind::Enum(..)));
         let to_number =
             find(|it| matches!(it.kind, Kind::Int | Kind::Long | Kind::Float | Kind::Double));
+        let to_object = find(|it| matches!(it.kind, Kind::Record(..) | Kind::Map(_)));
 
-        match (self.types.typed(name, value), to_decimal, value) {
-            (Some(TypedValue::Decimal(bytes, scale)), ..) => {
-                let Some(digits) = decimal_text(&bytes, scale) else { return Ok(None) };
-                let bytes = characters(&bytes);
-                match (to_decimal, to_bytes, to_text, to_number) {
-                    (Some(to), ..) if takes_bytes(to, scale, &bytes) => Ok(Some((to, bytes))),
-                    (Some(to), ..) => scaled(to, &digits),
-                    // A number stays one if it can.
-                    (.., Some(_)) if value.is_number() => Ok(None),
-                    (_, Some(to), ..) => Ok(Some((to, padded(to, bytes, &digits, scale)))),
-                    (.., Some(to), _) => Ok(Some((to, digits.into()))),
-                    (.., to) => Ok(to.zip(digits.parse().ok())),
-                }
+        let Node { value, types } = node;
+        if let Some(to) = to_variable {
+            let digits = node.decimal().or_else(|| Some(value.as_number()?.to_string()));
+            return Ok(digits.and_then(|digits| Some((to, variable_decimal(&digits)?))));
+        }
+        if value.is_object() && to_object.is_some() {
+            return Ok(None);
+        }
+
+        if let Some((digits, scale)) = node.decimal().zip(node.scale()) {
+            let bytes = node.bytes().map(|it| characters(&it)).unwrap_or_default();
+            return match (to_decimal, to_bytes, to_text, to_number) {
+                (Some(to), ..) if takes_bytes(to, scale, &bytes) => Ok(Some((to, bytes))),
+                (Some(to), ..) => scaled(to, &digits),
+                // A number stays one if it can.
+                (.., Some(_)) if value.is_number() => Ok(None),
+                (_, Some(to), ..) => Ok(Some((to, padded(to, bytes, &digits, scale)))),
+                (.., Some(to), _) => Ok(Some((to, digits.into()))),
+                (.., to) => Ok(to.zip(digits.parse().ok())),
+            };
+        }
+
+        let time = match (value, types) {
+            (_, TypeTree::Leaf(Leaf::AssignedCount(_))) => None,
+            (Value::String(text), _) if self.converts_times && to_text.is_none() => {
+                parse_time(text, branches)
             }
-            (Some(TypedValue::Temporal(from, count)), ..) => in_unit(branches, from, count),
+            (Value::Object(_), TypeTree::Plain) => Node::untyped(value).time(),
+            _ => node.time(),
+        };
+        if let Some(time) = time {
+            return in_unit(branches, time, value);
+        }
+
+        let is_untyped = *types == TypeTree::Unknown;
+        let is_readable = is_untyped && self.strings == StringInput::Readable;
+        match (node.bytes(), value, to_decimal) {
             // A string keeps the characters or the Base64.
-            (Some(TypedValue::Bytes(bytes)), ..) => {
+            (Some(bytes), ..) => {
                 let bytes = characters(&bytes);
                 let is_needed = bytes != *value && to_text.is_none();
                 Ok(to_bytes.or(to_decimal).filter(|_| is_needed).map(|to| (to, bytes)))
             }
-            (None, Some(to), Value::Number(number)) if to_number.is_none() => {
+            (_, Value::Number(number), Some(to)) if to_number.is_none() => {
                 scaled(to, number.as_str())
             }
-            (typed, Some(to), Value::String(text))
-                if typed.is_some() || self.types.has_text_decimals =>
+            (_, Value::String(text), Some(to))
+                if !is_untyped || is_readable || self.strings == StringInput::Numerals =>
             {
                 match to_text {
                     Some(to) => Ok(Some((to, value.clone()))),
                     None => scaled(to, text),
                 }
             }
+            // The encoder takes the first branch that accepts a string.
+            (_, Value::String(text), Some(to)) => {
+                let mut earlier = branches.iter().take_while(|it| !std::ptr::eq(**it, to));
+                if !earlier.any(|it| matches!(it.kind, Kind::String)) {
+                    self.check_string(to, name, text)?;
+                }
+                Ok(None)
+            }
+            (_, Value::String(text), None) if is_readable && to_text.is_none() => {
+                let Some(to) = to_bytes else { return Ok(None) };
+                let bytes =
+                    base64::decode(text).ok_or_else(|| format!("`{text:.40}` is not Base64"))?;
+                Ok(Some((to, characters(&bytes))))
+            }
             _ => Ok(None),
         }
     }
+
+    /// Refuses or reports `text` if a person may have typed it, and the encoder would take it for bytes.
+    fn check_string(&self, to: &Type, name: &str, text: &str) -> Result<(), String> {
+        let remedy = match self.strings {
+            StringInput::Unstated => "for numerals, set logical.types=true",
+            _ => "--value-format typed reads numerals, and --value-format avro bytes",
+        };
+        match to.decimal().map_or(Ok(None), |it| it.check_string(text)) {
+            Err(doubt) if self.strings != StringInput::AvroJson => {
+                return Err(format!("{doubt}: write a number without quotes; {remedy}"));
+            }
+            Err(doubt) | Ok(Some(doubt)) => {
+                self.warning.get_or_init(|| format!("field {name}: {doubt}; {remedy}"));
+            }
+            Ok(None) => {}
+        }
+        Ok(())
+    }
 }
 
-/// Parses a date, a time of day or a timestamp in UTC, as `typed` writes them.
-fn parse_time(text: &str) -> Option<(LogicalType, i64)> {
-    let unit = TimeUnit::Nanos;
-    let (kind, civil) = match text.as_bytes() {
-        [.., b'Z'] => (LogicalType::Timestamp(unit), text.strip_suffix('Z')?.to_owned()),
-        [_, _, b':', ..] => (LogicalType::Time(unit), format!("1970-01-01T{text}")),
-        [_, _, _, _, b'-', _, _, b'-', _, _] => (LogicalType::Date, format!("{text}T00:00:00")),
-        _ => return None,
-    };
-    let of = |unit| match kind {
-        LogicalType::Timestamp(_) => LogicalType::Timestamp(unit),
-        LogicalType::Time(_) => LogicalType::Time(unit),
-        date => date,
-    };
+fn branch_name(branch: &Type) -> String {
+    branch.kind.named().map_or_else(|| branch.kind.word().into(), |it| it.name.full())
+}
 
-    // `jiff::Timestamp` ends before the last day of 9999, which is a common placeholder.
-    let has_offset = civil.get("2026-01-02".len()..)?.contains(['+', '-', '[']);
-    let time = civil.parse::<jiff::civil::DateTime>().ok().filter(|_| !has_offset)?;
-    let nanos =
-        time.duration_since(jiff::civil::DateTime::constant(1970, 1, 1, 0, 0, 0, 0)).as_nanos();
+/// Parses ISO 8601. A timestamp needs a zone, unless it is for a local timestamp among `branches`.
+fn parse_time(text: &str, branches: &[&Type]) -> Option<TimeValue> {
+    let time = TimeValue::parse(text)?;
+    let has_zone = text.get("2026-01-02".len()..).is_some_and(|it| it.contains(['Z', '+', '-']));
+    let is_local =
+        |it: &&Type| matches!(it.leaf(), Some(Leaf::Count(LogicalType::LocalTimestamp(_))));
+    let is_timestamp = matches!(time.of, LogicalType::Timestamp(_));
+    (!is_timestamp || has_zone || branches.iter().any(is_local)).then_some(time)
+}
 
-    // The coarsest exact unit has the widest range.
-    [TimeUnit::Millis, TimeUnit::Micros, TimeUnit::Nanos].into_iter().map(of).find_map(|of| {
-        let unit = of.unit_ns().filter(|unit| nanos % unit == 0)?;
-        Some((of, i64::try_from(nanos / unit).ok()?))
-    })
+/// Debezium's record for the number `digits`.
+fn variable_decimal(digits: &str) -> Option<Value> {
+    let scale = decimal::parse(digits)?.fractional_digit_count().max(0);
+    let bytes = DecimalType::with_scale(scale).encode(digits).ok()?;
+    Some(serde_json::json!({ "scale": scale, "value": characters(&bytes) }))
 }
 
 fn characters(bytes: &[u8]) -> Value {
@@ -165,7 +232,8 @@ fn characters(bytes: &[u8]) -> Value {
 /// The `bytes` of the decimal `digits`, extended to the size of `to` if that is a `fixed`.
 fn padded(to: &Type, bytes: Value, digits: &str, scale: i64) -> Value {
     let Kind::Fixed(_, size) = to.kind else { return bytes };
-    decimal(digits).and_then(|it| avro_decimal(&it, scale, Some(size))).unwrap_or(bytes)
+    let fixed = DecimalType { scale, precision: None, size: Some(size) };
+    fixed.encode(digits).map_or(bytes, |it| characters(&it))
 }
 
 /// Whether the bytes `value` of a decimal with `scale` mean the same in the type `to`. The encoder
@@ -173,33 +241,24 @@ fn padded(to: &Type, bytes: Value, digits: &str, scale: i64) -> Value {
 fn takes_bytes(to: &Type, scale: i64, value: &Value) -> bool {
     let bytes = value.as_str().unwrap_or_default();
     to.logical_type() == Some(LogicalType::Decimal(scale))
+        && !bytes.is_empty()
         && bytes.parse::<f64>().is_err()
         && !matches!(to.kind, Kind::Fixed(_, size) if size != bytes.chars().count())
 }
 
 /// The bytes of the number `digits` in the decimal type `to`.
 fn scaled<'s>(to: &'s Type, digits: &str) -> Converted<'s> {
-    let property = |name: &str| to.properties.get(name).and_then(Json::as_i64);
-    let (precision, scale) =
-        (property("precision").unwrap_or(i64::MAX), property("scale").unwrap_or(0));
-    let size = if let Kind::Fixed(_, size) = to.kind { Some(size) } else { None };
-
-    let number = decimal(digits).ok_or_else(|| format!("`{digits:.40}` is not a number"))?;
-    let fits = |_: &Value| number.with_scale(scale).digits() <= precision.unsigned_abs();
-    match avro_decimal(&number, scale, size).filter(fits) {
-        Some(bytes) => Ok(Some((to, bytes))),
-        None => Err(format!("{digits:.40} does not fit decimal({precision}, {scale})")),
-    }
+    to.decimal().map(|it| Ok((to, characters(&it.encode(digits)?)))).transpose()
 }
 
-/// A `count` of the type `from` in the unit of a branch. A plain integer keeps the count.
-fn in_unit<'s>(branches: &[&'s Type], from: LogicalType, count: i64) -> Converted<'s> {
-    let Some(unit) = from.unit_ns() else { return Ok(None) };
+/// `time`, which is written as `value`, in the unit of a branch. A plain integer keeps a count.
+fn in_unit<'s>(branches: &[&'s Type], time: TimeValue, value: &Value) -> Converted<'s> {
+    let TimeValue { of: from, nanos } = time;
     let times = branches.iter().filter_map(|branch| {
         let to = branch.logical_type().or_else(|| branch.connect_type())?;
         Some((*branch, to, to.unit_ns()?))
     });
-    let is_time = |of: LogicalType| matches!(of, LogicalType::Time(_));
+    let is_time = LogicalType::is_time_of_day;
     let best =
         times.min_by_key(|(_, to, unit)| (*to != from, is_time(*to) != is_time(from), *unit));
     let Some((branch, to, target_unit)) = best else { return Ok(None) };
@@ -207,18 +266,17 @@ fn in_unit<'s>(branches: &[&'s Type], from: LogicalType, count: i64) -> Converte
     if is_time(to) != is_time(from) {
         return Err("cannot convert between a time of day and a date or timestamp".to_owned());
     }
-    let nanos = i128::from(count) * unit;
     if nanos % target_unit != 0 {
-        return Err(format!("{count} would lose precision in the schema's coarser time unit"));
+        return Err(format!("{value} would lose precision in the schema's coarser time unit"));
     }
     let converted = i64::try_from(nanos / target_unit);
-    let converted = converted.map_err(|_| format!("{count} overflows the schema's time unit"))?;
+    let converted = converted.map_err(|_| format!("{value} overflows the schema's time unit"))?;
     Ok(Some((branch, converted.into())))
 }
 
 #[cfg(test)]
 mod tests {
-    use keld_schemas::{Format, LogicalFields, Schema};
+    use keld_schemas::{Format, Schema};
     use serde_json::json;
 
     use super::*;
@@ -238,8 +296,8 @@ mod tests {
         };
         let value = json!({ "a": value });
         let from = AvroSchema::parse(&record(from), &[], true).expect("a schema");
-        let logical_fields = LogicalFields::of_avro(&from, &value);
-        let mut item = Item { logical_fields, has_text_decimals: true, ..Item::new(value, 0) };
+        let types = from.shared_types().expect("shared").clone();
+        let mut item = Item { types, ..Item::new(value, 0) };
 
         let mut latest = LookupTables::new(std::iter::empty(), 0);
         let schema = Schema::parse(Format::Avro, &record(to), &[]).expect("a schema");
@@ -274,11 +332,22 @@ mod tests {
     }
 
     #[test]
-    fn a_time_gets_the_unit_of_the_schema_unless_it_was_computed() {
+    fn the_difference_of_two_times_is_not_a_timestamp_but_keeps_its_unit() {
+        let from = json!({ "type": "long", "logicalType": "timestamp-millis" });
+        let to = json!({ "type": "int", "logicalType": "time-millis" });
+        let after = |step: &str| converted(&from, json!(1_777_593_600_123_i64), &[step], &to);
+        assert_eq!(after("compute .a = .a - 1777593600000"), Ok(json!(123)));
+        let mixed = after("compute .a = .a * 1000 + (.a - (.a - 5))");
+        assert!(mixed.expect_err("two units").contains("multiply the second by 1000"));
+    }
+
+    #[test]
+    fn a_time_gets_the_unit_of_the_schema_also_after_arithmetic() {
         let [millis, micros, time] = ["timestamp-millis", "timestamp-micros", "time-micros"]
             .map(|name| json!({ "type": "long", "logicalType": name }));
         let by_hand = ["compute .a = .a * 1000", "rename .a .b", "rename .b .a"];
-        for steps in [&[][..], &by_hand[..]] {
+        let rounded = ["compute .a = floor((.a + 3) / 7) * 7"];
+        for steps in [&[][..], &by_hand, &["compute .a = .a + 0"], &rounded] {
             assert_eq!(converted(&millis, json!(7), steps, &micros), Ok(json!(7000)));
         }
         assert_eq!(converted(&micros, json!(7000), &[], &millis), Ok(json!(7)));

@@ -1,11 +1,11 @@
 //! Tests that `convert` and `enrich` find the types that each kind of input declares.
 
-use keld_schemas::{Format, Framed, JsonForm};
+use keld_schemas::{DecodeOptions, Format, Framed, JsonForm};
 use serde_json::json;
 
 use super::*;
-use crate::postgres::{Column, Type};
-use crate::{Encoded, LookupTables, Transform};
+use crate::postgres::{Column, Type, event_types};
+use crate::{LookupTables, Transform};
 
 fn avro(of: &Value) -> Arc<Schema> {
     let record = json!({ "type": "record", "name": "R", "fields": [{ "name": "a", "type": of }] });
@@ -34,24 +34,25 @@ fn plain(schema: &Schema, data: &[u8]) -> Value {
 /// A record with the field `a`, as a pipe has decoded it.
 fn decoded(schema: &Arc<Schema>, a: Value) -> Item {
     let item = Item::new(json!({ "a": a }), 0);
-    let data = RegisteredSchema::new(1, Arc::clone(schema)).serialize(&item).expect("valid");
-    let encoded = Encoded { schema: Arc::clone(schema), data, header: None };
-    Item { has_text_decimals: true, encoded_value: Some(encoded.into()), ..item }
+    let writer = RegisteredSchema::new(1, Arc::clone(schema)).with_strings(StringInput::AvroJson);
+    let data = writer.serialize(&item).expect("valid");
+    let framed = Framed::split(&data, None).expect("a prefix");
+    Item {
+        types: framed.to_typed_json(schema, DecodeOptions::default()).expect("valid").types,
+        ..item
+    }
 }
 
 /// The lookup topic `rows`, in which `row` is its own key.
 fn rows(row: Item) -> LookupTables {
-    let logical_fields = row.encoded_value.as_ref().map(|it| it.logical_fields());
-    let logical_fields = logical_fields.unwrap_or_default();
     let mut latest = LookupTables::new(["rows"].into_iter(), 1000);
-    let row = Item { topic: "rows".into(), key: row.bytes(), logical_fields, ..row };
-    latest.put_decoded(row, &[]).expect("room");
+    let row = Item { topic: "rows".into(), key: row.bytes(), key_types: row.types.clone(), ..row };
+    latest.put_decoded(row).expect("room");
     latest
 }
 
 fn carry(item: &mut Item, steps: &[&str], latest: &LookupTables) -> Result<(), RecordError> {
     let steps: Vec<_> = steps.iter().map(|it| Transform::parse(it).expect(it)).collect();
-    latest.plans.load(item, &steps, latest.schema.as_ref());
     steps.iter().try_for_each(|step| step.apply(item, latest).map(drop))
 }
 
@@ -112,7 +113,7 @@ fn a_change_event_in_json_has_the_types_of_its_wrapper_or_its_columns() {
     let mut event = Item::new(json!({ "after": { "b": 7 } }), 0);
     let steps = ["rename .after.b .a", "project .a"];
     let of = Type { id: 1114, modifier: 3 };
-    event.note_columns(&[Column { name: "b".into(), of, is_key: false }]);
+    [_, event.types] = event_types(&[Column { name: "b".into(), of, is_key: false }]);
     assert_eq!(converted(event, &steps, no_rows(), &timestamp("micros")), 7000);
 }
 
@@ -142,16 +143,16 @@ fn an_enriched_avro_decimal_keeps_its_plain_form_and_its_value() {
         [(decimal(2), json!("5")), (variable, json!({ "scale": 2, "value": "5" }))]
     {
         let row = decoded(&schema, value.clone());
-        let logical_fields = row.encoded_value.as_ref().expect("Avro").logical_fields();
-        let row = Item { topic: "rows".into(), key: Some("1".into()), logical_fields, ..row };
+        let row = Item { topic: "rows".into(), key: Some("1".into()), ..row };
         let mut latest = LookupTables::new(["rows"].into_iter(), 1000);
-        latest.put_decoded(row, &[]).expect("room");
+        latest.put_decoded(row).expect("room");
 
         let (enrich, record) = ("enrich rows by .id as .row", Item::new(json!({ "id": 1 }), 0));
         let mut item = record.clone();
         carry(&mut item, &[enrich], &latest).expect("enriched");
         assert_eq!(item.json().expect("JSON")["row"]["a"], value);
-        assert_eq!(item.logical_fields.decimal("a", &value).as_deref(), Some("0.53"));
+        let digits = item.node().field("row").and_then(|row| row.field("a")?.decimal());
+        assert_eq!(digits.as_deref(), Some("0.53"));
 
         let steps = [enrich, "rename .row.a .a", "project .a"];
         assert_eq!(converted(record, &steps, latest, &schema), value);

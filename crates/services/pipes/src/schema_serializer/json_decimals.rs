@@ -1,11 +1,9 @@
 //! Writes decimals as the numbers or the digits that a JSON Schema declares.
 
-use keld_schemas::TypedValue;
+use keld_schemas::{Node, TypeTree};
 use serde_json::Value;
 
 use crate::avro_paths::ITEMS;
-use crate::field_forms::RecordTypes;
-use crate::logical_types::decimal_text;
 
 /// How many `$ref`, `allOf`, `anyOf` and `oneOf` are followed for one value.
 const SUBSCHEMAS_MAX: usize = 64;
@@ -32,13 +30,12 @@ pub(super) fn children<'a>(root: &'a Value, schemas: &[&'a Value], name: &str) -
     expanded(root, schemas.iter().filter_map(child).collect())
 }
 
-/// Converts the decimals in `value`, the field `name`, which `schemas` describe. The JSON parser's
+/// Converts the decimals in `value`, which `schemas` describe. The JSON parser's
 /// depth limit bounds the recursion.
 pub(super) fn convert<'a>(
     root: &'a Value,
     schemas: &[&'a Value],
-    types: RecordTypes<'_>,
-    name: &str,
+    types: &TypeTree,
     value: &mut Value,
 ) {
     let allows = |wanted: &str| {
@@ -46,12 +43,9 @@ pub(super) fn convert<'a>(
             |it: &Value| it.as_array().is_some_and(|all| all.iter().any(|it| it == wanted));
         schemas.iter().any(|it| it["type"] == wanted || is_listed(&it["type"]))
     };
-    let digits = match types.typed(name, value) {
-        Some(TypedValue::Decimal(bytes, scale)) => decimal_text(&bytes, scale),
-        // Debezium's decimal with a variable scale.
-        _ if value.is_object() && !allows("object") => types.logical_fields.decimal(name, value),
-        _ => None,
-    };
+    // Debezium's decimal with a variable scale stays an object if it can.
+    let digits =
+        Node { value, types }.decimal().filter(|_| !(value.is_object() && allows("object")));
 
     match (digits, value) {
         (Some(digits), value) => {
@@ -65,7 +59,9 @@ pub(super) fn convert<'a>(
         }
         (None, Value::Array(items)) => {
             let schemas = children(root, schemas, ITEMS);
-            items.iter_mut().for_each(|item| convert(root, &schemas, types, name, item));
+            for (index, item) in items.iter_mut().enumerate() {
+                convert(root, &schemas, types.item(index), item);
+            }
         }
         (None, Value::Object(fields)) => {
             for (name, field) in fields {
@@ -74,7 +70,7 @@ pub(super) fn convert<'a>(
                     let others = schemas.iter().filter_map(|it| it.get("additionalProperties"));
                     own = expanded(root, others.collect());
                 }
-                convert(root, &own, types, name, field);
+                convert(root, &own, types.field(name), field);
             }
         }
         (None, _) => {}

@@ -47,6 +47,7 @@ fn changes_are_replayed_from_their_records() {
         restarts: 2,
         at: vec!["127.0.0.1:1".to_owned()],
         counts: counts.into(),
+        ..Status::default()
     };
     let (key, value) = status.record("a", "1");
     let stored = r#"{"state":"failed","reason":"no room","since":5,"restarts":2,"at":["127.0.0.1:1"],"counts":{"debug":{"written":5,"filtered":0,"sampled":0,"shed":7,"errors":0}}}"#;

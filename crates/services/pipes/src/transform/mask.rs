@@ -4,6 +4,8 @@
 //! pipes must keep running, so such a pattern is parsed, and reported separately.
 
 use keld_filter::{InvalidCondition, JsonPathError, PathPattern};
+use keld_schemas::unchanged_toast::is_unchanged;
+use keld_schemas::{NodeMut, TypeTree};
 use regex::{Captures, Regex};
 use serde_json::Value;
 
@@ -94,23 +96,35 @@ impl Mask {
     }
 
     /// Masks the field. Returns whether a character was hidden.
-    pub(super) fn apply(&self, event: &mut Value) -> bool {
+    pub(super) fn apply(&self, root: &mut NodeMut<'_>) -> bool {
         let mut is_changed = false;
         let mut mask = |text: &str| {
             let hidden = self.mask(text);
             is_changed |= hidden != text;
             hidden
         };
-        let is_found = self.path.change(event, &mut |value| match value {
-            Value::Null => {}
-            Value::String(text) => *text = mask(text),
-            other => *other = mask(&other.to_string()).into(),
+        let is_found = self.path.change(root, &mut |node| {
+            // A masked placeholder would overwrite the large value that it stands for.
+            if node.value.is_null() || is_unchanged(node.value) {
+                return;
+            }
+            let hidden = match (node.as_node().decimal(), &*node.value) {
+                (Some(digits), _) => mask(&digits),
+                (None, Value::String(text)) => mask(text),
+                (None, other) => mask(&other.to_string()),
+            };
+            // Only bytes that are untouched keep their type.
+            if *node.value != hidden || node.as_node().scale().is_some() {
+                *node.value = hidden.into();
+                *node.types = TypeTree::Plain;
+            }
         });
         if is_found {
             return is_changed;
         }
 
         // A line that is not valid JSON is kept whole, as the value or the event's message.
+        let event = &mut *root.value;
         let line = if event.is_string() { Some(event) } else { event.get_mut("msg") };
         if let (Some(field), Some(Value::String(text))) = (&self.in_text, line) {
             let mask_value = |found: &Captures<'_>| {

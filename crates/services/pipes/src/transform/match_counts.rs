@@ -1,52 +1,85 @@
-//! Finds the `mask` and `remove` transforms of a running pipe that hide nothing.
+//! Counts the records in which each transform of a running pipe matches nothing.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::Transform;
+use super::{Action, Transform};
+use crate::pipe_activity::StepCounts;
 
-/// How many records a transform must leave unchanged before it is reported. A field may be optional,
-/// so one record says little.
-const MISSES_MIN: u32 = 10;
+/// How many records a transform must miss before it is reported. A field may be optional, so one
+/// record says little.
+const MISSES_MIN: u64 = 10;
 
-/// For each transform of a pipe, whether it has hidden anything. The default tracks no transform.
+/// The same for a `filter`, which may be looking for rare records.
+const FILTER_MISSES_MIN: u64 = 100;
+
+/// The matches and misses of each transform of a pipe. The default tracks no transform.
 #[derive(Debug, Default)]
-pub struct MatchCounts(Vec<StepCount>);
+pub struct MatchCounts {
+    steps: Vec<StepCounter>,
+    /// The first warning from decoding the input.
+    pub(crate) input_warning: OnceLock<&'static str>,
+}
 
 #[derive(Debug, Default)]
-struct StepCount {
-    has_matched: AtomicBool,
-    misses: AtomicU32,
+struct StepCounter {
+    matches: AtomicU64,
+    misses: AtomicU64,
+    warning: OnceLock<String>,
 }
 
 impl MatchCounts {
     /// Starts counting for `steps`.
     pub fn new(steps: &[Transform]) -> Self {
-        Self(steps.iter().map(|_| StepCount::default()).collect())
+        Self { steps: steps.iter().map(|_| StepCounter::default()).collect(), ..Self::default() }
     }
 
     /// Counts a record that the transform at `index` has received.
     pub(crate) fn record(&self, index: usize, is_match: bool) {
-        let Some(count) = self.0.get(index) else { return };
-        if is_match {
-            count.has_matched.store(true, Ordering::Relaxed);
-        } else if count.misses.load(Ordering::Relaxed) < MISSES_MIN {
-            count.misses.fetch_add(1, Ordering::Relaxed);
+        let Some(step) = self.steps.get(index) else { return };
+        let counter = if is_match { &step.matches } else { &step.misses };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Keeps the first `warning` of the transform at `index`.
+    pub fn warn(&self, index: usize, warning: &str) {
+        if let Some(step) = self.steps.get(index) {
+            step.warning.get_or_init(|| warning.to_owned());
         }
     }
 
-    /// A warning for each of `steps` that has received records and hidden nothing.
-    pub fn warnings(&self, steps: &[Transform]) -> Vec<String> {
-        let unmatched = steps.iter().zip(&self.0).filter(|(_, count)| {
-            !count.has_matched.load(Ordering::Relaxed)
-                && count.misses.load(Ordering::Relaxed) >= MISSES_MIN
+    /// The counts of each transform, in order.
+    pub fn counts(&self) -> Vec<StepCounts> {
+        let counts = self.steps.iter().map(|step| {
+            let misses = step.misses.load(Ordering::Relaxed);
+            StepCounts { records: step.matches.load(Ordering::Relaxed) + misses, misses }
         });
-        let warning = |(step, _): (&Transform, _)| {
-            format!(
-                "`{}` has hidden nothing since the pipe started: check its field name, which is \
-                 case-sensitive, and its pattern",
-                step.text
-            )
-        };
-        unmatched.map(warning).collect()
+        counts.collect()
+    }
+
+    /// A warning for each of `steps` that has received records and matched none, and their own.
+    pub fn warnings(&self, steps: &[Transform]) -> Vec<String> {
+        let counted = steps.iter().zip(self.counts());
+        let unmatched =
+            counted.filter(|(_, it)| it.misses == it.records && it.misses >= MISSES_MIN);
+        let warnings = unmatched.filter_map(|(step, counts)| {
+            let (outcome, advice) = match step.action {
+                Action::Mask(_) | Action::Remove(_) => {
+                    ("hidden nothing", "its field name, which is case-sensitive, and its pattern")
+                }
+                Action::Rename { .. } | Action::Key(_) => {
+                    ("found no such field", "its name, which is case-sensitive")
+                }
+                Action::Enrich { .. } => ("found no key", "its field, and the keys of its topic"),
+                Action::Parse(_) => ("matched no line", "it with `keld pipe test`"),
+                Action::Filter(_) if counts.misses >= FILTER_MISSES_MIN => {
+                    ("dropped every record", "it with `keld pipe test`")
+                }
+                _ => return None,
+            };
+            Some(format!("`{}` has {outcome} since the pipe started: check {advice}", step.text))
+        });
+        let warnings = warnings.chain(self.input_warning.get().copied().map(str::to_owned));
+        warnings.chain(self.steps.iter().filter_map(|step| step.warning.get().cloned())).collect()
     }
 }

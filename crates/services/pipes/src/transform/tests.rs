@@ -223,8 +223,8 @@ fn a_decimal_keeps_its_type_and_its_bytes_when_it_is_renamed_or_copied() {
         {"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}}]}"#;
     let schema = keld_schemas::avro::AvroSchema::parse(schema, &[], true).expect("a schema");
     let value = json!({ "size": "5", "price": "5" });
-    let logical_fields = keld_schemas::LogicalFields::of_avro(&schema, &value);
-    let mut item = Item { logical_fields, ..Item::new(value, 0) };
+    let types = schema.shared_types().expect("shared").clone();
+    let mut item = Item { types, ..Item::new(value, 0) };
 
     for step in ["rename .size .s", "rename .price .p", "compute .c = .p", "compute .t = .s + .c"] {
         assert_eq!(Transform::parse(step).expect(step).apply(&mut item, &customers()), Ok(true));
@@ -264,4 +264,106 @@ fn convert_reads_the_decimals_of_a_captured_row_as_numbers() {
     // The union's index, the length and 950.
     assert_eq!(converted("9.50").as_deref(), Some(&[0, 0, 0, 0, 1, 2, 4, 0x03, 0xb6][..]));
     assert_eq!((converted("NaN"), converted("9.505")), (None, None));
+}
+
+#[test]
+fn no_transform_changes_the_kind_of_a_change_event() {
+    let row = json!({ "user": "anna", "doc": crate::change_event::UNCHANGED });
+    let null = &Value::Null;
+    let events = [
+        ("r", null, &row),
+        ("c", null, &row),
+        ("u", &row, &row),
+        ("d", &row, null),
+        ("t", null, null),
+    ];
+    for text in [
+        "typed",
+        "filter .op or not value",
+        "rename .after.user .after.name",
+        "rename .op .after.op",
+        "project .op .before .after.doc",
+        "remove .after.user .before.user",
+        "mask .after.doc keep 4",
+        "compute .after.region = 'eu'",
+        "compute .after.doc = upper(.after.doc)",
+        "enrich customers by .after.user as .after.customer or fail",
+        "enrich customers by .before.user as .after.customer",
+        "route other if .after.user",
+        "class critical if .after.user",
+    ] {
+        let step = Transform::parse(text).expect(text);
+        for (op, before, after) in events {
+            let mut item = Item::new(json!({ "op": op, "before": before, "after": after }), 0);
+            assert_eq!(step.apply(&mut item, &customers()), Ok(true), "{text} {op}");
+            let found = &item.node().value["after"];
+            assert_eq!(
+                (found.is_null(), &found["doc"]),
+                (after.is_null(), &after["doc"]),
+                "{text} {op}"
+            );
+        }
+
+        let mut tombstone = Item::default();
+        assert_eq!(step.apply(&mut tombstone, &customers()), Ok(true), "{text}");
+        assert_eq!(tombstone.value, Payload::Nothing, "{text}");
+    }
+}
+
+/// An Avro record whose array has the decimals 0.53 and 5.3, which are the same byte, and a string.
+fn mixed_items() -> Item {
+    let schema = r#"{"type":"record","name":"R","fields":[{"name":"a","type":{"type":"array","items":[
+        {"type":"bytes","logicalType":"decimal","precision":2,"scale":2},
+        {"type":"fixed","name":"F","size":1,"logicalType":"decimal","precision":2,"scale":1}, "string"]}}]}"#;
+    let schema = Schema::parse(Format::Avro, schema, &[]).expect("a schema");
+    let data = [0, 0, 0, 0, 1, 6, 0, 2, 53, 2, 53, 4, 2, 53, 0];
+    let framed = keld_schemas::Framed::split(&data, None).expect("a prefix");
+    let json = framed.to_typed_json(&schema, Default::default()).expect("valid");
+    Item { value: Payload::Bytes(json.text.into()), types: json.types, ..Item::default() }
+}
+
+#[test]
+fn each_branch_of_a_union_keeps_its_type_through_transforms_and_a_topic() {
+    for (step, expected) in [
+        ("rename .a .b", r#"{"b":[0.53,5.3,"5"]}"#),
+        ("remove .a[0]", r#"{"a":[5.3,"5"]}"#),
+        ("rename .a[1] .b", r#"{"a":[0.53,"5"],"b":5.3}"#),
+        ("compute .a[2] = .a[1]", r#"{"a":[0.53,5.3,5.3]}"#),
+        ("mask .a[0] keep 1", r#"{"a":["***3",5.3,"5"]}"#),
+    ] {
+        let mut item = mixed_items();
+        for step in [step, "typed"] {
+            assert_eq!(
+                Transform::parse(step).expect(step).apply(&mut item, &customers()),
+                Ok(true)
+            );
+            crate::TypeHeaders::default().write(&mut item);
+            item.types = TypeTree::Unknown;
+            crate::TypeHeaders::default().read(&mut item);
+        }
+        assert_eq!(item.text(), expected);
+    }
+}
+
+#[test]
+fn a_type_header_that_was_copied_to_other_data_is_ignored() {
+    let mut item = mixed_items();
+    crate::TypeHeaders::default().write(&mut item);
+    item.value = Payload::Bytes(r#"{"a":["7"]}"#.into());
+    crate::TypeHeaders::default().read(&mut item);
+    assert_eq!((item.types, item.headers), (TypeTree::Unknown, Vec::new()));
+}
+
+#[test]
+fn a_number_without_a_unit_is_not_ordered_against_a_date() {
+    for (text, expected) in [
+        ("filter .attrs.card >= 2026-01-01", None),
+        ("filter not .attrs.card >= 2026-01-01", None),
+        ("compute .late = .attrs.card >= '2026-01-01'", None),
+        ("filter .attrs.card >= 2026-01-01 or .level = info", Some(true)),
+        ("filter .attrs.card >= 2026-01-01 and .level = warn", Some(false)),
+    ] {
+        let result = Transform::parse(text).expect(text).apply(&mut item(), &customers());
+        assert_eq!(result.ok(), expected, "{text}");
+    }
 }

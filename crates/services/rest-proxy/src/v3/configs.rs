@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use keld_client::{ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType};
+use keld_config::describe_configs::ConfigSource;
+use keld_config::is_state_option;
 use keld_types::{ErrorCode, TopicName};
 use serde::{Deserialize, Serialize};
 
@@ -117,7 +119,14 @@ impl Owner {
         }
     }
 
-    fn resource<'a>(&self, request: &'a Request, entry: ConfigEntry) -> Resource<'a, Config> {
+    fn resource<'a>(&self, request: &'a Request, mut entry: ConfigEntry) -> Resource<'a, Config> {
+        // The broker takes this proxy for one of Keld's tools, but its caller may be a topic manager.
+        if entry.source == ConfigSource::Topic.response_id() && is_state_option(&entry.name) {
+            entry.source = ConfigSource::Default.response_id();
+            entry.is_read_only = true;
+            entry.synonyms.clear();
+        }
+
         let (kind, parent, collection) = self.layout(request);
         let location = parent.child(collection, collection.trim_end_matches('s'), &entry.name);
         let source = entry.source_name();

@@ -5,6 +5,7 @@ use keld_pipes::change_event::SnapshotMark;
 use keld_tables::{CopyDefects, Table};
 
 use crate::dead_letters::rejected_changes;
+use crate::sinks::schema_hints::inferred_unit_warning;
 
 /// The defects of one topic's copy that its table has not stored yet.
 #[derive(Default)]
@@ -15,6 +16,8 @@ pub(super) struct DefectLog {
     rejected: Option<(i64, i64)>,
     /// Whether a text column has received a date or a timestamp as a number since the last commit.
     pub(super) has_numeric_times: bool,
+    /// A timestamp column that has received a number without a unit.
+    pub(super) column_without_unit: Option<String>,
 }
 
 impl DefectLog {
@@ -41,6 +44,11 @@ impl DefectLog {
             defects.has_rejected |= !mark.is_replaced_by(defects.snapshot, time_ms);
         }
         defects
+    }
+
+    /// A warning for either mode, which does not make the table a failed copy.
+    pub(super) fn unit_warning(&self, topic: &str) -> Option<String> {
+        Some(inferred_unit_warning(topic, self.column_without_unit.as_ref()?))
     }
 
     /// The warning for the table of `topic`, if it has defects.

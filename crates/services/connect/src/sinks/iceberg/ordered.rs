@@ -10,10 +10,9 @@ use keld_tables::unfinished_key_change;
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use super::TableSink;
-use crate::connector_traits::{Batch, Review, Sink as _, SinkContext};
+use crate::connector_traits::{Batch, Sink, SinkContext};
 use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError, rejection};
 use crate::pipe_error::PipeError;
-use crate::schema_decoding::Decoding;
 
 const RESTORED: &str = "a table has lost records that it had: writing them again";
 
@@ -46,7 +45,7 @@ impl OrderedTables {
         }
     }
 
-    async fn apply(&mut self, batch: OrderedBatch) -> Result<(), PipeError> {
+    async fn apply(&mut self, batch: OrderedBatch) -> Result<(), WriteError> {
         let ends_unit = batch.ends_unit;
         for (topic, records) in &batch.records {
             if let Some((item, _)) = records.last() {
@@ -54,9 +53,10 @@ impl OrderedTables {
             }
         }
         for batch in by_partition(batch) {
-            let outcome = self.sink.buffer(&batch).await?;
+            let topic = &batch.partition.topic;
+            let outcome = self.sink.buffer(&batch).await.map_err(|it| WriteError::of(topic, it))?;
             if let Some((index, reason)) = outcome.refused.first() {
-                return Err(rejection(&batch.partition.topic, &batch.items[*index], reason));
+                return Err(WriteError::of(topic, rejection(topic, &batch.items[*index], reason)));
             }
         }
 
@@ -77,7 +77,7 @@ impl OrderedTables {
     }
 
     /// Writes the buffered rows of every table, and commits them if they end a unit.
-    async fn commit(&mut self, ends_unit: bool) -> Result<(), PipeError> {
+    async fn commit(&mut self, ends_unit: bool) -> Result<(), WriteError> {
         let mut committed = Vec::new();
         for (topic, table) in self.sink.tables.iter_mut().filter(|(_, it)| it.since.is_some()) {
             if !ends_unit {
@@ -88,11 +88,20 @@ impl OrderedTables {
                         buffer.held = unfinished_key_change(&buffer.rows);
                     }
                 }
-                table.writer.catalog.begin_staging().await?;
+                table
+                    .writer
+                    .catalog
+                    .begin_staging()
+                    .await
+                    .map_err(|it| WriteError::of(topic, it))?;
             }
-            table.writer.flush(&mut table.partitions).await?;
+            table
+                .writer
+                .flush(&mut table.partitions)
+                .await
+                .map_err(|it| WriteError::of(topic, it))?;
             if table.partitions.values().any(|buffer| buffer.must_rewind) {
-                return Err(PipeError::unavailable(RESTORED));
+                return Err(PipeError::unavailable(RESTORED).into());
             }
 
             let mut flushed = Vec::new();
@@ -108,8 +117,8 @@ impl OrderedTables {
         if !ends_unit {
             return Ok(());
         }
-        for (_, table, _) in &mut committed {
-            table.writer.catalog.commit_staged().await?;
+        for (topic, table, _) in &mut committed {
+            table.writer.catalog.commit_staged().await.map_err(|it| WriteError::of(topic, it))?;
         }
 
         // Compaction comes last, so that the tables differ for as short a time as possible.
@@ -136,20 +145,21 @@ fn by_partition(batch: OrderedBatch) -> Vec<Batch> {
 }
 
 impl OrderedSink for OrderedTables {
-    fn decoding(&self) -> Decoding {
-        self.sink.decoding()
+    fn tables(&mut self) -> &mut dyn Sink {
+        &mut self.sink
     }
 
     fn begin(
         &mut self,
         topics: InputTopics,
         partitions: Vec<TopicPartition>,
-    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, PipeError>> {
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, WriteError>> {
         Box::pin(async move {
             let mut offsets = BTreeMap::new();
             for partition in partitions {
                 let (id, count) = topics.get(&partition.topic).cloned().unwrap_or_default();
-                self.sink.assign(&partition, id, count, "").await?;
+                let assigned = self.sink.assign(&partition, id, count, "").await;
+                assigned.map_err(|error| WriteError::of(&partition.topic, error))?;
                 let stored = self.stored(&partition);
                 offsets.insert(partition, stored);
             }
@@ -158,7 +168,7 @@ impl OrderedSink for OrderedTables {
     }
 
     fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>> {
-        Box::pin(async move { self.apply(batch).await.map_err(WriteError::Failed) })
+        Box::pin(self.apply(batch))
     }
 
     fn has_uncommitted(&self) -> bool {
@@ -170,7 +180,7 @@ impl OrderedSink for OrderedTables {
         table.and_then(|table| table.partitions.get(partition)).map_or(0, |buffer| buffer.stored)
     }
 
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
-        self.sink.review()
+    fn commit_buffered(&mut self) -> BoxFuture<'_, Result<(), WriteError>> {
+        Box::pin(self.commit(true))
     }
 }

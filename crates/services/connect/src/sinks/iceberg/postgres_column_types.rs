@@ -12,8 +12,8 @@ use keld_tables::{Layout, TypeHint};
 use serde_json::Value;
 
 use crate::connector_traits::Batch;
+use crate::input_tables::InputTables;
 use crate::pipe_error::PipeError;
-use crate::postgres::captured_tables;
 
 /// The cached column types of one topic.
 #[derive(Default)]
@@ -34,14 +34,14 @@ impl SourceTypes {
     /// before, or starts a snapshot.
     pub(super) async fn hint(
         &mut self,
-        client: &Client,
+        (client, sources): (&Client, &InputTables),
         batch: &Batch,
         has_times: bool,
     ) -> Result<Option<Arc<TypeHint>>, PipeError> {
         let fields = newest_fields(&batch.items);
         let snapshot = batch.items.last().map_or(0, |item| SnapshotMark::of(&item.headers).id);
         if snapshot > self.snapshot || fields.iter().any(|name| !self.fields.contains(name)) {
-            let columns = captured_tables::columns(client, batch.partition.topic.as_str()).await?;
+            let columns = sources.columns(client, batch.partition.topic.as_str()).await?;
             self.hint = Some(Arc::new(TypeHint::of_change_events(&columns, has_times)));
             let times = columns.iter().filter(|column| {
                 column.of.is_temporal() && column.of.debezium_time_name().is_some()

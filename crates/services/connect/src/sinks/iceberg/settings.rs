@@ -10,8 +10,10 @@ use keld_pipes::{Kind, Options, Pipe, PipeDirection, Setting, SettingType};
 use keld_tables::{ColumnRules, Mode, TimeTransform, TypeHint};
 use keld_types::GroupId;
 
+use super::cloud_store;
 use super::rest_client::RestClient;
 use super::storage::{self, Storage};
+use crate::failed_tables::ISOLATE_TABLES;
 use crate::pipe_context::group_id;
 use crate::pipe_error::PipeError;
 use crate::worker_context::{AllowedDirectories, CA_CERTIFICATES};
@@ -24,7 +26,7 @@ pub(super) const KIND: Kind = Kind {
             name: "location",
             default: Some(""),
             form: SettingType::Text,
-            about: "a directory or s3://BUCKET/PREFIX, under which each table is stored by topic name; required unless a catalog chooses it",
+            about: "a directory, or a bucket and prefix after s3://, gs://, az:// or abfss://, under which each table is stored by topic name; required unless a catalog chooses it",
         },
         Setting {
             name: "mode",
@@ -41,9 +43,10 @@ pub(super) const KIND: Kind = Kind {
         Setting {
             name: "transactions",
             default: Some("false"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether each commit has only whole transactions of a source with source.transactions=true, in commit order; the sink then runs on one node",
+            form: SettingType::Word(&["true", "false", "auto"]),
+            about: "whether each commit has only whole transactions of a source with source.transactions=true, in commit order; the sink then runs on one node; auto is true if one such source writes all input topics",
         },
+        ISOLATE_TABLES,
         Setting {
             name: "transaction.bytes",
             default: Some("134217728"),
@@ -187,6 +190,11 @@ pub(super) const KIND: Kind = Kind {
         storage::S3_KEY,
         storage::S3_SECRET,
         storage::S3_SESSION_TOKEN,
+        cloud_store::CREDENTIALS,
+        cloud_store::CREDENTIALS_ENDPOINT,
+        cloud_store::ENDPOINT,
+        cloud_store::ACCOUNT,
+        cloud_store::SECRET,
         CA_CERTIFICATES,
     ],
 };
@@ -273,7 +281,11 @@ impl Settings {
             ),
             ("sink.partition.column", rules.partitioning.is_some(), "sink.partition"),
             ("sink.source.times", rules.mode == Mode::Upsert, "sink.mode=upsert"),
-            ("sink.transaction.bytes", options.is("transactions"), "sink.transactions=true"),
+            (
+                "sink.transaction.bytes",
+                options.text("transactions") != "false",
+                "sink.transactions=true",
+            ),
             ("sink.index.bytes", rules.mode == Mode::Upsert, "sink.mode=upsert"),
         ] {
             let mut set = pipe.settings.iter().filter(|(_, value)| !value.is_empty());

@@ -1,15 +1,16 @@
-//! Reads and writes the files of a table in a local directory or in S3.
+//! Reads and writes the files of a table in a local directory or in an object store.
 
 use std::path::{Component, Path};
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_config::SslOptions;
+use keld_config::{RemoteStoreOptions, SslOptions};
 use keld_env::Env;
-use keld_object_store::{Backend, ObjectStore, StoreConfig};
+use keld_object_store::{Backend, ObjectStore, StoreConfig, StoreError};
 use keld_pipes::{Options, Setting, SettingType};
 use keld_tables::{DataFile, EncodedFile, FileParts, Projection, relative_path};
 
+use super::cloud_store;
 use super::vended_credentials::VendedCredentials;
 use crate::pipe_error::PipeError;
 use crate::worker_context::AllowedDirectories;
@@ -111,6 +112,16 @@ impl Storage {
         credentials: Option<VendedCredentials>,
     ) -> Result<TableStore, PipeError> {
         let (options, location) = (&self.options, location.trim_end_matches('/'));
+        if credentials.is_none()
+            && let Some(remote) =
+                cloud_store::options(location, |name| options.text(name), &self.folders)?
+        {
+            let remote = RemoteStoreOptions { timeout: TIMEOUT, ..remote };
+            let tls = self.tls.clone();
+            let open = move |env: &Env| keld_object_store::open_remote_with_tls(env, &remote, tls);
+            return self.table_store(location, None, open).await;
+        }
+
         let optional = |name: &str| Some(options.text(name)).filter(|text| !text.is_empty());
         let without = |schemes: &[&str]| schemes.iter().find_map(|it| location.strip_prefix(it));
         let (backend, prefix) = if let Some(rest) = without(&["s3://", "s3a://", "s3n://"]) {
@@ -140,20 +151,30 @@ impl Storage {
             });
             let invalid = || {
                 PipeError::config(format!(
-                    "{location} must be an absolute directory or s3://BUCKET/PREFIX"
+                    "{location} must be an absolute directory or s3://BUCKET/PREFIX, or start with gs://, az:// or abfss://"
                 ))
             };
             self.folders.check(existing.ok_or_else(invalid)?)?;
             (Backend::Directory(root.into()), "")
         };
         let (prefix, tls) = (prefix.to_owned(), self.tls.clone());
-        let (config, env) =
-            (StoreConfig { backend, prefix, tls, timeout: TIMEOUT }, self.env.clone());
-        let store = self.env.block("open a store", move || keld_object_store::open(&env, &config));
+        let config = StoreConfig { backend, prefix, tls, timeout: TIMEOUT };
+        self.table_store(location, credentials, move |env| keld_object_store::open(env, &config))
+            .await
+    }
+
+    async fn table_store(
+        &self,
+        location: &str,
+        credentials: Option<VendedCredentials>,
+        open: impl FnOnce(&Env) -> Result<Arc<dyn ObjectStore>, StoreError> + Send + 'static,
+    ) -> Result<TableStore, PipeError> {
+        let env = self.env.clone();
+        let store = self.env.block("open a store", move || open(&env));
         let objects = store.await.ok_or_else(|| {
             PipeError::unavailable("internal error while opening a table's storage")
         })??;
-        let has_latest_file = options.is("latest.file");
+        let has_latest_file = self.options.is("latest.file");
         Ok(TableStore { objects, location: location.to_owned(), has_latest_file, credentials })
     }
 }

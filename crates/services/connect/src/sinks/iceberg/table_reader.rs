@@ -73,8 +73,8 @@ impl IcebergReader {
         let table = self.catalog.current().await?;
         self.loader().load_deletes(&table).await?;
 
-        let Settings { rules, has_source_times, .. } = &*self.catalog.settings;
-        let checksums = RowChecksums::new(rules, &table, &self.columns, *has_source_times)?;
+        let Settings { rules, .. } = &*self.catalog.settings;
+        let checksums = RowChecksums::new(rules, &table, &self.columns)?;
         let files = table.data_files().cloned().collect();
         Ok(TableVersion { table, files, checksums: Arc::new(checksums) })
     }

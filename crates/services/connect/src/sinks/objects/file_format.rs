@@ -1,6 +1,7 @@
 //! Encodes records as JSON Lines, CSV or Parquet files, and names the files. Does no I/O.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -11,13 +12,17 @@ use serde_json::{Map, Value};
 
 use super::commit_log::OutputFile;
 use crate::pipe_error::PipeError;
+use crate::schema_decoding::Decoding;
 use crate::sinks::iceberg::declared_columns;
+use crate::sinks::schema_hints::inferred_unit_warning;
 
 /// The format and the directories of a sink's files.
 pub(super) struct FileLayout {
     format: Format,
     /// The `strftime` pattern of a record's directory, with a trailing slash unless it is empty.
     directory: &'static str,
+    /// The first warning about a file's values.
+    pub(super) warning: OnceLock<String>,
 }
 
 enum Format {
@@ -94,7 +99,15 @@ impl FileLayout {
             "hour" => "date=%Y-%m-%d/hour=%H/",
             _ => "",
         };
-        Ok(Self { format, directory })
+        Ok(Self { format, directory, warning: OnceLock::new() })
+    }
+
+    pub(super) fn decoding(&self) -> Decoding {
+        match self.format {
+            Format::JsonLines => Decoding::JsonLines,
+            Format::Csv { .. } => Decoding::Csv,
+            Format::Parquet { .. } => Decoding::Columns,
+        }
     }
 
     /// Converts an item for buffering. In the text formats, the record's value is its line.
@@ -144,7 +157,11 @@ impl FileLayout {
                     ("csv", join_lines(csv_line(fields.iter().cloned().map(Some)), &records))
                 }
                 Format::Parquet { declared } => {
-                    ("parquet", standalone_file(declared.clone(), records)?)
+                    let (content, without_unit) = standalone_file(declared.clone(), records)?;
+                    if let Some(column) = without_unit {
+                        self.warning.get_or_init(|| inferred_unit_warning(topic, &column));
+                    }
+                    ("parquet", content)
                 }
             };
             let name = format!("{partition:05}-{offset:020}-{token:016x}.{extension}");

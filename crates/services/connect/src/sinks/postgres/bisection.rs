@@ -59,8 +59,8 @@ fn explain_rejection(target: &TargetTable, item: &Item, reason: &PipeError) -> S
         return reason.to_string();
     }
     format!(
-        "a row for table {} has a NUL character, which PostgreSQL cannot store ({reason}): correct \
-         or delete the row in the source, then run `keld pipe resync`",
+        "a row for table {} has a NUL character, which PostgreSQL cannot store ({reason}): set \
+         sink.unsupported=replace to store U+FFFD instead",
         target.name
     )
 }

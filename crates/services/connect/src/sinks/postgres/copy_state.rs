@@ -3,6 +3,8 @@
 //! It is the row of `keld_offsets` with the partition −1, so it needs no further privilege, and is
 //! restored together with the table. Its row lock orders the writers of one copy, and the deletes
 //! of a parent table against the writes of its children.
+//!
+//! Its column `topic_id` holds the table's name with the schema, because `pg_restore` changes OIDs.
 
 use std::collections::BTreeSet;
 
@@ -59,6 +61,11 @@ impl CopyState {
         &items[items.partition_point(is_replaced)..]
     }
 
+    /// Whether `target` drops the source's key, and so is a log of its changes.
+    pub(super) fn is_change_log(&self, target: &TargetTable) -> bool {
+        target.keys.is_empty() && !self.key.is_empty() && !self.was_keyless
+    }
+
     /// Notes whether the source of `items` has a key. Fails if it has gained one that `target` lacks.
     fn follow_key(&mut self, target: &TargetTable, items: &[Item]) -> Result<(), PipeError> {
         let Some(key) = first_key(self.current(items)) else { return Ok(()) };
@@ -97,6 +104,14 @@ pub(super) fn are_changes(items: &[Item]) -> bool {
     items.iter().any(|item| SnapshotMark::of(&item.headers).id > 0) || first_key(items).is_some()
 }
 
+/// The SQL expression for the schema and name of the table whose OID is the SQL expression `oid`.
+pub(super) fn qualified_name(oid: &str) -> String {
+    format!(
+        "(SELECT format('%s.%I', named.relnamespace::regnamespace, named.relname) \
+         FROM pg_class named WHERE named.oid = {oid})"
+    )
+}
+
 fn first_key(items: &[Item]) -> Option<Vec<String>> {
     // A batch may start with a tombstone and a `TRUNCATE`.
     items.iter().take(3).find_map(source_key)
@@ -126,20 +141,25 @@ impl LockedCopy {
             connection.rows(&insert).await?;
         }
 
+        let name = format!("coalesce({}, topic_id)", qualified_name(&oid.to_string()));
         // All writers lock in the same order, so they cannot deadlock.
         let lock = format!(
-            "SELECT {row}, refused FROM keld_offsets WHERE part = -1 AND ({row} \
+            "SELECT {row}, topic_id = {name}, refused FROM keld_offsets WHERE part = -1 AND ({row} \
              OR (refused::json ->> 'table')::oid IN (\
                  SELECT conrelid FROM pg_constraint WHERE contype = 'f' AND confrelid = {oid})) \
              ORDER BY pipe, topic FOR UPDATE"
         );
         let mut stored = CopyState::default();
         let mut copies = Vec::new();
-        for [is_own, text] in connection.texts(&lock).await? {
+        for [is_own, has_name, text] in connection.texts(&lock).await? {
             let state: CopyState = serde_json::from_str(&text).unwrap_or_default();
             copies.extend((!state.key.is_empty()).then_some(state.table));
             if is_own == "t" {
                 stored = state;
+                if has_name != "t" {
+                    let update = format!("UPDATE keld_offsets SET topic_id = {name} WHERE {row}");
+                    connection.rows(&update).await?;
+                }
             }
         }
 

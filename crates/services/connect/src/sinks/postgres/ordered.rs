@@ -7,12 +7,11 @@ use keld_pipes::Item;
 use keld_types::{Offset, TopicPartition};
 
 use super::PostgresSink;
-use super::transactions::TransactionError;
-use crate::connector_traits::{Review, Sink as _, SinkContext};
+
+use crate::connector_traits::{Sink, SinkContext};
 use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError};
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
-use crate::schema_decoding::Decoding;
 
 struct OrderedPostgres {
     sink: PostgresSink,
@@ -25,7 +24,7 @@ pub(crate) fn open_ordered(ctx: &SinkContext) -> Result<Box<dyn OrderedSink>, Pi
 }
 
 impl OrderedPostgres {
-    async fn apply(&mut self, batch: OrderedBatch) -> Result<(), TransactionError> {
+    async fn apply(&mut self, batch: OrderedBatch) -> Result<(), WriteError> {
         let is_stored =
             |(at, next): &(TopicPartition, Offset)| self.sink.written.get(at) == Some(&next.get());
         if batch.positions.iter().all(is_stored) {
@@ -38,10 +37,12 @@ impl OrderedPostgres {
         };
         for (topic, records) in batch.records {
             let items: Vec<Item> = records.into_iter().map(|(item, _)| item).collect();
-            self.sink.write_in_transaction(&mut connection, &topic, &items).await?;
+            let items = self.sink.with_column_names(&topic, &items).await?.unwrap_or(items);
+            let written = self.sink.write_in_transaction(&mut connection, &topic, &items).await;
+            written.map_err(|error| WriteError::of(&topic, error))?;
         }
         if batch.ends_unit {
-            return self.sink.commit_transaction(connection, batch.positions).await;
+            return Ok(self.sink.commit_transaction(connection, batch.positions).await?);
         }
         self.transaction = Some(connection);
         Ok(())
@@ -49,15 +50,15 @@ impl OrderedPostgres {
 }
 
 impl OrderedSink for OrderedPostgres {
-    fn decoding(&self) -> Decoding {
-        self.sink.decoding()
+    fn tables(&mut self) -> &mut dyn Sink {
+        &mut self.sink
     }
 
     fn begin(
         &mut self,
         topics: InputTopics,
         partitions: Vec<TopicPartition>,
-    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, PipeError>> {
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, i64>, WriteError>> {
         Box::pin(async move {
             let sink = &mut self.sink;
             sink.topics = topics;
@@ -70,20 +71,7 @@ impl OrderedSink for OrderedPostgres {
     }
 
     fn write(&mut self, batch: OrderedBatch) -> BoxFuture<'_, Result<(), WriteError>> {
-        Box::pin(async move {
-            let applied = self.apply(batch).await;
-            applied.map_err(|error| match error {
-                TransactionError::Rejected { topic, reason }
-                    if self.sink.deletes_stale_rows(&topic) =>
-                {
-                    WriteError::Rejected { topic, reason }
-                }
-                TransactionError::Rejected { reason, .. }
-                | TransactionError::UnfitTable(reason)
-                | TransactionError::Database(reason) => WriteError::Failed(reason),
-                TransactionError::OffsetsMoved => WriteError::Failed(PipeError::unavailable(error)),
-            })
-        })
+        Box::pin(self.apply(batch))
     }
 
     fn has_uncommitted(&self) -> bool {
@@ -92,9 +80,5 @@ impl OrderedSink for OrderedPostgres {
 
     fn stored(&self, partition: &TopicPartition) -> i64 {
         self.sink.written.get(partition).copied().unwrap_or(0)
-    }
-
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
-        self.sink.review()
     }
 }

@@ -11,7 +11,7 @@ use keld_types::TopicName;
 use super::copy_state::CopyState;
 use super::{PostgresSink, tables};
 use crate::pipe_error::PipeError;
-use crate::postgres::{PgConnection, captured_tables};
+use crate::postgres::PgConnection;
 use crate::source_offsets::to_value;
 
 /// Whether `column` cannot take the type of `source` by being widened, and is not wider itself.
@@ -69,11 +69,11 @@ impl PostgresSink {
         &mut self,
         connection: &mut PgConnection,
         topic: &TopicName,
-        name: &str,
+        (name, oid): (&str, u32),
     ) -> Result<(), PipeError> {
-        let source = captured_tables::table(&self.client, topic.as_str()).await?;
+        let source = self.source(topic).await?;
         let Some(source) = source.filter(|it| it.fits_snapshot()) else { return Ok(()) };
-        let (oid, _) = tables::version(connection, name).await?.unwrap_or_default();
+
         let mut key: Vec<String> =
             source.columns.iter().filter(|it| it.is_key).map(|it| it.name.clone()).collect();
         key.sort_unstable();

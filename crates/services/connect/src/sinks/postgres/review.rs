@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use keld_client::ClientError;
 use keld_pipes::postgres::literal;
+use keld_pipes::{TableState, TableStatuses};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::PostgresSink;
@@ -37,6 +38,7 @@ impl PostgresSink {
         let mut differences = Vec::new();
         self.incomplete_tables.clear();
         self.defects.clear();
+        self.differing = TableStatuses::default();
         self.review_at = self.env.clock.monotonic() + INTERVAL;
         for [topic, .., state] in &rows {
             let state: CopyState = serde_json::from_str(state).unwrap_or_default();
@@ -44,23 +46,35 @@ impl PostgresSink {
             let is_assigned = self.written.keys().any(|partition| partition.topic == topic);
             if state.has_rejected && is_assigned {
                 let table = self.table_of(&topic);
+                self.differing.raise(topic.as_str(), TableState::Failed, &rejected_changes(&table));
                 self.incomplete_tables.push(table);
             }
             if is_assigned {
                 let table = self.table_of(&topic);
-                self.defects.extend(state.defects.iter().map(|defect| defect.warning(&table)));
+                for warning in state.defects.iter().map(|defect| defect.warning(&table)) {
+                    self.differing.raise(topic.as_str(), TableState::Failed, &warning);
+                    self.defects.push(warning);
+                }
             }
             if state.has_marks && is_assigned {
                 let ended = self.ended_snapshot(&topic, &state, &rows).await;
                 let ended = ended?;
                 let difference = self.sweep(connection, &topic, ended).await;
-                differences.extend(difference.map_err(|error| self.explain(&topic, error))?);
+                if let Some(reason) = difference.map_err(|error| self.explain(&topic, error))? {
+                    self.differing.raise(topic.as_str(), TableState::Failed, &reason);
+                    differences.push(reason);
+                }
             }
         }
         let difference = Some(differences.join("; ")).filter(|text| !text.is_empty());
 
         // This comes last, because an error would lose the rewinds.
-        let mut review = Review { difference, warning: self.warning(), rewinds: Vec::new() };
+        let mut review = Review {
+            difference,
+            warning: self.warning(),
+            rewinds: Vec::new(),
+            tables: self.differing.clone(),
+        };
         for (partition, written) in &mut self.written {
             let id = self.topics.get(&partition.topic).map(|(id, _)| id);
             let index = partition.partition.to_string();
@@ -81,7 +95,8 @@ impl PostgresSink {
         let tables = self.incomplete_tables.join(", ");
         let rejected = (!tables.is_empty()).then(|| rejected_changes(&tables));
         let warnings = self.defects.iter().cloned().chain(self.narrow_columns()).chain(rejected);
-        warnings.reduce(|one, other| one + "; " + &other)
+        let shared = super::tables::shared_table_warning(&self.table, &self.from);
+        warnings.chain(shared).reduce(|one, other| one + "; " + &other)
     }
 
     /// Returns the ID of the topic's newest snapshot, if the rows of all partitions are written.
@@ -161,7 +176,7 @@ impl PostgresSink {
         let is_settled =
             self.snapshot_rows_at.get(topic).is_none_or(|at| now >= *at + SNAPSHOT_GRACE);
         Ok(if is_complete && has_unconfirmed && is_settled {
-            let can_enable = !self.applies_snapshots && !self.shares_table(topic);
+            let can_enable = !self.deletes_stale_rows(topic) && !self.shares_table(topic);
             let setting = if can_enable { "set sink.snapshot.delete=true, " } else { "" };
             Some(format!(
                 "table {name} has rows that the newest snapshot of {topic} lacks, with their keys \

@@ -2,19 +2,40 @@
 
 use std::collections::BTreeMap;
 
-use keld_client::Client;
 use keld_env::Env;
-use keld_pipes::postgres::{Column, Type, identifier, literal, quoted};
+use keld_pipes::Options;
+use keld_pipes::postgres::{Column, Type, identifier, literal, quoted, replacements};
 use keld_pipes::postgres_upsert::{TargetColumn, Writable, new_table};
-use keld_pipes::{Item, Options};
 
 use super::bisection::UNIQUE_VIOLATION;
 use crate::pipe_error::PipeError;
-use crate::postgres::{PgConfig, PgConnection, captured_tables};
+use crate::postgres::captured_tables::CapturedTable;
+use crate::postgres::{PgConfig, PgConnection};
 
 /// The SQLSTATEs of a `CREATE TABLE IF NOT EXISTS` that loses a race with another session. The last
 /// two are `duplicate_table` and `duplicate_object`.
 const CREATED_CONCURRENTLY: [&str; 3] = [UNIQUE_VIOLATION, "42P07", "42710"];
+
+const HAS_TRIGGERS: &str = "EXISTS (SELECT FROM pg_trigger WHERE tgrelid = attrelid \
+    OR tgrelid IN (SELECT relid FROM pg_partition_tree(attrelid)))";
+
+/// The optional parts of a [`TableVersion`].
+#[derive(Default)]
+pub(super) struct TableChecks {
+    /// The SQL condition on `attrelid` for [`TableVersion::is_own`].
+    pub(super) creator: Option<String>,
+    pub(super) triggers: bool,
+}
+
+/// All that the sink checks about a table before each batch.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub(super) struct TableVersion {
+    pub(super) oid: u32,
+    /// A text that changes with the columns and the primary key.
+    structure: String,
+    pub(super) is_own: bool,
+    pub(super) has_triggers: bool,
+}
 
 /// Returns the table for the records of `topic`, given the setting `sink.table`.
 pub(crate) fn table_name(setting: &str, topic: &str) -> String {
@@ -24,32 +45,34 @@ pub(crate) fn table_name(setting: &str, topic: &str) -> String {
     }
 }
 
-/// Returns the name of the source table whose changes go to `topic`, if that name has characters
-/// that were replaced in the topic's name, as in `Order Lines`.
-async fn source_name(client: &Client, topic: &str) -> Result<Option<String>, PipeError> {
-    let name = captured_tables::table(client, topic).await?.and_then(|table| table.name);
+/// Returns the name of the `source` table, if it has characters that were replaced in its topic's
+/// name, as in `Order Lines`.
+fn source_name(source: &CapturedTable) -> Option<String> {
     let is_replaced = |letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter);
-    let name = name.map(|(_, name)| name);
-    Ok(name.filter(|name| name.contains(is_replaced) && !name.contains(['.', '"'])))
+    let name = source.name.clone().map(|(_, name)| name);
+    name.filter(|name| name.contains(is_replaced) && !name.contains(['.', '"']))
+}
+
+pub(super) async fn exists(connection: &mut PgConnection, table: &str) -> Result<bool, PipeError> {
+    Ok(version(connection, table, &TableChecks::default()).await?.is_some())
 }
 
 /// Returns the name of the table for the records of `topic`, and whether it exists.
 pub(crate) async fn find_table(
-    client: &Client,
     connection: &mut PgConnection,
-    setting: &str,
-    topic: &str,
+    (setting, topic): (&str, &str),
+    source: Option<&CapturedTable>,
 ) -> Result<(String, bool), PipeError> {
     let mut name = table_name(setting, topic);
-    let mut exists = version(connection, &name).await?.is_some();
-    if !exists
+    let mut is_found = exists(connection, &name).await?;
+    if !is_found
         && setting.is_empty()
-        && let Some(source_name) = source_name(client, topic).await?
+        && let Some(source_name) = source.and_then(source_name)
     {
         name = source_name;
-        exists = version(connection, &name).await?.is_some();
+        is_found = exists(connection, &name).await?;
     }
-    Ok((name, exists))
+    Ok((name, is_found))
 }
 
 /// Returns the columns of `table`, or none if it does not exist.
@@ -78,6 +101,7 @@ pub(super) async fn columns(
             sql_type: String::new(),
             writable,
             checked_type: None,
+            replaces_nul: false,
         });
     }
     let types: Vec<Type> = columns.iter().map(|column| column.of).collect();
@@ -87,22 +111,30 @@ pub(super) async fn columns(
     Ok(columns)
 }
 
-/// Returns the OID of `table` and a text that changes with its columns and its primary key, or
-/// `None` if it does not exist.
+/// Reads the version of `table` with one query. Returns `None` if it does not exist.
 pub(super) async fn version(
     connection: &mut PgConnection,
     table: &str,
-) -> Result<Option<(u32, String)>, PipeError> {
+    checks: &TableChecks,
+) -> Result<Option<TableVersion>, PipeError> {
+    let is_own = checks.creator.as_deref().unwrap_or("false");
+    let has_triggers = if checks.triggers { HAS_TRIGGERS } else { "false" };
     let query = format!(
         "SELECT attrelid, concat(string_agg(concat_ws(' ', attname, atttypid, atttypmod, \
              attidentity, attgenerated), ',' ORDER BY attnum), \
-             (SELECT indkey FROM pg_index WHERE indrelid = attrelid AND indisprimary)) \
+             (SELECT indkey FROM pg_index WHERE indrelid = attrelid AND indisprimary)), \
+         {is_own}, {has_triggers} \
          FROM pg_attribute WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped \
          GROUP BY attrelid",
         literal(&quoted(table))
     );
     let row = connection.texts(&query).await?.pop();
-    Ok(row.map(|[oid, text]| (oid.parse().unwrap_or_default(), text)))
+    Ok(row.map(|[oid, structure, is_own, has_triggers]| TableVersion {
+        oid: oid.parse().unwrap_or_default(),
+        structure,
+        is_own: is_own == "t",
+        has_triggers: has_triggers == "t",
+    }))
 }
 
 /// Compares `columns` with those of the `source` table. A time column gets the source's precision,
@@ -117,25 +149,28 @@ pub(super) fn adopt_source_types(columns: &mut [TargetColumn], source: &[Column]
     }
 }
 
-/// Returns the statement that adds the `source` table's columns in `items` to `table`, and widens
+/// Returns the statement that adds the `wanted` columns of the `source` table to `table`, and widens
 /// its `columns` to the source's types, or `None` if there is nothing to do.
 pub(super) async fn alter_statement(
     connection: &mut PgConnection,
     table: &str,
     columns: &[TargetColumn],
     source: &[Column],
-    items: &[Item],
+    wanted: Vec<Column>,
 ) -> Result<Option<String>, PipeError> {
     let mut actions = Vec::new();
     let mut types = Vec::new();
-    for wanted in new_table::columns_for(items, source) {
+    for wanted in wanted {
         let captured = source.iter().find(|it| it.name == wanted.name);
         let is_wider =
             |it: &TargetColumn| captured.is_some_and(|from| from.of.is_wider_than(it.of));
         let name = identifier(&wanted.name);
         actions.push(match columns.iter().find(|column| column.name == wanted.name) {
             // The source table may have lost the column since these records were written.
-            None if !source.is_empty() => format!("ADD COLUMN IF NOT EXISTS {name}"),
+            None if !source.is_empty() => {
+                check_name(table, &wanted.name)?;
+                format!("ADD COLUMN IF NOT EXISTS {name}")
+            }
             Some(it) if it.writable == Writable::Always && is_wider(it) => {
                 format!("ALTER COLUMN {name} TYPE")
             }
@@ -152,18 +187,24 @@ pub(super) async fn alter_statement(
     Ok(Some(format!("ALTER TABLE {} {}", quoted(table), actions.join(", "))))
 }
 
-/// Returns the statement that creates `table` for `items` of `topic`, or `None` if they give no columns.
+fn check_name(table: &str, column: &str) -> Result<(), PipeError> {
+    let Some(replacement) = replacements::column_name(column) else { return Ok(()) };
+    Err(PipeError::config(format!(
+        "PostgreSQL cannot give table {table} a column {column}: add a `rename` transform, or for \
+         a mysql source set sink.unsupported=replace, which names it {replacement}"
+    )))
+}
+
+/// Returns the statement that creates `table`, or `None` if there are no `columns`.
 pub(super) async fn create_statement(
-    client: &Client,
     connection: &mut PgConnection,
     table: &str,
-    topic: &str,
-    items: &[Item],
+    columns: &[Column],
 ) -> Result<Option<String>, PipeError> {
-    let columns = new_table::columns_for(items, &captured_tables::columns(client, topic).await?);
+    columns.iter().try_for_each(|column| check_name(table, &column.name))?;
     let types: Vec<Type> = columns.iter().map(|column| column.of).collect();
     let type_names = connection.type_names(&types).await?;
-    Ok((!columns.is_empty()).then(|| new_table::create_statement(table, &columns, &type_names)))
+    Ok((!columns.is_empty()).then(|| new_table::create_statement(table, columns, &type_names)))
 }
 
 /// Runs `statement`, which creates `table`. A permission error names the missing grant.
@@ -235,7 +276,7 @@ pub(crate) async fn check(
 
 /// Warns of two topics that get the same table by default, such as those of `eu.orders` and
 /// `us.orders`.
-fn shared_table_warning(setting: &str, topics: &[String]) -> Option<String> {
+pub(super) fn shared_table_warning(setting: &str, topics: &[String]) -> Option<String> {
     if !setting.is_empty() {
         return None;
     }

@@ -24,20 +24,17 @@ pub(super) const REPLICA_ROLE: &str = "SELECT set_config('session_replication_ro
 
 /// The reason why a transaction of the source was not written.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum TransactionError {
-    #[error("{reason}")]
-    Rejected { topic: TopicName, reason: PipeError },
+enum TransactionError {
+    /// The table, as it was described, does not admit a record.
     #[error("{0}")]
     UnfitTable(PipeError),
-    #[error("keld_offsets has changed: the database was restored, or another pipe has this name")]
-    OffsetsMoved,
     #[error(transparent)]
     Database(#[from] PipeError),
 }
 
 impl TransactionError {
-    pub(super) fn rejected(topic: &TopicName, item: &Item, reason: String) -> Self {
-        Self::Rejected { topic: topic.clone(), reason: rejection(topic, item, &reason) }
+    fn rejected(topic: &TopicName, item: &Item, reason: &str) -> Self {
+        Self::UnfitTable(rejection(topic, item, reason))
     }
 }
 
@@ -48,7 +45,7 @@ fn check_refused(
     refused: Vec<(usize, String)>,
 ) -> Result<(), TransactionError> {
     match refused.into_iter().min() {
-        Some((index, reason)) => Err(TransactionError::rejected(topic, &items[index], reason)),
+        Some((index, reason)) => Err(TransactionError::rejected(topic, &items[index], &reason)),
         None => Ok(()),
     }
 }
@@ -80,13 +77,15 @@ impl PostgresSink {
     }
 
     /// Opens a transaction that excludes other writers of the pipe.
-    pub(super) async fn begin_transaction(&mut self) -> Result<PgConnection, TransactionError> {
+    pub(super) async fn begin_transaction(&mut self) -> Result<PgConnection, PipeError> {
         let mut connection = self.connected().await?;
         let name = literal(&format!("keld pipe {}", self.pipe));
         connection.rows(&format!("BEGIN; SELECT pg_advisory_xact_lock(hashtext({name}))")).await?;
         let stored = self.stored_offsets(&mut connection).await?;
         if stored != self.written {
-            return Err(TransactionError::OffsetsMoved);
+            return Err(PipeError::unavailable(
+                "keld_offsets has changed: the database was restored, or another pipe has this name",
+            ));
         }
         Ok(connection)
     }
@@ -96,7 +95,7 @@ impl PostgresSink {
         &mut self,
         mut connection: PgConnection,
         positions: Vec<(TopicPartition, Offset)>,
-    ) -> Result<(), TransactionError> {
+    ) -> Result<(), PipeError> {
         let mut statements = Vec::new();
         for (at, next) in positions {
             if self.written.insert(at.clone(), next.get()) != Some(next.get()) {
@@ -124,16 +123,16 @@ impl PostgresSink {
         connection: &mut PgConnection,
         topic: &TopicName,
         items: &[Item],
-    ) -> Result<(), TransactionError> {
+    ) -> Result<(), PipeError> {
         connection.rows("SAVEPOINT topic").await?;
         loop {
             let is_cached = self.targets.contains_key(topic);
             match self.write_topic(connection, topic, items).await {
                 Ok(()) => break,
                 Err(TransactionError::Database(error)) => {
-                    return Err(self.explain(topic, error).into());
+                    return Err(self.explain(topic, error));
                 }
-                Err(error) if !is_cached => return Err(error),
+                Err(TransactionError::UnfitTable(error)) if !is_cached => return Err(error),
                 // The source table may have been altered since the target was described.
                 Err(_) => {}
             }
@@ -156,7 +155,7 @@ impl PostgresSink {
             return check_refused(topic, items, new_table::unreadable(items));
         };
         if items.iter().all(|item| item.header(ORDER.as_bytes()).is_some()) {
-            target.applies_truncate = self.applies_truncate;
+            target.applies_truncate = self.covers(self.rules.truncate, topic);
             // Key changes keep using `keld_moved_rows`, where an unordered run may have left a row.
             target.is_ordered |= target.keys.is_empty();
         }
@@ -196,7 +195,7 @@ async fn write_all(
 
         let Some((index, reason)) = outcome.deferred else { return Ok(has_swept) };
         if reason.sqlstate() != UNIQUE_VIOLATION {
-            return Err(TransactionError::rejected(topic, &items[index], reason.to_string()));
+            return Err(TransactionError::rejected(topic, &items[index], &reason.to_string()));
         }
         connection.rows(&target.end_snapshot(&[])).await?;
         has_swept = true;

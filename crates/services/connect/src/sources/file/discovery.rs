@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use keld_config::{InvalidText, Text};
-use keld_env::{Disk, File, FileKind, OpenMode};
+use keld_env::{Disk, FileKind, OpenMode};
 use regex::Regex;
 
+use super::content::{Content, ReadRequest, ReadResult};
 use crate::pipe_error::PipeError;
 use crate::worker_context::AllowedDirectories;
 
-/// The maximum number of bytes read from one tailed file in one pass over all files.
-const READ_BYTES: usize = 256 * 1024;
+/// The first bytes of every gzip file.
+pub(super) const GZIP_MARK: &[u8] = b"\x1f\x8b";
+
+/// How many leading bytes of a file show its layout, and whether a gzip file is its copy.
+const START_BYTES: u64 = 16 * 1024;
 
 /// A pass over the tailed files ends once this many bytes have been read in total.
 const ROUND_BYTES: usize = 4 << 20;
@@ -78,6 +81,27 @@ impl Glob {
         parts.map(Self).map_err(|error| PipeError::config(format!("source.paths: {error}")))
     }
 
+    fn text(&self) -> String {
+        self.0.iter().flat_map(|part| ["/", &part.text]).collect()
+    }
+
+    fn names_gzip(&self) -> bool {
+        self.0.last().is_some_and(|name| name.text.ends_with(".gz"))
+    }
+
+    /// Explains why the pattern gives no file.
+    fn problem(&self, disk: &dyn Disk, folders: &AllowedDirectories) -> String {
+        let parents =
+            self.0.iter().take(self.0.len() - 1).take_while(|part| part.matcher.is_none());
+        let directory = parents.fold(PathBuf::from("/"), |path, part| path.join(&part.text));
+        let cause = match folders.check(&directory).map(|_| disk.list(&directory)) {
+            Ok(Ok(_)) => "check source.paths".to_owned(),
+            Ok(Err(error)) => error.to_string(),
+            Err(error) => error.to_string(),
+        };
+        format!("no file matches {}: {cause}", self.text())
+    }
+
     fn find(&self, disk: &dyn Disk) -> Vec<PathBuf> {
         let mut found = vec![PathBuf::from("/")];
         for part in &self.0 {
@@ -120,9 +144,12 @@ impl Component {
 pub(super) struct NewFile {
     pub(super) id: FileId,
     pub(super) path: String,
-    pub(super) file: Arc<dyn File>,
+    pub(super) content: Content,
+    pub(super) modified: Modified,
     pub(super) length: u64,
     pub(super) head: Vec<u8>,
+    /// The first `START_BYTES` of the text.
+    pub(super) start: Vec<u8>,
     /// Whether the file's path matches a pattern in the pipe setting `source.paths`.
     pub(super) is_named: bool,
 }
@@ -131,122 +158,188 @@ pub(super) struct NewFile {
 #[derive(Debug, Default)]
 pub(super) struct ScanResult {
     /// The current paths of files that are already being tailed.
-    pub(super) paths: BTreeMap<FileId, String>,
+    pub(super) paths: BTreeMap<FileId, (String, Modified)>,
     pub(super) new: Vec<NewFile>,
     pub(super) problems: Vec<String>,
 }
 
-/// Scans for the files that a pipe should tail. `known` lists the files already being tailed.
-/// `lost` lists the last paths of files from the previous run, whose directories are searched in
-/// case the files were renamed.
-pub(super) fn scan(
-    disk: &dyn Disk,
-    globs: &[Glob],
-    folders: &AllowedDirectories,
-    known: BTreeMap<FileId, String>,
-    lost: Vec<(FileId, String)>,
-) -> ScanResult {
-    let mut found = ScanResult::default();
-    let named = globs.iter().flat_map(|glob| glob.find(disk)).map(|path| (path, true));
-    let beside = lost.iter().filter_map(|(id, path)| {
-        let folder = Path::new(path).parent()?;
-        let mut entries = disk.list(folder).ok()?.into_iter().map(|entry| folder.join(entry.name));
-        entries.find(|path| rustix::fs::stat(path).is_ok_and(|stat| FileId::of(stat) == *id))
-    });
-    for (path, is_named) in named.chain(beside.map(|path| (path, false))) {
-        let shown = path.display().to_string();
-        let Ok(stat) = rustix::fs::stat(&path) else { continue };
+/// A file's modification time in seconds and nanoseconds, and its size.
+pub(super) type Modified = [i128; 3];
+
+/// The files that are being tailed, each with its first bytes.
+pub(super) type OpenFiles = BTreeMap<FileId, (Content, Vec<u8>)>;
+
+/// The files that a pipe should tail.
+#[derive(Debug)]
+pub(super) struct FileSearch {
+    pub(super) globs: Vec<Glob>,
+    pub(super) folders: AllowedDirectories,
+    pub(super) reads_all_gzip: bool,
+}
+
+impl FileSearch {
+    pub(super) fn reads_gzip(&self) -> bool {
+        self.reads_all_gzip || self.globs.iter().any(Glob::names_gzip)
+    }
+
+    /// Scans for files. `lost` lists the last paths of files from the previous run, whose
+    /// directories are searched in case the files were renamed.
+    pub(super) fn scan(
+        &self,
+        disk: &dyn Disk,
+        open: &OpenFiles,
+        lost: &[(FileId, String)],
+    ) -> ScanResult {
+        let mut found = ScanResult::default();
+        let mut unmatched = Vec::new();
+        for glob in &self.globs {
+            let paths = glob.find(disk);
+            let visits: Vec<_> = paths
+                .iter()
+                .filter_map(|it| self.visit(disk, it, Some(glob), open, &mut found))
+                .collect();
+            if visits.is_empty() {
+                unmatched.push(glob.problem(disk, &self.folders));
+            } else if !visits.contains(&true) {
+                unmatched.push(format!(
+                    "{} matches no text file: name the files in a directory with /*, and set \
+                     source.gzip=all for gzip files",
+                    glob.text()
+                ));
+            }
+        }
+        found.problems.append(&mut unmatched);
+
+        let renamed = lost.iter().filter_map(|(id, path)| {
+            let folder = Path::new(path).parent()?;
+            let mut entries =
+                disk.list(folder).ok()?.into_iter().map(|entry| folder.join(entry.name));
+            entries.find(|path| rustix::fs::stat(path).is_ok_and(|stat| FileId::of(stat) == *id))
+        });
+        for path in renamed {
+            self.visit(disk, &path, None, open, &mut found);
+        }
+
+        // A copy waits until its original is gone, and then continues at that one's last position.
+        let new: Vec<_> =
+            found.new.iter().map(|it| (it.content.clone(), it.head.clone())).collect();
+        found.new.retain(|file| {
+            let is_resumed = lost.iter().any(|(id, path)| *id == file.id && *path == file.path);
+            is_resumed
+                || !open.values().chain(&new).any(|(content, head)| file.may_copy(content, head))
+        });
+        found
+    }
+
+    /// Adds the file at `path` to `found`. Returns whether it is read, or `None` if it is missing.
+    fn visit(
+        &self,
+        disk: &dyn Disk,
+        path: &Path,
+        glob: Option<&Glob>,
+        open: &OpenFiles,
+        found: &mut ScanResult,
+    ) -> Option<bool> {
+        let stat = rustix::fs::stat(path).ok()?;
         let id = FileId::of(stat);
-        if known.contains_key(&id) {
-            found.paths.entry(id).or_insert(shown);
-            continue;
+        let modified = [stat.st_mtime.into(), stat.st_mtime_nsec.into(), stat.st_size.into()];
+        let shown = path.display().to_string();
+        if open.contains_key(&id) {
+            found.paths.entry(id).or_insert((shown, modified));
+            return Some(true);
         }
         if found.new.iter().any(|new| new.id == id) {
-            continue;
+            return Some(true);
         }
-        if known.len() + found.new.len() >= FILES_MAX {
+        if open.len() + found.new.len() >= FILES_MAX {
             found.problems.push(format!(
                 "source.paths matches more than {FILES_MAX} files: {shown} is not read"
             ));
-            break;
+            return Some(false);
         }
-        match open(disk, &path, folders) {
-            Ok(Some((file, length, head))) => {
-                found.new.push(NewFile { id, path: shown, file, length, head, is_named });
-            }
-            Ok(None) => {}
-            Err(problem) => found.problems.push(problem.to_string()),
-        }
+
+        let reads_gzip = self.reads_all_gzip || glob.is_some_and(Glob::names_gzip);
+        let opened = self.open(disk, path, reads_gzip).unwrap_or_else(|problem| {
+            found.problems.push(problem.to_string());
+            None
+        });
+        let Some((content, length, start)) = opened else { return Some(false) };
+        let head = start.iter().copied().take(HEAD_BYTES).collect();
+        let is_named = glob.is_some();
+        found.new.push(NewFile {
+            id,
+            path: shown,
+            content,
+            modified,
+            length,
+            head,
+            start,
+            is_named,
+        });
+        Some(true)
     }
-    found
+
+    /// Opens a file, and returns its length and first bytes too. Returns `None` if it is not a
+    /// regular file or does not contain text.
+    fn open(
+        &self,
+        disk: &dyn Disk,
+        path: &Path,
+        reads_gzip: bool,
+    ) -> Result<Option<(Content, u64, Vec<u8>)>, PipeError> {
+        if !matches!(disk.stat(path), Ok(Some((FileKind::File, _)))) {
+            return Ok(None);
+        }
+        self.folders.check(path)?;
+        let file = disk.open(path, OpenMode::Read)?;
+        let length = file.len()?;
+
+        let mut mark = [0; 2];
+        // A compressor creates its file before it writes to it.
+        if file.read_at(&mut mark, 0)? < mark.len() && path.extension().is_some_and(|it| it == "gz")
+        {
+            return Ok(None);
+        }
+        let content = Content::new(file, reads_gzip && mark == GZIP_MARK);
+        let unreadable =
+            |error| PipeError::data(format!("cannot read {}: {error}", path.display()));
+        let start = content.read(0, START_BYTES).map_err(unreadable)?;
+
+        if let Err(InvalidText::Other(what)) =
+            Text::decode(start.iter().copied().take(HEAD_BYTES).collect())
+        {
+            tracing::debug!(path = %path.display(), "skipped a file that is {what}");
+            return Ok(None);
+        }
+        Ok(Some((content, length, start)))
+    }
 }
 
-/// An open file with its length and its first bytes.
-type Opened = (Arc<dyn File>, u64, Vec<u8>);
-
-/// An open file and the position from which to read.
-pub(super) type ReadRequest = (Arc<dyn File>, u64);
-
-/// Opens the file at `path` for tailing. Returns `None` if it is not a regular file or does not
-/// contain text.
-fn open(
-    disk: &dyn Disk,
-    path: &Path,
-    folders: &AllowedDirectories,
-) -> Result<Option<Opened>, PipeError> {
-    if !matches!(disk.stat(path), Ok(Some((FileKind::File, _)))) {
-        return Ok(None);
+impl NewFile {
+    /// Whether this may be the gzip copy of `original`, which started with `head` at its last read.
+    fn may_copy(&self, original: &Content, head: &[u8]) -> bool {
+        let is_alike = self.content.is_gzip()
+            && !original.is_gzip()
+            && !head.is_empty()
+            && self.head.starts_with(head);
+        // An original that no longer starts with `head` has just been truncated.
+        is_alike
+            && original
+                .read(0, START_BYTES)
+                .is_ok_and(|it| it.starts_with(&self.start) || !it.starts_with(head))
     }
-    folders.check(path)?;
-    let file = disk.open(path, OpenMode::Read)?;
-    let head = head(&*file)?;
-    if let Err(InvalidText::Other(what)) = Text::decode(head.clone()) {
-        // Typically a compressed rotated log, whose lines were read before it was compressed.
-        tracing::debug!(path = %path.display(), "skipped a file that is {what}");
-        return Ok(None);
-    }
-    let length = file.len()?;
-    Ok(Some((file, length, head)))
-}
-
-/// The result of reading a file: new bytes, a truncation, or an error.
-#[derive(Debug)]
-pub(super) enum ReadResult {
-    More(Vec<u8>),
-    Truncated,
-    Failed(io::Error),
 }
 
 /// Reads each tailed file from its position, until `ROUND_BYTES` bytes have been read in total. The
 /// remaining files are left for the next call.
-pub(super) fn read(wanted: Vec<(FileId, ReadRequest)>) -> Vec<(FileId, ReadResult)> {
+pub(super) fn read(requests: Vec<(FileId, ReadRequest)>) -> Vec<(FileId, io::Result<ReadResult>)> {
     let mut taken = 0;
-    let read = |file: &dyn File, position: u64| {
-        let length = file.len()?;
-        if length < position {
-            return Ok(ReadResult::Truncated);
-        }
-        let left = usize::try_from(length - position).unwrap_or(usize::MAX);
-        let mut buffer = vec![0; left.min(READ_BYTES)];
-        let filled = file.read_at(&mut buffer, position)?;
-        buffer.truncate(filled);
-        Ok(ReadResult::More(buffer))
-    };
-    let each = wanted.into_iter().map_while(|(id, (file, position))| {
-        let bytes = (taken < ROUND_BYTES).then(|| read(&*file, position))?;
-        let bytes = bytes.unwrap_or_else(ReadResult::Failed);
-        taken += if let ReadResult::More(bytes) = &bytes { bytes.len() } else { 0 };
-        Some((id, bytes))
+    let results = requests.into_iter().map_while(|(id, request)| {
+        let result = (taken < ROUND_BYTES).then(|| request.run())?;
+        taken += if let Ok(ReadResult::More { bytes, .. }) = &result { bytes.len() } else { 0 };
+        Some((id, result))
     });
-    each.collect()
-}
-
-/// Reads the first bytes of a file, which are its fingerprint.
-pub(super) fn head(file: &dyn File) -> io::Result<Vec<u8>> {
-    let mut head = vec![0; HEAD_BYTES];
-    let read = file.read_at(&mut head, 0)?;
-    head.truncate(read);
-    Ok(head)
+    results.collect()
 }
 
 #[cfg(test)]
@@ -294,7 +387,8 @@ mod tests {
         }
         let glob = Glob::parse(&format!("{}/*/*.log", root.path().display())).expect("valid");
         let folders = AllowedDirectories::Below(vec![root.path().join("b")]);
-        let found = scan(&OsDisk, &[glob], &folders, BTreeMap::new(), Vec::new());
+        let search = FileSearch { globs: vec![glob], folders, reads_all_gzip: false };
+        let found = search.scan(&OsDisk, &BTreeMap::new(), &[]);
         let names: Vec<&str> = found.new.iter().map(|new| &*new.path).collect();
         assert_eq!(names, [root.path().join("b/x.log").to_str().expect("text")]);
         assert!(found.problems[0].contains("keld.pipes.folders"), "{:?}", found.problems);

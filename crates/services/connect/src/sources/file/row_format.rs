@@ -1,15 +1,17 @@
 //! The settings with which the `file` source reads CSV and JSON instead of log lines.
 
 use keld_client::Schemas;
-use keld_pipes::rows::{Row, RowFormat, RowOptions};
-use keld_pipes::{CLASS, DecimalMark, Item, Options, Pipe, PipeDirection, Transform};
+use keld_pipes::rows::{RowFormat, RowOptions};
+use keld_pipes::{CLASS, DecimalMark, Options, Pipe, PipeDirection, Transform};
 
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
 
 /// The `file` source's settings that apply to only some values of `source.format`, each with those
 /// values.
-const FORMATS_BY_SETTING: [(&str, &[&str]); 8] = [
+const FORMATS_BY_SETTING: [(&str, &[&str]); 10] = [
+    ("zone", &["lines"]),
+    ("infer.types", &["csv", "tsv"]),
     ("events", &["lines"]),
     ("level.scale", &["lines"]),
     ("key", &["csv", "tsv", "json"]),
@@ -60,16 +62,10 @@ pub(super) fn row_options(
     }))
 }
 
-/// Converts a row of the file at `path` to a pipe record.
-pub(super) fn row_item(row: Row, path: &str, now_ns: i64) -> Item {
-    let parse_error = row.error.map(|error| format!("{path}, line {}: {error}", row.line));
-    Item { timestamp_ms: now_ns.div_euclid(1_000_000), parse_error, ..row.item }
-}
-
 /// Returns a warning if a file looks like CSV, TSV or a JSON array, but is read as log lines
 /// because `source.format` is not set.
 pub(super) fn format_hint(path: &str, head: &[u8]) -> Option<String> {
-    let format = match &*path.rsplit_once('.')?.1.to_ascii_lowercase() {
+    let format = match &*path.trim_end_matches(".gz").rsplit_once('.')?.1.to_ascii_lowercase() {
         "csv" => "csv",
         "tsv" => "tsv",
         "json" if head.iter().find(|byte| byte.is_ascii_graphic()) == Some(&b'[') => "json",

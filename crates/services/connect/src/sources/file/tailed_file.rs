@@ -1,18 +1,23 @@
 //! The read state of one tailed file, and its stored position.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_env::{File, Monotonic};
-use keld_pipes::line_framing::{
-    Encoding, LineFramer, MultilineAggregator, MultilineStart, TextSegment,
-};
+use keld_env::Monotonic;
+use keld_pipes::LogReader;
+use keld_pipes::line_framing::{Encoding, LineFramer, MultilineAggregator, TextSegment};
 use keld_pipes::rows::{InputState, Row, RowCheckpoint, RowOptions, RowReader};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::discovery::{self, NewFile, ReadResult};
-use crate::source_offsets::to_value;
+use super::content::{Content, ReadRequest, ReadResult, TailSum};
+use super::discovery::{HEAD_BYTES, Modified, NewFile};
+use super::record_format::RecordFormat;
+
+/// How many bytes before the read position must stay the same. An export may change one cell of a
+/// table and keep its length, while a log is only replaced as a whole.
+const LOG_TAIL_BYTES: u64 = 4 << 10;
+const TABLE_TAIL_BYTES: u64 = 1 << 20;
 
 /// How long a tailed file must be idle before its buffered multiline event is emitted. The same
 /// delay applies to the unterminated last line of a rotated file.
@@ -40,6 +45,11 @@ pub(super) struct FilePosition {
     /// `None` for a file that is read as log lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rows: Option<RowPosition>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tail: Option<TailSum>,
+    /// The length on disk of a gzip file that has been read to its end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    finished: Option<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -56,14 +66,15 @@ struct TailedRows {
     /// CSV or JSON rows that end before this byte position are dropped. With `source.from=end`, the
     /// existing rows are still parsed, to find the header and the start of the first new row.
     skip_until: u64,
-    /// Whether the last read found no more bytes.
-    is_at_end: bool,
+    /// How far the file had been read when the reader moved back before an array's closing bracket.
+    /// Until the next scan, the file is read again only if it has another length.
+    idle_length: Option<u64>,
 }
 
 impl TailedRows {
     fn new(options: RowOptions, encoding: Encoding, checkpoint: RowCheckpoint) -> Self {
         let reader = RowReader::new(options.clone(), encoding, checkpoint);
-        Self { options, reader, skip_until: 0, is_at_end: false }
+        Self { options, reader, skip_until: 0, idle_length: None }
     }
 }
 
@@ -71,19 +82,31 @@ impl TailedRows {
 #[derive(Debug)]
 pub(super) struct TailedFile {
     pub(super) path: String,
-    file: Option<Arc<dyn File>>,
+    content: Content,
+    format: Arc<RecordFormat>,
+    pub(super) reader: LogReader,
     encoding: Encoding,
     framer: LineFramer,
     aggregator: MultilineAggregator,
     rows: Option<TailedRows>,
-    begins: MultilineStart,
-    bytes_max: usize,
+    tail: Option<TailSum>,
+    /// The file's length on disk at the last read.
+    length: u64,
+    modified: Modified,
+    /// Whether a scan has seen a modification since the last read.
+    is_modified: bool,
+    /// Whether the last read found no more bytes.
+    is_at_end: bool,
+    /// Why the last read failed.
+    pub(super) problem: Option<String>,
+    /// The values of `end` and `finished` in the stored position.
+    saved: Option<(u64, Option<u64>)>,
     /// The byte position in the file after the last emitted event.
-    pub(super) end: u64,
+    end: u64,
     /// The file's first bytes, which are its fingerprint.
     head: Vec<u8>,
     /// Whether the file's current path still matches a pattern in the pipe setting `source.paths`.
-    pub(super) is_named: bool,
+    is_named: bool,
     /// When the file last grew.
     grew: Monotonic,
     /// Whether the bytes already read from the file may contain events that have not been emitted
@@ -99,44 +122,76 @@ fn checksum(bytes: &[u8]) -> u64 {
 }
 
 impl FilePosition {
-    fn is_of(&self, head: &[u8]) -> bool {
+    /// Whether a gzip file that appears later can be a copy of this file.
+    pub(super) fn can_be_compressed(&self) -> bool {
+        self.head > 0 && self.finished.is_none()
+    }
+
+    pub(super) fn is_of(&self, head: &[u8]) -> bool {
         head.get(..self.head).is_some_and(|head| checksum(head) == self.sum)
     }
 }
 
 impl TailedFile {
-    /// Starts tailing a file. It resumes at the stored `position` if the file's first bytes match
-    /// the fingerprint stored with that position.
+    /// Starts tailing a file, at `position` if it has one.
     pub(super) fn new(
         new: NewFile,
-        begins: MultilineStart,
-        bytes_max: usize,
+        format: &Arc<RecordFormat>,
         position: Option<&FilePosition>,
         is_from_end: bool,
     ) -> Self {
         let (encoding, mark) = Encoding::of_head(&new.head);
-        let known =
-            position.filter(|it| it.is_of(&new.head) && it.end <= new.length).map(|it| it.end);
-        let end = match known {
-            Some(end) => end,
-            None if is_from_end && position.is_none() => new.length,
+        let is_gzip = new.content.is_gzip();
+        let is_finished =
+            is_gzip && position.map_or(is_from_end, |it| it.finished == Some(new.length));
+        let end = match position {
+            Some(position) => position.end,
+            None if is_from_end && !is_gzip => new.length,
             None => mark as u64,
         };
-        let mut followed = Self {
+
+        // The lines before the position are not read again, but they show the layout.
+        let mut reader = LogReader::new(format.logs.clone());
+        if end > mark as u64 && format.rows.is_none() && !is_finished {
+            let mut framer = LineFramer::new(0, encoding, format.bytes_max);
+            framer.push(new.start.get(mark..).unwrap_or_default());
+            let pieces: Vec<_> = std::iter::from_fn(|| framer.next_piece()).collect();
+            reader.preview(pieces.iter().map(|piece| piece.text.as_str()));
+        }
+
+        let mut file = Self {
             path: new.path,
-            file: Some(new.file),
+            content: new.content,
+            format: Arc::clone(format),
+            reader,
+            encoding,
+            framer: LineFramer::new(end, encoding, format.bytes_max),
+            aggregator: MultilineAggregator::new(format.begins.clone(), format.bytes_max),
+            rows: None,
+            tail: position.and_then(|it| it.tail),
+            length: new.length,
+            modified: new.modified,
+            is_modified: !is_finished,
+            is_at_end: is_finished,
+            problem: None,
+            saved: None,
+            end,
             head: new.head,
-            ..Self::of_sample(begins, bytes_max)
+            is_named: new.is_named,
+            grew: Duration::ZERO,
+            is_behind: false,
         };
-        followed.begin_again(encoding, end);
-        followed
+        if let Some(options) = &format.rows {
+            file.read_rows(options.clone(), position);
+        }
+        file.saved = position.filter(|_| is_finished).map(|it| (it.end, it.finished));
+        file
     }
 
     /// Makes a newly tailed file be parsed as CSV or JSON rows instead of log lines. `position` is
     /// the file's stored read position, the same one that was passed to [`Self::new`].
-    pub(super) fn read_rows(&mut self, options: RowOptions, position: Option<&FilePosition>) {
-        let resumed = position.filter(|it| it.is_of(&self.head) && it.end == self.end);
-        let (checkpoint, skip_until) = match resumed.and_then(|it| it.rows.as_ref()) {
+    fn read_rows(&mut self, options: RowOptions, position: Option<&FilePosition>) {
+        let (checkpoint, skip_until) = match position.and_then(|it| it.rows.as_ref()) {
             Some(rows) => (rows.checkpoint.clone(), rows.skip_until),
             None => (RowCheckpoint::start(Encoding::of_head(&self.head).1 as u64), self.end),
         };
@@ -145,28 +200,37 @@ impl TailedFile {
         self.rows = Some(rows);
     }
 
-    /// Creates a tailing state with no file behind it, to split sample input into events.
-    pub(super) fn of_sample(begins: MultilineStart, bytes_max: usize) -> Self {
-        Self {
-            path: String::new(),
-            file: None,
-            encoding: Encoding::Utf8,
-            framer: LineFramer::new(0, Encoding::Utf8, bytes_max),
-            aggregator: MultilineAggregator::new(begins.clone(), bytes_max),
-            rows: None,
-            begins,
-            bytes_max,
-            end: 0,
-            head: Vec::new(),
-            is_named: true,
-            grew: Duration::ZERO,
-            is_behind: false,
+    /// The open file and its first bytes.
+    pub(super) fn identity(&self) -> (Content, Vec<u8>) {
+        (self.content.clone(), self.head.clone())
+    }
+
+    /// Notes where a scan has found the file, if it has.
+    pub(super) fn found_at(&mut self, found: Option<&(String, Modified)>) {
+        self.is_named = found.is_some();
+        self.clear_idle_length();
+        if let Some((path, modified)) = found {
+            self.path.clone_from(path);
+            self.is_modified |= std::mem::replace(&mut self.modified, *modified) != *modified;
         }
     }
 
-    /// Returns the JSON to store for this file: how far it has been read, its path and its
-    /// fingerprint.
-    pub(super) fn position(&self) -> Value {
+    /// The bytes that are not emitted yet. A gzip file counts whole until it is finished.
+    pub(super) fn lag_bytes(&self) -> u64 {
+        match self.content.is_gzip() {
+            true => self.length - self.finished().unwrap_or(0),
+            false => self.length.saturating_sub(self.end),
+        }
+    }
+
+    /// The position, if it has changed since the last call. The first call always returns it.
+    pub(super) fn unsaved_position(&mut self) -> Option<FilePosition> {
+        let current = (self.end, self.finished());
+        (self.saved.replace(current) != Some(current)).then(|| self.position())
+    }
+
+    /// How far the file has been read, with its path and its fingerprint.
+    pub(super) fn position(&self) -> FilePosition {
         let rows = self.rows.as_ref().map(|rows| RowPosition {
             checkpoint: rows.reader.checkpoint(),
             skip_until: rows.skip_until,
@@ -175,65 +239,99 @@ impl TailedFile {
         let read = usize::try_from(self.end).ok().filter(|_| rows.is_some());
         let head = read.and_then(|read| self.head.get(..read)).unwrap_or(&self.head);
         let (head, sum) = (head.len(), checksum(head));
-        to_value(&FilePosition { path: self.path.clone(), end: self.end, head, sum, rows })
+        let finished = self.finished();
+        FilePosition {
+            path: self.path.clone(),
+            end: self.end,
+            head,
+            sum,
+            rows,
+            tail: self.tail,
+            finished,
+        }
     }
 
-    /// Returns the open file and the byte position of the next read, or `None` while reading the
-    /// file is paused.
-    pub(super) fn wanted(&self) -> Option<(Arc<dyn File>, u64)> {
-        let file = self.file.clone().filter(|_| !self.is_behind)?;
-        Some((
-            file,
-            self.rows.as_ref().map_or(self.framer.position(), |it| it.reader.read_position()),
-        ))
+    /// The next read, or `None` while reading the file is paused.
+    pub(super) fn wanted(&self) -> Option<ReadRequest> {
+        // Another read would decompress the file from its start.
+        let is_settled = self.content.is_gzip() && (self.is_at_end || self.problem.is_some());
+        (!self.is_behind && (self.is_modified || !is_settled)).then(|| ReadRequest {
+            content: self.content.clone(),
+            position: self
+                .rows
+                .as_ref()
+                .map_or(self.framer.position(), |it| it.reader.read_position()),
+            tail: self.tail,
+            tail_bytes: if self.rows.is_some() { TABLE_TAIL_BYTES } else { LOG_TAIL_BYTES },
+            is_modified: self.is_modified,
+            idle_length: self.rows.as_ref().and_then(|it| it.idle_length),
+        })
     }
 
-    pub(super) fn push(&mut self, bytes: &[u8]) {
+    fn clear_idle_length(&mut self) {
+        if let Some(rows) = &mut self.rows {
+            rows.idle_length = None;
+        }
+    }
+
+    fn push(&mut self, bytes: &[u8]) {
         match &mut self.rows {
             Some(rows) => rows.reader.push(bytes),
             None => self.framer.push(bytes),
         }
     }
 
-    /// Updates the tailed file's state with the result of reading it: new bytes, a truncation or an
-    /// error.
-    pub(super) fn take(&mut self, bytes: ReadResult, now: Monotonic) {
-        if let Some(rows) = &mut self.rows {
-            rows.is_at_end = matches!(&bytes, ReadResult::More(bytes) if bytes.is_empty());
+    /// Applies the result of a read. If the file was replaced, returns its former position.
+    pub(super) fn take(
+        &mut self,
+        result: io::Result<ReadResult>,
+        now: Monotonic,
+    ) -> Option<FilePosition> {
+        if matches!(result, Ok(ReadResult::Unchanged)) {
+            return None;
         }
-        match bytes {
-            ReadResult::More(bytes) if bytes.is_empty() => {}
-            ReadResult::More(bytes) => {
-                self.grew = now;
-                self.push(&bytes);
-                if self.head.len() < discovery::HEAD_BYTES
-                    && let Some(file) = &self.file
-                {
-                    self.head = discovery::head(&**file).unwrap_or_default();
-                    let (encoding, mark) = Encoding::of_head(&self.head);
-                    // The file was too short to detect its encoding when it was opened.
-                    if self.end < mark as u64 || encoding != self.encoding && self.end <= 3 {
-                        self.begin_again(encoding, mark as u64);
-                    }
-                }
-            }
-            ReadResult::Truncated => {
-                tracing::info!(path = self.path, "file was truncated: reading it from the start");
-                let head = self.file.as_ref().and_then(|file| discovery::head(&**file).ok());
-                self.head = head.unwrap_or_default();
-                let (encoding, mark) = Encoding::of_head(&self.head);
+        self.clear_idle_length();
+        self.is_modified = false;
+        self.problem =
+            result.as_ref().err().map(|error| format!("cannot read {}: {error}", self.path));
+        let ReadResult::More { bytes, tail, length } = result.ok()? else {
+            tracing::info!(
+                path = self.path,
+                "file was truncated or overwritten: reading it from the start"
+            );
+            let former = self.position();
+            self.head.clear();
+            self.tail = None;
+            self.is_at_end = false;
+            self.begin_again(Encoding::Utf8, 0);
+            return Some(former);
+        };
+
+        self.tail = tail;
+        self.length = length;
+        self.is_at_end = bytes.is_empty();
+        if self.is_at_end {
+            return None;
+        }
+        self.grew = now;
+        self.push(&bytes);
+
+        if self.head.len() < HEAD_BYTES {
+            self.head = self.content.read(0, HEAD_BYTES as u64).unwrap_or_default();
+            let (encoding, mark) = Encoding::of_head(&self.head);
+            // The file was too short to detect its encoding when it was opened.
+            if self.end < mark as u64 || encoding != self.encoding && self.end <= 3 {
                 self.begin_again(encoding, mark as u64);
             }
-            ReadResult::Failed(error) => {
-                tracing::debug!(path = self.path, %error, "cannot read file")
-            }
         }
+        None
     }
 
     fn begin_again(&mut self, encoding: Encoding, position: u64) {
         self.encoding = encoding;
-        self.framer = LineFramer::new(position, encoding, self.bytes_max);
-        self.aggregator = MultilineAggregator::new(self.begins.clone(), self.bytes_max);
+        self.framer = LineFramer::new(position, encoding, self.format.bytes_max);
+        self.aggregator =
+            MultilineAggregator::new(self.format.begins.clone(), self.format.bytes_max);
         self.end = position;
         let start = RowCheckpoint::start(position);
         self.rows = self.rows.take().map(|rows| TailedRows::new(rows.options, encoding, start));
@@ -241,8 +339,11 @@ impl TailedFile {
 
     /// Removes and returns the next row of a CSV or JSON file.
     pub(super) fn next_row(&mut self, now: Monotonic) -> Option<Row> {
-        let rows = self.rows.as_mut()?;
-        let state = match rows.is_at_end && now.saturating_sub(self.grew) >= LAST_ROW_TIMEOUT {
+        let is_closed = self.is_closed();
+        let was_finished = self.saved.is_some_and(|(_, finished)| finished.is_some());
+        let rows = self.rows.as_mut().filter(|_| !(is_closed && was_finished))?;
+        let state = match self.is_at_end && now.saturating_sub(self.grew) >= LAST_ROW_TIMEOUT {
+            _ if is_closed => InputState::Closed,
             false => InputState::Open,
             true if self.is_named => InputState::Idle,
             true => InputState::Closed,
@@ -250,8 +351,14 @@ impl TailedFile {
         loop {
             let row = rows.reader.next_row(state);
             self.end = rows.reader.end();
-            if row.is_none() && self.is_named && rows.reader.reopen_array() {
-                rows.is_at_end = false;
+            let read_position = rows.reader.read_position();
+            if row.is_none()
+                && self.is_named
+                && !self.content.is_gzip()
+                && rows.reader.reopen_array()
+            {
+                rows.idle_length = Some(read_position);
+                self.is_at_end = false;
             }
             if row.is_none() || self.end > rows.skip_until {
                 return row;
@@ -276,30 +383,32 @@ impl TailedFile {
         if now.saturating_sub(self.grew) < FLUSH_TIMEOUT {
             return None;
         }
-        let piece = self
-            .aggregator
-            .take()
-            .or_else(|| (!self.is_named).then(|| self.framer.rest()).flatten())?;
+        let piece = self.aggregator.take().or_else(|| {
+            (self.is_closed() || !self.is_named).then(|| self.framer.rest()).flatten()
+        })?;
         self.end = piece.end;
         Some(piece)
     }
 
-    /// Removes and returns all text that was read from the file but not emitted yet, even an
-    /// unterminated line or an unfinished multiline event.
-    pub(super) fn rest(&mut self) -> impl Iterator<Item = TextSegment> + use<> {
-        let last = self.framer.rest();
-        let whole = last.and_then(|last| self.aggregator.push(last));
-        whole.into_iter().chain(self.aggregator.take())
+    /// Whether this is a gzip file that has been decompressed to its end.
+    fn is_closed(&self) -> bool {
+        self.content.is_gzip() && self.is_at_end
+    }
+
+    /// Whether all text that was read has been emitted.
+    fn is_read(&self) -> bool {
+        let is_over = self.is_at_end || self.problem.is_some();
+        is_over && !self.is_behind && (self.rows.is_some() || self.end == self.framer.position())
+    }
+
+    fn finished(&self) -> Option<u64> {
+        (self.is_closed() && self.is_read()).then_some(self.length)
     }
 
     /// Whether tailing can stop, because the file has been renamed or deleted, is fully read, and
     /// has stopped growing.
     pub(super) fn is_done(&self, now: Monotonic) -> bool {
-        let is_read = match &self.rows {
-            Some(rows) => rows.is_at_end && !self.is_behind,
-            None => self.end == self.framer.position(),
-        };
         let is_silent = now.saturating_sub(self.grew) > ROTATION_GRACE;
-        !self.is_named && is_read && is_silent
+        !self.is_named && self.is_read() && is_silent
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::Options;
-use keld_pipes::mysql::{ColumnDefinition, UnsupportedTable, quoted_name};
+use keld_pipes::exclusions::Exclusions;
+use keld_pipes::mysql::{ColumnDefinition, ForeignKeys, UnsupportedTable};
 
 use super::connection::{MySqlConnection, literal};
 use super::packets::MySqlError;
@@ -16,19 +17,68 @@ pub(super) struct TableScope {
     pub(super) database: String,
     /// The names in `source.tables`. If there are none, all tables are wanted.
     pub(super) listed: BTreeSet<String>,
+    pub(super) exclusions: Exclusions,
+    /// Whether the server has `lower_case_table_names`.
+    pub(super) ignores_case: bool,
+}
+
+/// Whether `table` is named like a temporary copy that `pt-online-schema-change` or gh-ost makes of
+/// a table that `exists`.
+pub(super) fn is_shadow(table: &str, exists: impl Fn(&str) -> bool) -> bool {
+    let Some((name, suffix)) = table.strip_prefix('_').and_then(|it| it.rsplit_once('_')) else {
+        return false;
+    };
+    // The first adds underscores until the name is free, and the second can add a timestamp.
+    let undated = name.trim_end_matches(|it: char| it.is_ascii_digit()).trim_end_matches('_');
+    ["new", "old", "gho", "ghc", "ghk", "del"].contains(&suffix)
+        && [name, name.trim_start_matches('_'), undated].into_iter().any(exists)
 }
 
 impl TableScope {
-    pub(super) fn new(options: &Options) -> Self {
-        let database = options.text("database").to_owned();
-        let qualifier = format!("{database}.");
-        let name = |name: &str| name.strip_prefix(qualifier.as_str()).unwrap_or(name).to_owned();
-        let listed = options.list("tables").map(name).collect();
-        Self { database, listed }
+    pub(super) async fn read(
+        connection: &mut MySqlConnection,
+        options: &Options,
+    ) -> Result<Self, MySqlError> {
+        let mut scope = Self {
+            database: options.text("database").to_owned(),
+            listed: BTreeSet::new(),
+            exclusions: Exclusions::new(options),
+            ignores_case: connection.value("SELECT @@lower_case_table_names").await? != "0",
+        };
+        for name in options.list("tables") {
+            let qualified =
+                name.split_once('.').filter(|(it, _)| scope.is_same_name(it, &scope.database));
+            scope.listed.insert(qualified.map_or(name, |(_, table)| table).to_owned());
+        }
+        Ok(scope)
+    }
+
+    pub(super) fn is_same_name(&self, one: &str, other: &str) -> bool {
+        one == other || self.ignores_case && one.to_lowercase() == other.to_lowercase()
+    }
+
+    pub(super) fn qualified(&self, table: &str) -> String {
+        format!("{}.{table}", self.database)
     }
 
     pub(super) fn wants(&self, table: &str) -> bool {
-        self.listed.is_empty() || self.listed.contains(table)
+        (self.listed.is_empty() || self.listed.iter().any(|it| self.is_same_name(it, table)))
+            && !self.exclusions.has_table(&self.qualified(table))
+    }
+
+    fn without_excluded(
+        &self,
+        table: &str,
+        mut columns: Vec<ColumnDefinition>,
+    ) -> Result<Vec<ColumnDefinition>, UnsupportedTable> {
+        let table = self.qualified(table);
+        let is_excluded =
+            |column: &ColumnDefinition| self.exclusions.has_column(&table, &column.name);
+        if let Some(key) = columns.iter().find(|column| column.is_key && is_excluded(column)) {
+            return Err(UnsupportedTable::ExcludedKey(key.name.clone()));
+        }
+        columns.retain(|column| !is_excluded(column));
+        Ok(columns)
     }
 
     /// Reads the wanted tables that the user may see, or `only` one.
@@ -65,50 +115,91 @@ impl TableScope {
                 Ok(columns) if engine != "InnoDB" && !columns.iter().any(|it| it.is_key) => {
                     Err(UnsupportedTable::EngineWithoutKey(engine))
                 }
-                columns => columns,
+                columns => columns.and_then(|columns| self.without_excluded(&table, columns)),
             };
             catalog.insert(table, checked);
         }
         Ok(catalog)
     }
 
-    /// The wanted tables whose rows a foreign key can change.
-    pub(super) async fn cascading_tables(
+    /// The foreign keys of the database and of those that it refers to, unless the binlog has their
+    /// changes.
+    pub(super) async fn foreign_keys(
+        &self,
+        connection: &mut MySqlConnection,
+    ) -> Result<Option<ForeignKeys>, MySqlError> {
+        let is_native =
+            connection.rows::<2>("SHOW GLOBAL VARIABLES LIKE 'innodb_native_foreign_keys'").await?;
+        if is_native.iter().any(|[_, value]| value == "OFF") {
+            return Ok(None);
+        }
+
+        let mut keys = ForeignKeys::default();
+        let mut pending = vec![self.database.clone()];
+        let mut seen = BTreeSet::from([self.database.to_lowercase()]);
+        while let Some(database) = pending.pop() {
+            // MariaDB hides `REFERENTIAL_CONSTRAINTS`, which has the actions, from a user who only reads.
+            let query = format!(
+                "SELECT DISTINCT TABLE_NAME, REFERENCED_TABLE_SCHEMA \
+                 FROM information_schema.KEY_COLUMN_USAGE \
+                 WHERE TABLE_SCHEMA = {} AND REFERENCED_TABLE_NAME IS NOT NULL",
+                literal(&database)
+            );
+            for [table, referenced] in connection.rows::<2>(&query).await? {
+                let statement = connection.definition(&database, &table).await?;
+                keys.add((&database, &table), &statement);
+                pending.extend(seen.insert(referenced.to_lowercase()).then_some(referenced));
+            }
+        }
+        Ok(Some(keys))
+    }
+
+    /// Whether the user has `TRIGGER` on the database. A grant through a role is not found.
+    pub(super) async fn sees_triggers(
+        &self,
+        connection: &mut MySqlConnection,
+    ) -> Result<bool, MySqlError> {
+        let user = connection.value("SELECT CURRENT_USER()").await?;
+        let mut grants = Vec::new();
+        for (database, view) in [("'%'", "USER"), ("TABLE_SCHEMA", "SCHEMA")] {
+            let query = format!(
+                "SELECT GRANTEE, {database} FROM information_schema.{view}_PRIVILEGES \
+                 WHERE PRIVILEGE_TYPE = 'TRIGGER'"
+            );
+            grants.extend(connection.rows_unless_rejected::<2>(&query).await?);
+        }
+
+        Ok(grants.iter().any(|[grantee, database]| {
+            grantee.replace('\'', "") == user
+                && (database == "%"
+                    || self.is_same_name(&database.replace('\\', ""), &self.database))
+        }))
+    }
+
+    /// Warnings about the exclusions that match nothing.
+    pub(super) async fn unused_exclusions(
         &self,
         connection: &mut MySqlConnection,
     ) -> Result<Vec<String>, MySqlError> {
-        // MariaDB hides `REFERENTIAL_CONSTRAINTS`, which has the actions, from a user who only reads.
+        if self.exclusions.is_empty() {
+            return Ok(Vec::new());
+        }
         let query = format!(
-            "SELECT DISTINCT TABLE_NAME FROM information_schema.KEY_COLUMN_USAGE \
-             WHERE TABLE_SCHEMA = {} AND REFERENCED_TABLE_NAME IS NOT NULL",
+            "SELECT TABLE_NAME, COLUMN_NAME FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
             literal(&self.database)
         );
-        let mut children = connection.rows::<1>(&query).await?;
-        children.retain(|[table]| self.wants(table));
-
-        let mut tables = Vec::new();
-        for [table] in children {
-            let name = format!("{}.{}", quoted_name(&self.database), quoted_name(&table));
-            let definition = match connection.rows::<2>(&format!("SHOW CREATE TABLE {name}")).await
-            {
-                // The table was dropped, or may not be read, which its snapshot reports.
-                Err(MySqlError::Server { .. }) => continue,
-                rows => rows?.as_flattened().concat(),
-            };
-            let actions =
-                ["DELETE CASCADE", "UPDATE CASCADE", "DELETE SET NULL", "UPDATE SET NULL"];
-            if actions.iter().any(|action| definition.contains(*action)) {
-                tables.push(table);
-            }
-        }
-        Ok(tables)
+        let rows = connection.rows::<2>(&query).await?.into_iter();
+        let columns: Vec<_> =
+            rows.map(|[table, column]| (self.qualified(&table), column)).collect();
+        Ok(self.exclusions.warnings(&columns))
     }
 
     /// Warnings about the listed tables that do not exist, and those that cannot be captured.
     pub(super) fn warnings(&self, catalog: &Catalog) -> Vec<String> {
         let database = &self.database;
         let mut warnings = Vec::new();
-        for table in self.listed.iter().filter(|table| !catalog.contains_key(*table)) {
+        let exists = |table: &str| catalog.keys().any(|it| self.is_same_name(it, table));
+        for table in self.listed.iter().filter(|table| !exists(table) && self.wants(table)) {
             warnings.push(format!(
                 "table {database}.{table} does not exist, or SELECT on it is denied"
             ));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use keld_pipes::Item;
 use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES};
 use keld_pipes::commit_order::{COUNTER_KEY, OrderCounter};
-use keld_pipes::mysql::{BinlogCapture, CapturedBatch, GtidSet};
+use keld_pipes::mysql::{BinlogCapture, CapturedBatch, ColumnDefinition, GtidSet};
 use keld_pipes::postgres::Column;
 use ring::digest;
 use serde::Deserialize as _;
@@ -15,6 +15,7 @@ use super::packets::MySqlError;
 use crate::connector_traits::SourceContext;
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse};
+use crate::postgres::snapshot_offsets;
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
 
 pub(super) const POSITION_KEY: &str = "binlog";
@@ -27,13 +28,13 @@ const SCOPE_KEY: &str = "binlog-scope";
 pub(super) struct Checkpoint<'a> {
     pub(super) ctx: &'a SourceContext,
     pub(super) capture: BinlogCapture,
-    positions: Positions,
+    pub(super) positions: Positions,
     /// The last stored value of each key that every commit compares.
     stored: BTreeMap<String, Value>,
     /// Numbers the records if the pipe has `source.transactions=true`.
     order: Option<OrderCounter>,
     /// The descriptions that sinks read, by topic.
-    descriptions: BTreeMap<String, CapturedTable>,
+    pub(super) descriptions: BTreeMap<String, CapturedTable>,
     unsaved: Vec<Position>,
 }
 
@@ -73,15 +74,29 @@ impl<'a> Checkpoint<'a> {
                 descriptions.insert(topic.to_owned(), table);
             }
         }
+        for (table, topic) in &capture.tables.topics {
+            let definition = descriptions.get(topic).and_then(|it| it.definition.clone());
+            capture.definitions.extend(definition.map(|it| (table.clone(), it)));
+        }
+
         let counter = stored.get(COUNTER_KEY).and_then(|it| OrderCounter::deserialize(it).ok());
         let order = counter.unwrap_or_else(|| OrderCounter::new(ctx.worker.env.clock.wall_ms()));
         let order = ctx.options.is("transactions").then_some(order);
         Ok(Self { ctx, capture, positions, stored, order, descriptions, unsaved: Vec::new() })
     }
 
+    /// Whether the pipe has never stored anything.
+    pub(super) fn is_new(&self) -> bool {
+        self.stored.is_empty()
+    }
+
     /// Writes the captured changes and the state, if there is anything new.
     pub(super) async fn save(&mut self) -> Result<(), MySqlError> {
-        let CapturedBatch { items, boundary, columns, .. } = self.capture.take_batch();
+        let CapturedBatch { items, boundary, columns, altered, .. } = self.capture.take_batch();
+        altered.iter().for_each(|table| self.store_definition(table));
+        if !self.ctx.options.is("snapshot.cascades") {
+            self.report_cascades();
+        }
         self.detect_reused_columns(&columns);
         let first_ms = items.first().map_or(i64::MAX, |it| it.timestamp_ms);
         for (table, columns) in columns {
@@ -95,6 +110,48 @@ impl<'a> Checkpoint<'a> {
             }
         }
         self.commit(items, boundary).await
+    }
+
+    fn store_definition(&mut self, table: &str) {
+        let definition = self.capture.definitions.get(table).cloned();
+        if let Some(topic) = self.capture.tables.topics.get(table).cloned() {
+            self.update(&topic, |description| description.definition = definition);
+        }
+    }
+
+    /// Leaves the tables that a foreign key may have changed to the user.
+    fn report_cascades(&mut self) {
+        for table in std::mem::take(&mut self.capture.tables.cascades).into_keys() {
+            let Some(topic) = self.capture.tables.topics.get(&table) else { continue };
+            let reason = format!(
+                "copies of {topic} may lack the changes of a cascading foreign key: run keld pipe \
+                 resync; with source.snapshot.cascades=true, the pipe does that itself for a table \
+                 with a primary key"
+            );
+            self.positions.defects.add(topic, reason);
+        }
+    }
+
+    /// Describes the new and widened columns of the catalog, which no row may have shown. All earlier
+    /// changes must have been saved.
+    pub(super) fn follow_catalog(&mut self) {
+        for (table, topic) in self.capture.tables.topics.clone() {
+            let Some(known) = self.descriptions.get(&topic) else { continue };
+            match self.capture.catalog.get(&table) {
+                Some(Ok(columns)) if !self.capture.tables.needs_snapshot(&table) => {
+                    let columns: Vec<Column> =
+                        columns.iter().map(ColumnDefinition::portable).collect();
+                    if captured_tables::is_extension(&known.columns, &columns) {
+                        self.describe(&table, &topic, columns, i64::MAX);
+                    }
+                }
+                // Sinks must not create a table that is gone.
+                None if known.topic.is_unused => {
+                    self.update(&topic, |it| it.topic.is_unused = false)
+                }
+                _ => {}
+            }
+        }
     }
 
     /// Requests a snapshot of each table that has a former column again, in the catalog or among the
@@ -140,6 +197,13 @@ impl<'a> Checkpoint<'a> {
         }
 
         let mut entries = std::mem::take(&mut self.unsaved);
+        entries
+            .extend(snapshot_offsets::note(&self.ctx.worker.client, &mut self.descriptions).await);
+        entries.extend(captured_tables::note_records(
+            &self.ctx.pipe,
+            &mut self.descriptions,
+            &items,
+        ));
         for (key, value) in [
             (SCOPE_KEY, Some(scope(&self.capture))),
             (POSITION_KEY, Some(to_value(&self.capture.position))),
@@ -154,7 +218,13 @@ impl<'a> Checkpoint<'a> {
         if items.is_empty() && entries.is_empty() {
             return Ok(());
         }
-        Ok(self.positions.write(self.ctx, items, entries).await?)
+        let topics = captured_tables::unidentified(&self.descriptions, &items);
+        self.positions.write(self.ctx, items, entries).await?;
+        let identified =
+            captured_tables::identify(&self.ctx.worker.client, &mut self.descriptions, topics)
+                .await;
+        self.unsaved.extend(identified.map_err(PipeError::from)?);
+        Ok(())
     }
 
     /// The topic of `table`. If another table has its usual topic, it ends with a hash of the name.
@@ -179,14 +249,14 @@ impl<'a> Checkpoint<'a> {
         let now_ms = self.ctx.worker.env.clock.wall_ms();
         let mut description = CapturedTable::new(name, columns, now_ms, known);
         description.end_earlier_at(first_ms);
-        self.unsaved.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&description))));
+        self.unsaved.push(description.position(topic));
         self.descriptions.insert(topic.to_owned(), description);
     }
 
-    fn update(&mut self, topic: &str, change: impl FnOnce(&mut CapturedTable)) {
+    pub(super) fn update(&mut self, topic: &str, change: impl FnOnce(&mut CapturedTable)) {
         if let Some(description) = self.descriptions.get_mut(topic) {
             change(description);
-            self.unsaved.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&*description))));
+            self.unsaved.push(description.position(topic));
         }
     }
 
@@ -202,8 +272,7 @@ impl<'a> Checkpoint<'a> {
         if is_repeated {
             self.positions.defects.clear(topic);
             self.update(topic, |description| {
-                description.snapshot = now_ms.max(description.snapshot + 1);
-                description.is_snapshot_open = true;
+                description.begin_repeated_snapshot(now_ms);
                 // Sinks know by this that the snapshot has these columns.
                 description.since_ms = description.since_ms.min(description.snapshot);
             });
@@ -212,6 +281,8 @@ impl<'a> Checkpoint<'a> {
         self.capture.ignored.remove(table);
         self.capture.tables.topics.insert(table.to_owned(), topic.to_owned());
         self.capture.tables.request_snapshot(table, "its snapshot was interrupted");
+        self.capture.tables.cascades.remove(table);
+        self.store_definition(table);
         is_repeated
     }
 
@@ -245,6 +316,7 @@ impl<'a> Checkpoint<'a> {
             && self.capture.tables.topics.get(&table).is_some_and(|it| it == topic);
         if is_accepted {
             self.capture.tables.request_snapshot(&table, "a resync was requested");
+            self.capture.tables.unseen_triggers.remove(&table);
         }
         self.update(topic, |description| {
             description.resync =

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use keld_env::Env;
-use keld_pipes::mysql::{GtidSet, MySqlFlavor, PacketCursor};
+use keld_pipes::mysql::{GtidSet, MySqlFlavor, PacketCursor, quoted_name};
 use keld_transport::timer;
 
 use super::handshake;
@@ -19,7 +19,10 @@ const COM_BINLOG_DUMP_GTID: u8 = 0x1e;
 /// that waits for the cluster or for the snapshot of a large table.
 const SESSION_SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = '', \
     autocommit = 1, sql_select_limit = 18446744073709551615, net_write_timeout = 600, \
-    wait_timeout = 604800";
+    wait_timeout = 604800, sql_big_selects = 1";
+
+/// A generated invisible primary key is always in the binlog, so the catalog must show it too.
+const SHOW_GENERATED_KEYS: &str = "SET show_gipk_in_create_table_and_information_schema = ON";
 
 /// Asks for checksums as they are in each file, a heartbeat per second, and MariaDB's GTID events.
 const BINLOG_SETTINGS: &str = "SET @master_binlog_checksum = 'NONE', \
@@ -53,6 +56,9 @@ impl MySqlConnection {
             MySqlFlavor::MariaDb => "max_statement_time = 0",
         };
         connection.execute(&format!("{SESSION_SETTINGS}, {no_time_limit}")).await?;
+        if flavor == MySqlFlavor::MySql {
+            connection.rows_unless_rejected::<0>(SHOW_GENERATED_KEYS).await?;
+        }
         Ok(connection)
     }
 
@@ -106,6 +112,32 @@ impl MySqlConnection {
     ) -> Result<Vec<[String; N]>, MySqlError> {
         let rows = self.texts(sql, N).await?;
         Ok(rows.into_iter().filter_map(|row| row.try_into().ok()).collect())
+    }
+
+    /// Like [`Self::rows`], but a statement that the server rejects has no rows.
+    pub(super) async fn rows_unless_rejected<const N: usize>(
+        &mut self,
+        sql: &str,
+    ) -> Result<Vec<[String; N]>, MySqlError> {
+        match self.rows(sql).await {
+            Err(MySqlError::Server { .. }) => Ok(Vec::new()),
+            rows => rows,
+        }
+    }
+
+    /// The `CREATE TABLE` statement of a table, or an empty string if it is gone or may not be read.
+    pub(super) async fn definition(
+        &mut self,
+        database: &str,
+        table: &str,
+    ) -> Result<String, MySqlError> {
+        let query = format!("SHOW CREATE TABLE {}.{}", quoted_name(database), quoted_name(table));
+        Ok(self
+            .rows_unless_rejected::<2>(&query)
+            .await?
+            .pop()
+            .map(|[_, text]| text)
+            .unwrap_or_default())
     }
 
     pub(super) async fn execute(&mut self, sql: &str) -> Result<(), MySqlError> {

@@ -3,6 +3,7 @@
 
 use keld_env::Env;
 use keld_pipes::mysql::{MySqlFlavor, PacketCursor};
+use keld_security::rsa_oaep;
 use ring::digest;
 
 use super::packets::{MySqlError, PAYLOAD_BYTES_MAX, PacketStream};
@@ -19,8 +20,10 @@ const UTF8: u8 = 45;
 const NATIVE: &str = "mysql_native_password";
 const SHA2: &str = "caching_sha2_password";
 
-/// Authentication needs at most a change of plugin, a scramble, the password and the result.
-const ROUNDS_MAX: usize = 4;
+/// Authentication needs at most a change of plugin, a scramble, the server's key and the result.
+const ROUNDS_MAX: usize = 5;
+
+const REQUEST_PUBLIC_KEY: u8 = 2;
 
 /// The server's first packet.
 struct Greeting {
@@ -81,7 +84,7 @@ pub(super) async fn connect(
     response.extend(plugin.bytes());
     response.push(0);
     packets.send(&response).await?;
-    authenticate(&mut packets, &config.password, is_tls).await?;
+    authenticate(env, &mut packets, (&config.password, nonce), is_tls).await?;
     Ok((packets, flavor))
 }
 
@@ -104,8 +107,9 @@ async fn with_tls(
 }
 
 async fn authenticate(
+    env: &Env,
     packets: &mut PacketStream,
-    password: &str,
+    (password, mut nonce): (&str, Vec<u8>),
     is_tls: bool,
 ) -> Result<(), MySqlError> {
     for _ in 0..ROUNDS_MAX {
@@ -115,17 +119,19 @@ async fn authenticate(
             // The scramble matched the server's cache.
             [1, 3] => continue,
             [1, 4] if is_tls => format!("{password}\0").into_bytes(),
-            [1, 4] => {
-                return Err(MySqlError::Settings(format!(
-                    "{SHA2} needs TLS to send the password: enable it on the server, and remove \
-                     sslmode=disable"
-                )));
+            [1, 4] => vec![REQUEST_PUBLIC_KEY],
+            [1, public_key @ ..] => {
+                let bytes = password.bytes().chain([0]).zip(nonce.iter().cycle());
+                let masked: Vec<u8> = bytes.map(|(byte, mask)| byte ^ mask).collect();
+                let encrypted = rsa_oaep::encrypt(public_key, &masked, &env.random.bytes16());
+                let reason = "the server's RSA key cannot encrypt the password: use TLS";
+                encrypted.ok_or_else(|| MySqlError::Settings(reason.to_owned()))?
             }
             [0xfe, request @ ..] => {
                 let mut cursor = PacketCursor(request);
                 let plugin = cursor.terminated().ok_or(MySqlError::Malformed)?;
-                let nonce = cursor.0.get(..20).unwrap_or_default();
-                scramble(&String::from_utf8_lossy(plugin), password, nonce)?
+                nonce = cursor.0.get(..20).unwrap_or_default().to_vec();
+                scramble(&String::from_utf8_lossy(plugin), password, &nonce)?
             }
             _ => return Err(MySqlError::Malformed),
         };

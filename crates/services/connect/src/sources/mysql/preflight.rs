@@ -16,7 +16,10 @@ use crate::sources::postgres::preflight::DatabaseProblems;
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', \
     'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', \
     'gtid_mode', 'gtid_slave_pos', 'log_slave_updates', 'log_replica_updates', \
-    'innodb_native_foreign_keys')";
+    'binlog_storage_engine', 'server_id', 'read_only', 'wsrep_on')";
+
+const MANAGED_ADVICE: &str = "on RDS, Cloud SQL or Azure, change these in the parameter group, the \
+    database flags or the server parameters";
 
 /// Checks the server of a source that is about to be created.
 pub(crate) async fn check(
@@ -24,19 +27,21 @@ pub(crate) async fn check(
     config: &PgConfig,
     options: &Options,
 ) -> Result<DatabaseProblems, MySqlError> {
-    let scope = TableScope::new(options);
     let mut connection = MySqlConnection::open(env, config).await?;
+    let scope = TableScope::read(&mut connection, options).await?;
     let catalog = scope.catalog(&mut connection, None).await?;
-    let mut problems = settings(&mut connection, &scope).await?;
+    let mut problems = settings(&mut connection, &scope, true).await?;
     problems.warnings.extend(scope.warnings(&catalog));
     problems.errors.extend(missing_grants(connection, &scope, &catalog).await?);
     Ok(problems)
 }
 
-/// Finds the server settings with which the binlog lacks changes.
+/// Finds the server settings with which the binlog lacks changes. A pipe that `is_new` also refuses
+/// a server that is probably a replica without a complete binlog.
 pub(super) async fn settings(
     connection: &mut MySqlConnection,
     scope: &TableScope,
+    is_new: bool,
 ) -> Result<DatabaseProblems, MySqlError> {
     let rows = connection.rows::<2>(VARIABLES).await?;
     let variables: BTreeMap<String, String> =
@@ -71,23 +76,28 @@ pub(super) async fn settings(
         }
     }
 
-    let is_off = |name: &str| variables.get(name).is_some_and(|value| value == "OFF");
-    let may_be_replica = variables.get("gtid_slave_pos").is_none_or(|it| !it.is_empty());
-    if may_be_replica && (is_off("log_slave_updates") || is_off("log_replica_updates")) {
+    if !problems.errors.is_empty() {
+        problems.errors.push(MANAGED_ADVICE.to_owned());
+    }
+
+    let is = |name: &str, value: &str| variables.get(name).is_some_and(|it| it == value);
+    if is("server_id", "0") {
+        problems.errors.push("server_id is 0, so the server sends no binlog: set it".to_owned());
+    }
+    if variables.get("binlog_storage_engine").is_some_and(|engine| !engine.is_empty()) {
+        problems.errors.push("binlog_storage_engine is not supported: remove it".to_owned());
+    }
+    let is_galera = is("wsrep_on", "ON");
+    let may_be_replica = is_galera || !is("gtid_slave_pos", "");
+    if may_be_replica && (is("log_slave_updates", "OFF") || is("log_replica_updates", "OFF")) {
         let name = if is_mysql { "log_replica_updates" } else { "log_slave_updates" };
-        problems.warnings.push(format!(
-            "{name} is OFF, so the changes that this server replicates are not captured"
+        let is_refused = is_new && (is_galera || is("read_only", "ON"));
+        let list = if is_refused { &mut problems.errors } else { &mut problems.warnings };
+        list.push(format!(
+            "{name} is OFF, so the changes that this server replicates are not captured: turn it on"
         ));
     }
-    if !is_off("innodb_native_foreign_keys") {
-        for table in scope.cascading_tables(connection).await? {
-            problems.warnings.push(format!(
-                "table {}.{table} has a cascading foreign key, whose changes the binlog lacks: \
-                 run `keld pipe resync` after them",
-                scope.database
-            ));
-        }
-    }
+    problems.warnings.extend(scope.unused_exclusions(connection).await?);
 
     let filters = match binlog_filters(connection).await {
         Err(error) if DENIED.contains(&error.code()) => {
@@ -97,7 +107,8 @@ pub(super) async fn settings(
         filters => filters?,
     };
     for [_file, _position, only, except] in filters {
-        let has_database = |list: &str| list.split(',').any(|name| name == scope.database);
+        let has_database =
+            |list: &str| list.split(',').any(|name| scope.is_same_name(name, &scope.database));
         let is_omitted = if only.is_empty() { has_database(&except) } else { !has_database(&only) };
         if is_omitted {
             problems.errors.push(format!(

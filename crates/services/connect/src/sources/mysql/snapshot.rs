@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use keld_pipes::mysql::{ColumnDefinition, GtidSet, SnapshotRows, quoted_name};
+use keld_pipes::mysql::{ColumnDefinition, GtidSet, SnapshotRows, TableDefinition, quoted_name};
 
 use super::connection::MySqlConnection;
 use super::key_ranges::next_range;
@@ -42,26 +42,55 @@ impl Session<'_> {
     /// Takes a snapshot of each unread table. A locked or forbidden one does not hold up the others.
     pub(super) async fn snapshot(&mut self) -> Result<(), MySqlError> {
         let tables = self.unread_tables();
-        self.snapshot_errors.retain(|table, _| tables.contains(table));
-        if tables.is_empty() {
-            return Ok(());
-        }
+        let cascades = &self.checkpoint.capture.tables.cascades;
+        self.snapshot_errors
+            .retain(|table, _| tables.contains(table) || cascades.contains_key(table));
+        self.report_status();
+
         for table in tables {
-            self.snapshot_table(table).await?;
+            Box::pin(self.snapshot_table(table)).await?;
         }
+        Box::pin(self.repair_cascades()).await?;
 
         if self.snapshot_errors.is_empty() {
             self.snapshot_backoff = SNAPSHOT_BACKOFF;
         } else {
-            self.snapshot_at =
-                self.checkpoint.ctx.worker.env.clock.monotonic() + self.snapshot_backoff;
+            self.snapshot_at = self.now() + self.snapshot_backoff;
             self.snapshot_backoff = SNAPSHOT_BACKOFF_MAX.min(self.snapshot_backoff * 2);
         }
-        self.report_warnings();
+        self.report_status();
         Ok(())
     }
 
-    async fn snapshot_table(&mut self, table: String) -> Result<(), MySqlError> {
+    /// Captures the current tables without their rows, for `source.snapshot.initial=false`.
+    pub(super) async fn skip_snapshots(&mut self) -> Result<(), MySqlError> {
+        for (table, columns) in self.checkpoint.capture.catalog.clone() {
+            let Ok(columns) = columns else { continue };
+            self.read_definition(&table).await?;
+            let checkpoint = &mut self.checkpoint;
+            let topic = checkpoint.topic(&table);
+            let now_ms = checkpoint.ctx.worker.env.clock.wall_ms();
+            checkpoint.begin_snapshot(
+                (&table, &topic),
+                columns.iter().map(ColumnDefinition::portable).collect(),
+                now_ms,
+            );
+            checkpoint.end_snapshot((&table, &topic));
+            checkpoint.update(&topic, |description| description.topic.lacks_snapshot = true);
+        }
+        self.checkpoint.save().await
+    }
+
+    async fn read_definition(&mut self, table: &str) -> Result<(), MySqlError> {
+        let statement = self.control.definition(&self.scope.database, table).await?;
+        self.checkpoint
+            .capture
+            .definitions
+            .insert(table.to_owned(), TableDefinition::parse(&statement));
+        Ok(())
+    }
+
+    pub(super) async fn snapshot_table(&mut self, table: String) -> Result<(), MySqlError> {
         let mut reader = self.connect().await?;
         let position = match self.begin_read(&mut reader, &table).await {
             Err(error @ MySqlError::Server { .. }) => {
@@ -74,7 +103,7 @@ impl Session<'_> {
         self.stream(Some(&position)).await?;
 
         self.snapshot_errors.remove(&table);
-        self.report_warnings();
+        self.report_status();
         match self.read_table(&mut reader, &table).await {
             Err(error @ MySqlError::Server { .. }) => {
                 self.snapshot_errors.insert(table, error.to_string());
@@ -117,6 +146,9 @@ impl Session<'_> {
         // From this statement on, the table's columns cannot change.
         let name = format!("{}.{}", quoted_name(&self.scope.database), quoted_name(table));
         reader.execute(&format!("SELECT * FROM {name} LIMIT 0")).await?;
+        if self.settle_cascade(reader, (table, &name)).await? {
+            return self.checkpoint.save().await;
+        }
         let mut catalog = self.scope.catalog(&mut self.control, Some(table)).await?;
         let Some(Ok(columns)) = catalog.remove(table) else {
             self.checkpoint.capture.is_catalog_stale = true;
@@ -131,6 +163,9 @@ impl Session<'_> {
         }
         let cursor = self.checkpoint.capture.tables.cursors.get(table).map(String::as_str);
         let range = next_range(reader, (name.as_str(), &key), cursor, rows_max).await?;
+        if !range.is_continued {
+            self.read_definition(table).await?;
+        }
         reader.query(&format!("SELECT {} FROM {name} {}", list.join(", "), range.clause)).await?;
 
         let checkpoint = &mut self.checkpoint;

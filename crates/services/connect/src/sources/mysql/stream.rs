@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use keld_env::Monotonic;
 use keld_pipes::mysql::{EventReader, GtidSet};
 use keld_transport::timer;
 
+use super::connection::MySqlConnection;
 use super::packets::{MySqlError, TIMEOUT};
 use super::{BYTES_MAX, Session};
 
@@ -14,7 +16,47 @@ const TICK: Duration = Duration::from_secs(1);
 /// How long the stream waits for `__keld_pipes`. Changes must flow while that topic is offline.
 const REQUESTS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a connection may stay unread. The server closes it after its `net_write_timeout`.
+const PAUSE_MAX: Duration = Duration::from_secs(500);
+
+/// The binlog connection while a table is read. For each new one, the server would read its current
+/// file from the start.
+pub(super) struct PausedBinlog {
+    connection: MySqlConnection,
+    reader: EventReader,
+    since: Monotonic,
+}
+
 impl Session<'_> {
+    async fn resume_binlog(&mut self) -> Result<(MySqlConnection, EventReader), MySqlError> {
+        let now = self.now();
+        if let Some(paused) = self.binlog.take().filter(|paused| now < paused.since + PAUSE_MAX) {
+            return Ok((paused.connection, paused.reader));
+        }
+
+        let mut binlog = self.connect().await?;
+        let executed = binlog.executed().await?;
+        let start = self.checkpoint.capture.connect(&executed)?;
+        binlog.request_binlog(&start, self.replica_id).await?;
+        let reader = EventReader::new(binlog.flavor);
+        Ok((binlog, reader))
+    }
+
+    /// Follows the catalog and the requests, and stores the position.
+    async fn maintain(&mut self) -> Result<(), MySqlError> {
+        self.refresh().await?;
+        self.accept_resyncs().await;
+        self.checkpoint.save().await?;
+        // Until then, rows may still have earlier columns than the catalog.
+        if self.has_reached(self.catalog_position.as_ref()) {
+            self.catalog_position = None;
+            self.checkpoint.follow_catalog();
+            self.checkpoint.save().await?;
+        }
+        self.report_status();
+        Ok(())
+    }
+
     fn has_reached(&self, end: Option<&GtidSet>) -> bool {
         let capture = &self.checkpoint.capture;
         end.is_some_and(|end| {
@@ -29,12 +71,7 @@ impl Session<'_> {
         }
         let ctx = self.checkpoint.ctx;
         let clock = &*ctx.worker.env.clock;
-        let mut connection = self.connect().await?;
-        let executed = connection.executed().await?;
-        let start = self.checkpoint.capture.connect(&executed)?;
-        connection.request_binlog(&start, self.replica_id).await?;
-
-        let mut reader = EventReader::new(connection.flavor);
+        let (mut connection, mut reader) = self.resume_binlog().await?;
         let mut tick = clock.monotonic() + TICK;
         let mut silence = Duration::ZERO;
         let mut is_snapshot_due = false;
@@ -51,7 +88,11 @@ impl Session<'_> {
             }
 
             let is_between = self.checkpoint.capture.is_between_transactions();
+            if is_between && self.checkpoint.capture.are_dependencies_stale {
+                self.read_dependencies().await?;
+            }
             if self.has_reached(end) || is_snapshot_due && is_between {
+                self.binlog = Some(PausedBinlog { connection, reader, since: clock.monotonic() });
                 return self.checkpoint.save().await;
             }
             let bytes = self.checkpoint.capture.batch_bytes();
@@ -64,13 +105,10 @@ impl Session<'_> {
                 if silence > TIMEOUT {
                     return Err(timer::Elapsed.into());
                 }
-                self.refresh().await?;
-                self.accept_resyncs().await;
-                self.checkpoint.save().await?;
-                self.report_warnings();
+                Box::pin(self.maintain()).await?;
                 is_snapshot_due = end.is_none()
                     && clock.monotonic() >= self.snapshot_at
-                    && !self.unread_tables().is_empty();
+                    && !(self.unread_tables().is_empty() && self.due_cascades().is_empty());
                 tick = clock.monotonic() + TICK;
             }
         }

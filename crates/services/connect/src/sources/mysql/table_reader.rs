@@ -49,7 +49,7 @@ impl TableReader {
     ) -> Result<Self, MySqlError> {
         let config = PgConfig::new(&AllowedDirectories::Any, options)?;
         let mut connection = MySqlConnection::open(client.env(), &config).await?;
-        let scope = TableScope::new(options);
+        let scope = TableScope::read(&mut connection, options).await?;
         let found = scope.catalog(&mut connection, Some(table)).await?.remove(table);
         let found = found.ok_or(MySqlError::TableGone)?;
         let mut columns = found?;
@@ -180,5 +180,5 @@ pub(crate) async fn has_captured(
     let position = serde_json::from_value::<BinlogPosition>(value(POSITION_KEY));
     let tables = serde_json::from_value::<TableStates>(value(TABLES_KEY));
     Ok(position.is_ok_and(|it| it.covers(executed))
-        && tables.is_ok_and(|it| !it.needs_snapshot(table)))
+        && tables.is_ok_and(|it| !it.needs_snapshot(table) && !it.cascades.contains_key(table)))
 }

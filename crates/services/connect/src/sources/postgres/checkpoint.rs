@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_pipes::Item;
 use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES};
 use keld_pipes::commit_order::{COUNTER_KEY, OrderCounter};
-use keld_pipes::postgres::{SnapshotCursor, Table, TableShape, UnreadRows, WalBatch, WalPosition};
+use keld_pipes::exclusions::Exclusions;
+use keld_pipes::postgres::{
+    Column, SnapshotCursor, Table, TableShape, UnreadRows, WalBatch, WalPosition,
+};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -13,6 +16,7 @@ use serde_json::Value;
 use crate::connector_traits::SourceContext;
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse};
+use crate::postgres::snapshot_offsets;
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
 
 /// The key under which the source stores its [`WalPosition`] in the positions topic.
@@ -41,9 +45,23 @@ pub(super) struct SourceRecord {
     rereads: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     cursors: Vec<(u32, SnapshotCursor)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    new_columns: Vec<NewColumns>,
+    #[serde(skip_serializing_if = "Exclusions::is_empty")]
+    exclusions: Exclusions,
     /// A warning that the next run of the pipe shows.
     #[serde(skip_serializing_if = "Option::is_none")]
     reset_warning: Option<String>,
+}
+
+/// The columns that a migration has added to a table or widened.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct NewColumns {
+    /// The table as `SCHEMA.TABLE`.
+    pub(super) table: String,
+    pub(super) columns: Vec<Column>,
+    /// The stream may have rows with the earlier columns up to this LSN.
+    pub(super) lsn: u64,
 }
 
 /// The state that a `postgres` source has stored in `__keld_pipe_positions`: its WAL position and
@@ -82,7 +100,10 @@ pub(super) struct SlotClaim {
 /// atomically with the change records.
 pub(super) struct Checkpoint<'a> {
     pub(super) ctx: &'a SourceContext,
-    positions: Positions,
+    pub(super) positions: Positions,
+    pub(super) exclusions: Exclusions,
+    /// The exclusions for which snapshots have been requested.
+    pub(super) stored_exclusions: Exclusions,
     /// How far the WAL has been written to topics. `None` until the initial snapshot has begun.
     pub(super) position: Option<WalPosition>,
     pub(super) claim: Option<SlotClaim>,
@@ -98,12 +119,16 @@ pub(super) struct Checkpoint<'a> {
     pub(super) cursors: BTreeMap<u32, SnapshotCursor>,
     /// The tables whose keys the server failed to compare, so that this run reads them whole.
     pub(super) whole_tables: BTreeSet<u32>,
+    /// Whether each published table has a replica identity, by its OID.
+    pub(super) published: BTreeMap<u32, bool>,
     /// Numbers the records if the pipe has `source.transactions=true`.
     order: Option<OrderCounter>,
     /// The meaning of `source.snapshot.migrations=auto`: false if an earlier release ran the pipe.
     rereads_by_default: bool,
     /// The shape of each table at the last check for migrations, by its quoted name.
     pub(super) shapes: BTreeMap<String, TableShape>,
+    /// The columns of `shapes` that `tables` are still to get. No later check would find them again.
+    pub(super) new_columns: Vec<NewColumns>,
     /// How many times tables have been added to `pending`, the set that needs a snapshot. A
     /// PostgreSQL snapshot is discarded if this count has changed since it was exported.
     pub(super) snapshot_requests: u64,
@@ -118,10 +143,15 @@ pub(super) struct Checkpoint<'a> {
     /// A warning for the pipe's status while the replication stream is silent.
     pub(super) stall_warning: Option<String>,
     /// The stored name and columns of each captured PostgreSQL table, by topic.
-    tables: BTreeMap<String, CapturedTable>,
+    pub(super) tables: BTreeMap<String, CapturedTable>,
     /// Updates to `tables`, `shapes` and `order` that are not stored yet. They are part of the next
     /// transaction.
     unsaved: Vec<Position>,
+}
+
+/// Turns a table's name in SQL into `SCHEMA.TABLE`.
+pub(super) fn unquoted(name: &str) -> String {
+    name.split("\"\"").map(|part| part.replace('"', "")).collect::<Vec<_>>().join("\"")
 }
 
 impl<'a> Checkpoint<'a> {
@@ -151,13 +181,17 @@ impl<'a> Checkpoint<'a> {
             position,
             claim: source.slot.zip(source.server).map(claim),
             split_lsn: source.split,
+            exclusions: Exclusions::new(&ctx.options),
+            stored_exclusions: source.exclusions,
             pending: source.pending,
             migrated: source.migrated,
             cursors: source.cursors.into_iter().collect(),
             whole_tables: BTreeSet::new(),
+            published: BTreeMap::new(),
             order,
             rereads_by_default: source.rereads || stored.is_empty(),
             shapes: stored.iter().filter_map(shape).collect(),
+            new_columns: source.new_columns,
             snapshot_requests: 0,
             snapshot_error: String::new(),
             snapshot_rows: 0,
@@ -175,6 +209,16 @@ impl<'a> Checkpoint<'a> {
     ///
     /// Returns whether the topic was in use before.
     pub(super) fn describe_table(&mut self, table: &mut Table) -> bool {
+        let qualified = format!("{}.{}", table.schema, table.name);
+        if self.exclusions.has_table(&qualified) {
+            table.topic.clear();
+            return false;
+        }
+        let mut columns = table.columns.clone();
+        let excluded = columns
+            .extract_if(.., |it| !it.is_key && self.exclusions.has_column(&qualified, &it.name));
+        table.excluded = excluded.map(|column| column.name).collect();
+
         let name = Some((table.schema.clone(), table.name.clone()));
         if self.tables.get(&table.topic).is_some_and(|it| it.name.is_some() && it.name != name) {
             let hash = digest::digest(&digest::SHA256, to_value(&name).to_string().as_bytes());
@@ -189,16 +233,16 @@ impl<'a> Checkpoint<'a> {
                 table.topic
             );
         }
-        let Table { topic, columns, .. } = &*table;
+        let topic = &table.topic;
         let known = self.tables.get(topic);
-        if known.is_some_and(|it| it.name == name && it.columns == *columns) {
+        if known.is_some_and(|it| it.name == name && it.columns == columns) {
             return true;
         }
 
         let is_known = known.is_some();
         let name = (table.schema.clone(), table.name.clone());
         let now_ms = self.ctx.worker.env.clock.wall_ms();
-        let captured = CapturedTable::new(name, columns.clone(), now_ms, known);
+        let captured = CapturedTable::new(name, columns, now_ms, known);
         self.store_table(topic, captured);
         is_known
     }
@@ -207,8 +251,7 @@ impl<'a> Checkpoint<'a> {
     pub(super) fn begin_repeated_snapshot(&mut self, topic: &str) {
         self.positions.defects.clear(topic);
         if let Some(mut table) = self.tables.remove(topic) {
-            table.snapshot = self.ctx.worker.env.clock.wall_ms().max(table.snapshot + 1);
-            table.is_snapshot_open = true;
+            table.begin_repeated_snapshot(self.ctx.worker.env.clock.wall_ms());
             self.store_table(topic, table);
         }
     }
@@ -268,8 +311,8 @@ impl<'a> Checkpoint<'a> {
         self.save().await
     }
 
-    fn store_table(&mut self, topic: &str, table: CapturedTable) {
-        self.unsaved.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&table))));
+    pub(super) fn store_table(&mut self, topic: &str, table: CapturedTable) {
+        self.unsaved.push(table.position(topic));
         self.tables.insert(topic.to_owned(), table);
     }
 
@@ -300,7 +343,19 @@ impl<'a> Checkpoint<'a> {
             counter.number(&mut items, boundary);
             self.unsaved.push((COUNTER_KEY.to_owned(), Some(to_value(&*counter))));
         }
-        self.positions.write(self.ctx, items, std::mem::take(&mut self.unsaved)).await
+        self.unsaved
+            .extend(snapshot_offsets::note(&self.ctx.worker.client, &mut self.tables).await);
+        self.unsaved.extend(captured_tables::note_records(
+            &self.ctx.pipe,
+            &mut self.tables,
+            &items,
+        ));
+
+        let topics = captured_tables::unidentified(&self.tables, &items);
+        self.positions.write(self.ctx, items, std::mem::take(&mut self.unsaved)).await?;
+        self.unsaved =
+            captured_tables::identify(&self.ctx.worker.client, &mut self.tables, topics).await?;
+        Ok(())
     }
 
     /// Writes snapshot rows to topics without changing the stored WAL position or other source state.
@@ -333,16 +388,20 @@ impl<'a> Checkpoint<'a> {
             pending: self.pending.clone(),
             migrated: self.migrated.clone(),
             rereads: self.rereads_by_default,
+            new_columns: self.new_columns.clone(),
+            exclusions: self.stored_exclusions.clone(),
             cursors: self.cursors.clone().into_iter().collect(),
             reset_warning: self.reset_warning.clone(),
         });
         let mut entries = std::mem::take(&mut self.unsaved);
+        entries.extend(captured_tables::note_records(&self.ctx.pipe, &mut self.tables, &[]));
         entries.extend([self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))]);
         self.positions.write(self.ctx, Vec::new(), entries).await
     }
 
     /// Discards the stored WAL position, so that the source takes a new snapshot of all tables.
     pub(super) async fn reset(&mut self, reason: &str) -> Result<(), PipeError> {
+        self.new_columns.clear();
         (self.split_lsn, self.pending) = (0, BTreeSet::new());
         self.migrated.clear();
         self.cursors.clear();
@@ -402,6 +461,11 @@ impl<'a> Checkpoint<'a> {
             self.cursors.remove(&oid);
             self.pending.remove(&oid);
         }
+    }
+
+    /// Whether the table with the quoted `name` is excluded.
+    pub(super) fn excludes(&self, name: &str) -> bool {
+        self.exclusions.has_table(&unquoted(name))
     }
 
     /// Whether the source reads a table again after a migration.

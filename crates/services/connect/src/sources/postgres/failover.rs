@@ -14,17 +14,20 @@ pub(super) async fn obstacle(connection: &mut PgConnection) -> Result<Option<Str
 }
 
 impl Session<'_> {
-    /// Applies `source.slot.failover=true` to the slot, if it exists.
+    /// Applies `source.slot.failover` to the slot, if it exists.
     pub(super) async fn enable_failover(&mut self) -> Result<(), PipeError> {
         let ctx = self.checkpoint.ctx;
-        if !ctx.options.is("slot.failover") {
+        let is_required = ctx.options.is("slot.failover");
+        if ctx.options.text("slot.failover") == "false" {
             return Ok(());
         }
         if let Some(reason) = obstacle(&mut self.control).await? {
-            return Err(PipeError::config(reason));
+            return if is_required { Err(PipeError::config(reason)) } else { Ok(()) };
         }
         let standbys = "SELECT current_setting('synchronized_standby_slots')";
-        if self.control.value(standbys).await?.is_empty() {
+        let physical = "SELECT 1 FROM pg_replication_slots WHERE slot_type = 'physical'";
+        let expects_standby = is_required || !self.control.rows(physical).await?.is_empty();
+        if expects_standby && self.control.value(standbys).await?.is_empty() {
             self.publications.note(
                 "synchronized_standby_slots is empty, so the pipe can get ahead of a standby, and \
                  then needs a new snapshot after a failover"

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use keld_pipes::postgres::{ColumnShape, Migration, TableShape, Type, literal};
 
+use super::checkpoint::NewColumns;
 use super::{Session, system_catalogs};
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
@@ -16,6 +17,7 @@ impl Session<'_> {
     pub(super) async fn detect_migrations(&mut self) -> Result<(), PipeError> {
         let mut current = shapes(&mut self.control, self.publications.scope()).await?;
         let checkpoint = &mut self.checkpoint;
+        checkpoint.check_excluded_keys(&current)?;
         for (name, shape) in &mut current {
             if let Some(old) = checkpoint.shapes.get(name) {
                 shape.inherit_former_columns(old);
@@ -44,6 +46,13 @@ impl Session<'_> {
                 }
                 None => old_name.map(|_| Migration::Replaced),
             };
+            if migration.is_none()
+                && self.publications.is_managed()
+                && let Some(old) = checkpoint.shapes.get(name)
+            {
+                let new = NewColumns::find(&mut self.control, name, (old, shape)).await?;
+                checkpoint.new_columns.extend(new);
+            }
             migrations.extend(migration.map(|migration| (name, shape.oid, migration)));
 
             let has_new_order =
@@ -63,7 +72,7 @@ impl Session<'_> {
         }
 
         // Without a position, the first snapshot of all tables is still to come.
-        migrations.retain(|_| checkpoint.position.is_some());
+        migrations.retain(|(name, ..)| checkpoint.position.is_some() && !checkpoint.excludes(name));
         let rereads = checkpoint.rereads();
         for (name, oid, migration) in migrations {
             if rereads {

@@ -173,6 +173,7 @@ impl Publications {
             let ended = format!("SELECT txid_snapshot_xmin(txid_current_snapshot()) > {xid}");
             let ctx = checkpoint.ctx;
             while control.value(&ended).await? != "t" {
+                ctx.report.opened();
                 ctx.report.warn(&format!(
                     "waiting for transactions older than {xid} to end before updating publication {}",
                     self.full
@@ -251,10 +252,12 @@ impl Publications {
         let names = |is_named: &dyn Fn(&PublishedTable) -> bool| -> Vec<String> {
             tables.iter().filter(|table| is_named(table)).map(|it| it.name.clone()).collect()
         };
+        checkpoint.published = tables.iter().map(|it| (it.root, it.has_identity)).collect();
         let mut unlogged = names(&|table| !table.is_logged);
         if self.owner.tables.is_empty() {
             unlogged = system_catalogs::unlogged(control).await?;
         }
+        unlogged.retain(|name| !checkpoint.excludes(name));
         warn_of(&mut warnings, "no changes are captured for", &unlogged, " (unlogged or foreign)");
         let computes = self.computes_generated_columns(checkpoint);
         let generated = system_catalogs::generated_columns(control, self.scope(), computes).await?;
@@ -275,6 +278,7 @@ impl Publications {
         let pending = names(&|table| checkpoint.pending.contains(&table.root));
         warn_of(&mut warnings, "a snapshot is pending for", &pending, &checkpoint.snapshot_error);
         warnings.extend(checkpoint.stall_warning.clone());
+        warnings.extend(checkpoint.unused_exclusions());
         warnings.extend(self.notes.iter().cloned());
         let warning = warnings.join("; ");
         if checkpoint.ctx.report.warn(&warning) && !warning.is_empty() {
@@ -357,6 +361,9 @@ impl Publications {
         let members: BTreeSet<u32> = members.iter().map(|table| table.oid).collect();
         let (mut keyless, mut foreign) = (Vec::new(), Vec::new());
         for table in tables.iter().filter(|table| table.is_logged) {
+            if checkpoint.excludes(&table.name) {
+                continue;
+            }
             if !table.has_identity {
                 keyless.push(&table.name);
                 continue;

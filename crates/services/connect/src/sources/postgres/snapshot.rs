@@ -46,6 +46,7 @@ impl SnapshotReader<'_> {
         let mut reader = PgConnection::open(env, self.config, false).await?;
         let mut tables = system_catalogs::tables(&mut reader, self.publications.scope()).await?;
         tables.retain(|table| table.is_logged && checkpoint.pending.contains(&table.oid));
+        tables.retain(|table| !checkpoint.excludes(&table.name));
         for oid in checkpoint.pending.clone() {
             if tables.iter().all(|table| table.oid != oid) {
                 checkpoint.note_read(oid, None);
@@ -62,6 +63,7 @@ impl SnapshotReader<'_> {
                 break;
             }
 
+            checkpoint.report_tables(self.changes);
             // A table may be locked or scanned for a long time. The watchdog notices a frozen server.
             reader.timeout = None;
             let pid = reader.value("SELECT pg_backend_pid()").await?;

@@ -81,7 +81,8 @@ impl Session<'_> {
         if let Some(table) = self.changes.table(oid) {
             self.checkpoint.describe_table(table);
             if self.publications.computes_generated_columns(&self.checkpoint) {
-                let columns = generated_columns::of_table(&mut self.control, oid).await?;
+                let mut columns = generated_columns::of_table(&mut self.control, oid).await?;
+                self.checkpoint.exclude_generated(table, &mut columns);
                 self.generated.insert(table.topic.clone(), columns);
                 self.generated.retain(|_, columns| !columns.is_empty());
             }
@@ -161,7 +162,12 @@ impl Session<'_> {
         let _wait = self.checkpoint.ctx.report.wait_for("PostgreSQL to respond");
         self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
         self.detect_migrations().await?;
-        self.accept_resyncs().await
+        self.accept_resyncs().await?;
+        if self.checkpoint.has_unsaved_entries() {
+            self.checkpoint.save().await?;
+        }
+        self.checkpoint.report_tables(&self.changes);
+        Ok(())
     }
 
     /// Streams PostgreSQL changes to topics, starting at the stored WAL position. Returns false if
@@ -196,6 +202,7 @@ impl Session<'_> {
             // The reply to a tick is a keepalive, which moves the LSN over WAL of other tables.
             if let Some(lsn) = reader.take_confirmation(is_tick) {
                 connection.confirm(lsn, clock.wall_ms(), is_tick).await?;
+                self.describe_new_columns(lsn);
             }
             if !is_tick {
                 continue;

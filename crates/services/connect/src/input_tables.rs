@@ -1,0 +1,137 @@
+//! Follows the descriptions of captured tables for one pipe, which so reads their topic only once.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use keld_client::{Client, ClientError};
+use keld_pipes::postgres::Column;
+use keld_types::TopicName;
+use serde::Deserialize as _;
+
+use crate::position_reader::{PositionReader, TOPIC};
+use crate::postgres::captured_tables::CapturedTable;
+
+/// The text between the pipe and the topic in the key of a description.
+const INFIX: &str = "/*/table/";
+
+/// A captured table, and the name of the pipe that captures it.
+pub(crate) struct InputTable {
+    pub(crate) source: String,
+    pub(crate) captured: CapturedTable,
+}
+
+/// The captured tables of the cluster, by topic.
+#[derive(Default)]
+pub(crate) struct InputTables {
+    reader: tokio::sync::Mutex<Option<PositionReader>>,
+    known: Mutex<BTreeMap<String, Arc<InputTable>>>,
+    is_denied: AtomicBool,
+}
+
+impl fmt::Debug for InputTables {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("InputTables").finish_non_exhaustive()
+    }
+}
+
+/// A deleted pipe may have written to the same topic, so the newest description counts.
+fn newest(reader: &PositionReader, topic: &str) -> Option<InputTable> {
+    let tables = reader.known.iter().filter_map(|(key, value)| {
+        let source = key.strip_suffix(topic)?.strip_suffix(INFIX)?.to_owned();
+        Some(InputTable { source, captured: CapturedTable::deserialize(value).ok()? })
+    });
+    tables.max_by_key(|table| table.captured.since_ms)
+}
+
+impl InputTables {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<InputTable>>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The table of `topic` as of the last refresh.
+    pub(crate) fn known(&self, topic: &str) -> Option<Arc<InputTable>> {
+        self.lock().get(topic).cloned()
+    }
+
+    /// The topics that need not exist, because their tables have never had a row.
+    pub(crate) fn unused_topics(&self) -> Vec<String> {
+        let known = self.lock();
+        let unused = known
+            .iter()
+            .filter(|(_, it)| it.captured.topic.is_unused && it.captured.topic.has_same_columns);
+        unused.map(|(topic, _)| topic.clone()).collect()
+    }
+
+    /// The table of `topic` now.
+    pub(crate) async fn current(
+        &self,
+        client: &Client,
+        topic: &str,
+    ) -> Result<Option<Arc<InputTable>>, ClientError> {
+        Box::pin(self.refresh(client)).await?;
+        Ok(self.known(topic))
+    }
+
+    /// The columns of the table of `topic` now, or none if no source has stored any.
+    pub(crate) async fn columns(
+        &self,
+        client: &Client,
+        topic: &str,
+    ) -> Result<Vec<Column>, ClientError> {
+        Ok(self
+            .current(client, topic)
+            .await?
+            .map(|it| it.captured.columns.clone())
+            .unwrap_or_default())
+    }
+
+    /// Reads the new descriptions. The user of `keld pipe run` need not have access to them.
+    pub(crate) async fn refresh_if_allowed(&self, client: &Client) -> Result<(), ClientError> {
+        // Polling would fill the audit log.
+        if self.is_denied.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        match Box::pin(self.refresh(client)).await {
+            Err(error) if error.is_topic_denied() => Ok(()),
+            refreshed => refreshed,
+        }
+    }
+
+    async fn refresh(&self, client: &Client) -> Result<(), ClientError> {
+        let mut reader = self.reader.lock().await;
+        let read = self.read(client, &mut reader).await;
+        self.is_denied
+            .store(read.as_ref().is_err_and(ClientError::is_topic_denied), Ordering::Relaxed);
+        // The topic may have been recreated.
+        reader.take_if(|_| read.is_err());
+        match read {
+            Err(ClientError::Topic { .. }) => Ok(()),
+            read => read,
+        }
+    }
+
+    async fn read(
+        &self,
+        client: &Client,
+        slot: &mut Option<PositionReader>,
+    ) -> Result<(), ClientError> {
+        if slot.is_none() {
+            // A reader opens connections of its own, even if the topic does not exist.
+            client.topic(&TopicName::new(TOPIC), false).await?;
+            *slot = Some(PositionReader::containing(client, INFIX).await?);
+        }
+        let Some(reader) = slot else { return Ok(()) };
+        reader.catch_up().await?;
+
+        for key in std::mem::take(&mut reader.changed) {
+            let (_, topic) = key.split_once(INFIX).unwrap_or_default();
+            match newest(reader, topic) {
+                Some(table) => self.lock().insert(topic.to_owned(), Arc::new(table)),
+                None => self.lock().remove(topic),
+            };
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,167 @@
+//! Finds the types of JSON without a schema: in the headers that a pipe has added, or else in the
+//! columns that one of Keld's sources has stored for the topic, or for the one that it is copied from.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_client::{Client, ConsumerRecord};
+use keld_pipes::change_event::SnapshotMark;
+use keld_pipes::postgres::{Column, event_field_names, event_types};
+use keld_pipes::{Classes, ConnectorTypes, Item, Payload, Pipe, Transform, TypeHeaders};
+use keld_schemas::TypeTree;
+
+use crate::config_store::PipeStore;
+use crate::input_tables::InputTables;
+use crate::pipe_context::consumed_item;
+use crate::pipe_error::PipeError;
+use crate::postgres::captured_tables::CapturedTable;
+use crate::topic_sink;
+
+/// The only type of pipe that copies events from topic to topic.
+const COPIERS: ConnectorTypes = ConnectorTypes { sources: &[], sinks: &[&topic_sink::KIND] };
+
+/// The size of the cache of tables, whose names come from records.
+const TABLES_MAX: usize = 10_000;
+
+/// Looks up and caches the types of consumed records.
+pub struct RecordTypes {
+    client: Client,
+    headers: TypeHeaders,
+    /// Follows the descriptions, so that a lookup reads only the new ones.
+    pub(crate) sources: Arc<InputTables>,
+    /// The captured tables by topic and name.
+    tables: BTreeMap<(String, String), CachedTable>,
+    /// The types of the last event's key, by topic.
+    key_types: BTreeMap<String, TypeTree>,
+}
+
+#[derive(Default)]
+struct CachedTable {
+    table: Option<CapturedTable>,
+    /// The field names and the newest snapshot for which the table was looked up.
+    fields: BTreeSet<String>,
+    snapshot: i64,
+    /// The columns of the last event, and their types.
+    columns: Vec<Column>,
+    types: [TypeTree; 2],
+}
+
+impl fmt::Debug for RecordTypes {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("RecordTypes").finish_non_exhaustive()
+    }
+}
+
+impl RecordTypes {
+    /// Creates an empty cache.
+    pub fn new(client: &Client) -> Self {
+        Self {
+            client: client.clone(),
+            headers: TypeHeaders::default(),
+            sources: Arc::default(),
+            tables: BTreeMap::new(),
+            key_types: BTreeMap::new(),
+        }
+    }
+
+    /// The types of the key and of the value of `record`.
+    pub async fn of(&mut self, record: &ConsumerRecord) -> Result<[TypeTree; 2], PipeError> {
+        let mut item = consumed_item(record.clone());
+        self.apply(&mut item, true).await?;
+        Ok([item.key_types, item.types])
+    }
+
+    /// Gives `item` its types. With `reads_columns`, those of a change event are looked up, and again
+    /// for a new field and for a new snapshot, which follows each change of a type. Returns false for
+    /// an event whose types are unknown.
+    pub(crate) async fn apply(
+        &mut self,
+        item: &mut Item,
+        reads_columns: bool,
+    ) -> Result<bool, PipeError> {
+        self.headers.read(item);
+        if !reads_columns || item.types != TypeTree::Unknown {
+            return Ok(true);
+        }
+        let Payload::Bytes(value) = &item.value else {
+            // A tombstone follows the delete event of its key.
+            if let (Some(cached), TypeTree::Unknown) =
+                (self.key_types.get(&item.topic), &item.key_types)
+            {
+                item.key_types.clone_from(cached);
+            }
+            return Ok(true);
+        };
+        let Some((table, names)) = event_field_names(value) else { return Ok(true) };
+
+        let snapshot = SnapshotMark::of(&item.headers).id;
+        if self.tables.len() >= TABLES_MAX {
+            self.tables.clear();
+        }
+        let cached = self.tables.entry((item.topic.clone(), table.clone())).or_default();
+        if snapshot > cached.snapshot || names.iter().any(|name| !cached.fields.contains(name)) {
+            cached.table =
+                Box::pin(find_table(&self.client, &self.sources, &item.topic, &table)).await?;
+            cached.fields.extend(names.iter().cloned());
+            cached.snapshot = cached.snapshot.max(snapshot);
+        }
+
+        let columns = cached.table.as_ref().map(|it| it.columns_at(snapshot, item.timestamp_ms));
+        let columns = columns.unwrap_or_default();
+        if cached.columns != columns {
+            cached.types = event_types(columns);
+            cached.columns = columns.to_vec();
+        }
+        [item.key_types, item.types] = cached.types.clone();
+        if self.key_types.get(&item.topic) != Some(&item.key_types) {
+            self.key_types.insert(item.topic.clone(), item.key_types.clone());
+        }
+        Ok(cached.table.as_ref().is_some_and(|it| !columns.is_empty() || !it.has_had_units(&names)))
+    }
+}
+
+/// Finds the table `name` whose events are in `topic`. Pipes that change no number may have copied them.
+async fn find_table(
+    client: &Client,
+    sources: &InputTables,
+    topic: &str,
+    name: &str,
+) -> Result<Option<CapturedTable>, PipeError> {
+    sources.refresh_if_allowed(client).await?;
+    if let Some(table) = sources.known(topic) {
+        return Ok(Some(table.captured.clone()));
+    }
+    let mut store = PipeStore::without_statuses(client);
+    match store.catch_up(Duration::ZERO).await {
+        Err(error) if error.is_topic_denied() => return Ok(None),
+        outcome => outcome?,
+    };
+    let pipes = store.state().pipes.iter();
+    let pipes: Vec<Pipe> =
+        pipes.filter_map(|(name, it)| Pipe::parse(name, &it.settings, COPIERS).ok()).collect();
+
+    let mut tables = Vec::new();
+    for origin in origins(&pipes, topic).unwrap_or_default() {
+        tables.extend(sources.known(&origin).map(|it| it.captured.clone()));
+    }
+    tables.retain(|table| table.name.as_ref().is_some_and(|(_, own)| own == name));
+    Ok(tables.pop().filter(|_| tables.is_empty()))
+}
+
+/// The topics from which `pipes` copy to `topic`, at any distance. `None` if one may change a number.
+fn origins(pipes: &[Pipe], topic: &str) -> Option<BTreeSet<String>> {
+    let classes = Classes::default();
+    let mut origins = BTreeSet::new();
+    let mut pending = vec![topic];
+    while let Some(output) = pending.pop() {
+        for pipe in pipes.iter().filter(|pipe| pipe.output_topics(&classes).contains(output)) {
+            if !pipe.steps.iter().all(Transform::keeps_numbers) {
+                return None;
+            }
+            pending.extend(pipe.consumed_topics().filter(|it| origins.insert((*it).to_owned())));
+        }
+    }
+    Some(origins)
+}

@@ -1,0 +1,94 @@
+//! The settings of the `postgres` sink.
+
+use keld_pipes::{Kind, Setting, SettingType};
+
+use super::own_tables::TableScope;
+use crate::failed_tables::ISOLATE_TABLES;
+use crate::postgres::config;
+use crate::worker_context::CA_CERTIFICATES;
+
+pub(super) const KIND: Kind = Kind {
+    name: "postgres",
+    about: "Upserts records into PostgreSQL tables by primary key. A tombstone deletes the row.",
+    settings: &[
+        config::HOST,
+        config::PORT,
+        config::TLS,
+        CA_CERTIFICATES,
+        config::SSL_MODE,
+        config::SSL_ROOT_CERT,
+        config::SSL_CERT,
+        config::SSL_KEY,
+        config::SSL_PASSWORD,
+        config::CHANNEL_BINDING,
+        config::DATABASE,
+        Setting {
+            name: "user",
+            default: None,
+            form: SettingType::Text,
+            about: "a user that can write to the tables and create the table keld_offsets",
+        },
+        config::PASSWORD,
+        Setting {
+            name: "table",
+            default: Some(""),
+            form: SettingType::Text,
+            about: "the target table; {topic} is replaced by the topic name; if empty, the last part of the topic name",
+        },
+        Setting {
+            name: "auto.create",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether to create a missing table from the first records",
+        },
+        Setting {
+            name: "auto.evolve",
+            default: Some("auto"),
+            form: SettingType::Word(&["true", "false", "created", "auto"]),
+            about: "whether to add and widen columns as in the table of a postgres or mysql source; created is true for the tables that the pipe created; auto follows sink.auto.create, but is false for a copy that only release 0.3 has written",
+        },
+        Setting {
+            name: "auto.alter",
+            default: Some("false"),
+            form: TableScope::WORDS,
+            about: "whether a table whose source has a new key, or a column type that is not merely wider, is emptied, altered and refilled by the snapshot; needs sink.auto.create and sink.snapshot.delete; created is true for the tables that the pipe created",
+        },
+        Setting {
+            name: "truncate",
+            default: Some("false"),
+            form: TableScope::WORDS,
+            about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition, or sink.transactions=true; created is true for the tables that the pipe created",
+        },
+        Setting {
+            name: "snapshot.delete",
+            default: Some("false"),
+            form: TableScope::WORDS,
+            about: "whether to delete the rows that a repeated snapshot of the source table lacks, or only to report them; created is true for the tables that the pipe created",
+        },
+        Setting {
+            name: "exact",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether the pipe stops at a value of a postgres or mysql source that its column would round, or only warns of the column",
+        },
+        Setting {
+            name: "transactions",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false", "auto"]),
+            about: "whether to apply the transactions of a source with source.transactions=true whole and in commit order, on one node, without foreign key checks and ordinary triggers; auto is true if one such source writes all input topics",
+        },
+        ISOLATE_TABLES,
+        Setting {
+            name: "unsupported",
+            default: Some("reject"),
+            form: SettingType::Word(&["reject", "replace"]),
+            about: "the rule for what PostgreSQL cannot hold; replace stores U+FFFD for a NUL character, and renames a captured column such as xmin, or one whose name exceeds 63 bytes",
+        },
+        Setting {
+            name: "foreign.key.wait.ms",
+            default: Some("300000"),
+            form: SettingType::Number(0, 86_400_000),
+            about: "how long a record that violates a foreign key, or needs the old row of a key change, waits for other records, in milliseconds; with sink.transactions=true, no record waits",
+        },
+    ],
+};

@@ -1,0 +1,136 @@
+//! The settings with which the `file` source turns a file's bytes into records.
+
+use keld_pipes::csv_conversion::{DateColumn, infer_types};
+use keld_pipes::line_framing::{MultilineStart, TextSegment};
+use keld_pipes::rows::{Row, RowOptions};
+use keld_pipes::{
+    Extraction, Item, LevelScale, LineSyntax, LogOptions, LogReader, LogZone, Options, Transform,
+};
+
+use super::row_format::row_options;
+use crate::connector_traits::LEVEL_SCALE;
+use crate::pipe_error::PipeError;
+
+/// How a `file` source reads each of its files.
+#[derive(Debug)]
+pub(super) struct RecordFormat {
+    pub(super) begins: MultilineStart,
+    pub(super) bytes_max: usize,
+    pub(super) logs: LogOptions,
+    /// `None` for log lines.
+    pub(super) rows: Option<RowOptions>,
+    dates: Vec<DateColumn>,
+    infers_types: bool,
+    /// Whether the records need their JSON tree, and not only their text.
+    pub(super) needs_trees: bool,
+}
+
+impl RecordFormat {
+    pub(super) fn new(options: &Options, steps: &[Transform]) -> Result<Self, PipeError> {
+        let bytes_max = usize::try_from(options.number("event.bytes.max")).unwrap_or(usize::MAX);
+        let dates = options.all("date.format.").map(|(column, format)| {
+            if !matches!(options.text("format"), "csv" | "tsv") {
+                return Err(format!(
+                    "source.date.format.{column} requires source.format=csv or tsv"
+                ));
+            }
+            let invalid =
+                |_| format!("source.date.format.{column} must be a format such as %d.%m.%Y");
+            format!("{column}={format}").parse::<DateColumn>().map_err(invalid)
+        });
+
+        Ok(Self {
+            rows: row_options(options, bytes_max)?,
+            begins: begins(options)?,
+            bytes_max,
+            logs: log_options(options, steps)?,
+            dates: dates.collect::<Result<_, _>>().map_err(PipeError::config)?,
+            needs_trees: !steps.is_empty(),
+            // A schema gives the cells their types.
+            infers_types: options.is("infer.types")
+                && steps.iter().all(|it| it.subject().is_none()),
+        })
+    }
+
+    /// Converts a row of the file at `path` to a pipe record.
+    pub(super) fn row_item(&self, row: Row, path: &str, now_ns: i64) -> Item {
+        let Row { mut item, error, line, .. } = row;
+        let error = error.map(|error| error.to_string()).or_else(|| {
+            self.dates.iter().find_map(|date| Some(date.convert(&mut item).err()?.to_string()))
+        });
+        if self.infers_types && error.is_none() {
+            infer_types(&mut item);
+        }
+
+        let parse_error = error.map(|error| format!("{path}, line {line}: {error}"));
+        Item { timestamp_ms: now_ns.div_euclid(1_000_000), parse_error, ..item }
+    }
+
+    /// Converts a line of the file at `path` to a pipe record.
+    pub(super) fn line_item(
+        &self,
+        reader: &mut LogReader,
+        piece: &TextSegment,
+        path: &str,
+        now_ns: i64,
+    ) -> (Item, LineSyntax) {
+        let now_ms = now_ns.div_euclid(1_000_000);
+        let is_plain = !self.needs_trees && piece.part == 0 && !piece.is_guessed;
+        if is_plain && let Some(item) = reader.read_request(&piece.text, path, now_ns) {
+            return (item, LineSyntax::Access);
+        }
+        let (mut event, layout) = reader.read(&piece.text, now_ns);
+        if is_plain && !event.attrs.contains_key("file") {
+            return (event.into_text_item(path, now_ms), layout.syntax);
+        }
+
+        let own = event.attrs.insert("file".to_owned(), path.into());
+        if let Some(own) = own.filter(|_| self.logs.extraction == Extraction::Full) {
+            event.attrs.insert("source_file".to_owned(), own);
+        }
+        if piece.part > 0 {
+            event.attrs.insert("part".to_owned(), piece.part.into());
+        }
+        if piece.is_guessed {
+            event.attrs.insert("encoding".to_owned(), "guessed".into());
+        }
+
+        let mut item = event.into_item(now_ms);
+        // `parse` completes its times from the time of reading.
+        if self.logs.extraction == Extraction::WholeLine {
+            item.timestamp_ms = now_ms;
+        }
+        (item, layout.syntax)
+    }
+}
+
+fn log_options(options: &Options, steps: &[Transform]) -> Result<LogOptions, PipeError> {
+    let extraction = match options.text("layout") {
+        _ if steps.iter().any(Transform::parses_line) => Extraction::WholeLine,
+        "auto" => Extraction::Full,
+        _ => Extraction::Basic,
+    };
+    let zone = options.text("zone");
+    if zone != "UTC" && extraction != Extraction::Full {
+        return Err(PipeError::config(
+            "source.zone requires source.layout=auto; a `parse` step has its own option `zone`",
+        ));
+    }
+
+    let zone =
+        LogZone::parse(zone).map_err(|it| PipeError::config(format!("source.zone: {it}")))?;
+    Ok(LogOptions { extraction, zone, scale: LevelScale::of_name(options.text(LEVEL_SCALE.name)) })
+}
+
+fn begins(options: &Options) -> Result<MultilineStart, PipeError> {
+    match options.text("events") {
+        "lines" => Ok(MultilineStart::Each),
+        "traces" => Ok(MultilineStart::Unindented),
+        pattern => match regex::Regex::new(pattern) {
+            Ok(pattern) => Ok(MultilineStart::Matching(pattern)),
+            Err(_) => Err(PipeError::config(format!(
+                "source.events={pattern} must be lines, traces or a valid regular expression"
+            ))),
+        },
+    }
+}

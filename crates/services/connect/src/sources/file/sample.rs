@@ -1,0 +1,97 @@
+//! Reads sample input as the `file` source reads a file, for `keld pipe test`.
+
+use std::borrow::Cow;
+use std::io::Read as _;
+
+use flate2::read::MultiGzDecoder;
+use keld_pipes::line_framing::{Encoding, LineFramer, MultilineAggregator, TextSegment};
+use keld_pipes::rows::{InputState, RowCheckpoint, RowReader};
+use keld_pipes::{Extraction, Item, LineLayout, LogOptions, LogReader, Options, Transform};
+
+use super::discovery::GZIP_MARK;
+use super::record_format::RecordFormat;
+use crate::pipe_error::PipeError;
+
+/// The maximum size of a gzip sample's text.
+const INFLATED_BYTES_MAX: u64 = 16 << 20;
+
+/// The file name in the sample's records.
+const PATH: &str = "sample";
+
+/// The records of `body`, before the transforms `steps`.
+pub(crate) fn read_sample(
+    options: &Options,
+    steps: &[Transform],
+    body: &[u8],
+    now_ns: i64,
+) -> Result<Vec<Item>, PipeError> {
+    let mut format = RecordFormat::new(options, steps)?;
+    format.needs_trees = true;
+    let body = inflated(body)?;
+    let Some(rows) = &format.rows else {
+        let (mut reader, pieces) = lines(&format, &body);
+        return Ok(pieces
+            .iter()
+            .map(|it| format.line_item(&mut reader, it, PATH, now_ns).0)
+            .collect());
+    };
+
+    let (encoding, mark) = Encoding::of_head(&body);
+    let mut reader = RowReader::new(rows.clone(), encoding, RowCheckpoint::start(mark as u64));
+    reader.push(body.get(mark..).unwrap_or_default());
+    let rows = std::iter::from_fn(|| reader.next_row(InputState::Closed));
+    let items = rows.map(|row| format.row_item(row, PATH, now_ns));
+    items
+        .map(|mut item| item.parse_error.take().map_or(Ok(item), |it| Err(PipeError::data(it))))
+        .collect()
+}
+
+/// The layout that `source.layout=auto` finds in each line of `body`.
+pub(crate) fn layouts(
+    options: &Options,
+    body: &[u8],
+    now_ns: i64,
+) -> Result<Vec<LineLayout>, PipeError> {
+    let mut format = RecordFormat::new(options, &[])?;
+    if format.rows.is_some() {
+        return Ok(Vec::new());
+    }
+
+    format.logs = LogOptions { extraction: Extraction::Full, ..format.logs };
+    let (mut reader, pieces) = lines(&format, &inflated(body)?);
+    Ok(pieces.iter().map(|piece| reader.read(&piece.text, now_ns).1).collect())
+}
+
+/// The events' text, and a reader that has previewed it.
+fn lines(format: &RecordFormat, body: &[u8]) -> (LogReader, Vec<TextSegment>) {
+    let (encoding, mark) = Encoding::of_head(body);
+    let mut framer = LineFramer::new(0, encoding, format.bytes_max);
+    framer.push(body.get(mark..).unwrap_or_default());
+
+    let mut aggregator = MultilineAggregator::new(format.begins.clone(), format.bytes_max);
+    let lines = std::iter::from_fn(|| framer.next_piece().or_else(|| framer.rest()));
+    let mut pieces: Vec<_> = lines.filter_map(|line| aggregator.push(line)).collect();
+    pieces.extend(aggregator.take());
+
+    let mut reader = LogReader::new(format.logs.clone());
+    reader.preview(pieces.iter().map(|piece| piece.text.as_str()));
+    (reader, pieces)
+}
+
+fn inflated(body: &[u8]) -> Result<Cow<'_, [u8]>, PipeError> {
+    if !body.starts_with(GZIP_MARK) {
+        return Ok(Cow::Borrowed(body));
+    }
+
+    let mut text = Vec::new();
+    let mut decoder = MultiGzDecoder::new(body).take(INFLATED_BYTES_MAX);
+    decoder
+        .read_to_end(&mut text)
+        .map_err(|error| PipeError::data(format!("invalid gzip: {error}")))?;
+    if decoder.limit() == 0 {
+        return Err(PipeError::data(format!(
+            "its text exceeds {INFLATED_BYTES_MAX} bytes: use fewer lines"
+        )));
+    }
+    Ok(Cow::Owned(text))
+}

@@ -1,0 +1,264 @@
+//! The loop of the `file` source: scan for files, read them, and commit records with positions.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_env::Monotonic;
+use keld_pipes::{Extraction, FileActivity, Item, LineSyntax};
+use keld_transport::timer;
+
+use super::discovery::{FileId, FileSearch, Glob, NewFile, ScanResult, read};
+use super::record_format::RecordFormat;
+use super::row_format::format_hint;
+use super::tailed_file::{FilePosition, TailedFile};
+use crate::connector_traits::SourceContext;
+use crate::pipe_error::PipeError;
+use crate::pipe_offsets::BEGUN;
+use crate::source_offsets::{Position, PositionScope, Positions, to_value};
+use crate::status::PipeState;
+
+/// How often to scan for new files.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The poll interval while no file has new data.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The key under which the last positions of rotated files are stored.
+const ROTATED: &str = "rotated";
+
+/// How many of those positions are kept, and their size, which must fit in one record.
+const ROTATED_MAX: usize = 1000;
+const ROTATED_BYTES_MAX: usize = 500_000;
+
+/// The maximum number of events that the `file` source writes in one Kafka transaction.
+const EVENTS_MAX: usize = 5000;
+
+/// How many lines must be unparsed before the pipe's status says so.
+const UNPARSED_MIN: u64 = 10;
+
+struct Tailer<'a> {
+    ctx: &'a SourceContext,
+    search: Arc<FileSearch>,
+    format: Arc<RecordFormat>,
+    files: BTreeMap<FileId, TailedFile>,
+    /// The positions of the previous run, until the first scan.
+    stored: BTreeMap<FileId, FilePosition>,
+    /// The last positions of files that are gone, newest first. A gzip copy continues there.
+    rotated: VecDeque<FilePosition>,
+    has_rotated: bool,
+    is_first_run: bool,
+    /// The positions that the next transaction stores.
+    changes: Vec<Position>,
+    turn: usize,
+    lines: u64,
+    unparsed: u64,
+    problem: String,
+}
+
+pub(super) async fn run(ctx: SourceContext) -> Result<Infallible, PipeError> {
+    let reads_all_gzip = ctx.options.text("gzip") == "all";
+    let globs = ctx.options.list("paths").map(Glob::parse).collect::<Result<_, _>>()?;
+    let search =
+        Arc::new(FileSearch { globs, folders: ctx.worker.folders.clone(), reads_all_gzip });
+    let format = Arc::new(RecordFormat::new(&ctx.options, &ctx.pipe.steps)?);
+    if ctx.options.is("infer.types") && ctx.pipe.subject().is_some() {
+        ctx.report.warn("source.infer.types has no effect, because a schema gives the types");
+    }
+
+    let (mut positions, mut stored) = Positions::begin(&ctx, PositionScope::Worker).await?;
+    let is_first_run = stored.remove(BEGUN).is_none();
+    let rotated = stored.remove(ROTATED).and_then(|it| serde_json::from_value(it).ok());
+    let stored = stored
+        .into_iter()
+        .filter_map(|(name, at)| Some((FileId::parse(&name)?, serde_json::from_value(at).ok()?)))
+        .collect();
+    let mut tailer = Tailer {
+        ctx: &ctx,
+        search,
+        format,
+        files: BTreeMap::new(),
+        stored,
+        rotated: rotated.unwrap_or_default(),
+        has_rotated: false,
+        is_first_run,
+        changes: Vec::new(),
+        turn: 0,
+        lines: 0,
+        unparsed: 0,
+        problem: String::new(),
+    };
+
+    let clock = &*ctx.worker.env.clock;
+    let mut scan_at = clock.monotonic();
+    loop {
+        let now = clock.monotonic();
+        if now >= scan_at {
+            scan_at = now + SCAN_INTERVAL;
+            tailer.scan().await?;
+        }
+        tailer.read(now).await?;
+
+        let items = tailer.items(now);
+        let changes = tailer.take_changes(now);
+        if items.is_empty() && changes.is_empty() {
+            timer::sleep(clock, POLL_INTERVAL).await;
+        } else {
+            positions.write(&ctx, items, changes).await?;
+        }
+    }
+}
+
+impl Tailer<'_> {
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, PipeError> {
+        let _wait = self.ctx.report.wait_for("the file system");
+        let result = self.ctx.worker.env.block("read files", work).await;
+        result.ok_or_else(|| PipeError::unavailable("internal error while reading files"))
+    }
+
+    async fn scan(&mut self) -> Result<(), PipeError> {
+        let lost: Vec<_> = self.stored.iter().map(|(id, at)| (*id, at.path.clone())).collect();
+        let open = self.files.iter().map(|(id, file)| (*id, file.identity())).collect();
+        let disk = Arc::clone(&self.ctx.worker.env.disk);
+        let search = Arc::clone(&self.search);
+        let ScanResult { paths, new, problems } =
+            self.blocking(move || search.scan(&*disk, &open, &lost)).await?;
+        for (id, file) in &mut self.files {
+            file.found_at(paths.get(id));
+        }
+
+        // First, because one of the new files may be the gzip copy of a file that is gone.
+        let is_gone = |id: &FileId, at: &mut FilePosition| {
+            !new.iter().any(|file| file.id == *id && at.is_of(&file.head))
+        };
+        let gone: BTreeMap<_, _> = self.stored.extract_if(.., is_gone).collect();
+        for (id, position) in gone {
+            self.changes.push((id.to_string(), None));
+            self.keep_rotated(position);
+        }
+        for file in new {
+            self.follow(file);
+        }
+        if std::mem::take(&mut self.is_first_run) {
+            self.changes.push((BEGUN.to_owned(), Some(true.into())));
+        }
+
+        self.report(problems.into_iter().next());
+        Ok(())
+    }
+
+    fn follow(&mut self, new: NewFile) {
+        let has_format = self.ctx.pipe.settings.contains_key("source.format");
+        if let Some(hint) = format_hint(&new.path, &new.head).filter(|_| !has_format) {
+            self.ctx.report.warn(&hint);
+        }
+
+        let stored = self.stored.remove(&new.id);
+        let is_original = |it: &&FilePosition| new.content.is_gzip() && it.is_of(&new.head);
+        let position = stored.as_ref().or_else(|| self.rotated.iter().find(is_original));
+        let is_from_end = self.is_first_run && self.ctx.options.text("from") == "end";
+        self.files.insert(new.id, TailedFile::new(new, &self.format, position, is_from_end));
+    }
+
+    fn keep_rotated(&mut self, position: FilePosition) {
+        if self.search.reads_gzip() && position.can_be_compressed() {
+            self.rotated.push_front(position);
+            self.rotated.truncate(ROTATED_MAX);
+            self.has_rotated = true;
+        }
+    }
+
+    fn report(&mut self, scan_problem: Option<String>) {
+        let is_unparsed = self.format.logs.extraction == Extraction::Full
+            && self.unparsed >= UNPARSED_MIN
+            && self.unparsed * 2 > self.lines;
+        let unparsed = "most lines have neither a time nor a level: try them with `keld pipe test`, and add a `parse` step";
+        let read_problem = self.files.values().find_map(|file| file.problem.clone());
+        let problem =
+            read_problem.or(scan_problem).or_else(|| is_unparsed.then(|| unparsed.to_owned()));
+        if let Some(problem) = problem.as_ref().filter(|it| **it != self.problem) {
+            tracing::warn!(pipe = self.ctx.pipe.name, "{problem}");
+        }
+        self.problem = problem.unwrap_or_default();
+        self.ctx.report.warn_of_input(&self.problem);
+
+        let lag_bytes = self.files.values().map(TailedFile::lag_bytes).sum();
+        self.ctx.report.follows(FileActivity {
+            matched: self.files.len(),
+            lag_bytes,
+            unparsed: self.unparsed,
+        });
+        self.ctx.report.is(PipeState::Running, "");
+    }
+
+    async fn read(&mut self, now: Monotonic) -> Result<(), PipeError> {
+        let mut requests: Vec<_> =
+            self.files.iter().filter_map(|(id, file)| Some((*id, file.wanted()?))).collect();
+        // Rotate the order, so that no file starves.
+        self.turn = (self.turn + 1) % requests.len().max(1);
+        requests.rotate_left(self.turn);
+
+        for (id, result) in self.blocking(move || read(requests)).await? {
+            if let Some(replaced) = self.files.get_mut(&id).and_then(|file| file.take(result, now))
+            {
+                self.keep_rotated(replaced);
+            }
+        }
+        Ok(())
+    }
+
+    fn items(&mut self, now: Monotonic) -> Vec<Item> {
+        let now_ns = self.ctx.now_ns();
+        let mut items = Vec::new();
+        for file in self.files.values_mut() {
+            let mut pieces: Vec<_> =
+                std::iter::from_fn(|| file.next_piece()).take(EVENTS_MAX - items.len()).collect();
+            while items.len() < EVENTS_MAX
+                && let Some(row) = file.next_row(now)
+            {
+                items.push(self.format.row_item(row, &file.path, now_ns));
+            }
+            file.is_behind = items.len() + pieces.len() >= EVENTS_MAX;
+            if !file.is_behind {
+                pieces.extend(file.overdue(now));
+            }
+
+            file.reader.preview(pieces.iter().map(|piece| piece.text.as_str()));
+            for piece in pieces {
+                let (item, syntax) =
+                    self.format.line_item(&mut file.reader, &piece, &file.path, now_ns);
+                items.push(item);
+                self.lines += 1;
+                self.unparsed += u64::from(syntax == LineSyntax::Unparsed);
+            }
+        }
+        items
+    }
+
+    /// The positions that have changed since the last call.
+    fn take_changes(&mut self, now: Monotonic) -> Vec<Position> {
+        let done: Vec<_> = self.files.extract_if(.., |_, file| file.is_done(now)).collect();
+        for (id, file) in done {
+            self.changes.push((id.to_string(), None));
+            self.keep_rotated(file.position());
+        }
+        for (id, file) in &mut self.files {
+            self.changes
+                .extend(file.unsaved_position().map(|at| (id.to_string(), Some(to_value(&at)))));
+        }
+
+        if std::mem::take(&mut self.has_rotated) {
+            let mut bytes = 0;
+            let newest = self.rotated.iter().map(to_value).take_while(|position| {
+                bytes += position.to_string().len();
+                bytes <= ROTATED_BYTES_MAX
+            });
+            self.changes.push((ROTATED.to_owned(), Some(newest.collect())));
+        }
+        std::mem::take(&mut self.changes)
+    }
+}

@@ -1,0 +1,28 @@
+//! Lets other tasks run while a pipe transforms a batch.
+//!
+//! The pipe's group heartbeats share its thread. A batch that kept the thread for longer than the
+//! session timeout would cost the pipe its partitions, and so would each retry of that batch.
+
+use std::time::Duration;
+
+use keld_env::{Clock, Monotonic};
+
+/// How long a pipe keeps its thread. A heartbeat needs several turns.
+const SLICE: Duration = Duration::from_millis(10);
+
+/// The time for which a loop over records may keep its thread.
+#[derive(Default)]
+pub(crate) struct TimeSlice {
+    end: Option<Monotonic>,
+}
+
+impl TimeSlice {
+    /// Yields the thread if the slice is used up.
+    pub(crate) async fn yield_if_over(&mut self, clock: &dyn Clock) {
+        let now = clock.monotonic();
+        if now >= *self.end.get_or_insert(now + SLICE) {
+            tokio::task::yield_now().await;
+            self.end = Some(clock.monotonic() + SLICE);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Completes a written time that lacks a year, a date or a zone, or whose date has no clear order.
+
+use jiff::civil::{Date, Time};
+use jiff::tz::{Offset, TimeZone};
+use jiff::{SignedDuration, Timestamp};
+
+use crate::timestamps;
+
+/// How far ahead a date may be. It allows for a log whose zone is not configured.
+const DATE_AHEAD: SignedDuration = SignedDuration::from_hours(24);
+
+/// How far ahead a time without a date may be, before it is taken to be yesterday's.
+const CLOCK_AHEAD: SignedDuration = SignedDuration::from_hours(1);
+
+/// A reading of an ambiguous date that is this close to the present wins over the others.
+const RECENT: SignedDuration = SignedDuration::from_hours(48);
+
+/// The longest gap between two years that have February 29.
+const LEAP_YEARS_APART: i16 = 8;
+
+/// A date as a log writes it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WrittenDate {
+    Full(Date),
+    NoYear {
+        month: i8,
+        day: i8,
+    },
+    /// The readings of a date such as `03/04/25`, the usual one first. `None` is no valid date.
+    Ambiguous([Option<Date>; 3]),
+    Missing,
+}
+
+/// A time as a log writes it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct WrittenTime {
+    pub(crate) date: WrittenDate,
+    pub(crate) clock: Time,
+    pub(crate) offset: Option<Offset>,
+}
+
+/// For each reading of [`WrittenDate::Ambiguous`], whether a line of the file has ruled it out.
+pub(crate) type RuledOut = [bool; 3];
+
+/// The time zone of log times that name none. The default is UTC.
+#[derive(Clone, Debug)]
+pub struct LogZone(TimeZone);
+
+/// A time zone that is misspelt, or is missing from this machine's time zone database.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "unknown time zone `{0}`: write an offset such as +02:00, or an installed zone such as Europe/Berlin"
+)]
+pub struct UnknownZone(String);
+
+impl Default for LogZone {
+    fn default() -> Self {
+        Self(TimeZone::UTC)
+    }
+}
+
+impl LogZone {
+    /// Parses `UTC`, an offset or an IANA name.
+    pub fn parse(text: &str) -> Result<Self, UnknownZone> {
+        let zone = match timestamps::zone(text) {
+            _ if text.eq_ignore_ascii_case("utc") => Some(TimeZone::UTC),
+            (seconds, "") => offset(seconds).map(TimeZone::fixed),
+            _ => TimeZone::get(text).ok(),
+        };
+        zone.map(Self).ok_or_else(|| UnknownZone(text.to_owned()))
+    }
+}
+
+pub(super) fn offset(seconds: i64) -> Option<Offset> {
+    Offset::from_seconds(i32::try_from(seconds).ok()?).ok()
+}
+
+impl WrittenTime {
+    /// The time in nanoseconds since the epoch, for a line that is read at `now_ns`.
+    pub(crate) fn resolve(&self, zone: &LogZone, now_ns: i64, ruled_out: RuledOut) -> Option<i64> {
+        let now = Timestamp::from_nanosecond(now_ns.into()).ok()?;
+        let zone = self.offset.map_or_else(|| zone.0.clone(), TimeZone::fixed);
+        let on = |date: Date| zone.to_timestamp(date.to_datetime(self.clock)).ok();
+        let is_past = |time: &Timestamp| time.duration_since(now) <= DATE_AHEAD;
+
+        let time = match self.date {
+            WrittenDate::Full(date) => on(date)?,
+            WrittenDate::NoYear { month, day } => {
+                let year = zone.to_datetime(now).year();
+                let years = (year - LEAP_YEARS_APART..=year + 1).rev();
+                years.filter_map(|year| on(Date::new(year, month, day).ok()?)).find(is_past)?
+            }
+            WrittenDate::Ambiguous(readings) => {
+                let times = readings.into_iter().zip(ruled_out);
+                let times = times.filter_map(|(date, is_out)| Some((on(date?)?, is_out)));
+                let rank = |(time, is_out): &(Timestamp, bool)| {
+                    (*is_out, !is_past(time), now.duration_since(*time) > RECENT)
+                };
+                times.min_by_key(rank)?.0
+            }
+            WrittenDate::Missing => {
+                let today = zone.to_datetime(now).date();
+                let days = [today.tomorrow().ok()?, today, today.yesterday().ok()?];
+                days.into_iter().filter_map(on).find(|it| it.duration_since(now) <= CLOCK_AHEAD)?
+            }
+        };
+        i64::try_from(time.as_nanosecond()).ok()
+    }
+}

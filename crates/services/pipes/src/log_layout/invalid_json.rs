@@ -1,0 +1,41 @@
+//! Reads what it can of a JSON line that is cut off, or has a value such as Python's `NaN`.
+
+use serde_json::{Map, Value};
+
+use super::key_values::quoted;
+
+/// The top-level fields of `line` that are valid by themselves, if it starts like a JSON object.
+pub(crate) fn valid_fields(line: &str) -> Option<Map<String, Value>> {
+    let mut rest = line.strip_prefix('{').filter(|text| text.starts_with('"'))?;
+    let mut fields = Map::new();
+    while let Some((field, after)) = next_field(rest) {
+        let parsed = serde_json::from_str::<Map<String, Value>>(&format!("{{{field}}}"));
+        for (name, value) in parsed.unwrap_or_default() {
+            fields.entry(name).or_insert(value);
+        }
+
+        let Some(after) = after.strip_prefix(',') else { break };
+        rest = after;
+    }
+    Some(fields)
+}
+
+/// Splits `text` before the comma or bracket that ends its first field.
+fn next_field(text: &str) -> Option<(&str, &str)> {
+    let mut rest = text;
+    let mut depth = 0_usize;
+    loop {
+        rest = rest.get(rest.find(['"', '{', '[', '}', ']', ','])?..)?;
+        match rest.as_bytes() {
+            [b'"', ..] => {
+                (_, rest) = quoted(rest)?;
+                continue;
+            }
+            [b'{' | b'[', ..] => depth += 1,
+            _ if depth == 0 => return text.split_at_checked(text.len() - rest.len()),
+            [b',', ..] => {}
+            _ => depth -= 1,
+        }
+        rest = rest.get(1..)?;
+    }
+}

@@ -1,0 +1,212 @@
+//! Finds the columns of a log line that can be its level, and judges how certain each is.
+
+use super::columns::Column;
+use crate::ascii_runs;
+use crate::log_level::{Level, LevelScale, in_lower_case};
+
+/// How many words of a line without a level are searched for one such as `failed`.
+const KEYWORD_WORDS_MAX: usize = 12;
+
+/// After more plain words than this, a level's name is probably a part of the message.
+const PROSE_WORDS_MAX: usize = 2;
+
+/// The keys whose value is a level, as in `level=info`.
+const LEVEL_KEYS: [&str; 6] = ["level", "lvl", "severity", "loglevel", "log_level", "log.level"];
+
+/// Syslog facilities, which BusyBox writes before the level, as in `daemon.err`.
+const FACILITIES: [&str; 9] =
+    ["kern", "user", "mail", "daemon", "auth", "authpriv", "syslog", "cron", "local"];
+
+/// How well a line alone shows that a column is its level.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Evidence {
+    /// A letter or a plain word. Only the file's other lines can confirm it.
+    Weak,
+    /// A name that punctuation sets off, as it would a thread or a logger.
+    Marked,
+    /// A name in capitals, or after `level=`.
+    Strong,
+}
+
+/// A column that can be the level.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LevelColumn<'a> {
+    pub(super) index: usize,
+    pub(super) level: Level,
+    /// The part of the column that names the level.
+    pub(super) word: &'a str,
+    pub(super) evidence: Evidence,
+}
+
+pub(super) fn is_level_key(key: &str) -> bool {
+    LEVEL_KEYS.iter().any(|known| key.eq_ignore_ascii_case(known))
+}
+
+/// The level in a field that is known to hold one.
+pub(crate) fn of_field(text: &str) -> Option<Level> {
+    // Go's `slog` writes custom levels as `ERROR+2`.
+    let custom = text.trim().split_once(['+', '-']).filter(|(_, it)| it.parse::<u8>().is_ok());
+    let name = custom.map_or(text.trim(), |(name, _)| name);
+    Level::of_label(name).or_else(|| Level::of_letter(name)).or_else(|| informal(name))
+}
+
+/// Ordinary words that PostgreSQL, MySQL and Loguru use as levels.
+fn informal(word: &str) -> Option<Level> {
+    in_lower_case(word.as_bytes(), |name| match name {
+        b"log" | b"detail" | b"hint" | b"statement" | b"context" | b"query" | b"note"
+        | b"system" | b"success" => Some(Level::Info),
+        _ => None,
+    })
+}
+
+/// The first word of `text` that reports a problem. Such a guess never lowers a line's level.
+pub(super) fn keyword(mut text: &str) -> Option<(Level, &str)> {
+    for _ in 0..KEYWORD_WORDS_MAX {
+        let (_, start) = ascii_runs::split(text, |it| !it.is_ascii_alphanumeric());
+        let (word, rest) = ascii_runs::split(start, |it| it.is_ascii_alphanumeric());
+        if let Some(level @ (Level::Warn | Level::Error | Level::Fatal)) = Level::of_word(word) {
+            return Some((level, word));
+        }
+        text = rest;
+    }
+    None
+}
+
+/// The possible levels among `columns`. `is_klog` says that the first column touches the time.
+pub(super) fn candidates<'a>(columns: &[Column<'a>], is_klog: bool) -> Vec<LevelColumn<'a>> {
+    let mut found = Vec::new();
+    for (index, column) in columns.iter().enumerate() {
+        let content = column.content();
+        let Some((level, word, mut evidence)) =
+            whole(column, content).or_else(|| embedded(column, content))
+        else {
+            continue;
+        };
+
+        let before = columns.get(..index).unwrap_or_default();
+        let is_logcat = matches!(before, [pid, tid] if pid.is_number() && tid.is_number())
+            && before.iter().all(|it| it.start > 0);
+        let continues_sentence = before.last().is_some_and(Column::is_prose)
+            && (column.is_prose()
+                || column.text.contains('=')
+                || !column.is_bracketed() && !is_capitals(word));
+        if word.len() == 1 && (is_logcat || is_klog && index == 0) {
+            evidence = Evidence::Strong;
+        } else if continues_sentence
+            || before.iter().filter(|it| it.is_prose()).count() > PROSE_WORDS_MAX
+        {
+            evidence = Evidence::Weak;
+        }
+        found.push(LevelColumn { index, level, word, evidence });
+
+        // Nothing overrules such a level after the time, and the message costs most of the search.
+        let is_bare = column.text == word && column.start > 0;
+        if evidence == Evidence::Strong && level >= Level::Info && is_bare {
+            break;
+        }
+    }
+    found
+}
+
+/// The level that a line shows by itself.
+pub(super) fn certain<'a>(candidates: &[LevelColumn<'a>]) -> Option<LevelColumn<'a>> {
+    let Some(first) = candidates.iter().find(|it| it.evidence > Evidence::Weak) else {
+        let is_likely = |it: &&LevelColumn<'_>| {
+            (it.index == 0 || is_capitals(it.word)) && Level::of_name(it.word) >= Some(Level::Info)
+        };
+        return candidates.iter().find(is_likely).copied();
+    };
+
+    // The first may be a thread or a logger that is called `trace`. In doubt, the higher level wins.
+    let is_debug = first.level < Level::Info;
+    let may_be_name = first.evidence == Evidence::Marked || first.level == Level::Trace;
+    let is_rival = |it: &&LevelColumn<'_>| match it.evidence {
+        Evidence::Weak => is_debug && may_be_name && is_capitals(it.word) && it.word.len() > 2,
+        evidence => evidence > first.evidence || is_debug && evidence == first.evidence,
+    };
+    Some(*candidates.iter().filter(|it| it.level > first.level).find(is_rival).unwrap_or(first))
+}
+
+fn is_capitals(word: &str) -> bool {
+    ascii_runs::all(word, |it| !it.is_ascii_lowercase())
+}
+
+/// Whether `text` has three capitals in a row, as the shortest names of levels do.
+fn has_word_in_capitals(mut text: &[u8]) -> bool {
+    loop {
+        match text {
+            [b'A'..=b'Z', b'A'..=b'Z', b'A'..=b'Z', ..] => return true,
+            [_, rest @ ..] => text = rest,
+            [] => return false,
+        }
+    }
+}
+
+/// A column that has only a level, such as `ERROR`, `[warn]` or `level=info`.
+fn whole<'a>(column: &Column<'a>, word: &'a str) -> Option<(Level, &'a str, Evidence)> {
+    let (key, rest) = ascii_runs::split(word, |it| it != b'=');
+    if !rest.is_empty() {
+        let value = rest.get(1..).filter(|_| is_level_key(key))?.trim_matches(['"', '\'']);
+        return Some((of_field(value)?, value, Evidence::Strong));
+    }
+
+    let is_quoted = matches!(column.text.as_bytes(), [b'"' | b'-', ..]);
+    let is_marked = column.is_delimited || word.len() < column.text.len() && !is_quoted;
+    if let Some(level) = Level::of_label(word) {
+        let evidence = match is_marked {
+            _ if is_capitals(word) => Evidence::Strong,
+            true => Evidence::Marked,
+            false => Evidence::Weak,
+        };
+        return Some((level, word, evidence));
+    }
+    if let Some(level) = informal(word) {
+        let is_label = is_marked && (is_capitals(word) || column.text == "[Note]");
+        return Some((level, word, if is_label { Evidence::Marked } else { Evidence::Weak }));
+    }
+    Some((Level::of_letter(word)?, word, Evidence::Weak))
+}
+
+/// A level that shares its column, such as `ERROR:root:text`, `app.ERROR:` or `[core:error]`.
+fn embedded<'a>(column: &Column<'a>, text: &'a str) -> Option<(Level, &'a str, Evidence)> {
+    if matches!(column.text.as_bytes(), [b'"' | b'/' | b'{', ..])
+        || ascii_runs::all(text, |it| it.is_ascii_alphanumeric())
+    {
+        return None;
+    }
+
+    // Network devices write `%LINK-3-UPDOWN` or `%%01IFNET/4/LINK_STATE`.
+    if text.starts_with('%') {
+        let digit = text.split(['-', '/']).find(|part| part.len() == 1)?;
+        return Some((LevelScale::Syslog.level("", digit.parse().ok()?)?, digit, Evidence::Strong));
+    }
+    if let [b'A'..=b'Z', ..] = text.as_bytes()
+        && let Some((letter, _)) = text.split_once('/')
+        && let Some(level) = Level::of_letter(letter)
+    {
+        let is_logcat = column.text.ends_with("):");
+        return Some((level, letter, if is_logcat { Evidence::Strong } else { Evidence::Weak }));
+    }
+    let separator = if column.is_bracketed() { b':' } else { b'.' };
+    let (module, rest) = ascii_runs::split(text, |it| it != separator);
+    if let Some(word) = rest.get(1..)
+        && let Some(level) = Level::of_label(word)
+        && (column.is_bracketed()
+            || FACILITIES.contains(&module.trim_end_matches(char::is_numeric)))
+    {
+        return Some((level, word, Evidence::Marked));
+    }
+
+    let (name, _) = ascii_runs::split(text, |it| it != b'=');
+    if !has_word_in_capitals(name.as_bytes()) {
+        return None;
+    }
+    let parts = name.split([':', '.', '/', '-', ' ', '[', ']', '(', ')', '|']);
+    let (level, word) =
+        parts.filter(|it| is_capitals(it)).find_map(|it| Some((Level::of_label(it)?, it)))?;
+    // `DEBUG=1`, `TRACE-7` and `[TRACE 4bf9]` are settings and IDs.
+    let after = column.text.split_once(word)?.1;
+    let is_label =
+        after.starts_with([']', '[', '/']) || after.starts_with(':') && !column.is_bracketed();
+    Some((level, word, if is_label { Evidence::Marked } else { Evidence::Weak }))
+}

@@ -1,0 +1,217 @@
+//! Tests of layout detection.
+
+use serde_json::json;
+
+use super::*;
+
+/// The time 2025-06-24T12:00:00Z.
+const NOON: i64 = 1_750_766_400_000_000_000;
+
+fn read_with(options: LogOptions, lines: &[&str]) -> Vec<Value> {
+    let mut reader = LogReader::new(options);
+    reader.preview(lines.iter().copied());
+    lines.iter().map(|line| reader.read(line, NOON).0.into_json()).collect()
+}
+
+fn full() -> LogOptions {
+    LogOptions { extraction: Extraction::Full, ..LogOptions::default() }
+}
+
+fn field(name: &str, lines: &[&str]) -> Vec<Value> {
+    read_with(full(), lines).iter().map(|event| event[name].clone()).collect()
+}
+
+fn layouts() -> impl Iterator<Item = [&'static str; 3]> {
+    let rows = include_str!("layouts.txt").lines().skip(1);
+    rows.map(|row| Vec::from_iter(row.split(" ~ ")).try_into().expect(row))
+}
+
+#[test]
+fn common_layouts_are_read_alone_in_a_file_and_in_wrappers() {
+    let mut wrong = Vec::new();
+    for [level, logger, line] in layouts() {
+        let time = "2025-06-24T11:00:00.000Z";
+        let docker =
+            json!({ "log": format!("{line}\n"), "stream": "stderr", "time": time }).to_string();
+        let cri = format!("{time} stdout F {line}");
+        for lines in [&[line][..], &[line; 5], &[&docker], &[&cri]] {
+            let event = &read_with(full(), lines)[0];
+            let found = ["ts", "level", "logger", "msg"]
+                .map(|name| event[name].as_str().unwrap_or_default());
+            let basic = &read_with(LogOptions::default(), lines)[0];
+            if found != [time, level, logger, "card declined"] || basic["level"] != level {
+                wrong.push(format!("{}\n{event}", lines[0]));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_complete_timestamp_wins_over_the_fields_date_and_time() {
+    for line in [
+        r#"{"ts":"2025-06-24T11:00:00Z","msg":"booked","date":"2025-03-01","time":"19:30"}"#,
+        r#"{"@t":"2025-06-24T11:00:00Z","msg":"booked","date":"2025-03-01","time":"19:30:00"}"#,
+    ] {
+        assert_eq!(field("ts", &[line]), ["2025-06-24T11:00:00.000Z"], "{line}");
+    }
+
+    let pair = r#"{"msg":"booked","date":"2025-03-01","time":"19:30:00"}"#;
+    assert_eq!(field("ts", &[pair]), ["2025-03-01T19:30:00.000Z"]);
+}
+
+#[test]
+fn the_basic_layout_adds_no_field() {
+    for [.., line] in layouts() {
+        assert_eq!(
+            read_with(LogOptions::default(), &[line]),
+            [Event::of_line(line, NOON).into_json()]
+        );
+    }
+}
+
+#[test]
+fn an_uncertain_level_is_never_debug() {
+    for line in [
+        "2025-06-24 11:00:00 Enabling DEBUG mode",
+        "2025-06-24 11:00:00 Trace 7 was saved",
+        "2025-06-24 11:00:00 [TRACE 4bf9] paid",
+        "2025-06-24 11:00:00 [trace-exporter-1] paid",
+        "2025-06-24 11:00:00 [TRACE] INFO paid",
+        "2025-06-24 11:00:00 D drive is full",
+        "2025-06-24 11:00:00 DEBUG=1 is set",
+        "Jun 24 11:00:00 web kernel: Call Trace:",
+        "2025-06-24 11:00:00 [debug] main INFO paid",
+        "Stack trace:",
+        "everything is fine",
+        "  debug: true",
+        r#"::1 - - [24/Jun/2025:11:00:00 +0000] "TRACE /debug/error HTTP/1.1" 200 5"#,
+    ] {
+        assert_eq!(field("level", &[line; 5]), ["info"; 5], "{line}");
+        assert_eq!(Event::of_line(line, NOON).into_json()["level"], "info", "{line}");
+    }
+}
+
+#[test]
+fn the_other_lines_show_the_column_of_the_level() {
+    let lines = [
+        "11:00:00 pump d1 debug no error",
+        "11:00:01 fan d2 info ERROR count 0",
+        "11:00:02 pump d1 error x",
+    ];
+    assert_eq!(field("level", &lines), ["debug", "info", "error"]);
+    assert_eq!(field("level", &["11:00:00 debug cache miss"; 3]), ["debug"; 3]);
+    assert_eq!(field("level", &["11:00:00 shop debug: miss"; 3]), ["debug"; 3]);
+    assert_eq!(
+        field("level", &["11:00:00 D a", "11:00:00 E b", "11:00:00 I c"]),
+        ["debug", "error", "info"]
+    );
+}
+
+#[test]
+fn a_stack_trace_keeps_the_time_and_level_of_its_event() {
+    let lines = ["11:00:00 ERROR a", "java.io.EOF: b", "\tat c", "11:00:01 DEBUG d", "other"];
+    assert_eq!(field("level", &lines), ["error", "error", "error", "debug", "info"]);
+    assert_eq!(field("ts", &lines)[2], "2025-06-24T11:00:00.000Z");
+    assert_eq!(field("msg", &lines)[2], "\tat c");
+}
+
+#[test]
+fn incomplete_times_follow_the_stated_rules() {
+    for (lines, expected) in [
+        (&["Dec 31 23:00:00 a"][..], "2024-12-31T21:00"),
+        (&["Feb 29 23:00:00 a"], "2024-02-29T21:00"),
+        (&["23:00:00 a"], "2025-06-23T21:00"),
+        (&["2025-06-24 11:00:00Z a"], "2025-06-24T11:00"),
+        (&["03/04/2025 11:00:00 a"], "2025-03-04T09:00"),
+        (&["03/04/2025 11:00:00 a", "13/04/2025 11:00:00 a"], "2025-04-03T09:00"),
+        (&["03.04.2025 11:00:00 a"], "2025-04-03T09:00"),
+        (&["24/06/25 11:00:00 a"], "2025-06-24T09:00"),
+        (&["type=LOGIN msg=audit(1750762800.000:7): pid=1"], "2025-06-24T11:00"),
+        (&["L 2025:06:24-11:00:00: a"], "2025-06-24T09:00"),
+        (&["[01-May-2025 10:00:00 Asia/Tokyo] a"], "2025-05-01T01:00"),
+        (&["01-Mai-2025 10:00:00 a"], "2025-06-24T12:00"),
+        (&[r#"web-1  | {"ts":1750762800,"msg":"a"}"#], "2025-06-24T11:00"),
+        (&["next backup at 2025-07-01 03:00:00"], "2025-06-24T12:00"),
+        (&["00:11:22:33:44:55 joined"], "2025-06-24T12:00"),
+    ] {
+        let options = LogOptions { zone: LogZone::parse("+02:00").expect("a zone"), ..full() };
+        assert_eq!(read_with(options, lines)[0]["ts"], format!("{expected}:00.000Z"), "{lines:?}");
+    }
+}
+
+#[test]
+fn an_access_line_has_typed_fields() {
+    let line = r#"shop:443 ::1 - anna [24/Jun/2025:13:00:00 +0200] "GET /a?b=1 HTTP/1.1" 503 12 "-" "x \"y\"" 0.3"#;
+    let expected = json!({
+        "ts": "2025-06-24T11:00:00.000Z", "level": "error", "msg": "GET /a",
+        "attrs": {
+            "host": "shop:443", "client": "::1", "user": "anna", "method": "GET", "url": "/a?b=1",
+            "protocol": "HTTP/1.1", "status": 503, "bytes": 12, "user_agent": r#"x \"y\""#, "extra": "0.3"
+        }
+    });
+    assert_eq!(read_with(full(), &[line]), [expected]);
+}
+
+#[test]
+fn no_inserted_word_is_lost() {
+    for [.., line] in layouts().filter(|[.., line]| !line.starts_with('{')) {
+        for at in 0..=line.len() {
+            for word in ["żółć", " żółć "] {
+                let line = [&line[..at], word, &line[at..]].concat();
+                let event = read_with(full(), &[&line])[0].to_string();
+                assert!(event.contains("żółć"), "{line}\n{event}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_word_of_the_message_makes_only_the_output_of_a_crash_critical() {
+    let login = "Jun 24 11:00:00 web sshd[3]: Failed password for root";
+    let lines = [login, "Jun 24 11:00:00 web sshd[3]: error: no key", "Exception in thread main"];
+    assert_eq!(lines.map(|line| field("level", &[line]).remove(0)), ["warn", "error", "error"]);
+    assert_eq!(read_with(LogOptions::default(), &[login])[0]["level"], "error");
+}
+
+#[test]
+fn an_event_has_the_same_text_with_and_without_its_tree() {
+    let requests = [
+        r#"::1 - - [24/Jun/2025:13:00:00 +0200] "GET / HTTP/1.1" 200 -"#,
+        r#"a:443 ::1 - żó [24/Jun/2025:13:00:00 +0200] "GET /a?b=1 HTTP/1.1" 503 12 "-" "x \"y\"" 0.3"#,
+        r#"::1, ::2 - - [24/Jun/2005:13:00:00 +0200] "" 400 0"#,
+        "\tinherits the level",
+        r#"{"level":"AUDIT","a\"b":[1.50]}"#,
+    ];
+    let now_ms = NOON / 1_000_000;
+    let mut with_tree = LogReader::new(full());
+    let mut without = with_tree.clone();
+    let mut direct_requests = 0;
+
+    for line in requests.into_iter().chain(layouts().map(|[.., line]| line)) {
+        let mut event = with_tree.read(line, NOON).0;
+        event.attrs.insert("file".to_owned(), "a\\b".into());
+        let request = without.read_request(line, "a\\b", NOON).inspect(|_| direct_requests += 1);
+        let item =
+            request.unwrap_or_else(|| without.read(line, NOON).0.into_text_item("a\\b", now_ms));
+
+        let [found, expected] =
+            [item, event.into_item(now_ms)].map(|it| (it.bytes(), it.timestamp_ms, it.level));
+        assert_eq!(found, expected, "{line}");
+    }
+    assert_eq!(direct_requests, 2);
+}
+
+#[test]
+fn invalid_json_keeps_its_text_time_and_level() {
+    for line in [
+        r#"{"time": "2025-06-24T11:00:00Z", "ratio": NaN, "levelname": "ERROR"}"#,
+        r#"{"a":[{"b":"\",}","level":"debug"}],"ts":1750762800,"level":50,"msg":"cut o"#,
+        r#"{"ts":1750762800,"level":"error"}{"a":1,"level":"debug"}"#,
+    ] {
+        let expected = json!({ "ts": "2025-06-24T11:00:00.000Z", "level": "error", "msg": line });
+        assert_eq!(read_with(full(), &["10:00:00 FATAL a", line])[1], expected);
+        assert_eq!(read_with(LogOptions::default(), &[line])[0]["level"], "error");
+        assert_eq!(LogReader::new(full()).read(line, NOON).1.syntax, LineSyntax::Unparsed);
+    }
+}

@@ -1,0 +1,194 @@
+//! Notes the tables that may have changed without row events: by a statement, or by a foreign key.
+
+use std::collections::BTreeSet;
+
+use super::{BinlogCapture, OpenTransaction};
+use crate::mysql::definitions::TableDefinition;
+use crate::mysql::events::RowOperation;
+use crate::mysql::foreign_keys::{RowEffect, TableName, table_name};
+use crate::mysql::progress::Cascade;
+use crate::mysql::rows::RowDecoder;
+use crate::mysql::table_map;
+use crate::mysql::tokens::{Token, has, skip, tokens};
+
+const BY_STATEMENT: &str = "a statement changed it without row events";
+
+/// The view that the `CREATE` statement `text` defines, or the table of its trigger, in lower case.
+fn created_writer(text: &str) -> Option<String> {
+    let tokens = tokens(text);
+    let mut rest = tokens.iter();
+    let kind = rest.find(|token| token.is("VIEW TRIGGER TABLE PROCEDURE FUNCTION EVENT INDEX"))?;
+    if kind.is("TRIGGER") {
+        rest.find(|token| token.is("ON"))?;
+    } else if !kind.is("VIEW") {
+        return None;
+    }
+
+    match skip(rest.as_slice(), "IF NOT EXISTS") {
+        [_, Token::Symbol('.'), name, ..] | [name, ..] => name.name().map(str::to_lowercase),
+        [] => None,
+    }
+}
+
+impl BinlogCapture {
+    /// Notes that the statement `text` may have changed the catalog.
+    pub(super) fn note_definition_change(&mut self, open: &OpenTransaction, text: &str) {
+        let statement = text;
+        let text = text.to_ascii_uppercase();
+        // The only DDL within a transaction is `CREATE TABLE … SELECT`.
+        let creates = text.trim_start().starts_with("CREATE");
+        self.is_catalog_stale |= creates || !open.has_begun;
+        // A new table gets its snapshot after the next read of the catalog.
+        let changes_keys = ["REFERENCES", "RENAME", "CHANGE"].iter().any(|it| text.contains(it));
+        let adds_writer = text.split_whitespace().any(|word| word == "TRIGGER" || word == "VIEW");
+        self.are_dependencies_stale |=
+            !open.has_begun && if creates { adds_writer } else { changes_keys };
+
+        // The binlog can have the statement before `information_schema` shows its result.
+        if creates && adds_writer {
+            self.indirect_writers.extend(created_writer(statement));
+        }
+    }
+
+    pub(super) fn alter(&mut self, table: &str, clauses: &[Token]) {
+        let name = table_name(&self.envelope.database, table);
+        if self.foreign_keys.as_ref().is_some_and(|keys| keys.lacks_dropped(&name, clauses)) {
+            self.mark_cascade(&name, table, false);
+            self.cascade(name, RowEffect::Unknown);
+        }
+
+        let Some(table) = self.captured(table) else { return };
+        let keeps_rows = match self.definitions.get_mut(&table) {
+            Some(definition) => definition.alter(clauses),
+            None => TableDefinition::default().alter(clauses),
+        };
+        // A snapshot in parts relies on the order of the keys.
+        let may_reorder =
+            self.tables.cursors.contains_key(&table) && has(clauses, "MODIFY CHANGE CONVERT");
+        if !keeps_rows || may_reorder {
+            self.tables.request_snapshot(&table, BY_STATEMENT);
+        }
+        self.batch.altered.insert(table);
+    }
+
+    /// Requests a snapshot of `tables`. Only a statement that `is_dml` can cascade.
+    pub(super) fn change_without_rows(&mut self, tables: &BTreeSet<String>, is_dml: bool) {
+        for table in tables {
+            if let Some(table) = self.captured(table) {
+                self.tables.request_snapshot(&table, BY_STATEMENT);
+                self.tables.unseen_triggers.extend(is_dml.then_some(table));
+            }
+            if is_dml && self.indirect_writers.contains(&table.to_lowercase()) {
+                self.tables
+                    .request_all("a view or a trigger may have changed it without row events");
+            }
+            if is_dml {
+                self.cascade(table_name(&self.envelope.database, table), RowEffect::Unknown);
+            }
+        }
+    }
+
+    /// Processes the table map of any table, because a parent need not be captured.
+    pub(super) fn map_parent(
+        &self,
+        open: &mut OpenTransaction,
+        id: u64,
+        table: TableName,
+        event: &[u8],
+    ) {
+        open.parents.remove(&id);
+        let Some(keys) = self.foreign_keys.as_ref().filter(|keys| keys.is_parent(&table)) else {
+            return;
+        };
+        let parse = || table_map::columns(event, self.envelope.flavor, &self.charsets);
+        let columns = keys.cascades_updates(&table).then(parse).flatten();
+        open.parents.insert(id, (table, columns));
+    }
+
+    /// Marks the tables that a row event can have cascaded to.
+    pub(super) fn follow_parent(
+        &mut self,
+        open: &OpenTransaction,
+        (id, operation): (u64, RowOperation),
+        rows: &[u8],
+    ) {
+        let Some((keys, (table, columns))) = self.foreign_keys.as_ref().zip(open.parents.get(&id))
+        else {
+            return;
+        };
+        let effect = match operation {
+            RowOperation::Insert => return,
+            RowOperation::Delete => RowEffect::Delete,
+            _ if !keys.cascades_updates(table) => return,
+            RowOperation::PartialUpdate => RowEffect::Unknown,
+            RowOperation::Update => {
+                let updated =
+                    columns.as_ref().and_then(|it| RowDecoder::new(it, rows).updated_columns());
+                updated.map_or(RowEffect::Unknown, RowEffect::Update)
+            }
+        };
+        self.cascade(table.clone(), effect);
+    }
+
+    pub(super) fn count_rows(
+        &mut self,
+        table: &str,
+        operation: RowOperation,
+        rows: usize,
+        is_xa: bool,
+    ) {
+        // An XA transaction may still be rolled back.
+        if is_xa {
+            self.row_counts.remove(table);
+        }
+        match (self.row_counts.get_mut(table), operation) {
+            (Some(count), RowOperation::Insert) => *count += rows,
+            (Some(count), RowOperation::Delete) => *count = count.saturating_sub(rows),
+            _ => {}
+        }
+    }
+
+    fn cascade(&mut self, parent: TableName, effect: RowEffect) {
+        let Some(keys) = &self.foreign_keys else { return };
+        let own = self.envelope.database.to_lowercase();
+        let is_empty = |(database, table): &TableName| {
+            *database == own
+                && self.row_counts.get(table) == Some(&0)
+                && !self.tables.needs_snapshot(table)
+        };
+
+        let cause = parent.1.clone();
+        for (table, effect) in keys.reach(parent, effect, is_empty) {
+            if table.0 == own {
+                self.mark_cascade(&table, &cause, effect == RowEffect::Delete);
+            }
+        }
+    }
+
+    fn mark_cascade(&mut self, (_, name): &TableName, cause: &str, only_deletes: bool) {
+        let is_named =
+            |table: &&String| table.chars().flat_map(char::to_lowercase).eq(name.chars());
+        for table in self.tables.topics.keys().filter(is_named) {
+            let first = || Cascade { cause: cause.to_owned(), only_deletes };
+            self.tables.cascades.entry(table.clone()).or_insert_with(first).only_deletes &=
+                only_deletes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::created_writer;
+
+    #[test]
+    fn a_create_statement_names_its_view_or_the_table_of_its_trigger() {
+        for (text, expected) in [
+            ("CREATE DEFINER=`a`@`b` SQL SECURITY DEFINER VIEW `Some` AS SELECT 1", Some("some")),
+            ("CREATE VIEW IF NOT EXISTS shop.recent AS SELECT 1", Some("recent")),
+            ("CREATE TRIGGER audit AFTER UPDATE ON orders FOR EACH ROW SET @a = 1", Some("orders")),
+            ("CREATE TABLE pages ( view int )", None),
+        ] {
+            assert_eq!(created_writer(text).as_deref(), expected, "{text}");
+        }
+    }
+}
