@@ -136,7 +136,7 @@ fn elected(image: &ClusterImage) -> Option<BrokerId> {
 /// Whether this node is the broker that is elected to run the partition balancer. The incarnation
 /// ID is compared, because a restarted broker first replays old metadata in which its previous
 /// process is still unfenced.
-fn is_elected(node: &Node, image: &ClusterImage) -> bool {
+pub(crate) fn is_elected(node: &Node, image: &ClusterImage) -> bool {
     let broker = elected(image).and_then(|id| image.broker(id));
     broker.is_some_and(|broker| broker.incarnation_id == node.incarnation_id())
 }

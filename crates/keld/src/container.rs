@@ -8,9 +8,12 @@ mod config_from_env;
 mod env_reader;
 mod ignored_settings;
 mod ineffective_options;
+mod kubernetes_rack;
 mod option_origins;
 mod options;
+mod quorum_bootstrap;
 mod sasl_credentials;
+mod user_sync;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -44,7 +47,7 @@ const BITNAMI_CONFIGS: [&str; 2] =
 #[command(
     name = "keld container",
     bin_name = "keld container",
-    after_help = "To set an option, write its name in upper case after KAFKA_, with _ for a dot, __ for _ and\n___ for -. CLUSTER_ID sets the cluster ID. Without variables, the node is a single-node\ncluster on port 9092. KAFKA_SSL_KEYSTORE_FILENAME and KAFKA_SSL_TRUSTSTORE_FILENAME name files\nin /etc/kafka/secrets. KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS create SASL users.\nAn ignored variable logs a warning, and an ignored security setting stops the start.\n\nExample:\n  KAFKA_LOG_DIRS=/data KAFKA_NUM_PARTITIONS=3 keld container"
+    after_help = "To set an option, write its name in upper case after KAFKA_, with _ for a dot, __ for _ and\n___ for -. CLUSTER_ID sets the cluster ID. Without variables, the node is a single-node\ncluster on port 9092. KAFKA_SSL_KEYSTORE_FILENAME and KAFKA_SSL_TRUSTSTORE_FILENAME name files\nin /etc/kafka/secrets. KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS create SASL users.\nAn ignored variable logs a warning, and an ignored security setting stops the start.\n\nExample:\n  KAFKA_KELD_EDITION=5 KAFKA_LOG_DIRS=/data KAFKA_NUM_PARTITIONS=3 keld container"
 )]
 struct Arguments {
     /// Properties file that the variables override; it may be absent.
@@ -60,9 +63,10 @@ pub(crate) fn command() -> clap::Command {
 pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     let path = Arguments::parse_from(words).config;
     let mut report = Report::default();
-    let file = properties_file(&path, &mut report)?;
+    let mut file = properties_file(&path, &mut report)?;
     let variables = text_variables(std::env::vars_os(), &mut report);
     report.check()?;
+    kubernetes_rack::apply(&variables, &mut file)?;
     let NodeSpec {
         properties,
         config,
@@ -72,9 +76,15 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
         format_arguments,
         warnings,
     } = config_from_env::read(&variables, file, &SURROUNDINGS)?;
-    start::run_node(properties.clone(), config.clone(), false, move |env| {
+    let format_arguments = quorum_bootstrap::format_arguments(&config, format_arguments)?;
+    let user_sync = user_sync::UserSync::new(&variables, &users)?;
+    let node = (properties.clone(), config.clone());
+    let prepare = move |env: &keld_env::Env| {
         for warning in report.warnings.iter().chain(&warnings) {
             tracing::warn!("{warning}");
+        }
+        if storage::stored_cluster_id(env, &config).is_none() {
+            storage::check_edition(&properties, None).context("KAFKA_KELD_EDITION is not set")?;
         }
         let users = users.iter().map(|user| (&*user.name, &*user.password));
         let users = storage::passwords(env, users, &properties);
@@ -90,7 +100,8 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
         }
         storage::format_with(env, &config, &cluster_id, users, &format_arguments)
             .context("STORAGE_FORMAT_ARGS or KAFKA_INITIAL_CONTROLLERS")
-    })
+    };
+    start::run_node(node.0, node.1, false, prepare, |node, env| user_sync.start(node, env))
 }
 
 /// Reads the broker's properties file at `path`. Also reports any other properties file that is

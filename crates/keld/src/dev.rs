@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::{ArgGroup, CommandFactory as _, Parser};
-use keld_cli::StopSignals;
+use keld_cli::{EditionFlag, StopSignals};
+use keld_config::edition::NODE_OPTION;
 use keld_env::Env;
 use keld_env::os::free_port;
 
@@ -55,6 +56,8 @@ struct Arguments {
     /// Do not start keld-sql, which runs views and accepts PostgreSQL clients.
     #[arg(long, conflicts_with = "sql_port")]
     no_sql: bool,
+    #[command(flatten)]
+    edition: EditionFlag,
     /// Set a server.properties option (repeatable).
     #[arg(long = "override", value_name = "NAME=VALUE")]
     overrides: Vec<String>,
@@ -94,7 +97,9 @@ pub(crate) fn command() -> clap::Command {
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse_from(arguments);
     logging::start(&arguments.log_level, false);
-    let mut options = Vec::new();
+    let edition =
+        arguments.edition.get().map_err(|failure| anyhow::anyhow!("{}", failure.message()))?;
+    let mut options = Vec::from_iter(edition.map(|it| (NODE_OPTION.to_owned(), it.to_string())));
     if let Some(directory) = &arguments.tiered_storage {
         let context = || format!("--tiered-storage {}", directory.display());
         let absolute = std::path::absolute(directory).with_context(context)?;

@@ -1,8 +1,9 @@
-//! The HTTP endpoints `/health/live`, `/health/ready`, `/metrics` and `/metrics/kafka`, and the
+//! The HTTP endpoints `/health/*`, `/metrics` and `/metrics/kafka`, and the
 //! metrics that clients push (KIP-714) at `/client-metrics` and `/client-metrics/<instance id>`.
 //! The console is served on the same port.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
@@ -10,16 +11,15 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use keld_broker::{MetricsFormat, Node};
+use keld_broker::{MetricsFormat, Node, SyncProgress};
 use keld_env::{Clock, Env};
 use keld_http::access::{Endpoint, Guard, HttpSecurity, Route};
 use keld_http::{NODE_ROUTES, NodeRoute, OPEN_METRICS_TYPE, Site, readiness, unescaped};
+use keld_transport::timer;
 use keld_types::TopicPartition;
+use tokio::sync::watch;
 
-use crate::balancer::NodeBalancer;
 use crate::console::console;
-use crate::otlp::Exporter;
-use crate::pipes::NodePipes;
 use crate::process_metrics::{Workers, process_metrics};
 
 /// The content type of the Prometheus text format that preceded OpenMetrics.
@@ -28,13 +28,16 @@ const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The last line of an OpenMetrics exposition.
 const END: &str = "# EOF\n";
 
+/// How long an in-sync probe waits for the first check, which the first probe starts.
+const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The node components that the health and metrics endpoints query.
 struct Monitoring {
     node: Arc<Node>,
     guard: Guard,
-    pipes: NodePipes,
-    balancer: NodeBalancer,
-    exporter: Exporter,
+    /// Renders the metrics of the services that run beside the node.
+    service_metrics: Box<dyn Fn() -> String + Send + Sync>,
+    sync: OnceLock<watch::Receiver<SyncProgress>>,
     workers: Workers,
     clock: Arc<dyn Clock>,
 }
@@ -44,16 +47,13 @@ pub(crate) fn site(
     node: &Arc<Node>,
     env: &Env,
     security: &HttpSecurity,
-    pipes: &NodePipes,
-    balancer: NodeBalancer,
-    exporter: Exporter,
+    service_metrics: impl Fn() -> String + Send + Sync + 'static,
 ) -> Site {
     let monitoring = Arc::new(Monitoring {
         node: Arc::clone(node),
         guard: security.guard(Endpoint::Metrics),
-        pipes: pipes.clone(),
-        balancer,
-        exporter,
+        service_metrics: Box::new(service_metrics),
+        sync: OnceLock::new(),
         workers: Workers::default(),
         clock: Arc::clone(&env.clock),
     });
@@ -70,6 +70,29 @@ pub(crate) fn site(
 }
 
 impl Monitoring {
+    /// The stricter probe is a parameter and not a route, so that a chart can use it with the image
+    /// of an earlier release.
+    async fn ready(&self, query: &str) -> Result<String, String> {
+        if let Some(reason) = self.node.not_ready() {
+            return Err(reason);
+        }
+
+        if query.split('&').any(|pair| matches!(pair, "in-sync" | "in-sync=" | "in-sync=true")) {
+            let mut progress = self.sync.get_or_init(|| self.node.rollout().watch_sync()).clone();
+            let checked =
+                async { progress.wait_for(|it| *it != SyncProgress::Unchecked).await.is_ok() };
+            timer::until(&*self.clock, self.clock.monotonic() + FIRST_CHECK_TIMEOUT, checked)
+                .await
+                .ok();
+
+            let state = progress.borrow().clone();
+            if state != SyncProgress::InSync {
+                return Err(state.to_string());
+            }
+        }
+        Ok(ready_text(&self.node.troubled_partitions()))
+    }
+
     async fn respond(
         self: Arc<Self>,
         route: &'static Route<NodeRoute>,
@@ -81,14 +104,16 @@ impl Monitoring {
         let node = &*self.node;
         match route.handler {
             NodeRoute::Live => "live\n".into_response(),
-            NodeRoute::Ready => readiness(match node.not_ready() {
-                None => Ok(ready_text(&node.troubled_partitions())),
-                Some(reason) => Err(reason),
+            NodeRoute::Ready => {
+                readiness(self.ready(request.uri.query().unwrap_or_default()).await)
+            }
+            NodeRoute::MayStop => readiness(match node.rollout().may_stop().await {
+                Ok(()) => Ok("may stop\n".to_owned()),
+                Err(blocker) => Err(blocker.to_string()),
             }),
             NodeRoute::Metrics => {
-                let others =
-                    node.lag_metrics().await + &self.pipes.metrics() + &self.balancer.metrics();
-                metrics(node, &request.headers, others + &self.exporter.metrics())
+                let others = node.lag_metrics().await + &(self.service_metrics)();
+                metrics(node, &request.headers, others)
             }
             NodeRoute::KafkaMetrics => {
                 let idle = self.workers.metrics(self.clock.monotonic());
@@ -122,6 +147,7 @@ fn metrics(node: &Node, headers: &HeaderMap, others: String) -> Response {
         _ => (OPEN_METRICS_TYPE, MetricsFormat::OpenMetrics),
     };
     let text = node.metrics_in(format);
+    let others = format.convert(others);
     // `# EOF` must stay the last line.
     let (before, end) = match text.strip_suffix(END) {
         Some(before) => (before, END),

@@ -12,6 +12,7 @@ mod demo;
 mod dev;
 mod embedded_node;
 mod health;
+mod health_metrics;
 mod internal_client;
 mod jaas_file;
 mod local_cluster;
@@ -61,9 +62,11 @@ Work with a Keld or Apache Kafka cluster:
   produce      produce records from standard input or a file
   consume      consume or search records
   sql          query topics with SQL, and run live views
+  dashboard    manage the console's dashboards
   group        inspect consumer groups and lag, reset offsets
   transaction  inspect transactions and abort hanging ones
   config       show and change topic, broker and group configs
+  edition      show editions, and move files to newer defaults
   apply        apply topics, users, ACLs and schemas from a directory
   user         create, list and delete users, change passwords
   acl          list, grant and revoke ACLs
@@ -71,6 +74,7 @@ Work with a Keld or Apache Kafka cluster:
   secure       audit the cluster's security and suggest fixes
   schema       list, register, check and delete schemas
   cluster      inspect cluster health, drain and rebalance brokers
+  flow         show how topics, pipes, views and groups are connected
   why          diagnose a slow or blocked topic, group or client
   link         mirror another cluster, promote, fail over and fail back
   restore      restore topics or a cluster from the object store
@@ -164,6 +168,7 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         "man" => man_pages::run(&arguments, &command_tree::all()),
         other if keld_cli::is_command(other) || keld_cli::is_kafka_script(other) => {
             logging::start_for_commands();
+            keld_object_store::allow_msk_identity();
             if other == "bench" && !arguments.iter().any(|word| word == "--help" || word == "-h") {
                 unoptimized_build::print_notice();
             }

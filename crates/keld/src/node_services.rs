@@ -8,6 +8,7 @@ use keld_config::{HttpAccessConfig, HttpConfig, NodeConfig, Properties};
 use keld_env::Env;
 use keld_http::access::{Endpoint, HttpSecurity};
 
+use crate::health_metrics::HealthMetrics;
 use crate::pipes::{self, NodePipes};
 use crate::{audit, balancer, health, otlp, schema_registry};
 
@@ -39,15 +40,21 @@ pub(crate) async fn start(
     if keld_quorum::all_directories(config).iter().any(|dir| dir.join("META.PROPERTIES").exists()) {
         properties.set("keld.topic.names.ignore.case", "true");
     }
+    if config.operations.links_use_aws_identity {
+        keld_object_store::allow_msk_identity();
+    }
     let node = Node::start(properties, env.clone()).await?;
     audit::start(&node, env);
     let security = http_security(&node, env, &config.registry);
     let pipes = pipes::start(&node, env, &security);
     let balancer = balancer::start(&node, env);
-    let exporter = otlp::start(&node, env, &pipes, &balancer).await?;
+    let findings = HealthMetrics::new(&node, env);
+    let worker = pipes.clone();
+    let services = move || worker.metrics() + &balancer.metrics() + &findings.metrics();
+    let exporter = otlp::start(&node, env, services.clone()).await?;
     let on_port_in_use = config.http.on_port_in_use;
     let http = HttpConfig { on_port_in_use, ..node.config().http.clone() };
-    let site = health::site(&node, env, &security, &pipes, balancer, exporter);
+    let site = health::site(&node, env, &security, move || services() + &exporter.metrics());
     let health = keld_http::serve_on_node(env, &http, site, &security).await?;
     let registry = schema_registry::serve(&node, env, &security, &config.registry).await?;
     pipes::serve(&node, env, &security).await?;

@@ -14,11 +14,10 @@ use anyhow::Context as _;
 use keld_broker::Node;
 use keld_diagnostics::otlp;
 use keld_env::Env;
+use keld_metrics::{Labels, MetricFamily};
 use keld_pipes::RestartBackoff;
 use keld_transport::https::{Endpoint, Request};
 
-use crate::balancer::NodeBalancer;
-use crate::pipes::NodePipes;
 use settings::{Settings, Signal};
 
 /// `SPANS_MAX` is the maximum number of OpenTelemetry trace spans per export request.
@@ -67,8 +66,7 @@ enum ExportOutcome {
 pub(crate) async fn start(
     node: &Arc<Node>,
     env: &Env,
-    pipes: &NodePipes,
-    balancer: &NodeBalancer,
+    service_metrics: impl Fn() -> String + Clone + Send + Sync + 'static,
 ) -> anyhow::Result<Exporter> {
     let config = node.config();
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
@@ -91,10 +89,9 @@ pub(crate) async fn start(
     let exporter = Exporter(Some(Arc::clone(&counts)));
     if let Some(signal) = &settings.metrics {
         let sender = Sender::new(env, signal, &settings, "metrics").await?;
-        let (node, pipes, exporter) = (Arc::clone(node), pipes.clone(), exporter.clone());
+        let (node, exporter) = (Arc::clone(node), exporter.clone());
         let resource = Arc::clone(&resource);
-        let balancer = balancer.clone();
-        let text = move || pipes.metrics() + &balancer.metrics() + &exporter.metrics();
+        let text = move || service_metrics() + &exporter.metrics();
         let task = sender.metrics(node, text, resource, Arc::clone(&counts), settings.interval);
         env.spawn.spawn("metrics to a collector", Box::pin(task));
     }
@@ -113,19 +110,16 @@ impl Exporter {
         let Some(counts) = &self.0 else { return String::new() };
         let signals = [("metrics", &counts.0), ("traces", &counts.1)];
         let family = |name: &str, help: &str, of: fn(&Counts) -> &AtomicU64| {
-            let line = |(signal, counts): &(&str, &Counts)| {
-                let count = of(counts).load(Ordering::Relaxed);
-                format!("keld_otlp_{name}_total{{signal=\"{signal}\"}} {count}\n")
-            };
-            let lines: String = signals.iter().map(line).collect();
-            format!("# HELP keld_otlp_{name} {help}\n# TYPE keld_otlp_{name} counter\n{lines}")
+            let series = signals.map(|(signal, counts)| {
+                (Labels::of("signal", signal), of(counts).load(Ordering::Relaxed))
+            });
+            MetricFamily::counter(&format!("keld_otlp_{name}"), help).with_series(series)
         };
-        [
+        keld_metrics::encode([
             family("sent", "OTLP export requests that the collector accepted.", |it| &it.sent),
             family("failed", "OTLP export requests that failed.", |it| &it.failed),
             family("dropped", "Metric exports and spans that were dropped.", |it| &it.dropped),
-        ]
-        .concat()
+        ])
     }
 }
 

@@ -1,7 +1,8 @@
 //! Process metrics, under the names that Prometheus client libraries and the JMX exporter use.
 
 use keld_env::Monotonic;
-use std::fmt::Write as _;
+use keld_metrics::MetricKind::{Gauge, PlainCounter};
+use keld_metrics::{Labels, MetricFamily};
 use std::fs;
 use std::sync::{Mutex, PoisonError};
 
@@ -24,9 +25,9 @@ impl Workers {
     pub(crate) fn metrics(&self, now: Monotonic) -> String {
         let Some(idle) = self.idle(now) else { return String::new() };
         let help = "Idle ratio of the worker threads since the last scrape, from 0 to 1";
-        IDLE_NAMES
-            .map(|name| format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {idle}\n"))
-            .concat()
+        keld_metrics::encode(
+            IDLE_NAMES.map(|name| MetricFamily::gauge(name, help).with_value(idle)),
+        )
     }
 
     fn idle(&self, now: Monotonic) -> Option<f64> {
@@ -62,40 +63,54 @@ pub(crate) fn process_metrics() -> String {
     };
     let files = fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as f64);
     let metrics = [
-        ("process_cpu_seconds_total", "", "counter", "User and system CPU time", cpu_seconds()),
-        ("process_open_fds", "", "gauge", "Open file descriptors", files),
+        (
+            "process_cpu_seconds_total",
+            Labels::default(),
+            PlainCounter,
+            "User and system CPU time",
+            cpu_seconds(),
+        ),
+        ("process_open_fds", Labels::default(), Gauge, "Open file descriptors", files),
         (
             "jvm_memory_used_bytes",
-            "{area=\"heap\"}",
-            "gauge",
+            Labels::of("area", "heap"),
+            Gauge,
             "Resident memory of the process (Keld has no JVM)",
             field("VmRSS:").map(|kib| kib * 1024.0),
         ),
         (
             "kafka_server_kafkaserver_linux_disk_read_bytes",
-            "",
-            "gauge",
+            Labels::default(),
+            Gauge,
             "Bytes that the process has read from disk",
             field("read_bytes:"),
         ),
         (
             "kafka_server_kafkaserver_linux_disk_write_bytes",
-            "",
-            "gauge",
+            Labels::default(),
+            Gauge,
             "Bytes that the process has written to disk",
             field("write_bytes:"),
         ),
-        ("jvm_threads_current", "", "gauge", "Threads", field("Threads:")),
-        ("jvm_gc_collection_seconds_sum", "{gc=\"none\"}", "counter", "Always 0", Some(0.0)),
-        ("jvm_gc_collection_seconds_count", "{gc=\"none\"}", "counter", "Always 0", Some(0.0)),
+        ("jvm_threads_current", Labels::default(), Gauge, "Threads", field("Threads:")),
+        (
+            "jvm_gc_collection_seconds_sum",
+            Labels::of("gc", "none"),
+            PlainCounter,
+            "Always 0",
+            Some(0.0),
+        ),
+        (
+            "jvm_gc_collection_seconds_count",
+            Labels::of("gc", "none"),
+            PlainCounter,
+            "Always 0",
+            Some(0.0),
+        ),
     ];
-    let mut text = String::new();
-    for (name, labels, kind, help, value) in metrics {
-        let Some(value) = value else { continue };
-        // Writing to a string does not fail.
-        writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name}{labels} {value}").ok();
-    }
-    text
+    keld_metrics::encode(metrics.into_iter().filter_map(|(name, labels, kind, help, value)| {
+        Some(MetricFamily::new(kind, name, help).with_series([(labels, value?)]))
+    }))
 }
 
 /// Returns the user and system CPU time of this process, in seconds. The kernel counts it in

@@ -11,6 +11,7 @@ use std::thread::available_parallelism;
 
 use anyhow::{Context, ensure};
 use clap::{CommandFactory as _, Parser};
+use keld_broker::Node;
 use keld_cli::{SURROUNDINGS, StopSignals};
 use keld_config::{NodeConfig, Properties, resolve};
 use keld_env::Env;
@@ -90,7 +91,7 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     if arguments.daemon {
         return daemon::start(words, &config);
     }
-    run_node(properties, config, arguments.stop_with_input, |_| Ok(()))
+    run_node(properties, config, arguments.stop_with_input, |_| Ok(()), |_, _| ())
 }
 
 /// Copies the allowlist of OAuth URLs from `jvm_options`, where Kafka reads it as a `-D` property,
@@ -106,12 +107,13 @@ fn allow_oauth_urls(jvm_options: &str, properties: &mut Properties) {
 }
 
 /// Runs a node in this process until it receives a stop signal. The `prepare` callback runs first,
-/// for setup such as formatting the data directories.
+/// for setup such as formatting the data directories, and `started` once the node runs.
 pub(crate) fn run_node(
     properties: Properties,
     config: NodeConfig,
     stop_with_input: bool,
     prepare: impl FnOnce(&Env) -> anyhow::Result<()>,
+    started: impl FnOnce(&Arc<Node>, &Env) + Send + 'static,
 ) -> anyhow::Result<ExitCode> {
     logging::start(&config.log_level, config.log_as_json);
     for warning in &config.warnings {
@@ -123,7 +125,7 @@ pub(crate) fn run_node(
     prepare(&env)?;
     let ended = runtime.block_on(async move {
         let parent = Parent::watch(stop_with_input)?;
-        serve(properties, config, env, parent).await
+        serve(properties, config, env, parent, started).await
     });
     ended.context("the node's main task panicked")??;
     Ok(ExitCode::SUCCESS)
@@ -164,12 +166,14 @@ async fn serve(
     config: NodeConfig,
     env: Env,
     mut parent: Parent,
+    started: impl FnOnce(&Arc<Node>, &Env),
 ) -> anyhow::Result<()> {
     // Installed first, so that a signal during startup is not lost.
     let mut signals = StopSignals::catch()?;
     let clock = Arc::clone(&env.clock);
     let Roles { node, health, registry, pipes } =
         node_services::start(properties, &config, &env).await?;
+    started(&node, &env);
     unoptimized_build::log_notice();
     let listeners: Vec<String> =
         node.bound().iter().map(|bound| format!("{}://{}", bound.name, bound.address)).collect();
@@ -188,6 +192,13 @@ async fn serve(
     }
     tracing::info!("stopping");
     systemd_notify::report(systemd_notify::State::Stopping);
+    let rollout = node.rollout();
+    tokio::select! {
+        biased;
+        () = rollout.wait_until_spared() => {}
+        () = signals.insisted(&*clock) => {}
+        reason = node.failed() => anyhow::bail!(reason),
+    }
     tokio::select! {
         () = node_services::stop(&node, &pipes, &env) => tracing::info!("stopped"),
         () = signals.insisted(&*clock) => {

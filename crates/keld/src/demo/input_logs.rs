@@ -10,9 +10,12 @@ use keld_config::Text;
 /// The maximum number of bytes of log files that the demo reads.
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// A longer line becomes several events. With a key from the same text, an event still fits in
-/// the default `max.request.size`.
-pub(crate) const EVENT_BYTES_MAX: usize = 500_000;
+/// A longer line becomes several events. With its key and headers, an event still fits in the
+/// default `max.request.size` of 1 MiB.
+pub(crate) const EVENT_BYTES_MAX: usize = (1 << 20) - 1024;
+
+/// The size of those events.
+const PART_BYTES: usize = 500_000;
 
 /// The text of one log file that the demo uses as input.
 #[derive(Debug)]
@@ -39,8 +42,9 @@ impl Source {
     /// Returns the text of each event: a line, or a part of a long one.
     pub(crate) fn events(&self) -> impl Iterator<Item = &str> {
         self.lines().flat_map(|mut rest| {
+            let bytes_max = if rest.len() > EVENT_BYTES_MAX { PART_BYTES } else { EVENT_BYTES_MAX };
             std::iter::from_fn(move || {
-                let (part, after) = rest.split_at(rest.floor_char_boundary(EVENT_BYTES_MAX));
+                let (part, after) = rest.split_at(rest.floor_char_boundary(bytes_max));
                 rest = after;
                 (!part.is_empty()).then_some(part)
             })

@@ -1,12 +1,13 @@
 //! The fixture commands that go through the Kafka protocol: leader moves and consumer groups.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use keld_client::{
-    Admin, BrokerId, Election, GroupDescription, GroupId, IsolationLevel, OffsetSpec,
-    PartitionDescription, TopicDescription, TopicName, TopicPartition,
+    Admin, BrokerId, Election, GroupDescription, GroupId, IsolationLevel, Offset, OffsetSpec,
+    PartitionDescription, SharedLog, TopicDescription, TopicName, TopicPartition,
 };
 use keld_env::Env;
 
@@ -14,6 +15,9 @@ use super::START_BACKOFF;
 
 /// How long a command waits without `timeout_ms`.
 pub(super) const TIMEOUT_MS: u32 = 30_000;
+
+/// The size of a read that only looks for a first record.
+const PROBE_BYTES: i32 = 16 * 1024;
 
 /// An admin client of a fixture's plaintext listeners, which no request fault can match.
 pub(super) struct AdminCommands<'a> {
@@ -107,24 +111,51 @@ impl AdminCommands<'_> {
         let mut ends = self.offsets(&topic, OffsetSpec::Latest).await?;
         ends.retain(|partition, end| starts.get(partition) != Some(&*end));
 
+        let starts = &starts;
         let ends = &ends;
         self.wait(timeout_ms, || async move {
-            // Without records there is no offset to wait for, but a missing consumer must not pass.
-            if ends.is_empty() {
-                ensure!(self.group(group).await?.state != "Dead", "group {group} does not exist");
-            }
-
             let committed = self.admin.list_group_offsets(group, None).await?;
             for (partition, end) in ends {
-                let Some(Ok(committed)) = committed.get(partition) else {
-                    bail!("group {group} has committed no offset for {partition}");
-                };
-                let lag = end - committed.offset.get();
-                ensure!(lag <= 0, "group {group} has a lag of {lag} on {partition}");
+                let committed = committed.get(partition).and_then(|it| it.as_ref().ok());
+                let committed = committed.map(|it| it.offset.get());
+                let next = committed.max(starts.get(partition).copied()).unwrap_or_default();
+                if self.has_records(partition, next..*end).await? {
+                    ensure!(
+                        committed.is_some(),
+                        "group {group} has committed no offset for {partition}"
+                    );
+                    bail!("group {group} has a lag of {} on {partition}", end - next);
+                }
+            }
+
+            // Without records there is no offset to wait for, but a missing consumer must not pass.
+            if committed.is_empty() {
+                ensure!(self.group(group).await?.state != "Dead", "group {group} does not exist");
             }
             Ok(())
         })
         .await
+    }
+
+    /// Whether `offsets` has more than transaction markers and aborted records. An open transaction
+    /// may still commit, so it counts.
+    async fn has_records(
+        &self,
+        partition: &TopicPartition,
+        offsets: Range<i64>,
+    ) -> anyhow::Result<bool> {
+        let log = SharedLog::sharing(self.admin.client(), partition.clone(), PROBE_BYTES);
+        let mut next = Offset::new(offsets.start);
+        while next.get() < offsets.end {
+            let read = log.stored_batches(next).await?;
+            if read.next == next
+                || read.batches.iter().any(|it| it.header().base_offset.get() < offsets.end)
+            {
+                return Ok(true);
+            }
+            next = read.next;
+        }
+        Ok(false)
     }
 
     async fn offsets(

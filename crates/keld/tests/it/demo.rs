@@ -42,13 +42,14 @@ fn the_demo_loses_nothing() {
 #[test]
 fn a_line_above_the_request_size_is_sent_in_parts() {
     let file = tempfile::NamedTempFile::new().expect("temporary file");
-    fs::write(&file, format!("first\n{}\nlast\n", "€".repeat(400_000))).expect("written");
+    fs::write(&file, format!("{}\n{}\nlast\n", "x".repeat(1_047_552), "€".repeat(400_000)))
+        .expect("written");
 
     let output = keld(&["demo", file.path().to_str().expect("UTF-8")]);
     let shown = text(&output.stdout);
     assert!(output.status.success(), "{shown}\n{}", text(&output.stderr));
     assert!(shown.contains("each sent in parts: 1"), "{shown}");
-    assert!(shown.replace(' ', "").contains("|events.normal|5|5|5|1.14MiB|yes|"), "{shown}");
+    assert!(shown.replace(' ', "").contains("|events.normal|5|5|5|2.14MiB|yes|"), "{shown}");
 }
 
 #[test]

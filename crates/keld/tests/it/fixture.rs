@@ -381,6 +381,13 @@ fn commands_move_a_leader_and_wait_for_a_group() {
     fixture.output_of("$0 consume orders -g billing -o beginning -c 1");
     fixture.run(&lag(30_000));
 
+    // librdkafka commits the offset of the transaction's marker, and never the one after it.
+    fixture.output_of("echo sent | $0 produce orders --transactional-id shop");
+    fixture.output_of("$0 consume orders -o 1 -c 1 --read-committed");
+    assert_eq!(fixture.send(&lag(0))["ok"], false);
+    fixture.output_of("$0 group reset billing orders --to 2 --execute");
+    fixture.run(&lag(30_000));
+
     let mut command = Command::new(KELD);
     command.args(["consume", "orders", "-g", "billing", "-b", &fixture.field("bootstrap_servers")]);
     let mut consumer =

@@ -132,8 +132,15 @@ fn first_examples_print_what_the_guides_show() {
     let pages = [
         ("applications/topics.md", "## Retention"),
         ("applications/conditional-append.md", "## Producer settings"),
+        ("applications/durability.md", "## Modes"),
         ("applications/erase-personal-data.md", "## Select the records"),
+        ("applications/producer-settings.md", "## Keys and partitions"),
         ("applications/queues.md", "## Dead-letter topic"),
+        ("operations/editions.md", "## Name an edition"),
+        ("operations/web-console/dashboards.md", "## Panels"),
+        ("pipes/event-classes.md", "## Topic configs"),
+        ("pipes/file-source.md", "## Run the pipe"),
+        ("pipes/log-layouts.md", "## Layouts"),
         ("pipes/transforms.md", "## Convert to a schema"),
         ("security/quotas.md", "## Topic quotas"),
     ];
@@ -163,10 +170,41 @@ fn quick_start_output_matches_the_docs() {
 
 #[test]
 fn tutorial_output_matches_the_docs() {
-    let printed = run_with_dev_broker("get-started/tutorial.md", "keld dev --data shop-data");
-    for result in ["exit status 1", r#""12:01","cents":12195"#, r#"{"carts":1,"cents":2450}"#] {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let shop = directory.path().to_str().expect("UTF-8");
+    let mut page = Page::read_until("get-started/tutorial.md", Some("## 8. Watch it live"));
+    assert!(
+        page.examples
+            .remove(0)
+            .script
+            .ends_with("--edition 5 --override keld.pipes.folders=/tmp/keld-shop")
+    );
+    let mut command = std::process::Command::new(crate::KELD);
+    command.args(["dev", "--edition", "5"]);
+    let dev = Dev::spawn(
+        &mut command,
+        &directory.path().join("data"),
+        &[&format!("keld.pipes.folders={shop}")],
+    );
+
+    // A reader takes longer to type than the pipe takes to create the topic.
+    let created = "timeout 60 sh -c 'until keld topic describe app-critical; do sleep 0.1; done' >/dev/null 2>&1";
+    page.substitute("keld consume app-", &format!("{created}; keld consume app-"));
+    // The result is the example, whose queries work.
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/shop/cluster");
+    let script = format!(
+        "diff -r -I '^#' -I keld-shop -I {shop} cluster '{example}'
+         keld apply -f cluster
+         keld sql --json -f cluster/dashboards/shop.sql"
+    );
+    page.examples.push(Example { script, output: None });
+
+    let printed = page
+        .run(&format!("export KELD_BOOTSTRAP_SERVERS={}", dev.address), ("/tmp/keld-shop", shop));
+    for result in ["no changes", "188.98", r#"{"name":"desk","orders":1}"#] {
         assert!(printed.contains(result), "no {result} in\n{printed}");
     }
+    dev.stop();
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Integration tests of the `keld` binary: the demo, the development broker and the CLI.
 
 mod apply_command;
+mod apply_reports;
 mod backup_restore;
 mod cli_doc_examples;
 mod cli_doc_tasks;
@@ -9,6 +10,7 @@ mod console_topics;
 mod container;
 mod demo;
 mod drop_in_replacement;
+mod editions;
 mod exit_behavior;
 mod fixture;
 mod guides;
@@ -16,6 +18,7 @@ mod input_validation;
 mod interrupted_commands;
 mod link_offset_sync;
 mod link_promotion;
+mod log_pipes;
 mod metrics_reference;
 mod multi_node_dev;
 mod no_side_effects;

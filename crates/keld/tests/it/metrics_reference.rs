@@ -59,6 +59,12 @@ The HTTP server of a [`keld-streams` application](../applications/stream-process
 const CONDITIONAL_METRICS: &str = r#"# TYPE keld_remote_faults gauge
 # HELP keld_remote_faults Current faults of the object store and of tiered partitions.
 keld_remote_faults{kind=""} 0
+# TYPE keld_health_findings gauge
+# HELP keld_health_findings Findings of the last cluster health check.
+keld_health_findings{kind="",severity=""} 0
+# TYPE keld_health_check_success gauge
+# HELP keld_health_check_success 1 if the last cluster health check was complete.
+keld_health_check_success 1
 # TYPE keld_remote_restorable_timestamp_seconds gauge
 # HELP keld_remote_restorable_timestamp_seconds Time up to which the object store has all tiered and copied topics.
 keld_remote_restorable_timestamp_seconds{store=""} 0

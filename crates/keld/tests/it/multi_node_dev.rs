@@ -223,6 +223,9 @@ fn a_broker_is_drained_and_gets_replicas_back() {
     let held = |nodes: &Nodes, id: i64| {
         replicas(nodes).iter().filter(|replicas| replicas.contains(&id)).count()
     };
+    // An operator's own throttle outlasts that of the drain.
+    nodes.ok("config set topic:orders follower.replication.throttled.replicas=*");
+    nodes.ok("config set broker:1 follower.replication.throttled.rate=987654321");
     assert!(nodes.refused("cluster drain 9").contains("broker 9 does not exist"));
     assert!(held(&nodes, 4) > 0);
     let before = replicas(&nodes);
@@ -243,7 +246,11 @@ fn a_broker_is_drained_and_gets_replicas_back() {
     let throttles = nodes.ok("config get broker:4");
     assert!(!throttles.contains("replication.throttled.rate"), "{throttles}");
     let throttles = nodes.ok("config get topic:orders");
-    assert!(!throttles.contains("throttled.replicas"), "{throttles}");
+    assert!(!throttles.contains("leader.replication.throttled.replicas"), "{throttles}");
+    assert!(throttles.contains('*'), "{throttles}");
+    assert!(nodes.ok("config get broker:1").contains("987654321"));
+    nodes.ok("config unset topic:orders follower.replication.throttled.replicas");
+    nodes.ok("config unset broker:1 follower.replication.throttled.rate");
     let other = nodes.ok("cluster drain 3 --dry-run");
     assert!(other.contains("replicas to copy"), "broker 4 can take what 3 has: {other}");
     nodes.ok("cluster health");

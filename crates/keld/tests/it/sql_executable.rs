@@ -59,6 +59,14 @@ fn without_keld_sql_the_commands_say_how_to_install_it_and_with_it_on_path_they_
     let line = sql_line(&mut dev);
     assert!(line.starts_with("SQL is not available") && line.contains(INSTALL_COMMAND), "{line}");
     assert_answers(&mut installation.keld(&build_directory()), &dev);
+
+    let shop = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/shop/cluster");
+    let mut apply = installation.keld(data.path());
+    let output =
+        apply.args(["apply", "--dry-run", "-f", shop, "-b", &dev.address]).output().expect("runs");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("create pipe pricing"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains(INSTALL_COMMAND), "{output:?}");
+    assert!(!apply.arg("--prune").output().expect("runs").status.success());
     dev.stop();
 }
 

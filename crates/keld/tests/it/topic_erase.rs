@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use keld_testkit::eventually;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::record_search::{ok, refused};
 use crate::{Dev, KELD, WITH_RIGHTS};
@@ -78,6 +78,25 @@ fn keys_leave_every_file_and_the_audit_log_has_only_their_offsets() {
         if copies.contains("kept for undelete (users)") { Ok(()) } else { Err(copies) }
     });
 
+    let is_complete = |topic: &str| {
+        erase(&dev, &format!("{topic} --where .email=x --execute"))["complete"] == true
+    };
+    assert!(!is_complete("people"));
+    ok(&dev, "topic delete users --purge", "");
+
+    // The source of a cutover keeps its records, also after a rename, and takes no tombstones.
+    ok(&dev, "config set topic:people cleanup.policy=compact", "");
+    ok(&dev, "produce people -K |", "k|{\"email\":\"x\"}\n");
+    ok(&dev, "topic copy people wider -p 2 --partitioner murmur2 --cutover", "");
+    ok(&dev, "topic rename wider widest --in-place --allow-other-acls", "");
+    assert!(!is_complete("widest"));
+    assert!(is_complete("people"));
+
+    // Their IDs relate the two without the fence.
+    ok(&dev, "config unset topic:people keld.write.fence", "");
+    assert_has(&erase(&dev, "widest --key k")["not_covered"].to_string(), "topic people,");
+    assert_has(&erase(&dev, "people --key k")["not_covered"].to_string(), "topic widest,");
+
     // The lists are no settings, so a copy with other offsets does not get them.
     ok(&dev, "topic copy orders copied", "");
     assert!(!ok(&dev, "config get topic:copied", "").contains("erasure"));
@@ -131,6 +150,49 @@ fn a_condition_reads_schemas_and_erases_whole_keys_of_a_compacted_topic() {
     let preview = erase(&dev, "notes --where .city!=Paris");
     assert_eq!(preview["records"], 1);
     assert_has(&preview["not_covered"].to_string(), "1 record without valid JSON");
+
+    // A pipe that is behind would miss an erased delete.
+    for (offset, found) in [(1, 1), (2, 0)] {
+        ok(&dev, &format!("group reset keld-pipe-copy notes --to {offset} --execute"), "");
+        assert_eq!(erase(&dev, "notes --where .city=Oslo")["found_copies"], found);
+    }
+
+    // A pipe's target may have records that the topic no longer has.
+    ok(&dev, "pipe create feed -c from=notes -c to=archive", "");
+    let piped = erase(&dev, "notes --key gone --execute");
+    assert_has(&piped["not_covered"].to_string(), "the target of pipe feed");
+    assert_eq!(piped["unsearched_copies"], 1, "{piped}");
+    let summary = ok(&dev, "topic erase notes --key gone --execute", "");
+    assert_has(&summary, "some of the copies below could not be searched");
+    dev.stop();
+}
+
+#[test]
+fn an_erasure_of_change_events_brings_no_row_back() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create rows -p 1", "");
+    let events = [(1, "bob"), (2, "ann"), (1, "robert"), (2, "robert"), (2, "anna")]
+        .map(|(id, name)| format!("{id}|{}\n", json!({ "op": "u", "after": { "name": name } })));
+    ok(&dev, "produce rows -K |", &events.concat());
+    let offsets = || ok(&dev, "consume rows -o beginning -e -f %o\\n", "");
+
+    // Only the first row loses its newest version, and with it the older one.
+    erase(&dev, "rows --where .after.name=robert --execute");
+    assert_eq!(offsets(), "1\n4\n");
+
+    ok(&dev, "produce rows -K |", "2|{\"op\":\"d\",\"before\":{},\"after\":null}\n");
+    for group in ["keld-pipe-copy", "_keld-sql-totals"] {
+        ok(&dev, &format!("group reset {group} rows --to 5 --execute"), "");
+        assert_has(&refused(&dev, "topic erase rows --key 2 --execute --timeout 1ms"), group);
+        ok(&dev, &format!("group reset {group} rows --to 6 --execute"), "");
+    }
+    assert_eq!(erase(&dev, "rows --key 2 --execute")["records"], 3);
+
+    ok(&dev, "produce rows -K | -Z", "3|\n");
+    assert_has(&refused(&dev, "topic erase rows --key 3 --execute --timeout 1ms"), "a delete");
+    let forced = erase(&dev, "rows --key 3 --execute --allow-unread-deletes");
+    assert_eq!((&forced["records"], &forced["complete"]), (&1.into(), &false.into()));
     dev.stop();
 }
 

@@ -135,6 +135,49 @@ fn a_cutover_under_a_running_producer_keeps_order_and_skips_nothing() {
 }
 
 #[test]
+fn a_cutover_translates_an_offset_whose_earlier_records_were_deleted_meanwhile() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create orders -p 1", "");
+    produce(&dev, "orders", MURMUR, 0..60);
+    ok(&dev, "group reset billing orders --to 40 --execute", "");
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| ok(&dev, "consume orders -g live -o beginning -c 61", ""));
+        wait_for(&true, || {
+            text(&run(&dev, &["group", "lag", "live", "--json"], b"").stdout)
+                .replace(' ', "")
+                .contains("\"committed\":60")
+        });
+        scope.spawn(|| ok(&dev, "topic copy orders next -p 2 --partitioner murmur2 --cutover", ""));
+        wait_for(&true, || {
+            ok(&dev, "topic list", "").contains("next") && records(&dev, "next").len() == 60
+        });
+        ok(&dev, "topic trim orders --to 20 --execute", "");
+        produce(&dev, "orders", MURMUR, 60..61);
+    });
+    assert_eq!(unread(&dev, "next"), (40..61).collect());
+}
+
+#[test]
+fn a_group_that_runs_on_another_topic_stops_a_cutover_before_any_change() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create orders other -p 1", "");
+    ok(&dev, "group reset billing orders --to 0 --execute", "");
+
+    let output = std::thread::scope(|scope| {
+        scope.spawn(|| ok(&dev, "consume other -g billing -o beginning -c 1", ""));
+        wait_for(&true, || ok(&dev, "topic readers other", "").contains("Stable"));
+        let output = run(&dev, &["topic", "copy", "orders", "next", "-p", "2", "--cutover"], b"");
+        produce(&dev, "other", MURMUR, 0..1);
+        output
+    });
+    assert!(text(&output.stderr).contains("cannot be moved while it has members"), "{output:?}");
+    assert!(!ok(&dev, "topic list", "").contains("next"));
+}
+
+#[test]
 fn a_cutover_waits_for_the_consumers_and_exchanges_the_names() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());

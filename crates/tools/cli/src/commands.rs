@@ -8,12 +8,17 @@ mod cert;
 mod cluster;
 mod config;
 mod consume;
+mod dashboard;
+mod edition;
+mod edition_flags;
+mod flow;
 mod group;
 mod link;
 mod log;
 mod pipe;
 mod produce;
 mod profile;
+mod read_only;
 mod restore;
 mod role;
 mod rpk_hints;
@@ -37,19 +42,22 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::shared_arguments::topic_name;
 use keld_terminal::connection_arguments::{Connect, unread_settings};
 use keld_terminal::exit_status::finish;
+use keld_terminal::outages::run_read_only;
 use keld_terminal::output::OutputFormat;
 use keld_terminal::sql_arguments::SqlArgs;
 use keld_terminal::stdio::Terminal;
 
 /// The name and summary of each subcommand.
-pub(crate) const NAMES: [(&str, &str); 22] = [
+pub(crate) const NAMES: [(&str, &str); 25] = [
     ("topic", "Create, list, describe, grow and delete topics"),
     ("produce", "Produce records from standard input or a file"),
     ("consume", "Consume or search records"),
     ("sql", "Query topics with SQL, and run live views"),
+    ("dashboard", "Manage the console's dashboards"),
     ("group", "Inspect consumer groups and lag, reset offsets"),
     ("transaction", "Inspect transactions and abort hanging ones"),
     ("config", "Show and change topic, broker and group configs"),
+    ("edition", "Show editions, and move files to newer defaults"),
     ("apply", "Apply topics, users, ACLs and schemas from a directory"),
     ("user", "Create, list and delete SCRAM users, change passwords"),
     ("acl", "List, grant and revoke ACLs"),
@@ -57,6 +65,7 @@ pub(crate) const NAMES: [(&str, &str); 22] = [
     ("role", "Manage roles: named sets of permissions"),
     ("secure", "Audit the cluster's security and suggest fixes"),
     ("cluster", "Inspect cluster health, drain and rebalance brokers"),
+    ("flow", "Show how topics, pipes, views and groups are connected"),
     ("why", "Diagnose a slow or blocked topic, group or client"),
     ("link", "Mirror another cluster, promote, fail over and fail back"),
     ("restore", "Restore topics or a cluster from the object store"),
@@ -88,6 +97,9 @@ enum Verb {
     /// Query topics with SQL, and run live views.
     #[command(after_help = sql::EXAMPLES)]
     Sql(Box<SqlArgs>),
+    /// Manage the console's dashboards.
+    #[command(after_help = dashboard::EXAMPLES)]
+    Dashboard(dashboard::Dashboard),
     /// Inspect consumer groups and reset their offsets.
     #[command(subcommand, after_help = group::EXAMPLES)]
     Group(group::Group),
@@ -97,6 +109,9 @@ enum Verb {
     /// Show and change topic, broker and group configs.
     #[command(subcommand, after_help = config::EXAMPLES)]
     Config(config::Config),
+    /// Show editions, and move files to newer defaults.
+    #[command(subcommand, after_help = edition::EXAMPLES)]
+    Edition(edition::EditionVerb),
     /// Apply topics, users, ACLs and schemas from a directory.
     #[command(after_help = apply::EXAMPLES)]
     Apply(apply::Apply),
@@ -118,6 +133,9 @@ enum Verb {
     /// Inspect cluster health, drain and rebalance brokers.
     #[command(subcommand, after_help = cluster::EXAMPLES)]
     Cluster(cluster::Cluster),
+    /// Show how topics, pipes, views and groups are connected.
+    #[command(after_help = flow::EXAMPLES)]
+    Flow(flow::Flow),
     /// Diagnose what is slowing down or blocking a topic, group or client.
     #[command(after_help = why::EXAMPLES)]
     Why(why::Why),
@@ -207,12 +225,17 @@ impl OutputArgs {
 
 /// The clap definition of all subcommands, for shell completions.
 pub(crate) fn command() -> Command {
-    Line::command()
+    edition_flags::with_opposites(Line::command(), "")
 }
 
 /// Runs a subcommand and returns the exit code. `words` starts with the program name.
 pub(crate) async fn run(terminal: &mut Terminal, env: &Env, words: &[String]) -> i32 {
-    let matches = Line::command().try_get_matches_from(words);
+    let root = command();
+    let matches = match edition_flags::complete(terminal, &root, words) {
+        Ok(completed) => root.try_get_matches_from(completed),
+        Err(failure) => return finish(terminal, Err(failure)),
+    };
+    let is_read_only = matches.as_ref().is_ok_and(read_only::is_read_only);
     let line = match matches.and_then(|matches| {
         let unread = unread_settings(given_settings(&matches), matches.subcommand_name());
         Ok((Line::from_arg_matches(&matches)?, unread))
@@ -240,7 +263,8 @@ pub(crate) async fn run(terminal: &mut Terminal, env: &Env, words: &[String]) ->
             return error.exit_code();
         }
     };
-    let outcome = dispatch(terminal, env, line.verb, words).await;
+    let command = boxed(|| dispatch(terminal, env, line.verb, words));
+    let outcome = if is_read_only { run_read_only(command).await } else { command.await };
     finish(terminal, outcome)
 }
 
@@ -250,9 +274,11 @@ async fn dispatch(terminal: &mut Terminal, env: &Env, verb: Verb, words: &[Strin
         Verb::Produce(verb) => boxed(|| produce::run(terminal, env, verb)).await,
         Verb::Consume(verb) => boxed(|| consume::run(terminal, env, verb)).await,
         Verb::Sql(_) => sql::run(words.get(2..).unwrap_or_default()),
+        Verb::Dashboard(verb) => boxed(|| dashboard::run(terminal, env, verb)).await,
         Verb::Group(verb) => boxed(|| group::run(terminal, env, verb)).await,
         Verb::Transaction(verb) => boxed(|| transaction::run(terminal, env, verb)).await,
         Verb::Config(verb) => boxed(|| config::run(terminal, env, verb)).await,
+        Verb::Edition(verb) => boxed(|| edition::run(terminal, env, verb)).await,
         Verb::Apply(verb) => boxed(|| apply::run(terminal, env, verb)).await,
         Verb::User(verb) => boxed(|| user::run(terminal, env, verb)).await,
         Verb::Acl(verb) => boxed(|| acl::run(terminal, env, verb)).await,
@@ -260,6 +286,7 @@ async fn dispatch(terminal: &mut Terminal, env: &Env, verb: Verb, words: &[Strin
         Verb::Role(verb) => boxed(|| role::run(terminal, env, verb)).await,
         Verb::Secure(verb) => boxed(|| secure::run(terminal, env, verb)).await,
         Verb::Cluster(verb) => boxed(|| cluster::run(terminal, env, verb)).await,
+        Verb::Flow(verb) => boxed(|| flow::run(terminal, env, verb)).await,
         Verb::Why(verb) => boxed(|| why::run(terminal, env, verb)).await,
         Verb::Link(verb) => boxed(|| link::run(terminal, env, verb)).await,
         Verb::Restore(verb) => boxed(|| restore::run(terminal, env, verb)).await,

@@ -25,6 +25,7 @@ use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use keld_ops::input_files::SURROUNDINGS;
 pub use keld_ops::shutdown_signal::StopSignals;
+pub use keld_terminal::connection_arguments::EditionFlag;
 pub use keld_terminal::stdio::{Buffer, Terminal};
 pub use man_pages::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
 

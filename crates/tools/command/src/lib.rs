@@ -12,6 +12,7 @@ pub mod progress_reporter;
 pub mod shared_arguments;
 pub mod shutdown_signal;
 pub mod spreadsheet_cells;
+pub mod sql_declarations;
 pub mod sql_process;
 pub mod sql_tunnel;
 pub mod text_formatting;

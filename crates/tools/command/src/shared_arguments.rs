@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use keld_client::{
     Admin, Client, ClientConfig, ConfigOperation, ConfigResourceType, ConnectionProtection,
-    parse_addresses,
+    OutagePolicy, parse_addresses,
 };
 use keld_config::{Properties, Scope};
 use keld_env::Env;
@@ -74,9 +74,9 @@ pub fn number<T: std::str::FromStr>(name: &str, text: &str) -> Result<T, Failure
     })
 }
 
-/// Creates an admin client that connects on first use.
+/// Creates an admin client that connects on first use, and logs what it waits for in an outage.
 pub fn admin(env: &Env, config: ClientConfig) -> Admin {
-    Admin::new(Client::lazy(env.clone(), config))
+    Admin::new(Client::lazy(env.clone(), config).with_outage_policy(Some(OutagePolicy::default())))
 }
 
 /// Creates an admin client for a cluster other than the one that `env` was made for. In the

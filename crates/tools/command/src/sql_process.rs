@@ -93,6 +93,11 @@ impl SqlProcess {
         std::fs::write(format!("/proc/{}/oom_score_adj", child.id()), "1000").ok();
         Ok(Self(child))
     }
+
+    /// Writes to the child's standard input, which stays open.
+    pub fn send(&mut self, input: &[u8]) -> io::Result<()> {
+        self.0.stdin.iter_mut().try_for_each(|stdin| io::Write::write_all(stdin, input))
+    }
 }
 
 impl Drop for SqlProcess {

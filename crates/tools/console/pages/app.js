@@ -4,6 +4,7 @@ import { audit } from './audit.js';
 import { brokers } from './brokers.js';
 import { clusters, switcher } from './clusters.js';
 import { fill, h, morph } from './dom.js';
+import { flow } from './flow.js';
 import { zone } from './format.js';
 import { group, groups } from './groups.js';
 import { letters } from './letters.js';
@@ -20,8 +21,11 @@ import { topic, topics } from './topics.js';
 // The first letter of a key leads there, after g.
 const PLACES = [
   ['o', 'Overview', []],
+  ['f', 'Flow', ['flow']],
+  ['h', 'Dashboards', ['dashboards']],
   ['t', 'Topics', ['topics']],
   ['q', 'SQL', ['sql']],
+  ['v', 'Views', ['views']],
   ['g', 'Consumer groups', ['groups']],
   ['d', 'Dead letters', ['letters']],
   ['s', 'Schemas', ['schemas']],
@@ -33,7 +37,20 @@ const PLACES = [
   ['u', 'Audit log', ['audit']],
 ];
 
-const PAGES = { '': overview, topics, sql, groups, letters, schemas, pipes, brokers, moves, access, links, audit };
+/** A page whose module is loaded at its first visit. The module's page then takes its place. */
+const onDemand = (heading, load) => (visit) => ({
+  title: visit.parts[1] ?? heading,
+  async load(signal) {
+    const { page } = await load();
+    if (visit.page === this) visit.page = page(visit);
+    await visit.page.load(signal);
+  },
+});
+
+const dashboards = onDemand('Dashboards', () => import('./dashboards.js'));
+const views = onDemand('Views', () => import('./views.js'));
+
+const PAGES = { '': overview, flow, dashboards, views, topics, sql, groups, letters, schemas, pipes, brokers, moves, access, links, audit };
 const ONE = { topics: topic, groups: group, schemas: subject, links: link, pipes: pipe };
 
 // The sections that Apache Kafka does not have: the title, the feature, and what to do instead.

@@ -99,7 +99,7 @@ class ChartElement extends HTMLElement {
         y: { range: (/** @type {any} */ _, /** @type {number} */ min, /** @type {number} */ max) => [Math.min(0, min), Math.max(1, max * 1.1)] },
       },
       axes: [
-        { ...axis, size: 26, space: 64, grid: { show: false }, incrs: [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 10_080].map((minutes) => minutes * MINUTE_MS), values: (/** @type {any} */ _, /** @type {number[]} */ ticks, /** @type {any} */ _axis, /** @type {any} */ _space, /** @type {number} */ step) => ticks.map((ms) => (step < 1440 * MINUTE_MS ? time(ms).slice(11, 16) : time(ms).slice(5, 10))) },
+        { ...axis, size: 26, space: 64, grid: { show: false }, incrs: [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 10_080, 40_320, 131_040, 525_960, 2_629_800].map((minutes) => minutes * MINUTE_MS), values: (/** @type {any} */ _, /** @type {number[]} */ ticks, /** @type {any} */ _axis, /** @type {any} */ _space, /** @type {number} */ step) => ticks.map((ms) => (step < 1440 * MINUTE_MS ? time(ms).slice(11, 16) : time(ms).slice(...(step < 131_040 * MINUTE_MS ? [5, 10] : [0, 7])))) },
         { ...axis, size: 64, space: 28, incrs: format === bytes ? BINARY_STEPS : DECIMAL_STEPS, values: (/** @type {any} */ _, /** @type {number[]} */ ticks) => ticks.map((value) => tick(value)) },
       ],
       series: [

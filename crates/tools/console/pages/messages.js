@@ -4,7 +4,7 @@ import { h } from './dom.js';
 import { exportRecords } from './export.js';
 import { asNumber, binary, bytes, count, counted, dump, json, line, time, visible, zone } from './format.js';
 import { badge, button, checkbox, copier, icon, input, select, to, values } from './parts.js';
-import { write } from './write.js';
+import { write, writeNew } from './write.js';
 
 // Records that stay on the page while others come.
 const KEPT = 500;
@@ -81,7 +81,7 @@ export const messages = (visit, topic) => {
   const asked = () => {
     const { from, at, partition, find, where, raw, exact, committed, keys, valueFormat } = given();
     const begin = { offset: at || '0', time: at ? `s@${new Date(at).getTime()}` : 'beginning' }[from] ?? from;
-    return { topic, partition, find, where, raw, key_format: keys, value_format: valueFormat, read_committed: committed, column: parseColumns(visit.given.columns), ignore_case: exact ? null : true, ...(from === 'live' ? { live: true } : { from: begin }) };
+    return { topic, partition, find, where, raw, readable: true, key_format: keys, value_format: valueFormat, read_committed: committed, column: parseColumns(visit.given.columns), ignore_case: exact ? null : true, ...(from === 'live' ? { live: true } : { from: begin }) };
   };
 
   const stop = () => {
@@ -151,7 +151,7 @@ export const messages = (visit, topic) => {
   const failed = (error) => visit.signal.aborted || visit.toast(error.message);
 
   const showWhole = (record) =>
-    fetched(topic, record, { raw: searched.raw, key_format: searched.key_format, value_format: searched.value_format }, visit.signal).then((all) => {
+    fetched(topic, record, { raw: searched.raw, readable: true, key_format: searched.key_format, value_format: searched.value_format }, visit.signal).then((all) => {
       whole.set(id(record), all);
       visit.draw();
     }, failed);
@@ -239,7 +239,7 @@ export const messages = (visit, topic) => {
     }
   };
   page.leave = stop;
-  page.actions = () => button('Produce record…', () => write(visit, topic, null), { 'data-key': 'write' });
+  page.actions = () => button('Produce record…', () => writeNew(visit, topic), { 'data-key': 'write' });
   page.view = () => {
     const { from, at, partition, find, where, raw, exact, committed, keys, valueFormat } = given();
     const columns = searched?.column ?? [];

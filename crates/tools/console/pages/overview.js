@@ -134,7 +134,7 @@ export const overview = (visit) => {
               mainColumn('Topic', (row) => anchor('topics', row.topic)),
               numeric('Produce rate', (row) => rate(row.records_per_s)),
               numeric('Growth', (row) => (row.bytes_per_s === null ? '–' : `${bytes(row.bytes_per_s)}/s`)),
-              tally('Records', 'records'),
+              tally('Offsets', 'records'),
               numeric('Size', (row) => bytes(row.bytes)),
             ],
             busy,

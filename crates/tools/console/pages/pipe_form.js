@@ -10,6 +10,9 @@ import { sampleTest } from './pipe_test.js';
 /** @typedef {{ direction: string, connector: string, description: string, fields: Setting[] }} Connector */
 /** @typedef {{ setting: string | null, message: string }} FieldError */
 
+/** The edition of a new pipe. */
+const EDITION = '5';
+
 /** Related connector settings that most pipes leave alone, each group with its heading.
  * @type {[string, RegExp][]} */
 const GROUPS = [
@@ -70,7 +73,7 @@ export const pipeForm = async (visit, stored) => {
   const { source, sink } = stored?.settings ?? { source: 'http' };
   const id = (source ? `source=${source.trim()}` : `sink=${sink?.trim() || 'topic'}`).toLowerCase();
   let connector = connectors.find((one) => idOf(one) === id) ?? connectors[0];
-  let base = stored?.settings ?? { [connector.direction]: connector.connector };
+  let base = stored?.settings ?? { edition: EDITION, [connector.direction]: connector.connector };
   let replace = Boolean(stored);
   let validations = 0;
   /** @type {Field[]} */
@@ -127,6 +130,13 @@ export const pipeForm = async (visit, stored) => {
     const isKept = (/** @type {string} */ key) => key.startsWith('step.') || connector.fields.some((it) => it.setting === key && it.section !== 'connector');
     base = { [connector.direction]: connector.connector, ...Object.fromEntries(Object.entries(previous).filter(([key]) => isKept(key))) };
     show(base);
+  });
+  // The fields show the defaults of the chosen edition.
+  body.addEventListener('change', (/** @type {Event} */ event) => {
+    if (event.target !== body.querySelector('[name=edition]')) return;
+    base = settings();
+    show(base);
+    fields.find((field) => field.owns('edition'))?.focus();
   });
   show(base);
 

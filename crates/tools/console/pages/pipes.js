@@ -2,9 +2,41 @@ import { look } from './api.js';
 import { h } from './dom.js';
 import { time } from './format.js';
 import { anchor, badge, button, dialog, mainColumn, table, tally, title, to } from './parts.js';
-import { pipeForm } from './pipe_form.js';
+
+const pipeForm = async (visit, found) => (await import('./pipe_form.js')).pipeForm(visit, found);
 
 const state = (word) => badge({ running: 'good', paused: 'quiet', failed: 'critical' }[word] ?? 'warning', word);
+
+const activity = ({ pipe, settings, activity: totals }) => [
+  h('h2', 'Activity'),
+  table(
+    [
+      tally('Records in', 'records_in'),
+      tally('Records out', 'records_out'),
+      tally('Per second', 'per_second'),
+      ...(settings.from ? [tally('Lag', 'lag')] : []),
+      ...(totals.files === null ? [] : [tally('Files', 'files'), tally('Lag in bytes', 'lag_bytes'), tally('Unparsed lines', 'unparsed')]),
+      { name: '', of: () => h('a', { href: to('flow', { name: `pipe:${pipe}` }) }, 'Show flow') },
+    ],
+    [totals],
+    { label: 'Activity' },
+  ),
+  totals.steps.length > 0 && [
+    h('h2', 'Transforms'),
+    table([mainColumn('Step', (row) => row.step), tally('Records', 'records'), tally('Misses', 'misses')], totals.steps, { label: 'Matches of each step' }),
+  ],
+];
+
+const tableState = (word) => badge({ current: 'good', copying: 'quiet', failed: 'critical' }[word] ?? 'warning', word);
+
+const tables = (rows) =>
+  rows.length > 0 && [
+    h('h2', 'Tables'),
+    table([mainColumn('Table', (row) => row.table), { name: 'State', of: (row) => tableState(row.state) }, { name: 'Reason', of: (row) => row.reason }], rows, {
+      label: 'Tables',
+      key: (row) => row.topic,
+    }),
+  ];
 
 export const pipes = (visit) => {
   let rows = [];
@@ -70,6 +102,8 @@ export const pipe = (visit) => {
         button('Delete', remove, { class: 'danger' }),
       ),
       found.what_is_wrong && h('article.finding.warning', h('h3', found.what_is_wrong)),
+      activity(found),
+      tables(found.tables),
       h('h2', 'Nodes'),
       table(
         [
@@ -85,7 +119,7 @@ export const pipe = (visit) => {
       h('h2', 'Events'),
       table(
         [
-          mainColumn('Class', (row) => row.class),
+          mainColumn(found.settings.from ? 'Topic' : 'Class', (row) => row.class),
           { name: 'Node', of: (row) => row.node },
           tally('Written', 'written'),
           tally('Dropped', 'shed'),

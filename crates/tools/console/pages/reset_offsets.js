@@ -61,7 +61,7 @@ export const resetOffsets = (visit, { group, members, partitions }, only) => {
   const target = select('to', TARGETS, 'earliest');
   target.addEventListener('change', () => {
     const isNamed = ['earliest', 'latest'].includes(target.value);
-    const placeholder = target.value === 'ago' ? '2h, 3d' : '0 or -10';
+    const placeholder = target.value === 'ago' ? '2h, 3d' : '0, +1 or -10';
     Object.assign(at, { type: target.value === 'time' ? 'datetime-local' : 'text', placeholder, hidden: isNamed, required: !isNamed });
   });
   const choices = [['', 'All topics of this group'], ...topics.map((topic) => [topic, topic])];
@@ -80,7 +80,7 @@ export const resetOffsets = (visit, { group, members, partitions }, only) => {
     act: async (typed, form) => {
       const partition = parsePartitions(typed.partitions);
       if (partition.length > 0 && !typed.topic && topics.length > 1) throw new Error('Choose the topic of these partitions.');
-      const request = { group, topic: typed.topic.trim() || null, partition, to: position(typed) };
+      const request = { group, topic: typed.topic.trim() || null, partition, to: position(typed), relative: typed.at.trim().startsWith('+') };
       const { answer, said } = await post('groups/reset', { ...request, limit: ALL_ROWS });
       /** @type {OffsetChange[]} */
       const changes = answer;

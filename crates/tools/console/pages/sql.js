@@ -29,6 +29,7 @@ export const sql = (visit) => {
   let current = {};
   /** @type {Result | null} The rows of the last complete query. */
   let shown = null;
+  let shownStatement = '';
   // A link only fills the editor, so that opening one cannot start a scan.
   let statement = visit.given.q ?? '';
   let skipsBadRecords = false;
@@ -120,6 +121,7 @@ export const sql = (visit) => {
 
   const show = async () => {
     if (current.running) return;
+    shownStatement = statement;
     /** @type {Result} */
     const result = { columns: [], rows: [] };
     const summary = await run(null, {
@@ -178,6 +180,7 @@ export const sql = (visit) => {
         button('Cancel', () => current.running?.abort(), { disabled: !disabled }),
         button('Export CSV', () => exportAs('csv'), { disabled }),
         button('Export JSON Lines', () => exportAs('jsonl'), { disabled }),
+        button('Add to dashboard…', async () => shown && (await import('./dashboard_forms.js')).addPanel(visit, shownStatement, shown), { disabled: !shown }),
         historyMenu(),
         checkbox('Skip bad records', { on: { change } }),
       ),

@@ -1,14 +1,11 @@
-import { records as read } from './api.js';
 import { h } from './dom.js';
 import { button, quiet } from './parts.js';
+import { quoted, query as run } from './sql_query.js';
 
 /** @typedef {string[][]} Rows Names, each with its kind or type. */
 
 // Each lookup is a query, of which a node runs only a few at a time.
 const DESCRIBED_TABLES_MAX = 5;
-
-/** @param {string} name */
-const quoted = (name) => `"${name.replaceAll('"', '""')}"`;
 
 /** The name as a statement writes it.
  * @param {string} name */
@@ -30,22 +27,14 @@ export const catalog = (draw) => {
   /** Resolves to the rows of a statement, or to null if it fails.
    * @param {string} statement */
   const query = async (statement) => {
-    /** @type {Rows} */
-    const rows = [];
-    /** @type {{ problem: string | null, isTruncated: boolean }} */
-    const end = { problem: 'The connection ended before the list was complete.', isTruncated: false };
-    const handlers = {
-      rows: (/** @type {Rows} */ more) => rows.push(...more),
-      summary: (/** @type {{ is_truncated: boolean }} */ summary) => Object.assign(end, { problem: null, isTruncated: summary.is_truncated }),
-      trouble: (/** @type {{ error: string }} */ failure) => Object.assign(end, { problem: failure.error }),
-    };
     try {
-      await read({ statement }, handlers, leaving.signal, 'sql');
+      const { rows, isTruncated } = await run(statement, leaving.signal);
+      problem = null;
+      return { rows: /** @type {Rows} */ (rows), isTruncated };
     } catch (error) {
-      end.problem = /** @type {Error} */ (error).message;
+      problem = /** @type {Error} */ (error).message;
+      return null;
     }
-    problem = end.problem;
-    return problem === null ? { rows, isTruncated: end.isTruncated } : null;
   };
 
   const loadTables = async () => {

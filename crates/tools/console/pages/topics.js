@@ -44,6 +44,11 @@ class Rates {
   }
 }
 
+const OFFSETS_NOTE = 'Offsets include transaction markers, and aborted and compacted records.';
+
+// A topic's page reads a topic up to this size, to count its records.
+const COUNTED_MAX = { records: 10_000, bytes: 2 << 20, partitions: 32 };
+
 const sum = (rows, of) => rows.reduce((all, row) => all + Number(of(row) ?? 0), 0);
 
 const summed = (rows) => ({
@@ -89,7 +94,7 @@ const undelete = (visit) =>
       field('New name', input('as', { placeholder: 'Keep the name' })),
     ],
     act: async ({ topic: name, as }) => {
-      const summary = (found) => [`Undeleted ${found.topic} with ${counted(found.records, 'record')}`, ...found.warnings].join('; ');
+      const summary = (found) => [`Undeleted ${found.topic} with ${counted(found.records, 'offset')}`, ...found.warnings].join('; ');
       await visit.change('topics/undelete', { topic: name, as: as || null }, summary);
     },
   });
@@ -108,7 +113,7 @@ const rename = (visit, name) =>
     fields: [
       h('p', 'Stop its clients first. ACLs, pipes and views keep the old name.'),
       field('New name', nameInput('to')),
-      checkbox('In place, without copying', { name: 'keep' }),
+      checkbox('In place, without copying', { name: 'keep', checked: true }),
       checkbox('Allow other ACLs', { name: 'acls' }),
     ],
     act: ({ to: target, keep, acls }) => relocate(visit, 'rename', { topic: name, to: target, in_place: !!keep, allow_other_acls: !!(keep && acls) }),
@@ -160,7 +165,7 @@ export const topics = (visit) => {
         { name: 'Topic', by: 'topic', main: true, of: (row) => anchor('topics', row.topic) },
         { name: 'Partitions', by: 'partitions', number: true, of: (row) => count(row.partitions) },
         { name: 'Replicas', of: (row) => of(row) && [state(of(row)), quiet(` ×${of(row).replicas}`)] },
-        { name: 'Records', by: 'records', number: true, of: (row) => count(of(row) ? of(row).records : row.records) },
+        { name: 'Offsets', by: 'records', number: true, of: (row) => count(of(row) ? of(row).records : row.records) },
         { name: 'Size', by: 'bytes', number: true, of: (row) => bytes(sizes.get(row.topic) ?? row.bytes) },
         numeric('Produce rate', (row) => rates.cell(row.topic)),
       ];
@@ -174,6 +179,7 @@ export const topics = (visit) => {
         ),
         table(columns, rows, { label: 'Topics', key: (row) => row.topic, sort, onSort: (by) => change({ sort: by }), empty: match ? `No topics match “${match}”.` : 'No topics. Create one with `keld topic create greetings`' }),
         pager({ total, skip, limit: LIMIT }, visit.turnPage),
+        rows.length > 0 && h('p.quiet', OFFSETS_NOTE),
       ];
     },
   };
@@ -330,6 +336,19 @@ export const topic = (visit) => {
   const [, name, part = ''] = visit.parts;
   const inner = (PARTS[part] ?? messages)(visit, name);
   let [usage, configs, tiering] = [null, null, []];
+  let [exact, countedAt, isCountable] = [null, '', true];
+  const countRecords = async (signal) => {
+    const size = JSON.stringify(usage);
+    if (size === countedAt) return;
+    const isSmall = isCountable && tiering.length === 0 && Object.entries(COUNTED_MAX).every(([key, most]) => usage?.[key] <= most);
+    try {
+      exact = isSmall ? (await look('usage', { topic: name, over: 0, count: true }, signal)).answer[0].records : null;
+      countedAt = size;
+    } catch (error) {
+      // Each denied request is audited.
+      [exact, isCountable] = [null, !error.message.includes('AUTHORIZATION_FAILED')];
+    }
+  };
   const remove = () =>
     dialog({
       heading: `Delete topic ${name}?`,
@@ -348,6 +367,7 @@ export const topic = (visit) => {
     async load(signal) {
       const [found, loaded] = await Promise.all([look('usage', { topic: name, over: 0 }, signal), loadConfigs(name, signal), inner.load?.(signal)]);
       [usage, configs, tiering] = [found.answer[0], loaded, await loadTiering(name, loaded, signal)];
+      await countRecords(signal);
       this.command = inner.command;
     },
     leave: () => inner.leave?.(),
@@ -358,7 +378,7 @@ export const topic = (visit) => {
         h('p.crumbs', h('a', { href: to('topics') }, 'Topics')),
         title(
           name,
-          usage && quiet(`${counted(usage.partitions, 'partition')} · ${counted(usage.records, 'record')} · ${bytes(usage.bytes)}`),
+          usage && quiet({ title: exact === null ? OFFSETS_NOTE : 'Committed records' }, `${counted(usage.partitions, 'partition')} · ${exact === null ? counted(usage.records, 'offset') : counted(exact, 'record')} · ${bytes(usage.bytes)}`),
           inner.actions?.(),
           button('Copy topic…', () => copy(visit, name), { 'data-key': 'copy' }),
           button('Rename…', () => rename(visit, name), { 'data-key': 'rename' }),

@@ -1,7 +1,8 @@
 // Writing a record, a new one or one that is there: what nobody has changed is written as it is stored.
 
+import { look } from './api.js';
 import { h } from './dom.js';
-import { binary, bytes, count } from './format.js';
+import { binary, bytes, count, json } from './format.js';
 import { dialog, field, input } from './parts.js';
 
 // Letters of a field that can be changed; a browser takes seconds for each key in more.
@@ -54,6 +55,10 @@ const part = (label, rows, { stored, decoded }) => {
   return {
     field: field(label, element, isHex && 'Binary data, in hexadecimal.'),
     hasSchema,
+    /** Fills the field with JSON, which counts as typed. */
+    suggest(template) {
+      element.value = h('pre', json(template) ?? template).textContent;
+    },
     isEdited: () => element.value !== first,
     /** What is sent, and whether it is yet to be written by a schema. */
     sent(bySchema) {
@@ -69,26 +74,29 @@ const part = (label, rows, { stored, decoded }) => {
 const NOTHING = { key: null, value: null, headers: [] };
 
 /** Asks what to write; `record` has all of one that is there, as it is `stored` and as it is `decoded`. */
-export const write = (visit, topic, record) => {
+export const write = (visit, topic, record, templates = {}) => {
   const { stored, decoded } = record ?? { stored: NOTHING, decoded: NOTHING };
   const [key, value] = [part('Key', 1, { stored, decoded }), part('Value', 8, { stored, decoded })];
+  if (templates.key) key.suggest(templates.key);
+  if (templates.value) value.suggest(templates.value);
   const headers = area('headers', Math.min(6, Math.max(2, stored.headers.length)), stored.headers.map(lineOf).join('\n'));
   return dialog({
     heading: record ? `Republish record to ${topic}` : `Produce record to ${topic}`,
     action: 'Produce',
     fields: [
       record && h('p.quiet', 'Fields that you do not edit are copied byte for byte. The record keeps its partition unless you edit the key or the partition.'),
-      h('div.row', field('Partition', input('partition', { type: 'number', min: 0, placeholder: 'Automatic', value: stored.partition })), check('hasKey', stored.key !== null, 'Include a key')),
+      templates.problem && h('p.quiet', `The topic's schemas could not be read: ${templates.problem}`),
+      h('div.row', field('Partition', input('partition', { type: 'number', min: 0, placeholder: 'Automatic', value: stored.partition })), check('hasKey', stored.key !== null || Boolean(templates.key), 'Include a key')),
       key.field,
-      key.hasSchema && check('keyBySchema', true, `Serialize an edited JSON key with the latest schema of ${topic}-key`),
+      (key.hasSchema || templates.key) && check('keyBySchema', true, `Serialize an edited JSON key with the latest schema of ${topic}-key`),
       value.field,
       check('isNull', Boolean(record) && stored.value === null, 'Null value (tombstone)'),
       field('Headers', headers, 'One per line: name: value, or {"key": "name", "value": null}'),
-      check('bySchema', value.hasSchema, `Serialize ${value.hasSchema ? 'an edited' : 'the'} JSON value with the latest schema of ${topic}-value`),
+      check('bySchema', value.hasSchema || Boolean(templates.value), `Serialize ${value.hasSchema ? 'an edited' : 'the'} JSON value with the latest schema of ${topic}-value`),
     ],
     act: async (typed) => {
       // Who types a key or value where there was none wants one.
-      const hasKey = typed.hasKey === 'on' || (stored.key === null && key.isEdited());
+      const hasKey = typed.hasKey === 'on' || (stored.key === null && !templates.key && key.isEdited());
       const hasValue = typed.isNull !== 'on' || (Boolean(record) && stored.value === null && value.isEdited());
       const [ownKey, keyBySchema] = hasKey ? key.sent(typed.keyBySchema === 'on') : [{ key: null }, false];
       const [ownValue, bySchema] = hasValue ? value.sent(typed.bySchema === 'on') : [{ value: null }, false];
@@ -100,8 +108,18 @@ export const write = (visit, topic, record) => {
         ...ownValue,
         headers: headers.value.split('\n').filter((text) => text.trim()).map(headerOf),
       };
-      const said = ({ offset, partition }) => `Produced to partition ${partition} at offset ${count(offset)}`;
+      const said = ({ offset, partition, warning }) => `Produced to partition ${partition} at offset ${count(offset)}${warning ? `. Warning: ${warning}` : ''}`;
       await visit.change('record', { topic, record: sent, by_schema: bySchema, key_by_schema: keyBySchema }, said);
     },
   });
+};
+
+/** Asks for a new record, which starts from the templates of the topic's schemas. */
+export const writeNew = async (visit, topic) => {
+  const template = async (name) => (await look('template', { subject: `${topic}-${name}` })).answer;
+  const templates = await Promise.all([template('key'), template('value')]).then(
+    ([key, value]) => ({ key, value }),
+    (error) => ({ problem: error.message }),
+  );
+  if (!visit.signal.aborted && !document.querySelector('dialog[open]')) write(visit, topic, null, templates);
 };

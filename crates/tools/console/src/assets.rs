@@ -63,6 +63,10 @@ pub(crate) static ASSETS: &[Asset] = &assets![
     "why.js" SCRIPT,
     "letters.js" SCRIPT,
     "pipes.js" SCRIPT,
+    "flow.js" SCRIPT,
+    "flow_graph.js" SCRIPT,
+    "dagre.esm.min.js" SCRIPT,
+    "dagre.esm.js.LEGAL.txt" TEXT,
     "moves.js" SCRIPT,
     "balancer.js" SCRIPT,
     "brokers.js" SCRIPT,
@@ -73,6 +77,10 @@ pub(crate) static ASSETS: &[Asset] = &assets![
     "sql.js" SCRIPT,
     "sql_catalog.js" SCRIPT,
     "sql_results.js" SCRIPT,
+    "sql_query.js" SCRIPT,
+    "views.js" SCRIPT,
+    "dashboards.js" SCRIPT,
+    "dashboard_forms.js" SCRIPT,
 ];
 
 /// Adds the security headers that every response of the console has.
@@ -103,14 +111,38 @@ pub(crate) fn file(name: &str) -> Response {
 mod tests {
     use super::*;
 
-    /// The limit in bytes on the total uncompressed size of the console's embedded files.
+    /// The limit in bytes on the total uncompressed size of the files that a browser loads at first.
     /// Compressed, they are about a third of that.
     const BYTES_MAX: usize = 300 * 1024;
+
+    /// The same for the files that a page loads with `import()`, and the licences.
+    const ON_DEMAND_BYTES_MAX: usize = 96 * 1024;
+
+    /// The entry page, the files that it links, and all that those import statically.
+    fn loaded_at_start() -> Vec<&'static Asset> {
+        let mut loaded = vec![&ASSETS[0]];
+        let mut next = 0;
+        while let Some(text) = loaded.get(next).map(|asset| String::from_utf8_lossy(asset.bytes)) {
+            let text = text.replace('"', "'");
+            for asset in ASSETS {
+                let is_named = ["='", "from './", "import './"]
+                    .iter()
+                    .any(|it| text.contains(&format!("{it}{}'", asset.name)));
+                if is_named && loaded.iter().all(|known| known.name != asset.name) {
+                    loaded.push(asset);
+                }
+            }
+            next += 1;
+        }
+        loaded
+    }
 
     #[test]
     fn pages_are_small_and_contact_no_other_host() {
         let all: usize = ASSETS.iter().map(|asset| asset.bytes.len()).sum();
-        assert!(all < BYTES_MAX, "{all} bytes");
+        let at_start: usize = loaded_at_start().iter().map(|asset| asset.bytes.len()).sum();
+        assert!(at_start < BYTES_MAX, "{at_start} bytes at the start");
+        assert!(all - at_start < ON_DEMAND_BYTES_MAX, "{} bytes on demand", all - at_start);
         for asset in ASSETS {
             let text = std::str::from_utf8(asset.bytes).expect("text");
             // An XML namespace and the banner of a library are not URLs that get fetched.

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_client::{Admin, Client};
+use keld_client::Admin;
 use keld_http::access::Rule;
 use keld_ops::command_error::Failure;
 use keld_ops::text_formatting::shell_quote;
@@ -26,18 +25,6 @@ pub(crate) struct Call {
     /// An admin client that authenticates as the requesting user. It connects on first use.
     pub(crate) admin: Admin,
     pub(crate) params: Params,
-}
-
-impl Call {
-    /// Returns an admin client for the requesting user that applies `timeout` to each request to a
-    /// broker.
-    pub(crate) fn admin_with_request_timeout(&self, timeout: Duration) -> Admin {
-        let client = self.admin.client();
-        let mut config = client.config().clone();
-        config.request_timeout = timeout;
-        let registry = client.schema_registry().cloned();
-        Admin::new(Client::lazy(client.env().clone(), config).with_schema_registry(registry))
-    }
 }
 
 /// The result of a console API handler, before pagination.

@@ -6,6 +6,7 @@
 mod access_control;
 mod cluster;
 mod configs;
+mod dashboards;
 mod groups;
 mod links;
 mod pipes;
@@ -18,6 +19,7 @@ const AREAS: &[&[Endpoint]] = &[
     access_control::ENDPOINTS,
     cluster::ENDPOINTS,
     configs::ENDPOINTS,
+    dashboards::ENDPOINTS,
     groups::ENDPOINTS,
     links::ENDPOINTS,
     pipes::ENDPOINTS,

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use keld_client::{Admin, Client};
+use keld_client::{Admin, Client, OutagePolicy};
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, read_body};
 use keld_ops::records::{SchemaEncoding, write_record};
 use keld_ops::shared_reports::Done;
@@ -169,7 +169,9 @@ impl Caller<'_> {
         if !endpoint.is_change {
             config.api_timeout = self.read_timeout;
         }
-        let client = Client::lazy(self.client.env().clone(), config);
+        let policy = OutagePolicy::default().with_timeout(OutagePolicy::TIMEOUT);
+        let client = Client::lazy(self.client.env().clone(), config)
+            .with_outage_policy((!endpoint.is_change).then_some(policy));
         let admin = Admin::new(client.with_schema_registry(self.client.schema_registry().cloned()));
         let handler = endpoint.handler;
         // Lists can be long, so they are paginated on the console's thread too.

@@ -74,7 +74,7 @@ impl RecordsRequest {
         last_event: Option<&str>,
         connection: Option<&str>,
     ) -> Result<Self, HttpError> {
-        const NAMES: [&str; 17] = [
+        const NAMES: [&str; 18] = [
             "topic",
             "partition",
             "from",
@@ -84,6 +84,7 @@ impl RecordsRequest {
             "ignore_case",
             "count",
             "raw",
+            "readable",
             "key_format",
             "value_format",
             "read_committed",
@@ -121,6 +122,7 @@ impl RecordsRequest {
             ignore_case: is("ignore_case"),
             count: number("count")?.unwrap_or(COUNT).clamp(1, COUNT_MAX),
             is_raw: is("raw"),
+            is_readable: is("readable"),
             formats: [format("key_format")?, format("value_format")?],
             masked_fields: Vec::new(),
             is_read_committed: is("read_committed"),

@@ -4,27 +4,22 @@
 //! caller's ACLs and quotas apply. It is read-only, and is killed when the browser disconnects.
 
 use std::io;
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
-use std::process::Command;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use keld_client::Client;
-use keld_ops::shared_arguments::joined;
-use keld_ops::sql_process::{self, STATEMENT_VARIABLE, SqlProcess};
-use keld_ops::sql_tunnel::{self, Tunnel};
+use keld_ops::sql_child::{self, ChildOutput};
+use keld_ops::sql_process::{self, STATEMENT_VARIABLE};
 use serde_json::{Map, Value};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::AsyncBufReadExt as _;
 use tokio::sync::mpsc;
 
 use crate::endpoint_definition::Params;
 use crate::http_error::HttpError;
 use crate::record_streaming::{BUFFERED_EVENTS_MAX, event, event_response};
 use crate::runtime::ConsoleRuntime;
-use crate::sessions::secret;
 
 /// The memory limit of one query, in MiB. It is low because the query runs on a broker's host.
 const MEMORY_LIMIT_MIB: &str = "256";
@@ -50,8 +45,7 @@ pub(crate) fn run(
     }
     let mut command = sql_process::command()?;
     command.args(["--events", "--read-only", "--memory-limit", MEMORY_LIMIT_MIB]);
-    command.args(["--timeout", TIMEOUT_SECONDS, "-b", &joined(&client.config().bootstrap, ",")]);
-    command.arg(format!("-Xclient.id={}", client.config().client_id));
+    command.args(["--timeout", TIMEOUT_SECONDS]);
     if let Some(format) = params.optional::<String>("export")? {
         if !["csv", "jsonl"].contains(&&*format) {
             return Err(HttpError::bad_request("`export` must be csv or jsonl"));
@@ -71,7 +65,7 @@ pub(crate) fn run(
     let client = client.clone();
     let task = async move {
         let ended = tokio::select! {
-            ended = forward(command, &client, &events) => ended,
+            ended = sql_child::run(command, &client, &[], |output| forward(output, &events)) => ended,
             () = events.closed() => Ok(()),
         };
         drop(permit);
@@ -85,35 +79,16 @@ pub(crate) fn run(
     Ok(event_response(received))
 }
 
-/// Starts the child and forwards its events, up to the last one.
-async fn forward(
-    mut command: Command,
-    client: &Client,
-    events: &mpsc::Sender<Bytes>,
-) -> io::Result<()> {
-    let brokers = keld_transport::protected_later(client.env(), &client.config().protection);
-    let tunnel = Tunnel::open(secret().map_err(io::Error::other)?).await?;
-    // Unlike a pipe, Tokio can poll a socket without its process support.
-    let (output, child_end) = UnixStream::pair()?;
-    output.set_nonblocking(true)?;
-    command.env(sql_tunnel::VARIABLE, tunnel.variable()).stdout(OwnedFd::from(child_end));
-    let _child = SqlProcess::spawn(command)?;
-    let mut output = BufReader::new(tokio::net::UnixStream::from_std(output)?);
-    let copy = async {
-        let mut next = Vec::new();
-        while output.read_until(b'\n', &mut next).await? > 0 {
-            if next.ends_with(b"\n\n") {
-                let is_last =
-                    next.starts_with(b"event: end") || next.starts_with(b"event: trouble");
-                if events.send(std::mem::take(&mut next).into()).await.is_err() || is_last {
-                    return Ok(());
-                }
+/// Forwards the child's events, up to the last one.
+async fn forward(mut output: ChildOutput, events: &mpsc::Sender<Bytes>) -> io::Result<()> {
+    let mut next = Vec::new();
+    while output.read_until(b'\n', &mut next).await? > 0 {
+        if next.ends_with(b"\n\n") {
+            let is_last = next.starts_with(b"event: end") || next.starts_with(b"event: trouble");
+            if events.send(std::mem::take(&mut next).into()).await.is_err() || is_last {
+                return Ok(());
             }
         }
-        Err(io::Error::other("it exited before the query was complete; see the node's log"))
-    };
-    tokio::select! {
-        ended = copy => ended,
-        error = tunnel.serve(&brokers) => Err(error),
     }
+    Err(io::Error::other("it exited before the query was complete; see the node's log"))
 }

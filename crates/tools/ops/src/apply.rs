@@ -1,14 +1,18 @@
-//! Reconciles a cluster's topics, configs, schemas, users, ACLs, quotas and pipes with a directory.
+//! Reconciles a cluster's topics, configs, schemas, users, ACLs, quotas, pipes, views and dashboards
+//! with a directory.
 
 mod change;
 mod cluster;
 mod desired_state;
 mod file_names;
+mod likely_mistakes;
 mod pipes;
 mod plan;
 mod prunable_resources;
+mod reports;
 mod schemas;
 mod setting_change;
+mod sql_runner;
 mod unrecognised_files;
 mod users;
 
@@ -23,10 +27,12 @@ use self::cluster::TargetCluster;
 use self::desired_state::DesiredState;
 pub use self::plan::PlanOptions;
 use self::plan::{Plan, plan};
+pub use self::sql_runner::SqlRunner;
 use crate::command_error::{Failure, Outcome};
 use crate::embedded_schema_registry::SchemaRegistry;
 use crate::pipes::Pipes;
 use crate::progress_reporter::Monitor;
+use crate::sql_process::{self, INSTALL_HINT};
 
 /// The displayable description of one change that `keld apply` makes to a cluster. It never
 /// contains secrets.
@@ -75,9 +81,13 @@ impl ApplyPlan {
         admin: Admin,
         directory: &Path,
         options: PlanOptions,
+        sql: SqlRunner,
         monitor: &mut dyn Monitor,
     ) -> Result<Self, Failure> {
-        let desired = DesiredState::read(directory)?;
+        let mut desired = DesiredState::read(directory)?;
+        for warning in likely_mistakes::check(directory, &desired)? {
+            monitor.note(&format!("warning: {warning}"));
+        }
         let unrecognised = unrecognised_files::entries(directory, &desired)?.join(", ");
         if !unrecognised.is_empty() {
             if options.prune {
@@ -87,6 +97,16 @@ impl ApplyPlan {
                 .with_hint("rename them or move them elsewhere; `keld help apply` lists the names"));
             }
             monitor.note(&format!("warning: unrecognised files are ignored: {unrecognised}"));
+        }
+        if desired.views.is_some()
+            && let Err(missing) = sql_process::command()
+        {
+            // The topics that the views read are unknown, so none is safe to delete.
+            if options.prune {
+                return Err(missing);
+            }
+            monitor.note(&format!("warning: the files in `views` are not applied: {INSTALL_HINT}"));
+            desired.views = None;
         }
         let client = admin.client();
         let registry = match desired.subjects {
@@ -99,10 +119,19 @@ impl ApplyPlan {
         };
         let has_pipes = desired.pipes.is_some() || desired.classes.is_some();
         let pipes = has_pipes.then(|| Pipes::open(client.env(), client.clone()));
-        let cluster = TargetCluster { admin, registry, pipes };
-        let plan = plan(&desired, &cluster.read_state(&desired).await?, options)?;
+        let cluster = TargetCluster { admin, registry, pipes, sql };
+        let plan = plan(&desired, &cluster.read_state(&desired, options.prune).await?, options)?;
+        for warning in &plan.warnings {
+            monitor.note(&format!("warning: {warning}"));
+        }
         for change in &plan.changes {
             cluster.apply(change, true).await?;
+            if let Change::Pipes(change) = change
+                && let Some(pipe) = change.declared()
+                && let Some(note) = crate::pipes::resume_note(&cluster.admin, &pipe).await
+            {
+                monitor.note(&note);
+            }
         }
         Ok(Self { desired, cluster, options, plan })
     }
@@ -144,10 +173,22 @@ impl ApplyPlan {
         Ok(())
     }
 
+    /// Fails if a command of `edition` must not create one of the plan's new pipes.
+    pub fn check_editions(&self, edition: Option<keld_config::Edition>) -> Outcome {
+        for change in &self.plan.changes {
+            if let Change::Pipes(pipes::PipeChange { verb: "create", change, .. }) = change
+                && let keld_pipes::Change::Declare { name, settings, .. } = change
+            {
+                crate::editions::check_new_pipe(name, settings, edition)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if the cluster has changed since this plan was computed, for example while the user
     /// was at a confirmation prompt.
     pub async fn check_current(&self) -> Outcome {
-        let state = self.cluster.read_state(&self.desired).await?;
+        let state = self.cluster.read_state(&self.desired, self.options.prune).await?;
         if plan(&self.desired, &state, self.options)?.id() == self.id() {
             return Ok(());
         }
@@ -155,11 +196,12 @@ impl ApplyPlan {
             .with_hint("run it with --dry-run to see the current plan"))
     }
 
-    /// Applies the changes in order and passes each to `on_applied`. Stops at the first failure.
-    pub async fn execute(&self, mut on_applied: impl FnMut(ChangeReport)) -> Outcome {
+    /// Applies the changes in order and passes each to `on_applied`, with its warnings. Stops at the
+    /// first failure.
+    pub async fn execute(&self, mut on_applied: impl FnMut(ChangeReport, Vec<String>)) -> Outcome {
         for change in &self.plan.changes {
-            self.cluster.apply(change, false).await?;
-            on_applied(ChangeReport::of(change));
+            let warnings = self.cluster.apply(change, false).await?;
+            on_applied(ChangeReport::of(change), warnings);
         }
         Ok(())
     }

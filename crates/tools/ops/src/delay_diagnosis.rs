@@ -5,6 +5,7 @@
 
 mod cause;
 mod diagnose;
+mod disk_limit;
 mod hot_keys;
 mod live_sampling;
 mod metric_history;
@@ -39,10 +40,6 @@ const CONCURRENT_GROUPS_MAX: usize = 16;
 
 /// Maximum number of slow requests reported.
 const SLOW_MAX: usize = 5;
-
-/// The seconds that `keld why` adds to its sampling time to get the timeout for its requests to
-/// brokers.
-const TIMEOUT_MARGIN_S: u32 = 3;
 
 /// The default time in seconds for which `keld why` samples the brokers' activity.
 pub const SAMPLE_SECONDS: u32 = 2;
@@ -88,14 +85,6 @@ pub struct WhyRequest {
     pub sample_seconds: u32,
 }
 
-impl WhyRequest {
-    /// Returns the timeout for the requests that `keld why` sends to brokers. It is short, so that
-    /// a stalled node does not stall the diagnosis.
-    pub fn timeout(&self) -> Duration {
-        Duration::from_secs(self.sample_seconds.saturating_add(TIMEOUT_MARGIN_S).into())
-    }
-}
-
 /// The result of `keld why`: the causes of delay found for a resource, and the related metrics.
 #[derive(Clone, Debug, Serialize)]
 pub struct Diagnosis {
@@ -120,6 +109,9 @@ pub async fn explain(admin: &Admin, request: &WhyRequest) -> Result<Diagnosis, F
     if request.sample_seconds > SAMPLE_SECONDS_MAX {
         return Err(Failure::usage(format!("the sampling time is at most {SAMPLE_SECONDS_MAX} s")));
     }
+
+    let sampling = Duration::from_secs(request.sample_seconds.into());
+    let admin = &Admin::new(admin.client().for_diagnosis(sampling));
     admin.client().refresh_topics([], false).await?;
     diagnose_subject(admin, subject(admin, request).await?, request.sample_seconds).await
 }
@@ -176,12 +168,14 @@ async fn diagnose_subject(admin: &Admin, about: Subject, watch: u32) -> Result<D
     let samples = samples?;
     slow.retain(|request| request.is_about(&about));
     slow.truncate(SLOW_MAX);
-    let (causes, summary) = match &about {
+    let (mut causes, summary) = match &about {
         Subject::Cluster => (diagnose::cluster(&samples, &history), diagnose::traffic(&history)),
         Subject::Topic(name) => of_topic(admin, name, (&samples, watch > 0), &cluster).await?,
         Subject::Group(name) => of_group(admin, name, watch, &history).await?,
         Subject::Client(name) => of_client(admin, name, watch, &samples, &history).await?,
     };
+    causes.extend(samples.unresponsive);
+
     let (kind, name) = match about {
         Subject::Cluster => ("cluster", None),
         Subject::Topic(name) => ("topic", Some(name)),

@@ -61,7 +61,8 @@ impl SchemaRegistry {
         if client.schema_registry().is_some() {
             return Ok(Self::open(env, client.clone()));
         }
-        Ok(Self::open(env, Client::connect(env.clone(), client.config().clone()).await?))
+        let connected = Client::connect(env.clone(), client.config().clone()).await?;
+        Ok(Self::open(env, connected.with_outage_policy(client.outage_policy().cloned())))
     }
 
     /// Gets a schema or the versions of a subject. For a user who may not read `_schemas`, a broker

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{
-    AbortedTransaction, ActiveProducer, Admin, ApiResult, TransactionDescription, TransactionFilter,
+    AbortedTransaction, ActiveProducer, Admin, ApiError, ApiResult, TransactionDescription,
+    TransactionFilter,
 };
 use keld_types::{BrokerId, ErrorCode, ProducerId, TopicName, TopicPartition, TransactionalId};
 
@@ -20,6 +21,15 @@ pub struct Open {
     pub producer: ActiveProducer,
 }
 
+/// The result of a search that an outage may have left incomplete.
+#[derive(Debug)]
+pub struct Search<T> {
+    /// The transactions that are known to hang.
+    pub found: Vec<T>,
+    /// A reason why there may be more.
+    pub gap: Option<Failure>,
+}
+
 /// Finds hanging transactions whose last record is older than `idle_since_ms`. Queries `broker`
 /// if given, otherwise the partition leaders.
 pub async fn find(
@@ -28,22 +38,41 @@ pub async fn find(
     broker: Option<BrokerId>,
     idle_since_ms: i64,
 ) -> Result<Vec<Open>, Failure> {
+    let Search { found, gap } = search(admin, partitions, broker, idle_since_ms).await?;
+    gap.map_or(Ok(found), Err)
+}
+
+/// Like [`find`], but continues if a partition or a coordinator is not available.
+pub(crate) async fn search(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    broker: Option<BrokerId>,
+    idle_since_ms: i64,
+) -> Result<Search<Open>, Failure> {
     let mut open = Vec::new();
+    let mut gap = None;
     for (partition, producers) in admin.active_producers(partitions, broker).await? {
-        let producers = producers.map_err(|error| {
-            Failure::failed(format!(
-                "cannot describe the producers of {partition}: {}",
-                kafka_message(&error)
-            ))
-        })?;
+        let failure = |error: &ApiError| {
+            let cause = kafka_message(error);
+            Failure::failed(format!("cannot describe the producers of {partition}: {cause}"))
+        };
+        let producers = match producers {
+            Ok(producers) => producers,
+            Err(error) if error.code == ErrorCode::LEADER_NOT_AVAILABLE => {
+                gap.get_or_insert_with(|| failure(&error));
+                continue;
+            }
+            Err(error) => return Err(failure(&error)),
+        };
         let silent = producers.into_iter().filter(|producer| {
             producer.transaction_start.is_some() && producer.last_timestamp < idle_since_ms
         });
         open.extend(silent.map(|producer| Open { partition: partition.clone(), producer }));
     }
     if open.is_empty() {
-        return Ok(open);
+        return Ok(Search { found: open, gap });
     }
+
     let producers: BTreeSet<ProducerId> = open.iter().map(|open| open.producer.id).collect();
     let filter = TransactionFilter {
         producers: producers.into_iter().collect(),
@@ -69,7 +98,32 @@ pub async fn find(
         }
     }
     open.retain(|open| !is_known(open, &ids, &described));
-    Ok(open)
+
+    // A transaction that no coordinator has listed may belong to one that did not respond.
+    if let Some(unlisted) = open.iter().find(|open| !ids.contains_key(&open.producer.id))
+        && lacks_coordinator(admin).await?
+    {
+        gap = Some(Failure::failed(format!(
+            "cannot tell whether the transaction of producer {} in {} hangs: a transaction \
+             coordinator is not available",
+            unlisted.producer.id, unlisted.partition
+        )));
+        open.retain(|open| ids.contains_key(&open.producer.id));
+    }
+    Ok(Search { found: open, gap })
+}
+
+/// Whether a broker is missing from the list of transactions, or a coordinator has no broker.
+async fn lacks_coordinator(admin: &Admin) -> Result<bool, Failure> {
+    let client = admin.client();
+    if client.outage_policy().is_some_and(|policy| !policy.omitted_brokers().is_empty()) {
+        return Ok(true);
+    }
+
+    let name = TopicName::new("__transaction_state");
+    let metadata = client.refresh_topics([name.clone()], false).await?;
+    let topic = metadata.topics.get(&name);
+    Ok(topic.is_some_and(|topic| topic.partitions.iter().any(|it| it.leader.is_none())))
 }
 
 /// Lists the partitions of `topics`, or of all topics if it is empty. Internal topics are included

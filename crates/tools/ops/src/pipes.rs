@@ -1,9 +1,14 @@
 //! Manages pipes, the built-in source and sink connectors.
 
+mod activity;
 mod config_store;
 mod connector_setting_descriptions;
 pub mod iceberg_tables;
+mod layout_report;
+mod node_states;
+mod progress;
 mod status;
+mod tables;
 mod test_with_sample;
 mod transform_preview;
 mod transform_warnings;
@@ -16,15 +21,22 @@ use keld_client::Admin;
 pub use keld_connect::copy_admin;
 pub use keld_connect::postgres_admin::{PipeSlot, PostgresPipe};
 pub use keld_pipes::TOPIC;
-use keld_pipes::{Change, HIDDEN, Transform};
+use keld_pipes::{Change, HIDDEN, Pipe, Status, Transform};
 use serde::Serialize;
 
+pub use self::activity::{PipeActivity, StepActivity};
 pub use self::config_store::Pipes;
 pub use self::connector_setting_descriptions::{ConnectorForm, connector_forms};
+pub use self::layout_report::{layout_note, parse_notes};
+pub(crate) use self::node_states::overall_state;
+pub(crate) use self::progress::lag;
+pub use self::progress::{InputPosition, PipeReset, resume_note};
 pub use self::status::{
     ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
     SettingDoc, counts, explain, list,
 };
+pub(crate) use self::status::{activity, live_state};
+pub use self::tables::PipeTable;
 pub use self::test_with_sample::{SampleTest, test_sample};
 pub use self::transform_preview::{Trace, TraceOutcome, TraceStep, trace};
 pub use self::transform_warnings::{new_pipe_warnings, transform_warnings};
@@ -36,6 +48,8 @@ use crate::text_formatting::shell_quote;
 /// How long `create` waits for a new pipe (built-in connector) to start or fail.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+const OPENING_HINT: &str = "note: the pipe is still connecting; `keld pipe list` shows the result";
 
 /// Parses `KEY=VALUE` pairs. A later pair overrides an earlier one.
 pub fn parse_settings(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
@@ -56,6 +70,12 @@ pub struct Created {
     /// connector) in time.
     #[serde(skip)]
     pub hint: Option<&'static str>,
+    /// Where the pipe resumes, and the warning in its first status.
+    #[serde(skip)]
+    pub notes: Vec<String>,
+    /// Why the pipe cannot use its database yet. Scripts may start that database later.
+    #[serde(skip)]
+    pub database_error: Option<String>,
 }
 
 /// Creates a pipe (built-in connector) and waits for it to start, because most errors appear right
@@ -73,12 +93,27 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
     }
 
     let pipes = Pipes::of(admin);
-    let created = |state: &str| Created { done: format!("pipe {name} {state}"), hint: None };
-    // The former settings' failure stays on record until the node has restarted the pipe.
+    let parsed = Pipe::parse(&name, &settings, pipes.kinds()).ok();
+
+    let mut notes = Vec::new();
+    if let Some(pipe) = &parsed {
+        notes.extend(resume_note(admin, pipe).await);
+    }
+    let created = |state: &str| Created {
+        done: format!("pipe {name} {state}"),
+        hint: None,
+        notes: notes.clone(),
+        database_error: None,
+    };
+    // The former settings' status stays on record until the node has restarted the pipe.
     let before = if replace { pipes.state().await? } else { keld_pipes::State::default() };
-    let is_former = |node: &str, reason: &str| {
-        let statuses = status::statuses(&before, &name);
-        statuses.iter().any(|(at, it)| *at == node && it.state == "failed" && it.reason == reason)
+    let is_former = |node: &str, status: &Status| {
+        let former = before.statuses.get(&(name.clone(), node.to_owned()));
+        former.is_some_and(|it| {
+            it.state == status.state
+                && (it.since_ms == status.since_ms
+                    || it.state == "failed" && it.reason == status.reason)
+        })
     };
     let change = Change::Declare { name: name.clone(), settings, is_replaced: replace };
     let is_changed = pipes.change(change).await.map_err(|failure| {
@@ -88,7 +123,7 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
         }
     })?;
     if !is_changed {
-        return Ok(created("is unchanged"));
+        return Ok(Created { notes: Vec::new(), ..created("is unchanged") });
     }
     let clock = &admin.client().env().clock;
     let deadline = clock.monotonic() + START_TIMEOUT;
@@ -98,25 +133,38 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
         if state.pipes.get(&name).is_some_and(|pipe| pipe.is_paused) {
             return Ok(created("was updated and is still paused"));
         }
-        let statuses = status::statuses(&state, &name);
-        let mut failed = statuses.iter().filter(|(_, status)| status.state == "failed");
-        if let Some((node, status)) = failed.find(|(at, it)| is_last || !is_former(at, &it.reason))
-        {
+        let mut statuses = node_states::statuses(&state, &name);
+        statuses.retain(|(node, status)| is_last || !is_former(node, status));
+        if let Some((node, status)) = statuses.iter().find(|(_, it)| it.state == "failed") {
             let (reason, quoted) = (&status.reason, shell_quote(&name));
             let message = format!("pipe {name} was created, but failed on node {node}: {reason}");
+            if status.is_database_error {
+                return Ok(Created { database_error: Some(message), ..created("was created") });
+            }
             return Err(Failure::failed(message).with_hint(format!(
                 "the nodes keep retrying; `keld pipe delete {quoted}` removes it"
             )));
         }
-        if let Some((node, status)) = statuses.iter().find(|(_, status)| status.state == "running")
-        {
-            return Ok(match &status.at[..] {
+        if let Some((node, status)) = statuses.iter().find(|(_, it)| it.state == "running") {
+            let mut created = match &status.at[..] {
                 [] => created(&format!("runs on node {node}")),
                 at => created(&format!("runs on node {node} at {}", at.join(", "))),
-            });
+            };
+            // The warnings about topics and databases were printed before the change.
+            let reads_files = status.activity.as_ref().is_some_and(|it| it.files.is_some());
+            if reads_files && !status.reason.is_empty() {
+                created.notes.push(format!("warning: {}", status.reason));
+            }
+            return Ok(created);
         }
         if is_last {
-            return Ok(Created { hint: Some(NOT_RUNNING_HINT), ..created("was created") });
+            let Some((node, _)) = statuses.first() else {
+                return Ok(Created { hint: Some(NOT_RUNNING_HINT), ..created("was created") });
+            };
+            return Ok(Created {
+                hint: Some(OPENING_HINT),
+                ..created(&format!("runs on node {node}"))
+            });
         }
         clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
     }
@@ -132,6 +180,13 @@ pub async fn pause(admin: &Admin, name: &str) -> Result<Done, Failure> {
 pub async fn resume(admin: &Admin, name: &str) -> Result<Done, Failure> {
     Pipes::of(admin).change(Change::Resume(name.to_owned())).await?;
     Ok(Done::new(format!("pipe {name} is resumed")))
+}
+
+/// Resumes the pipe `name`, and ends the reports of the records that it has missed so far.
+pub async fn accept_gaps(admin: &Admin, name: &str) -> Result<Done, Failure> {
+    let had_gaps = Pipes::of(admin).change(Change::AcceptGaps(name.to_owned())).await?;
+    let gaps = if had_gaps { "its gaps are accepted" } else { "had no gaps" };
+    Ok(Done::new(format!("{}, and {gaps}", resume(admin, name).await?.done)))
 }
 
 /// Deletes the pipe (built-in connector) `name`, and keeps its topics.

@@ -16,4 +16,4 @@ pub use self::masking::may_alter_cluster;
 pub use self::pagination::{Encoding, Records, sample_encoding};
 pub use self::query::{RecordChunk, RecordQuery, detached};
 pub use self::tail::Tail;
-pub use self::write::{SchemaEncoding, WrittenRecord, write_record};
+pub use self::write::{SchemaEncoding, WrittenRecord, template, write_record};

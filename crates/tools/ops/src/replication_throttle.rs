@@ -15,8 +15,8 @@ const DIRECTORIES_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
-/// The `config_source` value with which `DescribeConfigs` marks a topic-level override.
-const SOURCE_TOPIC: i8 = 1;
+/// The source of a config that is set dynamically on one broker.
+const BROKER_SOURCE: i8 = 2;
 
 /// The source and destination brokers of a partition reassignment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -127,7 +127,7 @@ async fn throttled_replicas(admin: &Admin) -> Result<BTreeMap<TopicName, Vec<Rep
     let mut throttled: BTreeMap<TopicName, Vec<Replica>> = BTreeMap::new();
     for name in [LEADER_REPLICAS, FOLLOWER_REPLICAS] {
         let described = admin.describe_config(&resources, name).await?;
-        let own = described.into_iter().filter(|(_, entry)| entry.source == SOURCE_TOPIC);
+        let own = described.into_iter().filter(|(_, entry)| entry.is_topic_override());
         for (topic, entry) in own {
             let replicas = throttled.entry(TopicName::new(topic.name)).or_default();
             replicas.extend(entry.value.unwrap_or_default().split(',').filter_map(parse_replica));
@@ -189,6 +189,71 @@ impl LeftoverThrottles {
         // The topics go last, because a later run finds the throttles by them.
         clear_topics(admin, &self.topics).await
     }
+}
+
+/// An operator's throttles, which outlast a reassignment: each list `*`, which no reassignment
+/// writes, and with those the brokers' rates.
+#[derive(Debug, Default)]
+pub(crate) struct StandingThrottles(BTreeMap<(ConfigResource, &'static str), String>);
+
+impl StandingThrottles {
+    pub(crate) async fn read(admin: &Admin, live: &BTreeSet<BrokerId>) -> Result<Self, Failure> {
+        let mut standing = BTreeMap::new();
+        let topics = Vec::from_iter(throttled_topics(admin).await?.iter().map(of_topic));
+        for name in [LEADER_REPLICAS, FOLLOWER_REPLICAS] {
+            for (topic, entry) in admin.describe_config(&topics, name).await? {
+                standing.extend(entry.value.filter(|it| it == "*").map(|it| ((topic, name), it)));
+            }
+        }
+        if standing.is_empty() {
+            return Ok(Self::default());
+        }
+
+        let brokers = Vec::from_iter(at_brokers(live, &[]).into_keys());
+        for name in [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE] {
+            let described = admin.describe_config(&brokers, name).await?.into_iter();
+            let own = described.filter(|(_, entry)| entry.source == BROKER_SOURCE);
+            standing.extend(own.filter_map(|(broker, entry)| Some(((broker, name), entry.value?))));
+        }
+        Ok(Self(standing))
+    }
+
+    /// Leaves only these throttles on the brokers `live` and on `topics`.
+    pub(crate) async fn restore(
+        &self,
+        admin: &Admin,
+        live: &BTreeSet<BrokerId>,
+        topics: &BTreeSet<TopicName>,
+    ) -> Result<(), Failure> {
+        let rates = [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE];
+        let brokers = self.changes(at_brokers(live, &[]).into_keys(), &rates);
+        apply(admin, &brokers).await?;
+
+        // The topics go last, because a later run finds the throttles by them.
+        let topics =
+            self.changes(topics.iter().map(of_topic), &[LEADER_REPLICAS, FOLLOWER_REPLICAS]);
+        apply(admin, &topics).await
+    }
+
+    fn changes(
+        &self,
+        resources: impl Iterator<Item = ConfigResource>,
+        names: &[&'static str],
+    ) -> Changes {
+        let mut changes = Changes::new();
+        for resource in resources {
+            for name in names {
+                let value = self.0.get(&(resource.clone(), *name)).cloned();
+                let operation = value.map_or(ConfigOperation::Delete, ConfigOperation::Set);
+                changes.entry(resource.clone()).or_default().push(((*name).to_owned(), operation));
+            }
+        }
+        changes
+    }
+}
+
+fn of_topic(topic: &TopicName) -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::Topic, topic.as_str())
 }
 
 /// Removes all replication throttle configs from the given brokers.

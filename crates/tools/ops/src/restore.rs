@@ -9,7 +9,7 @@ mod catalog_queries;
 mod report;
 mod request;
 
-pub(crate) use catalog_queries::{check_owner, versions};
+pub(crate) use catalog_queries::{check_owner, related_backups, versions};
 pub use catalog_queries::{claim_store, flush, flush_catalog, sources, take_over};
 pub use report::{PartitionReport, RestoreReport, TopicReport, TopicState};
 pub use request::RestoreRequest;
@@ -45,6 +45,7 @@ pub async fn restore(
     }
     if request.no_offsets {
         plan.groups.clear();
+        plan.share_groups.clear();
     }
     if request.no_settings || is_finished {
         plan.settings = Settings::default();

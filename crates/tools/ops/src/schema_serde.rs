@@ -4,14 +4,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use keld_client::{AbsentFields, Client, ConsumerRecord};
+use keld_connect::RecordTypes;
+use keld_pipes::{Item, Payload, RecordError, RegisteredSchema, StringInput};
 pub use keld_schemas::SchemalessFormat;
 use keld_schemas::json::Json;
-use keld_schemas::{LogicalFields, Schema};
-use serde_json::Value;
+use keld_schemas::{DecodeOptions, Readable, Schema, TypeTree};
 
 use crate::command_error::Failure;
-use crate::search::Search;
+use crate::search::{Search, make_readable};
 use crate::text_formatting::shell_quote;
+
+/// The first bytes that Kafka Connect's `JsonConverter` writes with `schemas.enable=true`.
+pub(crate) const WRAPPER_START: &[u8] = b"{\"schema\"";
 
 /// How record values are encoded and decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -25,11 +29,38 @@ pub enum ValueFormat {
     /// Record values are encoded with their Schema Registry schema, whatever its format. When
     /// consuming, values without a schema are printed raw.
     Auto,
-    /// Like `Auto` for consumed values, with decimals as numbers, dates and times in ISO 8601, bytes
+    /// Like `Auto`, with decimals as numbers, dates and times in ISO 8601, bytes
     /// in Base64 and Protobuf's zero values, and without Kafka Connect's wrapper.
     Typed,
+    /// Like `Typed`, also for the times of Keld's change events and of the JSON that pipes write.
+    Readable,
     /// Consumed values are in a binary format without a schema.
     Schemaless(SchemalessFormat),
+}
+
+impl ValueFormat {
+    /// This format with the flag `--readable`, if that `is_set`.
+    #[must_use]
+    pub fn readable(self, is_set: bool) -> Self {
+        if is_set && matches!(self, Self::Auto | Self::Typed) { Self::Readable } else { self }
+    }
+
+    /// The meaning of the strings that a user gives for Avro's decimals and bytes.
+    pub fn strings(self) -> StringInput {
+        match self {
+            Self::Avro => StringInput::AvroJson,
+            Self::Typed | Self::Readable => StringInput::Readable,
+            _ => StringInput::Printed,
+        }
+    }
+
+    fn scope(self) -> Option<Readable> {
+        match self {
+            Self::Typed => Some(Readable::Declared),
+            Self::Readable => Some(Readable::All),
+            _ => None,
+        }
+    }
 }
 
 /// A cache of the Schema Registry's schemas in the default context, for encoding and decoding
@@ -37,15 +68,25 @@ pub enum ValueFormat {
 #[derive(Debug)]
 pub struct Schemas {
     cache: keld_client::Schemas,
+    types: RecordTypes,
+    /// The Avro schema of the last value that was encoded.
+    writer: Option<RegisteredSchema>,
 }
 
 /// A key or a value that was decoded with its schema.
 pub(crate) struct Decoded {
     pub(crate) id: i32,
-    pub(crate) schema: Option<Arc<Schema>>,
     pub(crate) text: String,
-    /// The types that `text` does not show. Empty unless the value is to be tested.
-    pub(crate) types: LogicalFields,
+    /// The types that `text` does not show.
+    pub(crate) types: TypeTree,
+}
+
+/// Whether a pipe has stored the types of `record` in a header.
+pub(crate) fn has_type_header(record: &ConsumerRecord) -> bool {
+    record
+        .headers
+        .iter()
+        .any(|header| keld_pipes::TypeHeaders::NAMES.iter().any(|it| header.key == *it))
 }
 
 /// The record headers that name the schemas of the key and of the value, if it has them.
@@ -58,7 +99,11 @@ impl Schemas {
     /// Creates a cache that loads Schema Registry schemas on demand. Returns `None` for
     /// `ValueFormat::Raw`, which needs no schemas.
     pub fn new(client: &Client, format: ValueFormat) -> Option<Self> {
-        (format != ValueFormat::Raw).then(|| Self { cache: keld_client::Schemas::new(client) })
+        (format != ValueFormat::Raw).then(|| Self {
+            cache: keld_client::Schemas::new(client),
+            types: RecordTypes::new(client),
+            writer: None,
+        })
     }
 
     /// Whether `record` matches `search` once it is decoded. A condition on a field also sees what
@@ -72,7 +117,31 @@ impl Schemas {
         let mut tested = record.clone();
         let is_tested = search.reads_value_fields() || search.reads_key_fields();
         let types = self.decode_record(&mut tested, formats, is_tested.then_some(search)).await?;
-        Ok(search.finds_decoded(&tested, &types))
+        if !search.holds(&tested, &types) {
+            return Ok(false);
+        }
+        let is_found = search.matches(&tested, &types);
+        if is_found || formats[1] != ValueFormat::Raw {
+            return Ok(is_found);
+        }
+
+        // The stored bytes of a value with a schema do not contain its numbers as text.
+        let mut decoded = record.clone();
+        let types = self.decode_record(&mut decoded, [ValueFormat::Auto; 2], Some(search)).await?;
+        Ok(search.matches(&decoded, &types))
+    }
+
+    /// The types of a key and a value without a schema. Those of a change event are looked up only if
+    /// the reader `needs_times`.
+    pub(crate) async fn recorded_types(
+        &mut self,
+        record: &ConsumerRecord,
+        needs_times: bool,
+    ) -> Result<[TypeTree; 2], Failure> {
+        if !needs_times && !has_type_header(record) {
+            return Ok(Default::default());
+        }
+        Box::pin(self.types.of(record)).await.map_err(|error| Failure::failed(error.to_string()))
     }
 
     /// Decodes a record's key and value for display, each unless its format is `ValueFormat::Raw`.
@@ -91,45 +160,48 @@ impl Schemas {
         record: &mut ConsumerRecord,
         [key_format, value_format]: [ValueFormat; 2],
         search: Option<&Search>,
-    ) -> Result<LogicalFields, Failure> {
+    ) -> Result<[TypeTree; 2], Failure> {
         let is_tested = search.is_some();
         let topic = record.partition.topic.clone();
-        let mut all_types = LogicalFields::default();
+        let needs_times =
+            value_format == ValueFormat::Readable || search.is_some_and(Search::has_times);
+        let mut all_types = self.recorded_types(record, needs_times).await?;
+        let [key_types, value_types] = &mut all_types;
         let [key_header, value_header] = schema_headers(record);
-        for (data, header, format, search) in [
-            (&mut record.key, key_header, key_format, None),
-            (&mut record.value, value_header, value_format, search),
+        for (data, header, format, search, types) in [
+            (&mut record.key, key_header, key_format, None, key_types),
+            (&mut record.value, value_header, value_format, search, value_types),
         ] {
             let Some(data) = data.as_mut().filter(|_| format != ValueFormat::Raw) else { continue };
-            let is_typed = format == ValueFormat::Typed;
+            let is_typed = format.scope().is_some();
             let decoded = match format {
                 ValueFormat::Schemaless(format) => match format.to_text(data) {
-                    Ok(text) => Ok((text, LogicalFields::default())),
+                    Ok(text) => Ok((text, TypeTree::Unknown)),
                     Err(error) => Err(Failure::failed(error.to_string())),
                 },
                 _ => {
-                    let mut decoded =
-                        self.decode(data, header.as_deref(), is_tested || is_typed).await;
-                    if let (Ok(decoded), Some(search)) = (&mut decoded, search) {
-                        self.complete(search, topic.as_str(), decoded).await?;
-                    }
+                    let decoded = match search {
+                        Some(search) => {
+                            self.decode_for(search, topic.as_str(), data, header.as_deref()).await
+                        }
+                        None => self.decode(data, header.as_deref(), is_tested || is_typed).await,
+                    };
                     decoded.map(|it| (it.text, it.types))
                 }
             };
 
-            let mut types = LogicalFields::default();
             match decoded {
-                Ok((text, found)) => (*data, types) = (text.into(), found),
+                Ok((text, found)) => (*data, *types) = (text.into(), found),
                 Err(Failure::Failed { .. }) if is_typed || format == ValueFormat::Auto => {}
                 Err(Failure::Failed { message, .. }) => {
                     *data = format!("(not decoded: {message})").into();
                 }
                 Err(failure) => return Err(failure),
             }
-            if is_typed && !is_tested {
-                make_readable(data, &types);
+            if let Some(scope) = format.scope().filter(|_| !is_tested) {
+                make_readable(data, types, scope);
+                *types = TypeTree::Unknown;
             }
-            all_types.merge(types);
         }
         Ok(all_types)
     }
@@ -140,7 +212,7 @@ impl Schemas {
     }
 
     /// Decodes a key or a value with the schema that `header` or else its prefix names. If it
-    /// `is_tested`, it gets Protobuf's zero values and its types.
+    /// `is_tested`, it gets Protobuf's zero values.
     pub(crate) async fn decode(
         &mut self,
         value: &[u8],
@@ -148,35 +220,27 @@ impl Schemas {
         is_tested: bool,
     ) -> Result<Decoded, Failure> {
         let absent = if is_tested { AbsentFields::Defaults } else { AbsentFields::Omitted };
-        let (text, schema, id) = self.cache.decode_with_id(value, header, absent).await?;
-
-        let types = match &*schema {
-            Schema::Avro(schema) if is_tested && schema.has_logical_types() => {
-                LogicalFields::of_avro_data(schema, value, header)
-            }
-            Schema::Protobuf(schema) if is_tested => {
-                LogicalFields::of_protobuf_data(schema, value, header)
-            }
-            _ => LogicalFields::default(),
-        };
-        Ok(Decoded { id, schema: Some(schema), text, types })
+        let options = DecodeOptions { absent, ..DecodeOptions::default() };
+        let (json, _, id) = self.cache.decode_typed(value, header, options, None).await?;
+        Ok(Decoded { id, text: json.text, types: json.types })
     }
 
-    /// Gives the decoded value of an older Avro record the fields of the latest schema that the
+    /// Like [`Self::decode`]. An older Avro value gets the fields of the latest schema that the
     /// conditions of `search` name.
-    pub(crate) async fn complete(
+    pub(crate) async fn decode_for(
         &mut self,
         search: &Search,
         topic: &str,
-        decoded: &mut Decoded,
-    ) -> Result<(), Failure> {
+        value: &[u8],
+        header: Option<&[u8]>,
+    ) -> Result<Decoded, Failure> {
         let fields: Vec<&str> = search.value_fields().iter().map(|it| it.0.as_str()).collect();
-        if let Some(writer) = decoded.schema.as_ref().filter(|_| !fields.is_empty()) {
-            self.cache
-                .complete(topic, writer, &fields.join(" "), &mut decoded.text, &mut decoded.types)
-                .await?;
+        if fields.is_empty() {
+            return self.decode(value, header, true).await;
         }
-        Ok(())
+        let (json, id) =
+            self.cache.decode_for_condition(value, header, topic, &fields.join(" ")).await?;
+        Ok(Decoded { id, text: json.text, types: json.types })
     }
 
     /// Encodes a JSON value with the subject's latest schema.
@@ -195,12 +259,30 @@ impl Schemas {
         let text = String::from_utf8_lossy(value);
         let json = Json::parse(&text)
             .map_err(|error| Failure::failed(format!("`{text}` is not JSON: {error}")))?;
-        let refused =
-            |error| Failure::failed(format!("`{text}` does not match schema {subject}: {error}"));
+        let refused = |error: String| {
+            Failure::failed(format!("`{text}` does not match schema {subject}: {error}"))
+        };
+
+        let schema = self.cache.schema(id).await?;
+        let id = i32::try_from(id).unwrap_or_default();
         let mut bytes = vec![0];
-        bytes.extend_from_slice(&i32::try_from(id).unwrap_or_default().to_be_bytes());
-        match &*self.cache.schema(id).await? {
-            Schema::Avro(schema) => bytes.extend(schema.write(&json).map_err(refused)?),
+        bytes.extend_from_slice(&id.to_be_bytes());
+        match &*schema {
+            Schema::Avro(_) => {
+                self.writer.take_if(|writer| writer.id != id);
+                let new = || {
+                    RegisteredSchema::new(id, Arc::clone(&schema)).with_strings(format.strings())
+                };
+                let value = Payload::Bytes(text.trim_start_matches('\u{feff}').to_owned().into());
+                let written = self
+                    .writer
+                    .get_or_insert_with(new)
+                    .serialize(&Item { value, ..Item::default() });
+                return written.map_err(|error| match error {
+                    RecordError::Schema { reason, .. } => refused(reason),
+                    other => refused(other.to_string()),
+                });
+            }
             _ if format == ValueFormat::Avro => {
                 return Err(Failure::failed(format!("the schema of {subject} is not Avro"))
                     .with_hint("use --value-format auto"));
@@ -215,19 +297,14 @@ impl Schemas {
             Schema::Protobuf(schema) => {
                 // Message index 0: the first message in the file.
                 bytes.push(0);
-                bytes.extend(schema.write(&json).map_err(refused)?);
+                bytes.extend(schema.write(&json).map_err(|error| refused(error.to_string()))?);
             }
         }
         Ok(bytes.into())
     }
-}
 
-/// Data in which nothing changes keeps its bytes.
-fn make_readable(data: &mut Bytes, types: &LogicalFields) {
-    let Ok(written) = serde_json::from_slice::<Value>(data) else { return };
-    let mut value = written.clone();
-    types.make_readable(&mut value);
-    if value != written {
-        *data = value.to_string().into();
+    /// A warning about an ambiguous value that [`Self::written`] has encoded.
+    pub fn warning(&self) -> Option<&str> {
+        self.writer.as_ref()?.warning()
     }
 }

@@ -5,10 +5,11 @@ mod scan;
 
 use std::sync::atomic::AtomicU32;
 
+use bytes::Bytes;
 use keld_client::ConsumerRecord;
 use keld_filter::{PathPattern, RegexOptions};
 use keld_record::Record;
-use keld_schemas::LogicalFields;
+use keld_schemas::{NodeMut, Readable, TypeTree};
 use keld_wire::{FetchFilter, Str};
 
 pub use self::batch_filtering::ScanResult;
@@ -63,21 +64,65 @@ impl Search {
 
     /// Whether `record` matches all patterns and conditions of this filter.
     pub fn finds(&self, record: &ConsumerRecord) -> bool {
-        self.finds_decoded(record, &LogicalFields::default())
+        self.tests.finds(&record.partition, &bare(record))
     }
 
-    /// Like [`Self::finds`], for a record that was decoded to JSON and whose fields have `types`.
-    pub(crate) fn finds_decoded(&self, record: &ConsumerRecord, types: &LogicalFields) -> bool {
-        let ConsumerRecord { partition, offset, timestamp, key, value, headers, .. } =
-            record.clone();
-        let record = Record { offset, timestamp, key, value, headers };
-        self.tests.finds_decoded(&partition, &record, types)
+    /// Whether `record`, whose key and value have `types`, satisfies all conditions.
+    pub(crate) fn holds(&self, record: &ConsumerRecord, types: &[TypeTree; 2]) -> bool {
+        self.tests.holds(&record.partition, &bare(record), types.each_ref())
+    }
+
+    /// Whether `record` matches all patterns, as it is or in its readable form.
+    pub(crate) fn matches(&self, record: &ConsumerRecord, types: &[TypeTree; 2]) -> bool {
+        let mut record = bare(record);
+        if self.tests.matches_patterns(&record) {
+            return true;
+        }
+
+        for (data, types) in [&mut record.key, &mut record.value].into_iter().zip(types) {
+            if let Some(data) = data.as_mut().filter(|_| types.has_leaves()) {
+                make_readable(data, types, Readable::All);
+            }
+        }
+        types.iter().any(TypeTree::has_leaves) && self.tests.matches_patterns(&record)
+    }
+
+    /// Like [`Self::finds`], for a record that was decoded to JSON with `types`.
+    pub(crate) fn finds_decoded(&self, record: &ConsumerRecord, types: &[TypeTree; 2]) -> bool {
+        self.holds(record, types) && self.matches(record, types)
+    }
+
+    /// Whether a condition compares anything with a date or a time.
+    pub fn has_times(&self) -> bool {
+        self.tests.has_times()
+    }
+
+    /// Fails if a record was left out, because a comparison with it could not be decided.
+    pub fn check_decided(&self) -> Result<(), Failure> {
+        let undecided =
+            |error| Err(Failure::failed(format!("some records could not be tested: {error}")));
+        self.tests.unknown_unit().map_or(Ok(()), undecided)
+    }
+}
+
+fn bare(record: &ConsumerRecord) -> Record {
+    let ConsumerRecord { offset, timestamp, key, value, headers, .. } = record.clone();
+    Record { offset, timestamp, key, value, headers }
+}
+
+/// Gives JSON `data` with `types` its readable form. Data in which nothing changes keeps its bytes.
+pub(crate) fn make_readable(data: &mut Bytes, types: &TypeTree, scope: Readable) {
+    let Ok(written) = serde_json::from_slice::<serde_json::Value>(data) else { return };
+    let mut root = NodeMut { value: &mut written.clone(), types: &mut types.clone() };
+    root.remove_wrapper();
+    root.make_readable(scope);
+    if *root.value != written {
+        *data = root.value.to_string().into();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use keld_record::{Header, TimestampType};
     use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 

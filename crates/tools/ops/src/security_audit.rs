@@ -7,19 +7,21 @@ mod http_endpoints;
 mod node_principals;
 mod rules;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 
-use keld_client::{Admin, ConfigResource, ConfigResourceType};
+use futures_util::future::join_all;
+use keld_client::{Admin, ClientError};
 use keld_config::describe_configs::is_secret;
 use keld_config::{NodeConfig, Properties, Scope, definition};
 use keld_security::acl::AclFilter;
-use keld_types::ErrorCode;
+use keld_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 
 pub use self::rules::{Finding, Level};
 use crate::command_error::Failure;
 use crate::input_files::properties;
+use crate::node_settings;
 use crate::text_formatting::shell_quote;
 
 /// The findings of a security audit, each with the brokers that it applies to.
@@ -95,14 +97,26 @@ pub async fn audit_cluster(admin: &Admin) -> Result<SecurityReport, Failure> {
         Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => None,
         Err(error) => return Err(error.into()),
     };
-    let brokers: Vec<ConfigResource> = cluster
-        .brokers
-        .iter()
-        .map(|broker| ConfigResource::new(ConfigResourceType::Broker, broker.broker_id.to_string()))
-        .collect();
+
+    let ids = cluster.brokers.iter().map(|broker| broker.broker_id).collect::<BTreeSet<_>>();
+    let mut responses = Vec::new();
+    for id in ids {
+        responses.push(async move { (id, node_settings::describe(admin, &id.to_string()).await) });
+    }
+
     let mut findings = Findings::new();
-    for (broker, entries) in admin.describe_configs(&brokers, false, false).await? {
-        let name = format!("broker {}", broker.name);
+    let mut audited = Vec::new();
+    for (id, response) in join_all(responses).await {
+        let name = format!("broker {id}");
+        let entries = match response {
+            Err(error) if admin.client().has_abandoned(&error) => {
+                findings.insert(unaudited(&error), vec![name]);
+                continue;
+            }
+            response => response?,
+        };
+        audited.push(BrokerId::new(id));
+
         let entries = entries.map_err(|error| {
             Failure::failed(format!("{name}: {error}"))
                 .with_hint("the audit requires DESCRIBE_CONFIGS on the cluster")
@@ -120,10 +134,19 @@ pub async fn audit_cluster(admin: &Admin) -> Result<SecurityReport, Failure> {
             findings.entry(finding).or_default().push(name.clone());
         }
     }
-    let ids: Vec<_> =
-        cluster.brokers.iter().map(|it| keld_types::BrokerId::new(it.broker_id)).collect();
-    findings.extend(certificates::of_cluster(admin, &ids).await?);
+
+    findings.extend(certificates::of_cluster(admin, &audited).await?);
     let of_acls = acls.iter().flat_map(|acls| rules::acls(acls));
     findings.extend(of_acls.map(|finding| (finding, Vec::new())));
     Ok(SecurityReport::new(format!("cluster {}", cluster.cluster_id), findings))
+}
+
+fn unaudited(error: &ClientError) -> Finding {
+    Finding {
+        level: Level::Warning,
+        open: format!("cannot audit a broker: {error}"),
+        to: String::new(),
+        may: String::new(),
+        remedy: "see `keld cluster health`, then run the audit again".to_owned(),
+    }
 }

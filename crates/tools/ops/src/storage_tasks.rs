@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use keld_client::{Admin, ClientError};
+use keld_client::{Admin, OutagePolicy};
 use keld_diagnostics::{StorageQuery, StorageResponse, StorageTask, TaskProgress};
-use keld_transport::timer;
 use keld_types::{BrokerId, ErrorCode, TopicName};
 use serde::Serialize;
 
@@ -18,9 +17,6 @@ use crate::text_formatting::plural;
 
 /// The interval between progress queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How long a query is retried. A broker that has just died stays in the metadata until it is fenced.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The results of a task on all of its brokers.
 #[derive(Debug)]
@@ -107,6 +103,8 @@ async fn run<T>(
     monitor: &mut dyn Monitor,
     result: fn(BrokerId, TaskProgress) -> T,
 ) -> Result<TaskReport<T>, Failure> {
+    let policy = OutagePolicy::default().with_timeout(OutagePolicy::TIMEOUT);
+    let admin = &Admin::new(admin.client().clone().with_outage_policy(Some(policy)));
     let clock = &admin.client().env().clock;
     let label = if task == StorageTask::Scrub { "scrubbing" } else { "compacting" };
     let mut latest = BTreeMap::new();
@@ -122,14 +120,9 @@ async fn run<T>(
     loop {
         let name = query.to_string();
         let asked = std::mem::take(&mut running);
-        let deadline = clock.monotonic() + QUERY_TIMEOUT;
-        let ask =
-            |id: &BrokerId| timer::until(&**clock, deadline, admin.describe_lines(*id, &name));
+        let ask = |id: &BrokerId| admin.describe_lines(*id, &name);
         let responses = join_all(asked.iter().map(ask)).await;
         for (id, response) in asked.into_iter().zip(responses) {
-            let timeout =
-                || ClientError::Timeout { what: "the request".to_owned(), after: QUERY_TIMEOUT };
-            let response = response.unwrap_or_else(|_| Err(timeout()));
             let problem = match response.map(|lines| StorageResponse::parse(&lines)) {
                 Ok(Some(StorageResponse::Progress(progress))) => {
                     running.extend(progress.is_running.then_some(id));

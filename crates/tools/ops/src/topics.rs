@@ -7,8 +7,10 @@ pub mod copy;
 pub mod delete_records;
 pub mod deleted;
 pub mod erase;
+mod exclusive;
 mod group_positions;
 mod polling;
+pub mod relations;
 pub mod rename;
 pub mod repartition;
 mod system_topics;
@@ -16,7 +18,7 @@ pub mod tiering;
 mod topic_id_agreement;
 pub mod undelete;
 pub mod usage;
-mod write_fence;
+pub(crate) mod write_fence;
 
 pub use self::basic_operations::{
     CreateRequest, CreatedTopic, DeletedTopic, PartitionInfo, TopicSummary, create, delete,

@@ -6,7 +6,7 @@ use keld_wire::messages::DescribeTransactionsRequest;
 use serde::Serialize;
 
 use crate::command_error::Failure;
-use crate::hanging_transactions;
+use crate::hanging_transactions::{self, Search};
 use crate::kafka_error_messages::kafka_message;
 use crate::shared_reports::Done;
 
@@ -35,17 +35,12 @@ pub async fn list(admin: &Admin, states: Vec<String>) -> Result<Vec<TransactionS
 
 /// A note if ACLs may hide transactional IDs from this user. Brokers omit them silently.
 pub async fn partial_list_note(admin: &Admin) -> Result<Option<String>, Failure> {
-    let client = admin.client();
-    let broker = client.refresh_topics([], false).await?.brokers.keys().next().copied();
-    let broker = broker.ok_or_else(|| Failure::failed("no broker is available"))?;
-
     // Every broker authorizes the ID first, so this needs no coordinator.
     let request = DescribeTransactionsRequest {
         transactional_ids: vec![TopicName::ACCESS_PROBE.into()],
         ..DescribeTransactionsRequest::default()
     };
-    let timeout = client.config().request_timeout;
-    let response = client.call_broker(broker, request, i16::MAX, timeout).await?;
+    let response = admin.client().call_any_up_to(request, i16::MAX).await?;
 
     let denied = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
     let is_denied = response.transaction_states.iter().any(|state| state.error_code == denied);
@@ -106,11 +101,12 @@ pub async fn find_hanging(
     admin: &Admin,
     topics: &[TopicName],
     idle_minutes: u32,
-) -> Result<Vec<HangingTransaction>, Failure> {
+) -> Result<Search<HangingTransaction>, Failure> {
     let now_ms = admin.client().env().clock.wall_ms();
     let partitions = hanging_transactions::partitions(admin, topics, None).await?;
     let idle_since_ms = now_ms.saturating_sub(i64::from(idle_minutes) * 60_000);
-    let found = hanging_transactions::find(admin, &partitions, None, idle_since_ms).await?;
+    let Search { found, gap } =
+        hanging_transactions::search(admin, &partitions, None, idle_since_ms).await?;
     let found = found.into_iter().map(|open| HangingTransaction {
         topic: open.partition.topic.to_string(),
         partition: open.partition.partition.get(),
@@ -119,7 +115,7 @@ pub async fn find_hanging(
         epoch: open.producer.epoch,
         silent_minutes: now_ms.saturating_sub(open.producer.last_timestamp) / 60_000,
     });
-    Ok(found.collect())
+    Ok(Search { found: found.collect(), gap })
 }
 
 fn id_error(id: &TransactionalId, error: &ApiError) -> Failure {

@@ -6,7 +6,8 @@ use keld_client::{Admin, Client, ClientConfig};
 use keld_command::command_error::Failure;
 use keld_command::shared_arguments::{DEFAULT_BOOTSTRAP, add_pairs, client_config, properties};
 use keld_command::{http_schema_registry, librdkafka_properties, profiles};
-use keld_config::{Properties, Scope};
+use keld_config::edition::{self, NODE_OPTION};
+use keld_config::{Edition, Properties, Scope};
 use keld_env::Env;
 
 /// Connection options.
@@ -26,15 +27,51 @@ pub struct Connect {
     /// Confirm the name of a production cluster without prompting.
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub(crate) yes: Option<String>,
+    #[command(flatten)]
+    edition: EditionFlag,
+}
+
+/// The flag `--edition`.
+#[derive(Debug, Args)]
+pub struct EditionFlag {
+    /// Use the defaults of this edition: 3, 4 or 5 (docs/operations/editions.md).
+    #[arg(long, env = edition::VARIABLE, value_name = "NUMBER", hide_short_help = true)]
+    edition: Option<String>,
+}
+
+impl EditionFlag {
+    /// The edition of the flag or its variable. An empty one counts as none.
+    pub fn get(&self) -> Result<Option<Edition>, Failure> {
+        let text = self.edition.as_deref().filter(|text| !text.is_empty());
+        let parsed = text.map(str::parse::<Edition>).transpose();
+        parsed
+            .map_err(|error| Failure::usage(format!("--edition or {}: {error}", edition::VARIABLE)))
+    }
 }
 
 impl Connect {
+    /// The command's edition: that of `--edition`, of its variable, or of the profile.
+    pub fn edition(&self) -> Result<Option<Edition>, Failure> {
+        if let Some(edition) = self.edition.get()? {
+            return Ok(Some(edition));
+        }
+        let parsed = self.profile()?.get(NODE_OPTION).map(str::parse::<Edition>).transpose();
+        parsed.map_err(|error| Failure::failed(format!("{NODE_OPTION} of the profile: {error}")))
+    }
+
+    fn profile(&self) -> Result<Properties, Failure> {
+        match self.profile.as_deref() {
+            None | Some("") => Ok(Properties::new()),
+            Some(name) => profiles::read(&profiles::folder()?, name),
+        }
+    }
+
     /// Merges the profile, the properties file and `-X`. Later sources take precedence.
     pub fn settings(&self) -> Result<Properties, Failure> {
-        let profile = match self.profile.as_deref() {
-            None | Some("") => Properties::new(),
-            Some(name) => profiles::read(&profiles::folder()?, name)?,
-        };
+        // An unknown edition is an error even for a command that has no switch.
+        self.edition()?;
+
+        let profile = self.profile()?;
         let mut given = Properties::new();
         add_pairs(&mut given, &self.setting);
         let mut file = properties(self.command_config.as_deref())?;
@@ -57,7 +94,10 @@ impl Connect {
     /// Creates a client of the selected cluster and its schema registry. It connects on first use.
     pub fn client(&self, env: &Env, settings: &Properties) -> Result<Client, Failure> {
         let registry = http_schema_registry::from_properties(env, settings);
-        Ok(Client::lazy(env.clone(), self.config(settings)?).with_schema_registry(registry))
+        let config = self.config(settings)?;
+        let policy = crate::outages::policy(settings, &config);
+        let client = Client::lazy(env.clone(), config).with_outage_policy(Some(policy));
+        Ok(client.with_schema_registry(registry))
     }
 
     /// The bootstrap addresses of the selected cluster.
@@ -79,18 +119,7 @@ impl Connect {
 
     /// Creates an admin client of the selected cluster.
     pub fn admin(&self, env: &Env) -> Result<Admin, Failure> {
-        self.admin_with(env, &[])
-    }
-
-    /// Like `admin`, with command-specific defaults for some properties.
-    pub fn admin_with(&self, env: &Env, defaults: &[(&str, &str)]) -> Result<Admin, Failure> {
-        let mut settings = self.settings()?;
-        for (name, value) in defaults {
-            if !settings.contains(name) {
-                settings.set(*name, *value);
-            }
-        }
-        Ok(Admin::new(self.client(env, &settings)?))
+        Ok(Admin::new(self.client(env, &self.settings()?)?))
     }
 }
 

@@ -7,6 +7,7 @@ pub mod delivery_tracker;
 pub mod escape_control_characters;
 pub mod exit_status;
 pub mod input;
+pub mod outages;
 pub mod output;
 pub mod progress;
 pub mod share_consumer_output;

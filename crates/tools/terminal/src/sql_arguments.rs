@@ -46,6 +46,9 @@ pub struct SqlArgs {
     /// Write the result as server-sent events, for the console.
     #[arg(long, hide = true)]
     pub events: bool,
+    /// Serve one request of `keld apply`.
+    #[arg(long, hide = true)]
+    pub declarations: bool,
     /// Exit when standard input ends.
     #[arg(long, hide = true)]
     pub exit_with_parent: bool,
@@ -112,6 +115,11 @@ impl SqlArgs {
     /// Creates a client of the selected cluster. It connects on first use.
     pub fn client(&self, env: &Env) -> Result<Client, Failure> {
         self.connect.client(env, &self.connect.settings()?)
+    }
+
+    /// The edition with which sessions start.
+    pub fn edition(&self) -> Result<keld_config::Edition, Failure> {
+        Ok(self.connect.edition()?.unwrap_or_default())
     }
 
     /// A warning for each `-X` property that has no effect.

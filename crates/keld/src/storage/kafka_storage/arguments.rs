@@ -15,6 +15,7 @@ commands:
       -c, --config CONFIG
       -t, --cluster-id CLUSTER_ID
       -S, --add-scram 'SCRAM-SHA-512=[name=USER,password=PASSWORD]'
+      -e, --edition NUMBER
       -g, --ignore-formatted
       -r, --release-version RELEASE_VERSION
       -f, --feature FEATURE=LEVEL
@@ -47,6 +48,7 @@ pub(super) enum Invocation {
 pub(super) struct FormatArguments {
     pub(super) config: PathBuf,
     pub(super) cluster_id: String,
+    pub(super) edition: Option<String>,
     pub(super) ignore_formatted: bool,
     pub(super) release: Option<String>,
     pub(super) features: Vec<(String, i16)>,
@@ -71,6 +73,7 @@ type Flag = (&'static str, &'static str, bool);
 const CONFIG: Flag = ("--config", "-c", true);
 const CLUSTER_ID: Flag = ("--cluster-id", "-t", true);
 const ADD_SCRAM: Flag = ("--add-scram", "-S", true);
+const EDITION: Flag = ("--edition", "-e", true);
 const IGNORE_FORMATTED: Flag = ("--ignore-formatted", "-g", false);
 const RELEASE: Flag = ("--release-version", "-r", true);
 const FEATURE: Flag = ("--feature", "-f", true);
@@ -90,6 +93,7 @@ pub(super) fn parse(arguments: &[String]) -> Result<Invocation, StorageError> {
             CONFIG,
             CLUSTER_ID,
             ADD_SCRAM,
+            EDITION,
             IGNORE_FORMATTED,
             RELEASE,
             FEATURE,
@@ -143,6 +147,7 @@ fn format_arguments(given: &ParsedFlags) -> Result<FormatArguments, StorageError
     Ok(FormatArguments {
         config,
         cluster_id,
+        edition: given.last(EDITION),
         ignore_formatted: given.has(IGNORE_FORMATTED),
         release: given.last(RELEASE),
         features,

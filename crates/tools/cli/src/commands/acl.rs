@@ -123,6 +123,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: AclVerb) -> Ou
             let request = AclRequest { principal, operations, resources: resources.into() };
             let permission = if deny { Permission::Deny } else { Permission::Allow };
             let added = acls::add(&connect.admin(env)?, &request, permission, &host).await?;
+            let mistakes = added.iter().filter_map(keld_ops::acl_mistakes::find);
+            for message in mistakes.map(|it| it.message).collect::<std::collections::BTreeSet<_>>()
+            {
+                terminal.error(format!("warning: {message}"));
+            }
             print_changed(terminal, shown.form(), "", &added);
         }
         AclVerb::Remove { principal, operations, resources, literal, connect, shown } => {

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use keld_env::Env;
-use keld_ops::apply::{ApplyPlan, ChangeReport, PlanOptions};
+use keld_ops::apply::{ApplyPlan, ChangeReport, PlanOptions, SqlRunner};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::sql_process::RegistrySettings;
 use keld_terminal::output::OutputFormat;
 use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
@@ -30,8 +31,11 @@ The directory may contain these files. A kind of resource without files is left 
   clients/ID.properties    quotas of a client ID
   pipes/NAME.properties    settings as for `keld pipe create`
   classes.properties       settings as for `keld pipe classes`
+  views/NAME.sql           one CREATE of a SQL table, stream or view
+  dashboards/NAME.sql      a script as for `keld dashboard create`
   owned                    the resources that --prune may delete, one per line:
-                           topic:orders.*, user:anna, client:*, subject:*, pipe:*
+                           topic:orders.*, user:anna, client:*, subject:*, pipe:*,
+                           view:*, dashboard:*
                            (without this file: every topic and nothing else)
 
 Any other file stops --prune, except a README, password files and the files of
@@ -64,7 +68,12 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, apply: Apply) -> Out
     let Apply { folder, prune, secrets, dry_run, plan: expected, connect, shown } = apply;
     let (options, form) = (PlanOptions { prune, secrets }, shown.form());
     let monitor = &mut TerminalMonitor::new(terminal, env);
-    let plan = ApplyPlan::new(connect.admin(env)?, &folder, options, monitor).await?;
+    let sql = SqlRunner {
+        registry: RegistrySettings::new(&connect.settings()?),
+        edition: connect.edition()?,
+    };
+    let plan = ApplyPlan::new(connect.admin(env)?, &folder, options, sql, monitor).await?;
+    plan.check_editions(connect.edition()?)?;
     let changes = plan.changes();
     if let Some(expected) = expected.filter(|expected| *expected != plan.id()) {
         changes.iter().for_each(|change| terminal.error(change.to_string()));
@@ -106,9 +115,10 @@ async fn execute(
         plan.check_current().await?;
     }
     let mut applied = 0;
-    let on_applied = |change| {
+    let on_applied = |change, warnings: Vec<String>| {
         applied += 1;
         print_line(terminal, form, &change);
+        warnings.iter().for_each(|warning| terminal.error(format!("warning: {warning}")));
     };
     let outcome = plan.execute(on_applied).await;
     if outcome.is_err() {

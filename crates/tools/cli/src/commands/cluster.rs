@@ -4,7 +4,10 @@
 mod balancer;
 mod health;
 pub(super) mod reassign;
+mod rollback;
 mod slow_requests;
+
+use std::time::Duration;
 
 use clap::Subcommand;
 use keld_client::Admin;
@@ -15,7 +18,7 @@ use serde_json::{Value, json};
 use super::watch::Watch;
 use super::{Connect, OutputArgs};
 use keld_kafka_tools::scripts::{of_all_brokers, usable};
-use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE, REQUEST_TIMEOUT};
+use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
 use keld_ops::cluster::{info, reassignments};
 use keld_ops::command_error::Outcome;
 use keld_ops::storage_tasks;
@@ -36,6 +39,7 @@ Examples:
   keld cluster info
   keld cluster quorum
   keld cluster features -o json
+  keld cluster rollback-check --to 0.4
   keld cluster apis
   keld cluster dirs";
 
@@ -120,6 +124,8 @@ pub(super) enum Cluster {
         #[command(flatten)]
         shown: OutputArgs,
     },
+    /// List what to undo before a rollback to an older release. Fails if there is anything.
+    RollbackCheck(rollback::RollbackArgs),
     /// Show feature levels.
     Features {
         #[command(flatten)]
@@ -146,11 +152,7 @@ pub(super) enum Cluster {
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Outcome {
     match verb {
         Cluster::Health { free_min, strict, connect, shown, watch } => {
-            // Each call has time for one retry.
-            let [request, api] =
-                [1, 2].map(|times| (REQUEST_TIMEOUT * times).as_millis().to_string());
-            let timeouts = [("request.timeout.ms", &*request), ("default.api.timeout.ms", &*api)];
-            let admin = connect.admin_with(env, &timeouts)?;
+            let admin = Admin::new(connect.admin(env)?.client().for_diagnosis(Duration::ZERO));
             let form = shown.form();
             let mut watching = watch.start(terminal, env)?;
             loop {
@@ -202,6 +204,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
             let members = info::quorum(&connect.admin(env)?).await?;
             let columns = ["node", "role", "leader", "epoch", "end_offset", "high_watermark"];
             print_list(terminal, shown.form(), &columns, &members);
+        }
+        Cluster::RollbackCheck(arguments) => {
+            Box::pin(rollback::run(terminal, env, arguments)).await?;
         }
         Cluster::Features { connect, shown } => {
             let features = info::features(&connect.admin(env)?).await?;

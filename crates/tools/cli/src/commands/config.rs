@@ -108,12 +108,16 @@ fn print_docs(terminal: &mut Terminal, form: OutputFormat, docs: &[ConfigDoc]) {
     if form == OutputFormat::Json {
         return terminal.report(&docs);
     }
-    for ConfigDoc { name, scope, value_type, default, valid, support, description } in docs {
+    for doc in docs {
+        let ConfigDoc { name, scope, value_type, default, valid, support, description, .. } = doc;
         let columns = terminal.columns;
         terminal.line(beside(&format!("{name} ({scope}):"), description, columns));
         let default = default.unwrap_or("none");
         let valid = if valid.is_empty() { String::new() } else { format!(", valid {valid}") };
         terminal.line(format!("  {value_type}, default {default}{valid}"));
+        for (edition, value) in &doc.edition_defaults {
+            terminal.line(format!("  keld.edition={edition} sets it to {value}"));
+        }
         if support != ConfigDoc::HONOURED {
             terminal.line(format!("  {support}"));
         }

@@ -6,6 +6,7 @@ mod newest_records;
 mod remote_waits;
 mod share;
 mod start_offset;
+mod topic_patterns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use keld_config::Properties;
 use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
 
+use self::topic_patterns::TopicPatterns;
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{apply_settings, isolation_level, new_consumer};
 use keld_ops::command_error::{Failure, Outcome};
@@ -46,6 +48,7 @@ Examples:
   keld consume orders --grep 'card (declined|expired)'
   keld consume orders --where '.customer.id = 42 and header.source != web' --last 5 -J
   keld consume orders -o -10 -e -f '%p@%o %k: %s\\n'   # the last ten of each partition
+  keld consume 'events-*'                             # all matching topics, also new ones
   keld consume orders payments -g audit               # in a group, committing offsets
   keld consume jobs --share workers                   # as a queue worker, in a share group
   keld consume orders --value-format avro             # decode values with their schemas
@@ -134,6 +137,10 @@ pub(super) struct Consume {
     /// decodes keys that have a schema [default: raw]
     #[arg(long, value_parser = value_enums::consumed_format(), conflicts_with = "share")]
     key_format: Option<ValueFormat>,
+    /// Print decimals as numbers, times in ISO 8601 and bytes in Base64 with the formats auto and
+    /// typed and with --where, also in change events.
+    #[arg(long)]
+    readable: bool,
     /// Skip records of aborted and open transactions.
     #[arg(long)]
     read_committed: bool,
@@ -152,7 +159,7 @@ struct ReadRange {
 
 impl Consume {
     fn value_format(&self) -> ValueFormat {
-        self.value_format.unwrap_or_default()
+        self.value_format.unwrap_or_default().readable(self.readable)
     }
 
     /// Treats `-X group.id` like `-g`. A `group.id` in a file is not used: the file may belong to an
@@ -288,7 +295,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     let format = Format::parse(verb.format.as_deref().unwrap_or("%s\\n"))?;
     let search = Search::new(&verb.grep, verb.ignore_case, &verb.conditions)?;
     let settings = verb.connect.settings()?;
-    let topics = verb.topics.names()?;
+    let patterns = TopicPatterns::of(&verb.topics, || verb.connect.admin(env))?;
+    let topics = match &patterns {
+        Some(patterns) => patterns.names().await?,
+        None => verb.topics.names()?,
+    };
     if let Some(group) = &verb.share {
         return share::run(terminal, env, (&verb, group), (&settings, &format), topics).await;
     }
@@ -310,15 +321,22 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
         verb.value_format.is_none() && search.as_ref().is_some_and(Search::reads_value_fields);
     let needs_keys =
         verb.key_format.is_none() && search.as_ref().is_some_and(Search::reads_key_fields);
+    let needs_times = verb.readable || search.as_ref().is_some_and(Search::has_times);
     // Decoding rules out the faster scan of raw batches, which only a bounded search uses.
     if (needs_values || needs_keys)
-        && (!range.is_ending || has_schemas(terminal, &client, &topics).await?)
+        && (!range.is_ending || has_schemas(terminal, &client, &topics, needs_times).await?)
     {
         verb.value_format = verb.value_format.or(needs_values.then_some(ValueFormat::Auto));
         verb.key_format = verb.key_format.or(needs_keys.then_some(ValueFormat::Auto));
     }
+    let greps_decoded = !verb.grep.is_empty()
+        && verb.value_format.is_none()
+        && has_encoded_text(terminal, &client, &topics).await;
     let mut consumer = new_consumer(&client, config, &settings)?;
-    if verb.group.is_some() {
+    let mut patterns = patterns.filter(|_| !range.is_ending);
+    if let Some(patterns) = patterns.take_if(|_| verb.group.is_some()) {
+        consumer.subscribe_matching(move |topic| patterns.matches(topic))?;
+    } else if verb.group.is_some() {
         consumer.subscribe(topics)?;
     } else {
         consumer.assign(partitions.iter().cloned())?;
@@ -327,7 +345,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
             start_offset::keep_in_range(terminal, &admin, &mut consumer, offset).await?;
         }
     }
-    let schemas = Schemas::new(&client, verb.value_format())
+    let searched_format = if greps_decoded { ValueFormat::Auto } else { verb.value_format() };
+    let schemas = Schemas::new(&client, searched_format)
         .or_else(|| Schemas::new(&client, verb.key_format.unwrap_or_default()));
     let mut stop = Stop::on_signals(env)?;
     let scan = ScanTotals {
@@ -350,6 +369,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
         scan,
         progress,
         waits: RemoteWaits::new(&admin),
+        patterns,
     };
     // With a schema, filters apply to the decoded value, so raw batches cannot be scanned.
     let is_scan = reading.search.is_some() && range.is_ending && reading.schemas.is_none();
@@ -380,17 +400,42 @@ async fn has_schemas(
     terminal: &mut Terminal,
     client: &Client,
     topics: &[TopicName],
+    needs_times: bool,
 ) -> Result<bool, Failure> {
     for topic in topics {
         match sample_encoding(client, topic.as_str()).await? {
             Encoding::Schema => return Ok(true),
-            Encoding::Plain => {}
+            Encoding::ChangeEvents if needs_times => return Ok(true),
+            Encoding::Plain | Encoding::ChangeEvents => {}
             Encoding::Undecodable(reason) => terminal.error(format!(
                 "warning: --where cannot read the fields of some records in {topic}: {reason}"
             )),
         }
     }
     Ok(false)
+}
+
+/// Whether `--grep` must also search the decoded records of `topics`. It needs no access to schemas
+/// for other topics, so a failed sample is not an error.
+async fn has_encoded_text(terminal: &mut Terminal, client: &Client, topics: &[TopicName]) -> bool {
+    /// After this the search decodes to be safe, and its reader explains any further wait.
+    const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+    let clock = &*client.env().clock;
+    for topic in topics {
+        let sample = Box::pin(sample_encoding(client, topic.as_str()));
+        let deadline = clock.monotonic() + SAMPLE_TIMEOUT;
+        let Ok(encoding) = keld_transport::timer::until(clock, deadline, sample).await else {
+            return true;
+        };
+        if matches!(encoding, Ok(Encoding::Schema)) {
+            terminal.error(
+                "note: matches are printed as they are stored; --value-format typed decodes them",
+            );
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns the offset at which reading stops in each partition: that of the first record with a
@@ -441,6 +486,8 @@ struct Reading<'a> {
     scan: ScanTotals,
     progress: Progress,
     waits: RemoteWaits,
+    /// The patterns whose new topics are added while the command runs.
+    patterns: Option<TopicPatterns>,
 }
 
 impl Reading<'_> {
@@ -450,6 +497,9 @@ impl Reading<'_> {
             let is_over = self.receiving.is_full(limit) || self.receiving.terminal.is_closed;
             if is_over || self.is_at_end().await? {
                 return Ok(());
+            }
+            if let Some(patterns) = &mut self.patterns {
+                patterns.assign_new(self.receiving.consumer, self.verb.partition).await?;
             }
             let (records, matches) = self.poll().await?;
             let Self { receiving, format, verb, ends, .. } = self;
@@ -476,7 +526,10 @@ impl Reading<'_> {
         let parts = records.iter().flat_map(|record| record.key.iter().chain(&record.value));
         self.scan.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
 
-        let formats = [self.verb.key_format.unwrap_or_default(), self.verb.value_format()];
+        let formats = [
+            self.verb.key_format.unwrap_or_default().readable(self.verb.readable),
+            self.verb.value_format(),
+        ];
         let mut found = BTreeSet::new();
         for record in &mut records {
             if let Some(search) = &self.search {
@@ -548,6 +601,9 @@ impl Reading<'_> {
         self.receiving.terminal.clear_status();
         if !self.scan.is_reported || self.receiving.terminal.is_closed {
             return;
+        }
+        if let Some(Err(failure)) = self.search.as_deref().map(Search::check_decided) {
+            self.receiving.terminal.error(format!("warning: {}", failure.message()));
         }
         let elapsed = self.progress.elapsed();
         self.receiving.terminal.error(format!(

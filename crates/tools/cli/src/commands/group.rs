@@ -144,6 +144,9 @@ pub(super) struct Reset {
     /// duration ago (2h, 3d), or s@MILLISECONDS.
     #[arg(long, allow_hyphen_values = true)]
     to: String,
+    /// Read `--to +N` as N offsets after the committed one, instead of as offset N.
+    #[arg(long)]
+    relative: bool,
     /// Apply the new offsets.
     #[arg(long)]
     execute: bool,
@@ -279,13 +282,17 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
 }
 
 async fn reset(terminal: &mut Terminal, env: &Env, args: Reset) -> Outcome {
-    let Reset { group, topics, partition, to, execute, strict: checks, connect, shown } = args;
+    let Reset { group, topics, partition, to, relative, execute, strict: checks, connect, shown } =
+        args;
     let admin = connect.admin(env)?;
     let action = format!("reset the offsets of group {group} to {to}");
     let (group, topics) = (GroupId::new(group), topics.any()?);
-    let request = ResetRequest { group, topics, partitions: partition, to };
+    let request = ResetRequest { group, topics, partitions: partition, to, is_relative: relative };
     let plan = groups::plan_reset(&admin, &request).await?;
     checks.report(terminal, &plan.notes)?;
+    if request.to.starts_with('+') {
+        super::edition_flags::note_old_default(terminal, "--relative");
+    }
     warn_if_partial(terminal, request.topics.is_empty() && may_miss_topics(&admin).await?);
     if execute {
         strict::confirm(terminal, &connect, &plan.notes, &action)?;
@@ -308,6 +315,9 @@ fn warn_if_partial(terminal: &mut Terminal, is_partial: bool) {
 }
 
 fn print_group(terminal: &mut Terminal, form: OutputFormat, report: &GroupLag) {
+    if report.is_partial() {
+        terminal.error("warning: the total lag omits the partitions whose end offset is unknown");
+    }
     if form == OutputFormat::Json {
         return terminal.report(report);
     }

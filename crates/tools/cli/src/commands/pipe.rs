@@ -4,20 +4,22 @@ mod copies;
 mod postgres;
 mod preview;
 mod rename_column;
+mod reset;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::{Args, Subcommand};
 use keld_env::Env;
-use keld_pipes::{Classes, Pipe};
+use keld_pipes::{Classes, Pipe, PipeDirection};
 use serde_json::json;
 
 use super::strict::{StrictArgs, has_warning};
 use super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::editions::check_new_pipe;
 use keld_ops::input_files::{self, PipeFile};
-use keld_ops::pipes::{self, ClassCounts, Explanation, NewPipe, PipeDetails, Pipes};
+use keld_ops::pipes::{self, ClassCounts, Explanation, NewPipe, PipeActivity, PipeDetails, Pipes};
 use keld_ops::shared_reports::Note;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::time_spec;
@@ -26,7 +28,7 @@ use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  keld pipe create web -c source=http                # POST events to 127.0.0.1:8088
+  keld pipe create web -c edition=5 -c source=http   # POST events to 127.0.0.1:8088
   keld pipe create shop.properties                   # settings from a file
   keld pipe list
   keld pipe explain web                              # status and errors on each node
@@ -38,10 +40,12 @@ docs/pipes/connectors.md has recipes for applications, hosts and databases.";
 
 const CREATE_EXAMPLES: &str = "\
 The file has one setting per line:
+  edition=5                         the newest defaults
+
   source=http                       the source: http, file, syslog, otlp, postgres, mysql, generate
   source.listen=127.0.0.1:8088      a source setting
   to=shop-{class}                   the topic; {class} is critical, normal or debug
-  step.1=filter .level != trace     a transform: also rename, project, remove, mask, compute, convert, typed, key, enrich, route, class
+  step.1=filter .level != trace     a transform: also parse, rename, project, remove, mask, compute, convert, typed, key, enrich, route, class
 
   from=orders                       or read from topics
   sink=http                         the sink: table, postgres, opensearch, file, objects, http
@@ -63,6 +67,7 @@ pub(super) enum PipeVerb {
         shown: OutputArgs,
     },
     /// Show a pipe's status and errors on each node, or the settings of a source or sink type.
+    #[command(visible_alias = "describe")]
     Explain {
         /// Pipe name, source type or sink type.
         name: String,
@@ -74,7 +79,15 @@ pub(super) enum PipeVerb {
     /// Pause a pipe until `resume`.
     Pause(One),
     /// Resume a paused pipe.
-    Resume(One),
+    Resume {
+        #[command(flatten)]
+        one: One,
+        /// Stop reporting the records that were deleted before the pipe read them.
+        #[arg(long)]
+        accept_gaps: bool,
+    },
+    /// Make a pipe read its topics or files again from the start.
+    Reset(Box<reset::ResetArgs>),
     /// Delete a pipe. Its topics are kept.
     Delete(postgres::Delete),
     /// Run a pipe on sample input and show each transform's output. Only `enrich` needs a cluster.
@@ -208,6 +221,12 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
                 create;
             let admin = connect.admin(env)?;
             let Definition { name, settings, mut warnings } = definition(&pipe, &settings, !named)?;
+            // An existing pipe may lose its edition, as before a rollback.
+            if let Err(failure) = check_new_pipe(&name, &settings, connect.edition()?)
+                && !Pipes::of(&admin).state().await?.pipes.contains_key(&name)
+            {
+                return Err(failure);
+            }
             if !no_check {
                 postgres::check(terminal, &admin, &name, &settings).await?;
             }
@@ -218,7 +237,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
                 connect.confirm_on_any_cluster(terminal, &format!("create pipe {}", new.name))?;
             }
             let created = pipes::create(&admin, new).await?;
+            if let Some(error) = &created.database_error {
+                if strict.strict {
+                    return Err(Failure::failed(error).with_hint("the nodes keep retrying"));
+                }
+                terminal.error(format!("warning: {error}; the nodes keep retrying"));
+            }
             shown.done(terminal, &created.done);
+            created.notes.iter().for_each(|note| terminal.error(note));
             if let Some(hint) = created.hint {
                 terminal.error(hint);
             }
@@ -240,9 +266,13 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
         PipeVerb::Pause(One { pipe, connect, shown }) => {
             shown.done(terminal, &pipes::pause(&connect.admin(env)?, &pipe).await?.done);
         }
-        PipeVerb::Resume(One { pipe, connect, shown }) => {
+        PipeVerb::Resume { one: One { pipe, connect, shown }, accept_gaps: true } => {
+            shown.done(terminal, &pipes::accept_gaps(&connect.admin(env)?, &pipe).await?.done);
+        }
+        PipeVerb::Resume { one: One { pipe, connect, shown }, accept_gaps: false } => {
             shown.done(terminal, &pipes::resume(&connect.admin(env)?, &pipe).await?.done);
         }
+        PipeVerb::Reset(args) => reset::run(terminal, env, *args).await?,
         PipeVerb::Delete(args) => postgres::delete(terminal, env, args).await?,
         PipeVerb::Test(args) => preview::run(terminal, env, *args).await?,
         PipeVerb::Run(args) => run_locally(terminal, env, args).await?,
@@ -288,6 +318,7 @@ async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
     for file in &run.files {
         let (pipe, warnings) = read(&pipes, file, &[], &classes)?;
         warnings.iter().for_each(|warning| terminal.error(warning.to_string()));
+        check_new_pipe(&pipe.name, &pipe.settings, run.connect.edition()?)?;
         local.push(pipe);
     }
     let names: Vec<&str> = local.iter().map(|pipe| &*pipe.name).collect();
@@ -299,15 +330,59 @@ async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
         ));
     }
     terminal.error(format!("running {} locally as {name}; press Ctrl-C to stop", names.join(", ")));
+    let mut sinks = Vec::new();
+    for pipe in &local {
+        if let Some(note) = pipes::resume_note(&admin, pipe).await {
+            terminal.error(note);
+        }
+        sinks.extend(matches!(pipe.way, PipeDirection::Out { .. }).then(|| pipe.name.clone()));
+    }
+
     let end = async move { stop.requested().await };
     let state = pipes.run(local, classes, name, end).await;
-    print_counts(terminal, run.shown.form(), &pipes::counts(&state));
+    print_counts(terminal, run.shown.form(), &pipes::counts(&state), |pipe| {
+        sinks.iter().any(|it| it == pipe)
+    });
     Ok(())
 }
 
-fn print_counts(terminal: &mut Terminal, form: OutputFormat, counts: &[ClassCounts]) {
-    let columns = ["pipe", "node", "class", "written", "filtered", "sampled", "shed", "errors"];
-    print_list(terminal, form, &columns, counts);
+/// Prints counts, which are by topic for a pipe that `is_sink`, and otherwise by class.
+fn print_counts(
+    terminal: &mut Terminal,
+    form: OutputFormat,
+    counts: &[ClassCounts],
+    is_sink: impl Fn(&str) -> bool,
+) {
+    if form == OutputFormat::Json {
+        return terminal.report(&counts);
+    }
+
+    let fields = ["pipe", "node", "class", "written", "filtered", "sampled", "shed", "errors"];
+    let heading = match counts.iter().filter(|row| is_sink(&row.pipe)).count() {
+        0 => "class",
+        sinks if sinks == counts.len() => "topic",
+        _ => "class/topic",
+    };
+    let mut table = ReportTable::new(&fields.map(|it| if it == "class" { heading } else { it }));
+    for row in counts.iter().map(|row| json!(row)) {
+        table.push(fields.iter().map(|field| row[field].clone()).collect());
+    }
+    table.print(terminal, form);
+}
+
+fn print_activity(terminal: &mut Terminal, activity: &PipeActivity, is_sink: bool) {
+    let mut columns = vec!["records_in", "records_out", "per_second"];
+    columns.extend(is_sink.then_some("lag"));
+    if activity.files.is_some() {
+        columns.extend(["files", "lag_bytes", "unparsed"]);
+    }
+    terminal.line("");
+    print_list(terminal, OutputFormat::Table, &columns, &[activity]);
+
+    if !activity.steps.is_empty() {
+        terminal.line("");
+        print_list(terminal, OutputFormat::Table, &["records", "misses", "step"], &activity.steps);
+    }
 }
 
 fn print_explanation(
@@ -355,15 +430,27 @@ fn print_details(terminal: &mut Terminal, env: &Env, details: &PipeDetails) {
         terminal.line("");
         nodes.print(terminal, OutputFormat::Table);
     }
+    let is_sink = details.settings.contains_key("from");
     if !details.counts.is_empty() {
         terminal.line("");
-        print_counts(terminal, OutputFormat::Table, &details.counts);
+        print_counts(terminal, OutputFormat::Table, &details.counts, |_| is_sink);
+    }
+    print_activity(terminal, &details.activity, is_sink);
+    if !details.tables.is_empty() {
+        terminal.line("");
+        print_list(terminal, OutputFormat::Table, &["table", "state", "reason"], &details.tables);
     }
     if let Some(hint) = details.hint {
         terminal.error(hint);
     }
     terminal.line("");
     for (key, value) in &details.settings {
+        terminal.line(format!("{key}={value}"));
+    }
+    if !details.edition_settings.is_empty() {
+        terminal.line("# from the edition:");
+    }
+    for (key, value) in &details.edition_settings {
         terminal.line(format!("{key}={value}"));
     }
     terminal.line(format!("\nFailed events go to the topic {}.", details.errors_topic));

@@ -98,6 +98,9 @@ pub(super) struct Produce {
     /// [default: raw]
     #[arg(long, value_parser = value_enums::value_format())]
     value_format: Option<ValueFormat>,
+    /// Make --value-format auto, and CSV or JSON input, read like typed. Raw lines stay raw.
+    #[arg(long)]
+    readable: bool,
     /// Wait for each record's ack before sending the next.
     #[arg(long)]
     sync: bool,
@@ -113,6 +116,9 @@ pub(super) struct Produce {
     output: Option<OutputFormat>,
     #[command(flatten)]
     strict: StrictArgs,
+    /// With --strict, still create a missing topic.
+    #[arg(long, hide_short_help = true)]
+    allow_new_topic: bool,
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -171,12 +177,15 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
     let admin = Admin::new(client.clone());
     let mut destination =
         Destination::new(admin, topic.clone(), partitioner, config.create_topics, verb.strict);
+    destination.allows_new_topic = verb.allow_new_topic;
     let subject = format!("{topic}-value");
     let mut warnings = Vec::new();
     let row_schema = match row_options {
         Some(_) => rows::schema(&client, &subject, verb.value_format, &mut warnings).await?,
         None => None,
     };
+    let strings = verb.value_format.unwrap_or(ValueFormat::Auto).readable(verb.readable).strings();
+    let row_schema = row_schema.map(|schema| schema.with_strings(strings));
     verb.strict.report(terminal, &warnings)?;
     let id = verb.transactional_id.as_deref().or(settings.get("transactional.id"));
     let mut sending = match id {
@@ -194,10 +203,10 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
         let mut rows =
             RowSender::new(template, row_schema, id.is_some(), &verb.rows, &mut destination);
         let outcome = rows.send_all((terminal, env), input, options, &mut sending).await;
-        rows.warnings().for_each(|warning| terminal.error(warning));
+        rows.warnings().chain(rows.schema_warning()).for_each(|warning| terminal.error(warning));
         outcome
     } else {
-        let format = verb.value_format.unwrap_or_default();
+        let format = verb.value_format.unwrap_or_default().readable(verb.readable);
         let by = Schemas::new(&client, format).map(|schemas| (schemas, format, subject));
         let mut lines = LineSender { records, destination: &mut destination, by };
         let outcome = match verb.whole {
@@ -207,6 +216,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
                 lines.send_all(terminal, pieces, &mut sending).await
             }
         };
+        if let Some(warning) = lines.by.as_ref().and_then(|(schemas, ..)| schemas.warning()) {
+            terminal.error(format!("warning: {warning}"));
+        }
         if let Some(warning) = lines.records.warning() {
             terminal.error(warning);
         }

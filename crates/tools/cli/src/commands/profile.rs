@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use keld_config::Properties;
+use keld_config::edition::NODE_OPTION;
 use serde_json::json;
 
 use super::OutputArgs;
@@ -9,6 +10,7 @@ use crate::profiles::{self, PRODUCTION};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::input_files::properties;
 use keld_ops::shared_arguments::add_pairs;
+use keld_terminal::connection_arguments::EditionFlag;
 use keld_terminal::output::ReportTable;
 use keld_terminal::stdio::Terminal;
 
@@ -18,14 +20,14 @@ const SECRET_WORDS: [&str; 7] =
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  keld profile add prod -b broker-1:9092,broker-2:9092 --production
-  keld profile add test --from client.properties
+  keld profile add prod -b broker-1:9092,broker-2:9092 --production --edition 5
+  keld profile add test --from client.properties --edition 5
   keld topic list -P prod
   KELD_PROFILE=test keld consume orders
 
 A profile is a Kafka client properties file in ~/.config/keld/profiles. File paths are stored as
 absolute paths. With --production, commands that delete records, groups or topics ask for the
-profile's name first.";
+profile's name first. The edition is stored too, for the commands that use the profile.";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Profile {
@@ -48,6 +50,8 @@ pub(super) enum Profile {
         /// Overwrite an existing profile.
         #[arg(long)]
         replace: bool,
+        #[command(flatten)]
+        edition: EditionFlag,
         #[command(flatten)]
         shown: OutputArgs,
     },
@@ -75,7 +79,16 @@ pub(super) enum Profile {
 pub(super) fn run(terminal: &mut Terminal, verb: Profile) -> Outcome {
     let folder = profiles::folder()?;
     match verb {
-        Profile::Add { name, bootstrap_server, setting, from, production, replace, shown } => {
+        Profile::Add {
+            name,
+            bootstrap_server,
+            setting,
+            from,
+            production,
+            replace,
+            edition,
+            shown,
+        } => {
             let mut settings = properties(from.as_deref())?;
             profiles::rename_broker_list(&mut settings);
             let mut given = Properties::new();
@@ -84,6 +97,9 @@ pub(super) fn run(terminal: &mut Terminal, verb: Profile) -> Outcome {
             given.iter().for_each(|(name, value)| settings.set(name, value));
             if let Some(servers) = bootstrap_server {
                 settings.set("bootstrap.servers", servers);
+            }
+            if let Some(edition) = edition.get()? {
+                settings.set(NODE_OPTION, edition.to_string());
             }
             if production {
                 settings.set(PRODUCTION, "true");

@@ -56,6 +56,11 @@ enum Verb {
         #[arg(default_value = "latest")]
         version: String,
     },
+    /// Print an example value of a subject's latest schema, as JSON for `keld produce`.
+    Template {
+        /// Subject name.
+        subject: String,
+    },
     /// Register a schema and print its ID.
     Register(SchemaFile),
     /// Check a schema's compatibility with a subject and list any incompatibilities.
@@ -160,6 +165,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, schema: Schema) -> O
                 OutputFormat::Json => terminal.report(&schema),
                 OutputFormat::Table => terminal.line(pretty(schema.text())),
             }
+        }
+        Verb::Template { subject } => {
+            let admin = connect.admin(env)?;
+            let template = keld_ops::records::template(admin.client(), &subject).await?;
+            terminal.line(template.ok_or_else(|| {
+                Failure::failed(format!("{subject} has no schema"))
+                    .with_hint("`keld schema list` lists the subjects")
+            })?);
         }
         Verb::Register(file) => {
             let schema = file.read(terminal)?;

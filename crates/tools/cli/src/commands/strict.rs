@@ -6,6 +6,7 @@ use keld_ops::shared_reports::Note;
 use keld_terminal::stdio::Terminal;
 
 use super::Connect;
+use super::edition_flags::note_old_default;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct StrictArgs {
@@ -20,7 +21,10 @@ impl StrictArgs {
         notes.iter().for_each(|note| terminal.error(note.to_string()));
         if self.strict && has_warning(notes) {
             return Err(Failure::failed("nothing was changed, because --strict allows no warning")
-                .with_hint("correct the command, or run it without --strict"));
+                .with_hint("correct the command, or run it with --no-strict"));
+        }
+        if has_warning(notes) {
+            note_old_default(terminal, "--strict");
         }
         Ok(())
     }

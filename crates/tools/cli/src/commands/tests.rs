@@ -16,7 +16,7 @@ fn call(words: &[&str]) -> (i32, String, String) {
 
 #[test]
 fn the_definition_of_the_command_line_is_consistent() {
-    Line::command().debug_assert();
+    command().debug_assert();
     let known: Vec<String> =
         Line::command().get_subcommands().map(|verb| verb.get_name().to_owned()).collect();
     assert_eq!(known, NAMES.map(|(name, _)| name));
@@ -33,6 +33,29 @@ fn every_command_accepts_the_json_option() {
         for leaf in leaves {
             let takes = |name: &str| leaf.get_arguments().any(|option| option.get_id() == name);
             assert!(takes("json"), "{} {}", verb.get_name(), leaf.get_name());
+        }
+    }
+}
+
+#[test]
+fn each_flag_follows_the_edition_unless_its_opposite_is_given() {
+    let root = command();
+    for switch in keld_config::edition::switches(keld_config::edition::Unit::Command) {
+        for scope in &switch.scopes {
+            let needed = if *scope == "restore" { "--flush" } else { "" };
+            let has_flag = |more: &str| {
+                let line = format!("keld {scope} {needed} {more}");
+                let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+                let completed =
+                    edition_flags::complete(&mut Terminal::buffers("").0, &root, &words);
+                completed.expect("valid").iter().filter(|word| *word == switch.name).count()
+            };
+
+            let edition = format!("--edition {}", switch.edition);
+            let lines = ["--edition=".to_owned(), edition.clone()];
+            assert_eq!(lines.map(|more| has_flag(&more)), [0, 1], "{scope} {}", switch.name);
+            let lines = [switch.usual, switch.name].map(|flag| format!("{edition} {flag}"));
+            assert_eq!(lines.map(|more| has_flag(&more)), [0, 1], "{scope} {}", switch.name);
         }
     }
 }

@@ -52,9 +52,9 @@ The topic keeps its records, replication factor, configs, schemas and the positi
 Stop its consumers first. ACLs, pipes and views are not changed; the command warns about those that
 depend on the old name.
 
-By default, the records are copied and numbered from 0, and the old topic is deleted. That takes as
-long as `keld topic save`, and producers must stop too. With --in-place, nothing is copied, the
-offsets stay, and producers get errors until they use the new name.";
+With --in-place, the default in edition 5, nothing is copied, the offsets stay, and producers get
+errors until they use the new name. With --by-copy, the records are copied and numbered from 0, and
+the old topic is deleted. That takes as long as `keld topic save`, and producers must stop too.";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Topic {
@@ -328,6 +328,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
                 is_strict: strict,
             };
             let report = Box::pin(rename(&connect.admin(env)?, &request, monitor)).await?;
+            super::edition_flags::note_old_default(terminal, "--in-place");
             shown.done(terminal, &report.done);
         }
         Topic::Copy {

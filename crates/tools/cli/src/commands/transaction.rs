@@ -133,10 +133,13 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Transaction) -
             let hanging = transactions::find_hanging(&admin, &topics, older_than).await?;
             let columns =
                 ["topic", "partition", "start_offset", "producer_id", "epoch", "silent_minutes"];
-            print_list(terminal, shown.form(), &columns, &hanging);
+            print_list(terminal, shown.form(), &columns, &hanging.found);
             if topics.is_empty() && may_miss_topics(&admin).await? {
                 terminal
                     .error("note: the search is partial: this user may not describe all topics");
+            }
+            if let Some(gap) = hanging.gap {
+                return Err(gap.with_hint("the search is incomplete; see `keld cluster health`"));
             }
         }
     }

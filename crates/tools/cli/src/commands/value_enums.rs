@@ -25,6 +25,7 @@ pub(super) fn value_format() -> impl TypedValueParser<Value = ValueFormat> {
             "Use the registered schema. Consumed values without one are printed raw",
             ValueFormat::Auto,
         ),
+        ("typed", "Like auto, with decimals as numerals and bytes in Base64", ValueFormat::Typed),
     ])
 }
 

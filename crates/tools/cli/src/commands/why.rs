@@ -40,10 +40,7 @@ pub(super) struct Why {
 
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Why) -> Outcome {
     let request = WhyRequest { name: verb.name, kind: verb.is, sample_seconds: verb.watch };
-    let timeout = request.timeout().as_millis().to_string();
-    let timeouts = ["default.api.timeout.ms", "request.timeout.ms"].map(|name| (name, &*timeout));
-    let diagnosis =
-        delay_diagnosis::explain(&verb.connect.admin_with(env, &timeouts)?, &request).await?;
+    let diagnosis = delay_diagnosis::explain(&verb.connect.admin(env)?, &request).await?;
     match verb.shown.form() {
         OutputFormat::Json => terminal.report(&diagnosis),
         OutputFormat::Table => print(terminal, &diagnosis, env.clock.wall_ms()),

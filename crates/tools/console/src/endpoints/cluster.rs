@@ -1,5 +1,8 @@
 //! Endpoints that describe and diagnose the cluster and its reassignments.
 
+use std::time::Duration;
+
+use keld_client::Admin;
 use keld_http::access::{AclOperation, Rule};
 use keld_ops::cluster::balancer::requests;
 use keld_ops::cluster::drain_and_rebalance::ReassignmentPlan;
@@ -23,6 +26,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     get("features", "cluster features", &[], |call| Box::pin(features(call))),
     get("disks", "cluster dirs", &[], |call| Box::pin(log_dirs(call))),
     get("slow", "cluster slow", &[], |call| Box::pin(slow_requests(call))),
+    get("flow", "flow", &[positional("name")], |call| Box::pin(flow(call))),
     get("why", "why", WHY, |call| Box::pin(diagnose(call))),
     get("moves", "cluster moves", &[], |call| Box::pin(list_moves(call))),
     get("plan", "cluster rebalance", &[option("throttle", "--throttle")], |call| {
@@ -36,6 +40,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         .requiring(Rule::Cluster(AclOperation::Alter)),
 ];
 
+async fn flow(call: Call) -> Handled {
+    let name: Option<String> = call.params.optional("name")?;
+    reply(keld_ops::flow::read(&call.admin, name.as_deref()).await?)
+}
+
 /// Runs the cluster health check, with the free disk space threshold from the node's environment
 /// variable `KELD_FREE_MIN`.
 async fn check_health(call: Call) -> Handled {
@@ -45,7 +54,8 @@ async fn check_health(call: Call) -> Handled {
             Failure::usage(format!("{FREE_PERCENT_VARIABLE}={text} is not a percentage"))
         })?,
     };
-    reply(health::check(&call.admin_with_request_timeout(health::REQUEST_TIMEOUT), free_min).await?)
+    let admin = Admin::new(call.admin.client().for_diagnosis(Duration::ZERO));
+    reply(health::check(&admin, free_min).await?)
 }
 
 async fn brokers(call: Call) -> Handled {
@@ -74,10 +84,7 @@ async fn diagnose(call: Call) -> Handled {
         kind: call.params.optional("is")?,
         sample_seconds: call.params.optional("watch")?.unwrap_or(delay_diagnosis::SAMPLE_SECONDS),
     };
-    reply(
-        delay_diagnosis::explain(&call.admin_with_request_timeout(request.timeout()), &request)
-            .await?,
-    )
+    reply(delay_diagnosis::explain(&call.admin, &request).await?)
 }
 
 async fn list_moves(call: Call) -> Handled {

@@ -21,6 +21,7 @@ const RESET: &[Param] = &[
     option("topic", "--topic"),
     option("partition", "--partition"),
     option("to", "--to"),
+    flag("relative", "--relative"),
     flag("execute", "--execute"),
 ];
 const STATES: &[Param] = &[option("state", "--state")];
@@ -89,6 +90,7 @@ async fn reset(Call { admin, params }: Call) -> Handled {
         group: group(&params)?,
         partitions: params.list("partition")?,
         to: params.required("to")?,
+        is_relative: params.flag("relative")?,
         topics: topics::names(params.texts("topic"))?,
     };
     let plan = groups::plan_reset(&admin, &request).await?;

@@ -79,7 +79,10 @@ async fn create(call: Call) -> Handled {
     let mut pipe = new_pipe(&call)?;
     pipes::keep_secrets(&call.admin, &mut pipe).await?;
     let created = pipes::create(&call.admin, pipe).await?;
-    reply_with_notes(&created, created.hint.into_iter().map(str::to_owned).collect())
+    reply_with_notes(
+        &created,
+        created.hint.into_iter().map(str::to_owned).chain(created.notes.clone()).collect(),
+    )
 }
 
 async fn pause(call: Call) -> Handled {

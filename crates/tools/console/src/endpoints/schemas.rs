@@ -18,6 +18,7 @@ const SET_LEVEL: &[Param] = &[positional("level"), option("subject", "--subject"
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     get("subjects", "schema list", &[], |call| Box::pin(list(call))),
     get("versions", "schema versions", SUBJECT, |call| Box::pin(versions(call))),
+    get("template", "schema template", SUBJECT, |call| Box::pin(template(call))),
     get("differences", "schema diff", DIFF, |call| Box::pin(diff(call))),
     get("level", "schema config", LEVEL, |call| Box::pin(compatibility_level(call, None))),
     post("schemas/check", "schema check", SCHEMA, |call| Box::pin(check(call))),
@@ -48,6 +49,12 @@ async fn list(call: Call) -> Handled {
 async fn versions(call: Call) -> Handled {
     let subject: String = call.params.required("subject")?;
     reply(subjects::versions(&registry(&call).await?, &subject).await?)
+}
+
+/// Responds with JSON as text, so that the page keeps every digit, or with null without a schema.
+async fn template(call: Call) -> Handled {
+    let subject: String = call.params.required("subject")?;
+    reply(keld_ops::records::template(call.admin.client(), &subject).await?)
 }
 
 async fn diff(call: Call) -> Handled {

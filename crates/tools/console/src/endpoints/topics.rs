@@ -21,7 +21,7 @@ const TOPIC: Param = positional("topic");
 const ALL: Param = flag("all", "--all");
 const PARTITIONS: Param = option("partitions", "--partitions");
 
-const USAGE: &[Param] = &[TOPIC, ALL, option("over", "--over")];
+const USAGE: &[Param] = &[TOPIC, ALL, option("over", "--over"), flag("count", "--count")];
 const CREATE: &[Param] =
     &[TOPIC, PARTITIONS, option("replicas", "--replicas"), option("config", "--config")];
 const UNDELETE: &[Param] = &[TOPIC, option("as", "--as")];
@@ -74,6 +74,7 @@ async fn measure(Call { admin, params }: Call) -> Handled {
         sample_seconds: params.optional("over")?.unwrap_or(usage::SAMPLE_SECONDS),
         names: topics::names(params.texts("topic"))?,
         include_internal: params.flag("all")?,
+        counts_records: params.flag("count")?,
     };
     let mut report = usage::measure(&admin, &request).await?;
     if request.names.is_empty() && !request.include_internal {

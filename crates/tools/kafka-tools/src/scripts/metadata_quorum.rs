@@ -100,8 +100,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
                     "You must supply the configuration file of the controller you are adding when using add-controller.",
                 ));
             }
-            let admin =
-                admin_by_options(env, options, &client_properties(&file), "adminclient-1").await?;
+            let admin = admin_by_options(env, options, &file, "adminclient-1").await?;
             add_controller(terminal, &admin, is_dry, &file).await
         }
         _ => {
@@ -262,12 +261,6 @@ fn url(endpoint: &VoterEndpoint) -> String {
     } else {
         format!("{name}://{host}:{port}")
     }
-}
-
-/// The properties of a controller's config that apply to a client: all except `security.protocol`.
-fn client_properties(file: &Properties) -> Properties {
-    let is_ours = |(name, _): &(&str, &str)| *name != "security.protocol";
-    file.iter().filter(is_ours).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 /// A controller to add to the metadata quorum, as its own configuration file describes it.

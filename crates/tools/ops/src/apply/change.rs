@@ -4,6 +4,7 @@
 use std::fmt;
 
 use keld_client::{ConfigResource, ConfigResourceType, NewTopic};
+use keld_command::sql_declarations::SqlRequest;
 use keld_config::Scope;
 use keld_config::describe_configs::is_secret;
 use keld_security::acl::Acl;
@@ -42,6 +43,24 @@ pub(super) enum Change {
     Revoke(Acl),
     Quotas { of: QuotaOwner, settings: Vec<Setting> },
     Pipes(PipeChange),
+    Report(ReportChange),
+}
+
+/// A change of a SQL table, a view or a dashboard.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct ReportChange {
+    pub(super) what: String,
+    pub(super) verb: &'static str,
+    pub(super) settings: Vec<Setting>,
+    pub(super) is_destructive: bool,
+    pub(super) action: ReportAction,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum ReportAction {
+    Sql(SqlRequest),
+    SaveDashboard { name: String, text: String },
+    DeleteDashboard(String),
 }
 
 /// A config resource's display name.
@@ -80,6 +99,7 @@ impl Change {
             | Self::DeletePassword { .. }
             | Self::Revoke(_) => "delete",
             Self::Pipes(change) => change.verb,
+            Self::Report(change) => change.verb,
         }
     }
 
@@ -99,6 +119,7 @@ impl Change {
             Self::Grant(acl) | Self::Revoke(acl) => format!("ACL {acl}"),
             Self::Quotas { of, .. } => format!("quotas of {of}"),
             Self::Pipes(change) => change.what.clone(),
+            Self::Report(change) => change.what.clone(),
         }
     }
 
@@ -133,6 +154,7 @@ impl Change {
             }
             Self::Quotas { settings, .. } => settings.clone(),
             Self::Pipes(change) => change.settings.clone(),
+            Self::Report(change) => change.settings.clone(),
             Self::Schema { from, schema, .. } => {
                 let from = from.map(|version| format!("version {version}"));
                 vec![setting("schema", from, Some(schema.file.clone()))]
@@ -156,6 +178,7 @@ impl Change {
         match self {
             Self::Settings { settings, .. } => settings.iter().any(|each| deletes_records(&each.name)),
             Self::Delete(_) | Self::DeleteSubject(_) | Self::DeletePassword { .. } => true,
+            Self::Report(change) => change.is_destructive,
             Self::Create(_)
             | Self::Grow { .. }
             | Self::Schema { .. }

@@ -7,19 +7,23 @@ use keld_client::{
     Admin, ApiError, ClientError, ConfigOperation, ConfigResource, ConfigResourceType, QuotaEntity,
     QuotaMatch, ScramChange,
 };
+use keld_command::sql_declarations::SqlRequest;
 use keld_links::is_link_option;
 use keld_security::acl::{Acl, AclFilter};
 use keld_security::sasl::scram::ITERATIONS_MIN;
-use keld_types::ErrorCode;
+use keld_types::{ErrorCode, TopicName};
 use serde_json::{Value, json};
 
-use super::change::{Change, QuotaOwner, Setting, name_of};
-use super::desired_state::DesiredState;
+use super::change::{Change, QuotaOwner, ReportAction, Setting, name_of};
+use super::desired_state::{DesiredState, Topic};
 use super::pipes::{self, PipeChange};
 use super::plan::{ClusterState, CurrentTopic};
+use super::prunable_resources::Kind;
 use super::schemas;
+use super::sql_runner::SqlRunner;
 use super::users::{Quotas, User};
 use crate::command_error::{Failure, Outcome};
+use crate::dashboards;
 use crate::embedded_schema_registry::{SchemaRegistry, ask};
 use crate::kafka_error_messages::kafka_message;
 use crate::pipes::Pipes;
@@ -36,12 +40,17 @@ pub(super) struct TargetCluster {
     /// The client that manages the cluster's pipes (built-in connectors). Present only if the
     /// directory given to `keld apply` declares pipes or has a `classes.properties` file.
     pub(super) pipes: Option<Pipes>,
+    pub(super) sql: SqlRunner,
 }
 
 impl TargetCluster {
     /// Reads the cluster's current state for each resource type, such as topics or users, that
     /// `wanted` declares.
-    pub(super) async fn read_state(&self, wanted: &DesiredState) -> Result<ClusterState, Failure> {
+    pub(super) async fn read_state(
+        &self,
+        wanted: &DesiredState,
+        prunes: bool,
+    ) -> Result<ClusterState, Failure> {
         let mut current = ClusterState::default();
         self.read_configs(wanted, &mut current).await?;
         if let (Some(subjects), Some(registry)) = (&wanted.subjects, &self.registry) {
@@ -59,10 +68,109 @@ impl TargetCluster {
             let (files, classes) = (wanted.pipes.as_ref(), wanted.classes.as_ref());
             current.pipes = pipes::differences(files, classes, &state, kinds)?;
         }
+        if let Some(files) = &wanted.views {
+            Box::pin(self.read_views(files, &mut current)).await?;
+        }
+        if wanted.dashboards.is_some() {
+            current.dashboards = dashboards::texts(&self.admin).await?;
+        }
+        if (prunes || wanted.pipes.is_some()) && wanted.topics.is_some() || wanted.views.is_some() {
+            self.read_flow(wanted, &mut current, prunes).await?;
+        }
         if wanted.clients.is_some() {
             current.client_quotas = self.quotas("client-id").await?;
         }
         Ok(current)
+    }
+
+    async fn read_views(
+        &self,
+        files: &BTreeMap<String, String>,
+        current: &mut ClusterState,
+    ) -> Outcome {
+        // Through the tunnel, the child cannot see why a broker is unreachable.
+        self.admin.describe_cluster(false).await?;
+        current.sql =
+            self.sql.run(self.admin.client(), &SqlRequest::Compare(files.clone())).await?;
+
+        let existing = current.sql.declared.iter().filter(|(name, it)| {
+            !it.topic_options.is_empty() && current.sql.stored.contains_key(*name)
+        });
+        let topics = existing.map(|(name, it)| {
+            (
+                TopicName::new(name.as_str()),
+                Topic { settings: it.topic_options.clone(), ..Topic::default() },
+            )
+        });
+        let wanted = DesiredState { topics: Some(topics.collect()), ..DesiredState::default() };
+        let mut found = ClusterState::default();
+        self.read_configs(&wanted, &mut found).await?;
+
+        for (name, mut topic) in wanted.topics.into_iter().flatten() {
+            let Some(mut present) = found.topics.remove(&name) else { continue };
+            if topic
+                .settings
+                .remove("partitions")
+                .is_some_and(|it| it != present.partitions.to_string())
+            {
+                return Err(Failure::failed(format!(
+                    "views/{name}.sql: the partitions of an existing view cannot change"
+                ))
+                .with_hint(format!(
+                    "write partitions = {}, or drop the view first",
+                    present.partitions
+                )));
+            }
+            // The view itself chooses the other configs, so they are never pruned.
+            present.settings.retain(|option, _| topic.settings.contains_key(option));
+            current.topics.insert(name.clone(), present);
+            current.view_topics.insert(name, topic);
+        }
+        Ok(())
+    }
+
+    /// Applies a change of a SQL object or a dashboard, and returns its warnings.
+    async fn apply_report(&self, action: &ReportAction) -> Result<Vec<String>, Failure> {
+        match action {
+            ReportAction::Sql(request) => {
+                return Ok(self.sql.run(self.admin.client(), request).await?.notices);
+            }
+            ReportAction::SaveDashboard { name, text } => {
+                dashboards::create(&self.admin, name, text, true).await?
+            }
+            ReportAction::DeleteDashboard(name) => dashboards::delete(&self.admin, name).await?,
+        }
+        Ok(Vec::new())
+    }
+
+    /// Finds the topics and configs that pipes and views need, which are never pruned.
+    async fn read_flow(
+        &self,
+        wanted: &DesiredState,
+        current: &mut ClusterState,
+        prunes: bool,
+    ) -> Outcome {
+        let is_pruned = |pipe: &str| prunes && wanted.owned.has(Kind::Pipe, pipe);
+        let read = crate::flow::declared(
+            &self.admin,
+            wanted.pipes.as_ref(),
+            wanted.classes.as_ref(),
+            &current.sql.declared,
+            is_pruned,
+        );
+        current.flow = Box::pin(read).await?;
+
+        let of_class = keld_pipes::Classes::default().strictest().of_topic(1);
+        for (name, file) in wanted.topics.iter().flatten() {
+            if current.flow.is_class_topic(name.as_str())
+                && let Some(topic) = current.topics.get_mut(name)
+            {
+                topic
+                    .settings
+                    .retain(|it, _| file.settings.contains_key(it) || !of_class.contains_key(it));
+            }
+        }
+        Ok(())
     }
 
     async fn read_configs(&self, wanted: &DesiredState, current: &mut ClusterState) -> Outcome {
@@ -149,8 +257,12 @@ impl TargetCluster {
         Ok(names.collect())
     }
 
-    /// Applies a change, or only validates it if `is_check`.
-    pub(super) async fn apply(&self, change: &Change, is_check: bool) -> Outcome {
+    /// Applies a change, or only validates it if `is_check`. Returns its warnings.
+    pub(super) async fn apply(
+        &self,
+        change: &Change,
+        is_check: bool,
+    ) -> Result<Vec<String>, Failure> {
         let admin = &self.admin;
         let result = match change {
             Change::Create(topic) => {
@@ -172,10 +284,11 @@ impl TargetCluster {
             }
             Change::Schema { subject, schema, .. } => {
                 let registry = self.registry()?;
-                return match is_check {
-                    true => schema.check(registry, subject).await,
-                    false => schema.register(registry, subject).await,
-                };
+                match is_check {
+                    true => schema.check(registry, subject).await?,
+                    false => schema.register(registry, subject).await?,
+                }
+                Ok(())
             }
             // The remaining changes have no validate-only mode.
             _unchecked if is_check => Ok(()),
@@ -210,6 +323,7 @@ impl TargetCluster {
                 }
                 Ok(())
             }
+            Change::Report(change) => return Box::pin(self.apply_report(&change.action)).await,
             Change::Grant(acl) => {
                 admin.create_acls(std::slice::from_ref(acl)).await?.into_iter().collect()
             }
@@ -227,7 +341,7 @@ impl TargetCluster {
                 admin.alter_client_quotas(&entity, &settings.iter().map(number).collect()).await?
             }
         };
-        result.map_err(|error| named_error(&change.what(), &error))
+        result.map(|()| Vec::new()).map_err(|error| named_error(&change.what(), &error))
     }
 
     fn registry(&self) -> Result<&SchemaRegistry, Failure> {

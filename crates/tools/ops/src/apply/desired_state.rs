@@ -12,7 +12,8 @@ use super::schemas::{self, Subject};
 use super::users::{self, Quotas, User};
 use crate::command_error::Failure;
 use crate::config_units::without_unit;
-use crate::input_files::{pipe_settings, properties};
+use crate::dashboards;
+use crate::input_files::{self, pipe_settings, properties};
 use crate::shared_arguments::topic_name;
 
 /// The cluster state that a directory of files declares for `keld apply`. A field is `None` if the
@@ -26,6 +27,9 @@ pub(super) struct DesiredState {
     pub(super) subjects: Option<BTreeMap<String, Subject>>,
     pub(super) pipes: Option<BTreeMap<String, BTreeMap<String, String>>>,
     pub(super) classes: Option<BTreeMap<String, String>>,
+    /// The text of each SQL table or view, by name.
+    pub(super) views: Option<BTreeMap<String, String>>,
+    pub(super) dashboards: Option<BTreeMap<String, String>>,
     pub(super) owned: Owned,
 }
 
@@ -69,6 +73,14 @@ impl DesiredState {
                 })
                 .transpose()?,
             classes: existing("classes.properties").map(|path| read_settings(&path)).transpose()?,
+            views: existing("views")
+                .filter(|it| file_names::is_for_sql(it))
+                .map(|it| scripts(&it, |_, text| Ok(text)))
+                .transpose()?,
+            dashboards: existing("dashboards")
+                .filter(|it| file_names::is_for_sql(it))
+                .map(|it| scripts(&it, |name, text| Ok(dashboards::check(name, &text)?.text)))
+                .transpose()?,
             owned: existing("owned")
                 .map(|path| Owned::read(&path))
                 .transpose()?
@@ -80,6 +92,8 @@ impl DesiredState {
             && folder.clients.is_none()
             && folder.subjects.is_none()
             && folder.pipes.is_none()
+            && folder.views.is_none()
+            && folder.dashboards.is_none()
             && folder.classes.is_none();
         if is_empty {
             return Err(Failure::failed(format!("{} declares no resources", path.display()))
@@ -101,6 +115,8 @@ impl DesiredState {
             Kind::Client => keys(self.clients.as_ref()),
             Kind::Subject => keys(self.subjects.as_ref()),
             Kind::Pipe => keys(self.pipes.as_ref()),
+            Kind::View => keys(self.views.as_ref()),
+            Kind::Dashboard => keys(self.dashboards.as_ref()),
         }
     }
 }
@@ -121,6 +137,19 @@ fn each<K: Ord, V>(
         })
     };
     file_names::files(folder, &["properties"])?.into_iter().map(read).collect()
+}
+
+/// Reads each SQL file of a directory.
+fn scripts(
+    folder: &Path,
+    check: fn(&str, String) -> Result<String, Failure>,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let read = |DeclarationFile { name, path, .. }| {
+        let text =
+            input_files::text(&path.to_string_lossy())?.replace("\r\n", "\n").replace('\r', "\n");
+        check(&name, text).map(|text| (name, text))
+    };
+    file_names::files(folder, &["sql"])?.into_iter().map(read).collect()
 }
 
 fn read_topic(

@@ -62,6 +62,15 @@ pub(super) fn files(folder: &Path, endings: &[&str]) -> Result<Vec<DeclarationFi
     Ok(files)
 }
 
+/// Whether `folder` is empty or has a SQL file. Otherwise it belongs to another tool, such as Grafana.
+pub(super) fn is_for_sql(folder: &Path) -> bool {
+    // Reading the files reports why the directory is unreadable.
+    let Ok(entries) = folder.read_dir() else { return !folder.is_file() };
+    let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().to_lowercase());
+    let names: Vec<String> = names.filter(|name| !is_skipped(name)).collect();
+    names.is_empty() || names.iter().any(|name| name.contains(".sql"))
+}
+
 /// Percent-decodes a name. Returns `None` for a malformed escape or invalid UTF-8.
 pub(super) fn decoded(text: &str) -> Option<String> {
     // The decoder itself keeps malformed escapes as they are.

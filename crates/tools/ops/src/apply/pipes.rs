@@ -28,6 +28,20 @@ pub(super) struct PipeChange {
     pub(super) change: Change,
 }
 
+impl PipeChange {
+    /// The name of the pipe that this change creates or replaces.
+    pub(super) fn name(&self) -> Option<&str> {
+        let Change::Declare { name, .. } = &self.change else { return None };
+        Some(name)
+    }
+
+    /// The pipe that this change creates or replaces.
+    pub(super) fn declared(&self) -> Option<Pipe> {
+        let Change::Declare { name, settings, .. } = &self.change else { return None };
+        Pipe::parse(name, settings, keld_connect::KINDS).ok()
+    }
+}
+
 /// How a cluster's pipes (built-in connectors) differ from those declared in the files for
 /// `keld apply`.
 #[derive(Default, Debug)]

@@ -3,20 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{ConfigResource, ConfigResourceType, NewTopic};
+use keld_command::sql_declarations::SqlResponse;
 use keld_security::acl::Acl;
 use keld_security::sasl::scram::ScramHash;
 use keld_types::TopicName;
-use ring::digest::{SHA256, digest};
 
-use super::change::{Change, QuotaOwner, Setting, name_of};
+use super::change::{Change, QuotaOwner, ReportAction, Setting, name_of};
 use super::desired_state::{DesiredState, Topic};
 use super::file_names::is_misnamed;
 use super::pipes::{self, Differences};
 use super::prunable_resources::Kind;
+use super::reports;
 use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
 use crate::command_error::Failure;
+use crate::flow::FlowGraph;
 use crate::text_formatting::{plural, shell_quote};
+use crate::topics::write_fence;
 
 /// The name prefix of internal topics and Schema Registry subjects, such as `_schemas`.
 /// `keld apply --prune` never deletes them.
@@ -46,6 +49,14 @@ pub(super) struct ClusterState {
     /// How the cluster's pipes (built-in connectors) and their shared `classes` settings differ
     /// from those declared in the files for `keld apply`.
     pub(super) pipes: Differences,
+    /// The declared and the stored SQL objects.
+    pub(super) sql: SqlResponse,
+    /// The settings that the files of existing views give their topics.
+    pub(super) view_topics: BTreeMap<TopicName, Topic>,
+    /// The text of each stored dashboard.
+    pub(super) dashboards: BTreeMap<String, String>,
+    /// The graph once the directory is applied. Empty without `--prune`, pipes and views.
+    pub(super) flow: FlowGraph,
     /// The principals in the brokers' `super.users`, such as `User:admin`. `keld apply --prune`
     /// never deletes them.
     pub(super) super_users: BTreeSet<String>,
@@ -76,6 +87,8 @@ pub(super) struct Plan {
     pub(super) left: Vec<String>,
     /// Warnings about differences between the files and the cluster that `keld apply` cannot fix.
     pub(super) notes: Vec<String>,
+    /// Risks of the changes, which the user must see before confirming them.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Computes the changes that turn the cluster's current state into the state declared for
@@ -104,8 +117,20 @@ pub(super) fn plan(
             plan.quotas("client-id", name, quotas, &current.client_quotas, options);
         }
     }
-    plan.changes.extend(current.pipes.changes.iter().cloned().map(Change::Pipes));
+    for (name, topic) in &current.view_topics {
+        if let Some(present) = current.topics.get(name) {
+            plan.topic(name, topic, present, options)?;
+        }
+    }
+    plan.changes.extend(reports::in_dependency_order(
+        wanted,
+        &current.sql,
+        &current.pipes.changes,
+        &current.flow,
+    )?);
+    plan.changes.extend(reports::dashboards(wanted, &current.dashboards));
     plan.others(wanted, current, options)?;
+    plan.warn_of_partial_flow(&current.flow);
     Ok(plan)
 }
 
@@ -113,8 +138,19 @@ impl Plan {
     /// A short hash that identifies this list of changes.
     pub(super) fn id(&self) -> String {
         let lines: Vec<String> = self.changes.iter().map(ToString::to_string).collect();
-        let sum = digest(&SHA256, lines.join("\n").as_bytes());
-        sum.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect()
+        reports::checksum(&lines.join("\n"))
+    }
+
+    /// Warns if topics are deleted although ACLs hide a part of `flow`. That is no error, because a
+    /// tenant who may not read the definitions of pipes must be able to prune.
+    fn warn_of_partial_flow(&mut self, flow: &FlowGraph) {
+        if let Some(note) = flow.notes.first()
+            && self.changes.iter().any(|change| matches!(change, Change::Delete(_)))
+        {
+            self.warnings.push(format!(
+                "--prune may delete topics that a pipe or a view needs, because {note}"
+            ));
+        }
     }
 
     fn topics(
@@ -192,6 +228,12 @@ impl Plan {
             }
         }
         for (name, value) in current.iter().filter(|(name, _)| !wanted.contains_key(*name)) {
+            // Of Keld's state, only a user's write fence can have come from an earlier declaration.
+            let is_users_fence = name == keld_config::WRITE_FENCE
+                && !value.as_deref().is_some_and(write_fence::is_of_command);
+            if keld_config::is_state_option(name) && !is_users_fence {
+                continue;
+            }
             if options.prune {
                 settings.push(Setting { name: name.clone(), from: value.clone(), to: None });
             } else {
@@ -342,6 +384,42 @@ impl Plan {
         }
     }
 
+    /// Handles the SQL objects and dashboards that no file declares.
+    fn other_reports(
+        &mut self,
+        wanted: &DesiredState,
+        current: &ClusterState,
+        goes: impl Fn(Kind, &str) -> Result<bool, Failure>,
+    ) -> Result<(), Failure> {
+        let declared = wanted.names(Kind::Dashboard);
+        for name in current.dashboards.keys().filter(|it| !declared.contains(&it.as_str())) {
+            let what = format!("dashboard {name}");
+            if goes(Kind::Dashboard, name)? {
+                self.changes
+                    .push(reports::deletion(what, ReportAction::DeleteDashboard(name.clone())));
+            } else {
+                self.left.push(what);
+            }
+        }
+
+        let mut pruned = BTreeMap::new();
+        for (name, kind) in
+            current.sql.stored.iter().filter(|(it, _)| !current.sql.declared.contains_key(*it))
+        {
+            if goes(Kind::View, name)? {
+                pruned.insert(name.as_str(), kind.as_str());
+            } else {
+                self.left.push(format!("{kind} {name}"));
+            }
+        }
+        if !pruned.is_empty() {
+            let (changes, notes) = reports::drops(&pruned, &current.flow);
+            self.changes.extend(changes);
+            self.notes.extend(notes);
+        }
+        Ok(())
+    }
+
     /// Handles the cluster resources that no file declares. Plans to delete those that `--prune`
     /// may delete, and lists the others as left in place.
     fn others(
@@ -355,15 +433,30 @@ impl Plan {
             false => Ok(false),
         };
         if let Some(topics) = &wanted.topics {
-            let is_own = |name: &&TopicName| !name.as_str().starts_with(INTERNAL_PREFIX);
+            let is_own = |name: &&TopicName| {
+                let is_of_view = wanted.views.is_some()
+                    && current.flow.nodes.contains_key(&format!("view:{name}"));
+                !name.as_str().starts_with(INTERNAL_PREFIX) && !is_of_view
+            };
             for topic in current.others.iter().filter(is_own) {
                 if !goes(Kind::Topic, topic.as_str())? {
-                    self.left.push(format!("topic {topic}"));
+                    let mut writers = current.flow.inputs_of(("topic", topic.as_str()));
+                    if !writers.any(|it| wanted.names(Kind::Pipe).contains(&it.name.as_str())) {
+                        self.left.push(format!("topic {topic}"));
+                    }
+                } else if let Some(user) = current.flow.user_of(topic.as_str()) {
+                    self.notes
+                        .push(format!("topic {topic} is not declared, and is kept for {user}"));
                 } else if topics.is_empty() {
                     return Err(Failure::failed(
                         "the directory declares no topics, so --prune would delete all of them",
                     )
                     .with_hint("remove the directory `topics` to leave topics unmanaged"));
+                } else if let Some(definition) = current.flow.unparsed.first() {
+                    self.notes.push(format!(
+                        "topic {topic} is not declared, and is kept because this version cannot \
+                         read {definition}, which may need it"
+                    ));
                 } else {
                     self.changes.push(Change::Delete(topic.clone()));
                 }
@@ -388,6 +481,7 @@ impl Plan {
                 self.left.push(format!("pipe {pipe}"));
             }
         }
+        self.other_reports(wanted, current, goes)?;
         if let Some(users) = &wanted.users {
             let of_acls = current.acls.iter().filter_map(|acl| acl.principal.strip_prefix("User:"));
             let known = current.passwords.keys().chain(current.user_quotas.keys());
@@ -441,168 +535,4 @@ fn check_not_misnamed(wanted: &DesiredState, kind: Kind, existing: &str) -> Resu
 }
 
 #[cfg(test)]
-mod tests {
-    use std::num::NonZeroU32;
-
-    use super::super::prunable_resources::Owned;
-    use super::*;
-    use crate::users::PasswordSource;
-
-    const PRUNING: PlanOptions = PlanOptions { prune: true, secrets: false };
-
-    fn topic(name: &str) -> TopicName {
-        name.parse().expect("valid")
-    }
-
-    fn wanted(names: &[(&str, usize)]) -> DesiredState {
-        let settings = BTreeMap::from([("retention.ms".to_owned(), "5".to_owned())]);
-        let file = |partitions| Topic {
-            partitions: Some(partitions),
-            replicas: None,
-            settings: settings.clone(),
-        };
-        let topics = names.iter().map(|(name, partitions)| (topic(name), file(*partitions)));
-        DesiredState { topics: Some(topics.collect()), ..DesiredState::default() }
-    }
-
-    fn current() -> ClusterState {
-        let settings = [("retention.ms", "4"), ("segment.bytes", "9")];
-        let settings = settings.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
-        let present = CurrentTopic { partitions: 2, replicas: 1, settings: settings.into() };
-        ClusterState {
-            topics: [(topic("orders"), present)].into(),
-            others: vec![topic("_schemas"), topic("old")],
-            ..ClusterState::default()
-        }
-    }
-
-    fn lines(plan: &Plan) -> Vec<String> {
-        plan.changes.iter().map(ToString::to_string).collect()
-    }
-
-    #[test]
-    fn the_plan_has_only_differences_and_lists_undeclared_resources() {
-        let folder = wanted(&[("clicks", 1), ("orders", 3)]);
-        let plan = plan(&folder, &current(), PlanOptions::default()).expect("valid");
-        assert_eq!(
-            lines(&plan),
-            [
-                "create topic clicks: partitions=1, retention.ms=5",
-                "change topic orders: partitions=3 (was 2)",
-                "change topic orders: retention.ms=5 (was 4)",
-            ]
-        );
-        assert_eq!(plan.left, ["segment.bytes of topic orders", "topic old"]);
-    }
-
-    #[test]
-    fn pruning_spares_internal_topics_and_needs_a_declared_topic() {
-        let pruned = plan(&wanted(&[("orders", 2)]), &current(), PRUNING).expect("valid");
-        assert_eq!(
-            lines(&pruned),
-            [
-                "change topic orders: retention.ms=5 (was 4), segment.bytes reset to default (was 9)",
-                "delete topic old",
-            ]
-        );
-        assert!(pruned.left.is_empty() && pruned.changes.iter().all(Change::is_destructive));
-        assert!(plan(&wanted(&[]), &current(), PRUNING).is_err());
-        assert!(plan(&wanted(&[("orders", 1)]), &current(), PlanOptions::default()).is_err());
-    }
-
-    #[test]
-    fn a_misnamed_file_does_not_delete_its_topic() {
-        for name in ["Old", "old.properties", "old.txt"] {
-            let folder = wanted(&[("orders", 2), (name, 1)]);
-            let failure = plan(&folder, &current(), PRUNING).expect_err(name);
-            assert!(failure.message().contains("would delete topic old"), "{}", failure.message());
-        }
-        assert!(plan(&wanted(&[("orders", 2), ("old.v2", 1)]), &current(), PRUNING).is_ok());
-    }
-
-    fn anna(acls: &str) -> DesiredState {
-        let text = format!("password=env:ANNA\niterations=8192\nconsumer_byte_rate=5\n{acls}");
-        let settings = keld_config::Properties::parse(&text).expect("syntax");
-        let user = User::read("anna", settings.as_map(), "".as_ref()).expect("valid");
-        DesiredState { users: Some([("anna".to_owned(), user)].into()), ..DesiredState::default() }
-    }
-
-    fn people(folder: &DesiredState) -> ClusterState {
-        let anna = &folder.users.as_ref().expect("users")["anna"];
-        let bob = anna.acls.iter().cloned().map(|mut acl| {
-            acl.principal = "User:bob".to_owned();
-            acl
-        });
-        ClusterState {
-            passwords: BTreeMap::from([
-                ("anna".to_owned(), vec![(ScramHash::Sha512.id(), 8192)]),
-                ("bob".to_owned(), vec![(ScramHash::Sha256.id(), 4096)]),
-                ("node".to_owned(), vec![(ScramHash::Sha512.id(), 4096)]),
-            ]),
-            acls: anna.acls.iter().cloned().chain(bob).collect(),
-            user_quotas: BTreeMap::from([("anna".to_owned(), anna.quotas.clone())]),
-            super_users: ["User:node".to_owned()].into(),
-            ..ClusterState::default()
-        }
-    }
-
-    #[test]
-    fn users_are_diffed_and_existing_passwords_are_reset_only_on_request() {
-        let folder = anna("read=topic:orders");
-        let new = plan(&folder, &ClusterState::default(), PlanOptions::default()).expect("valid");
-        assert_eq!(
-            lines(&new),
-            [
-                "create password of user anna: scram=SCRAM-SHA-512",
-                "create ACL User:anna may READ topic orders",
-                "change quotas of user anna: consumer_byte_rate=5",
-            ]
-        );
-        let current = people(&folder);
-        let same = plan(&folder, &current, PlanOptions::default()).expect("valid");
-        assert_eq!((same.changes.len(), &same.left[..]), (0, &["user bob".to_owned()][..]));
-        let secrets = PlanOptions { secrets: true, ..PlanOptions::default() };
-        let again = plan(&folder, &current, secrets).expect("valid");
-        assert_eq!(lines(&again), ["change password of user anna: scram=SCRAM-SHA-512"]);
-        assert_ne!(new.id(), again.id());
-
-        let moved = anna("write=topic:orders");
-        let changed = plan(&moved, &current, PRUNING).expect("valid");
-        assert_eq!(
-            lines(&changed),
-            [
-                "create ACL User:anna may WRITE topic orders",
-                "delete ACL User:anna may READ topic orders",
-            ]
-        );
-    }
-
-    #[test]
-    fn pruning_deletes_owned_users_but_never_node_users() {
-        let dir = tempfile::tempdir().expect("temporary directory");
-        let path = dir.path().join("owned");
-        std::fs::write(&path, "user:*\n").expect("written");
-        let folder =
-            DesiredState { owned: Owned::read(&path).expect("valid"), ..anna("describe=cluster") };
-        let current = people(&anna("read=topic:orders"));
-        let pruned = plan(&folder, &current, PRUNING).expect("valid");
-        let lines = lines(&pruned);
-        assert!(lines.contains(&"delete SCRAM-SHA-256 password of user bob".to_owned()));
-        assert!(lines.contains(&"delete ACL User:bob may READ topic orders".to_owned()));
-        assert!(!lines.iter().any(|line| line.contains("node")), "{lines:?}");
-    }
-
-    #[test]
-    fn a_password_is_set_again_when_its_iteration_count_changes() {
-        let mut folder = anna("");
-        let current = people(&folder);
-        let user = folder.users.as_mut().and_then(|users| users.get_mut("anna")).expect("anna");
-        user.password = Some(Password {
-            secret: PasswordSource::Variable("ANNA".to_owned()),
-            hashes: vec![ScramHash::Sha512],
-            iterations: NonZeroU32::new(16384),
-        });
-        let changed = plan(&folder, &current, PlanOptions::default()).expect("valid");
-        assert_eq!(lines(&changed), ["change password of user anna: scram=SCRAM-SHA-512"]);
-    }
-}
+mod tests;

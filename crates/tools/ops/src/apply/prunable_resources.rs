@@ -19,10 +19,20 @@ pub(super) enum Kind {
     Client,
     Subject,
     Pipe,
+    View,
+    Dashboard,
 }
 
 impl Kind {
-    const ALL: [Self; 5] = [Self::Topic, Self::User, Self::Client, Self::Subject, Self::Pipe];
+    const ALL: [Self; 7] = [
+        Self::Topic,
+        Self::User,
+        Self::Client,
+        Self::Subject,
+        Self::Pipe,
+        Self::View,
+        Self::Dashboard,
+    ];
 
     pub(super) const fn name(self) -> &'static str {
         match self {
@@ -31,6 +41,8 @@ impl Kind {
             Self::Client => "client",
             Self::Subject => "subject",
             Self::Pipe => "pipe",
+            Self::View => "view",
+            Self::Dashboard => "dashboard",
         }
     }
 }
@@ -63,7 +75,7 @@ impl Owned {
                         "{shown}: line {}: expected KIND:NAME, found `{line}`",
                         at + 1
                     ))
-                    .with_hint("kinds are topic, user, client, subject and pipe; NAME may end in *")
+                    .with_hint("kinds are topic, user, client, subject, pipe, view and dashboard; NAME may end in *")
                 },
             )
         });

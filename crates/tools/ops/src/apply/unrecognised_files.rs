@@ -14,7 +14,8 @@ use crate::command_error::Failure;
 use crate::users::PasswordSource;
 
 /// The subdirectories from which `keld apply` reads one file per declared resource.
-const RESOURCE_DIRECTORIES: [&str; 5] = ["topics", "users", "clients", "schemas", "pipes"];
+const RESOURCE_DIRECTORIES: [&str; 7] =
+    ["topics", "users", "clients", "schemas", "pipes", "views", "dashboards"];
 
 /// The files that `keld apply` reads at the top level of its input directory.
 const FILES: [&str; 3] = ["owned", "brokers.properties", "classes.properties"];
@@ -46,7 +47,9 @@ pub(super) fn entries(root: &Path, folder: &DesiredState) -> Result<Vec<String>,
     let names = list(root)?;
     for name in &names {
         let path = root.join(name);
-        if RESOURCE_DIRECTORIES.contains(&name.as_str()) {
+        let is_foreign = name == "views" && folder.views.is_none()
+            || name == "dashboards" && folder.dashboards.is_none();
+        if RESOURCE_DIRECTORIES.contains(&name.as_str()) && !is_foreign {
             let files = list(&path)?;
             let skipped =
                 files.iter().filter(|file| is_skipped(file) && !is_harmless(file, &files));

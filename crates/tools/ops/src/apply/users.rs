@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::path::Path;
 
+use keld_config::nearest;
 use keld_security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
 use keld_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramHash};
 
@@ -79,7 +80,13 @@ impl User {
                 quota if QUOTAS_OF_CLIENTS.contains(&quota) => {
                     user.quotas.insert(key.clone(), number(key, value)?);
                 }
-                _right => user.acls.extend(parse_acls(name, key, value)?),
+                _acl => {
+                    if let Some(quota) = nearest(key, QUOTAS_OF_CLIENTS) {
+                        let message = format!("unknown quota {key}: did you mean {quota}?");
+                        return Err(Failure::failed(message));
+                    }
+                    user.acls.extend(parse_acls(name, key, value)?);
+                }
             }
         }
         Ok(user)
@@ -228,6 +235,7 @@ mod tests {
             ("password=env:X\nscram=MD5", "scram=MD5: expected"),
             ("password=env:X\niterations=5", "iterations=5 is not a number from 4096 to 16384"),
             ("producer_byte_rate=much", "producer_byte_rate=much is not a number above 0"),
+            ("producer_byterate=1000000", "producer_byterate: did you mean producer_byte_rate?"),
             ("raed=topic:orders", "unknown operation raed"),
             ("read=orders", "invalid ACL resource `orders`"),
             ("write=group:billing", "operation write does not apply to a group"),

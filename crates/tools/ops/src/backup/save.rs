@@ -134,7 +134,7 @@ pub(crate) async fn describe(
     for entries in admin.describe_configs(&[resource], false, false).await?.into_values() {
         // Config source 1 is a topic override.
         let is_own = |entry: &ConfigEntry| {
-            entry.source == 1
+            entry.is_topic_override()
                 && !is_link_option(&entry.name)
                 && entry.name != keld_config::WRITE_FENCE
         };

@@ -16,7 +16,7 @@ use super::placement_plan::Move;
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
-use crate::replication_throttle;
+use crate::replication_throttle::{self, StandingThrottles};
 use crate::text_formatting::plural;
 
 /// The maximum number of replicas that a reassignment copies to one broker at a time. More would
@@ -95,7 +95,9 @@ impl PlanExecutor<'_> {
         let began = self.env.clock.monotonic();
         monitor.start_phase();
         let mut stop = monitor.stop_handle()?;
+        let mut standing = StandingThrottles::default();
         if let Some(rate) = self.throttle {
+            standing = StandingThrottles::read(self.admin, &self.live).await?;
             self.set_throttle(moves, rate).await?;
         }
         let mut report = tokio::select! {
@@ -108,7 +110,7 @@ impl PlanExecutor<'_> {
         };
         report.took = self.env.clock.monotonic() - began;
         if self.throttle.is_some() {
-            self.remove_throttle(moves).await?;
+            self.remove_throttle(moves, &standing).await?;
         }
         Ok(report)
     }
@@ -293,7 +295,11 @@ impl PlanExecutor<'_> {
     }
 
     /// Removes the throttles, unless other reassignments that may need them are in progress.
-    async fn remove_throttle(&self, moves: &[Move]) -> Result<(), Failure> {
+    async fn remove_throttle(
+        &self,
+        moves: &[Move],
+        standing: &StandingThrottles,
+    ) -> Result<(), Failure> {
         if !self.admin.list_reassignments(None).await?.is_empty() {
             return Err(Failure::failed("the throttles were not removed because other reassignments are in progress")
                 .with_hint("when they finish, run this command again with --throttle, or `kafka-reassign-partitions --verify` with their file"));
@@ -301,8 +307,7 @@ impl PlanExecutor<'_> {
         // Also clear throttles left by an interrupted run.
         let mut topics = replication_throttle::throttled_topics(self.admin).await?;
         topics.extend(moves.iter().map(|change| change.partition.topic.clone()));
-        replication_throttle::clear_brokers(self.admin, &self.live).await?;
-        replication_throttle::clear_topics(self.admin, &topics).await
+        standing.restore(self.admin, &self.live, &topics).await
     }
 }
 

@@ -6,6 +6,7 @@ mod active_checks;
 mod balance;
 mod certificates;
 mod check_timeout;
+mod clocks;
 mod dead_letters;
 mod disks;
 mod finding;
@@ -15,16 +16,16 @@ mod pipes;
 mod pipes_and_lag;
 mod quorum;
 mod registry;
+mod settings;
 mod snapshot_checks;
 mod storage;
 mod tiering;
-mod views;
+pub(crate) mod views;
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join3};
@@ -49,9 +50,6 @@ pub const FREE_PERCENT_MIN: u8 = 10;
 
 /// The environment variable that overrides [`FREE_PERCENT_MIN`].
 pub const FREE_PERCENT_VARIABLE: &str = "KELD_FREE_MIN";
-
-/// The request timeout after which a broker or controller is reported as unresponsive.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of a health check.
 #[derive(Clone, Debug, Serialize)]

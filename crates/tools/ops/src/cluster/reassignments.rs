@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::state_snapshot::sizes;
 use crate::command_error::Failure;
 use crate::kafka_error_messages::kafka_message;
-use crate::replication_throttle::{self, LeftoverThrottles};
+use crate::replication_throttle::{self, LeftoverThrottles, StandingThrottles};
 use crate::shared_reports::Done;
 use crate::text_formatting::plural;
 
@@ -91,16 +91,15 @@ pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
     Ok(Done::new(format!("cancelled {}", plural(ended.len(), "reassignment"))))
 }
 
-/// Removes all replication throttles, if a topic has one.
+/// Removes the throttles of reassignments, if a topic has one.
 async fn clear_throttles(admin: &Admin) -> Result<(), Failure> {
     let topics = replication_throttle::throttled_topics(admin).await?;
     if topics.is_empty() {
         return Ok(());
     }
 
-    // The topics go last, because a later run finds the throttles by them.
-    replication_throttle::clear_brokers(admin, &live_brokers(admin).await?).await?;
-    replication_throttle::clear_topics(admin, &topics).await
+    let live = live_brokers(admin).await?;
+    StandingThrottles::read(admin, &live).await?.restore(admin, &live, &topics).await
 }
 
 /// Removes the throttles of ended reassignments, unless the topic of a partition in `named` has

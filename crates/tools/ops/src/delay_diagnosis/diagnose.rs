@@ -32,6 +32,9 @@ const REASON_PERCENT_MIN: i64 = 50;
 /// many milliseconds.
 const SILENT_MS_MIN: i64 = 3_000;
 
+/// A disk at its limit is reported for the whole cluster if group commits take at least this long.
+const SLOW_ROUND_US_MIN: u64 = 3_000;
+
 /// The usage percentage at which a quota counts as exhausted.
 const QUOTA_PERCENT_MIN: f64 = 100.0;
 
@@ -109,7 +112,8 @@ fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
             },
         ));
     }
-    for (id, looks) in disks.into_iter().filter(|(_, looks)| part(*looks) >= REASON_PERCENT_MIN) {
+    disks.retain(|_, looks| part(*looks) >= REASON_PERCENT_MIN);
+    for (&id, &looks) in &disks {
         let round_us = samples.disks.get(&id).copied().unwrap_or_default();
         let slow = evidence.cluster.last("sync_us");
         causes.push((looks, Cause {
@@ -123,7 +127,14 @@ fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
         }));
     }
     causes.sort_by_key(|(looks, _)| -looks);
-    causes.into_iter().map(|(_, cause)| cause).collect()
+
+    let is_awaited = |id: &i32| disks.contains_key(id) || replicas.contains_key(id);
+    let limits = samples.disk_limits.iter().filter(|(id, _)| is_awaited(id));
+    causes
+        .into_iter()
+        .map(|(_, cause)| cause)
+        .chain(limits.map(|(_, limit)| limit.clone()))
+        .collect()
 }
 
 /// Reports throttled clients and exhausted topic quotas.
@@ -266,6 +277,10 @@ pub(super) fn cluster(samples: &Samples, history: &Histories) -> Vec<Cause> {
             since_ms: history.since("out_of_sync", |partitions| partitions > 0),
         });
     }
+    // Another process may keep a disk busy that the broker does not need.
+    let is_delayed = |id: &i32| samples.disks.get(id).is_some_and(|us| *us >= SLOW_ROUND_US_MIN);
+    let limits = samples.disk_limits.iter().filter(|(id, _)| is_delayed(id));
+    causes.extend(limits.map(|(_, limit)| limit.clone()));
     for quota in exhausted(samples) {
         let QuotaProfile { quota: name, user, client, topic, limit, .. } = quota;
         let whose = match topic {

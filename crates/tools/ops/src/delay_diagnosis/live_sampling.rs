@@ -9,6 +9,8 @@ use keld_diagnostics::{
 };
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
+use super::cause::Cause;
+use super::disk_limit;
 use crate::command_error::Failure;
 use crate::diagnostics;
 
@@ -30,6 +32,10 @@ pub(super) struct Samples {
     /// The time that one round of fsync calls takes on each broker's slowest disk, in microseconds,
     /// by broker ID.
     pub(super) disks: BTreeMap<i32, u64>,
+    /// The disks that are at their IOPS or bandwidth limit, each with its broker ID.
+    pub(super) disk_limits: Vec<(i32, Cause)>,
+    /// A cause for each broker that sent no sample.
+    pub(super) unresponsive: Vec<Cause>,
 }
 
 impl Samples {
@@ -46,7 +52,12 @@ impl Samples {
                 Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
                     return Err(diagnostics::unauthorized());
                 }
-                // `keld cluster health` reports unreachable nodes.
+                Err(error) if error.is_retriable() => samples.unresponsive.push(Cause {
+                    kind: "unresponsive",
+                    what: format!("broker {broker} does not respond: {error}"),
+                    next: "`keld cluster health` shows the state of the brokers".to_owned(),
+                    since_ms: None,
+                }),
                 _ => {}
             }
         }
@@ -59,6 +70,8 @@ impl Samples {
         self.partitions.extend(partitions.into_iter().map(|partition| (broker.get(), partition)));
         self.clients.extend(clients);
         self.quotas.extend(quotas);
+        let limits = disks.iter().filter_map(|disk| disk_limit::of(broker.get(), disk));
+        self.disk_limits.extend(limits.map(|limit| (broker.get(), limit)));
         if let Some(slowest) = disks.iter().map(|disk| disk.round_us).max() {
             self.disks.insert(broker.get(), slowest);
         }

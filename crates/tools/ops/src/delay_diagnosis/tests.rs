@@ -133,6 +133,31 @@ fn each_cause_is_derived_from_the_samples() {
 }
 
 #[test]
+fn a_disk_with_a_queue_is_reported_with_its_limit() {
+    for (iops, megabytes, latency_us, busy_percent, expected) in [
+        (3_000, 18, 20_000, 95, Some("IOPS limit: 3000 IOPS and 18 MB/s, with 20 ms per")),
+        (400, 125, 6_000, 99, Some("bandwidth limit: 400 IOPS and 125 MB/s")),
+        (100, 1, 10_000, 100, None),
+        (90_000, 900, 200, 100, None),
+        (600, 4, 20_000, 20, None),
+    ] {
+        let load = json!({
+            "iops": iops, "bytes_per_second": megabytes * 1_000_000, "latency_us": latency_us,
+            "busy_percent": busy_percent,
+        });
+        let disk = json!({ "disk": "/data", "round_us": 9_000, "load": load });
+        let lines = [partition(0, &json!({ "awaited": 40, "disk": 40 })), disk];
+
+        let of_topic = causes_of(&lines, None).into_iter().nth(1).map(|(_, what)| what);
+        let of_cluster = diagnose::cluster(&samples(&lines), &Histories::default()).pop();
+
+        assert_eq!(of_topic, of_cluster.map(|cause| cause.what));
+        assert_eq!(of_topic.is_some(), expected.is_some(), "{of_topic:?}");
+        assert!(of_topic.unwrap_or_default().contains(expected.unwrap_or_default()));
+    }
+}
+
+#[test]
 fn ordinary_traffic_raises_no_alarm() {
     let sticky = [
         partition(0, &json!({ "written": 100, "end": 5_100 })),

@@ -190,6 +190,13 @@ pub struct GroupLag {
     pub partitions: Vec<PartitionLag>,
 }
 
+impl GroupLag {
+    /// Whether the total lag omits a partition whose end offset is unknown.
+    pub fn is_partial(&self) -> bool {
+        self.partitions.iter().any(|partition| partition.end.is_none())
+    }
+}
+
 /// A group's lag in one partition, in offsets and seconds.
 #[derive(Clone, Debug, Serialize)]
 pub struct PartitionLag {
@@ -244,11 +251,11 @@ pub async fn describe(
 /// A group's lag in one partition, in offsets.
 #[derive(Clone, Debug, Serialize)]
 pub struct OffsetLag {
-    topic: String,
+    pub(crate) topic: String,
     partition: i32,
     committed: Option<i64>,
     end: Option<i64>,
-    lag: Option<i64>,
+    pub(crate) lag: Option<i64>,
 }
 
 /// A group's lag in each of its partitions, in offsets, measured once and without a trend.

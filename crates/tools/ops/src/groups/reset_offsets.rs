@@ -26,6 +26,8 @@ pub struct ResetRequest {
     pub partitions: Vec<i32>,
     /// The position to reset the offsets to, such as `earliest`, `-10` or `2h`.
     pub to: String,
+    /// Whether the position `+N` is N offsets after the committed one, instead of offset N.
+    pub is_relative: bool,
 }
 
 /// The old and new offset of one partition.
@@ -86,7 +88,7 @@ impl ResetPlan {
 
 /// Computes the offsets to which a group would be reset, without committing them.
 pub async fn plan_reset(admin: &Admin, request: &ResetRequest) -> Result<ResetPlan, Failure> {
-    let ResetRequest { group, topics, partitions: indexes, to } = request;
+    let ResetRequest { group, topics, partitions: indexes, to, is_relative } = request;
     let described = described(admin, group).await?;
     let current = committed(admin, group, &described).await?;
     let mut partitions: Vec<TopicPartition> = Vec::new();
@@ -117,7 +119,11 @@ pub async fn plan_reset(admin: &Admin, request: &ResetRequest) -> Result<ResetPl
     }
     partitions.retain(|found| indexes.is_empty() || indexes.contains(&found.partition.get()));
 
-    let ResolvedPosition { offsets: new, mut notes, .. } = resolve(admin, &partitions, to).await?;
+    let ResolvedPosition { offsets: new, mut notes, .. } = if *is_relative && to.starts_with('+') {
+        step_forward(admin, &partitions, &current, to).await?
+    } else {
+        resolve(admin, &partitions, to).await?
+    };
     let is_unknown = match &described {
         Ok(description) => description.state == "Dead",
         Err(error) => error.code == ErrorCode::GROUP_ID_NOT_FOUND,
@@ -126,6 +132,33 @@ pub async fn plan_reset(admin: &Admin, request: &ResetRequest) -> Result<ResetPl
         notes.push(new_group_warning(admin, group).await);
     }
     Ok(ResetPlan { group: group.clone(), described, current, new, notes })
+}
+
+/// Resolves the position `+N` from the `committed` offsets.
+async fn step_forward(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    committed: &Offsets,
+    text: &str,
+) -> Result<ResolvedPosition, Failure> {
+    let step: i64 = text.parse().map_err(|_| {
+        Failure::usage(format!("`{text}` is not a step forward: write a number, such as +1"))
+    })?;
+
+    let mut position = resolve(admin, partitions, "latest").await?;
+    for ((partition, end), start) in position.offsets.iter_mut().zip(position.starts.values()) {
+        let from = committed.get(partition).ok_or_else(|| {
+            Failure::failed(format!("the group has no offset in {partition} to move from"))
+                .with_hint("select partitions with --partition, or give an offset without +")
+        })?;
+        let wanted = from.saturating_add(step);
+        *end = wanted.min(*end).max(*start);
+        if *end != wanted {
+            let warning = format!("{partition} has no offset {wanted}; {end} is used instead");
+            position.notes.push(Note::Warning(warning));
+        }
+    }
+    Ok(position)
 }
 
 async fn new_group_warning(admin: &Admin, group: &GroupId) -> Note {

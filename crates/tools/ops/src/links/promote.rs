@@ -7,7 +7,8 @@ use keld_client::{Admin, ConfigOperation};
 use keld_connect::link_takeover::Completeness;
 use keld_env::Monotonic;
 use keld_links::{
-    Blocker, LinkStatus, MIRROR_OPTIONS, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, Promotion,
+    Blocker, LinkStatus, MIRROR_OPTIONS, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, ProblemKind,
+    Promotion,
 };
 use keld_types::TopicName;
 use serde::Serialize;
@@ -255,5 +256,17 @@ async fn make_writable(
         }
     });
     let warning = (!status.problem.is_empty()).then(|| format!("warning: {}", status.problem));
-    Ok(Promoted { topics: topics.collect(), warnings: warning.into_iter().collect() })
+    let mut warnings = Vec::from_iter(warning);
+
+    // A topic manager that deletes undeclared options ends a mirror just as a promotion does.
+    let ended = status.topic_problems.iter().filter(|(_, it)| it.kind == ProblemKind::Taken);
+    let ended: Vec<&str> = ended.map(|(name, _)| name.as_str()).collect();
+    if target.topics.is_empty() && !ended.is_empty() {
+        warnings.push(format!(
+            "warning: no longer mirrored, and so not checked: {}; unless you promoted them, another \
+             tool removed keld.mirror.link, and they lack the source's later records",
+            ended.join(", ")
+        ));
+    }
+    Ok(Promoted { topics: topics.collect(), warnings })
 }

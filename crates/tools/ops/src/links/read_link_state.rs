@@ -4,17 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use keld_client::{Admin, ConfigResource, ConfigResourceType};
+use keld_client::{Admin, ConfigResource, ConfigResourceType, OutagePolicy};
 use keld_config::links_of;
 use keld_links::{LinkQuery, LinkResponse, LinkStatus, MIRROR_LINK};
 use keld_types::{BrokerId, TopicName};
 
 use crate::command_error::Failure;
+use crate::node_settings;
 use crate::text_formatting::shell_quote;
-
-/// How long a broker may take to report a cluster link's status. A dead broker must not hold up a
-/// failover.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the config resource for the cluster-wide broker defaults, in which the options of
 /// cluster links are stored.
@@ -30,10 +27,7 @@ pub(super) fn topic_resource(name: &str) -> ConfigResource {
 pub(super) async fn links(
     admin: &Admin,
 ) -> Result<BTreeMap<String, BTreeMap<String, String>>, Failure> {
-    let mut described = admin.describe_configs(&[all_brokers()], false, false).await?;
-    let entries = described.remove(&all_brokers()).unwrap_or_else(|| Ok(Vec::new()))?;
-    let options = entries.into_iter().map(|entry| (entry.name, entry.value.unwrap_or_default()));
-    Ok(links_of(&options.collect()))
+    Ok(links_of(&node_settings::of_broker(admin, "").await?))
 }
 
 /// Reads the options of the cluster link `name`.
@@ -114,7 +108,7 @@ pub(super) async fn status(
         _ => Vec::new(),
     };
     let query = LinkQuery::Status { link: link.to_owned() };
-    let responses = query_brokers(admin, &query, REPORT_TIMEOUT).await?;
+    let responses = query_brokers(admin, &query, OutagePolicy::REPORT_TIMEOUT).await?;
     let reports = responses.into_iter().map(|(id, response)| (id, response.map(lines)));
     Ok(LinkStatus::merge(counts, reports))
 }

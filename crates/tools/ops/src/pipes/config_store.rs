@@ -5,6 +5,7 @@ use std::time::Duration;
 use keld_client::{Admin, Client, ClientError};
 use keld_connect::{AllowedDirectories, KINDS, PipeStore, WorkerContext};
 use keld_env::Env;
+use keld_pipes::whole_transactions::DatabaseSources;
 use keld_pipes::{Change, Classes, ConnectorTypes, Item, LookupTables, Pipe, Refused, State};
 
 use crate::command_error::Failure;
@@ -91,6 +92,15 @@ impl Pipes {
             https: None,
             http_security: None,
         };
+
+        // A user who may not read the stored pipes has only the local sources.
+        let stored = self.state().await.unwrap_or_default();
+        let mut known = std::collections::BTreeMap::new();
+        known.extend(stored.pipes.iter().map(|(name, pipe)| (name, &pipe.settings)));
+        known.extend(pipes.iter().map(|pipe| (&pipe.name, &pipe.settings)));
+        let sources = DatabaseSources::new(known);
+        let pipes = pipes.into_iter().map(|pipe| sources.resolve(pipe)).collect();
+
         let worker = keld_connect::start_standalone(&context, pipes, classes);
         end.await;
         worker.stop(&context).await;

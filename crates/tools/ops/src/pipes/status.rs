@@ -2,29 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use keld_client::Admin;
+use keld_client::{Admin, ClientError};
+use keld_config::edition::UserSettings;
 use keld_pipes::{Counts, Kind, Pipe, State, Status};
 use serde::Serialize;
 
+use super::activity::PipeActivity;
 use super::config_store::Pipes;
+use super::node_states::{NOT_RUNNING, overall_state, statuses};
+use super::progress::lag;
+use super::tables::{self, PipeTable};
 use crate::command_error::Failure;
-
-/// The problem description shown for a pipe (built-in connector) that no node has started.
-const NOT_RUNNING: &str = "no node is running it";
 
 /// The hint shown to the user for a pipe (built-in connector) that no node is running.
 pub const NOT_RUNNING_HINT: &str = "hint: no node has started the pipe yet; set keld.pipes.enable=true \
      on a broker, or run it locally with `keld pipe run`";
 
-/// Returns the status that each node reports for the pipe (built-in connector) named `pipe`.
-pub(super) fn statuses<'a>(state: &'a State, pipe: &str) -> Vec<(&'a str, &'a Status)> {
-    let own = state.statuses.iter().filter(|((name, _), _)| name == pipe);
-    own.map(|((_, node), status)| (&**node, status)).collect()
-}
-
 /// Reads the definitions and status of all pipes (built-in connectors), leaving out the status of
 /// nodes that have left the cluster.
-async fn live_state(pipes: &Pipes, admin: &Admin) -> Result<State, Failure> {
+pub(crate) async fn live_state(pipes: &Pipes, admin: &Admin) -> Result<State, ClientError> {
     let mut state = pipes.state().await?;
     let brokers = admin.describe_cluster(false).await?.brokers;
     let is_broker = |node: &str| brokers.iter().any(|broker| broker.broker_id.to_string() == node);
@@ -32,36 +28,17 @@ async fn live_state(pipes: &Pipes, admin: &Admin) -> Result<State, Failure> {
     Ok(state)
 }
 
+/// The totals of `pipe`, without its lag.
+pub(crate) fn activity(state: &State, pipe: &Pipe) -> PipeActivity {
+    let statuses: Vec<_> = statuses(state, &pipe.name).into_iter().map(|(_, it)| it).collect();
+    PipeActivity::of(pipe, &statuses)
+}
+
 fn sum<'a>(statuses: impl IntoIterator<Item = &'a Status>) -> Counts {
     let mut all = Counts::default();
     let counts = statuses.into_iter().flat_map(|status| status.counts.values());
     counts.for_each(|counts| all.add(*counts));
     all
-}
-
-/// Returns the overall state of the pipe (built-in connector) `name`, such as `running`, and a
-/// description of its problem, if any.
-fn overall_state(state: &State, name: &str) -> (&'static str, String) {
-    let statuses = statuses(state, name);
-    let first = |state: &str| statuses.iter().find(|(_, status)| status.state == state);
-    if state.pipes.get(name).is_some_and(|pipe| pipe.is_paused) {
-        return ("paused", String::new());
-    }
-    if let Some((node, status)) = first("failed") {
-        return ("failed", format!("{} (node {node})", status.reason));
-    }
-    if let Some((_, status)) = first("running") {
-        return ("running", status.reason.clone());
-    }
-    // A single-node source waits for its leader election after every start.
-    let problem = match first("waiting") {
-        Some((node, status)) if status.restarts > 0 => {
-            format!("restarting after a failure: see the log of node {node}")
-        }
-        Some(_) => "starting, or waiting for the election of its node".to_owned(),
-        None => NOT_RUNNING.to_owned(),
-    };
-    ("waiting", problem)
 }
 
 /// Describes where a pipe (built-in connector) reads from and where it writes to.
@@ -118,7 +95,8 @@ pub async fn list(admin: &Admin) -> Result<Vec<PipeSummary>, Failure> {
 /// class groups events by log level, such as all errors.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClassCounts {
-    pipe: String,
+    /// The name of the pipe.
+    pub pipe: String,
     node: String,
     class: String,
     written: u64,
@@ -179,6 +157,9 @@ pub struct PipeDetails {
     pub problem: String,
     /// The settings of the pipe (built-in connector), with secrets hidden.
     pub settings: BTreeMap<String, String>,
+    /// The further settings that the pipe's edition gives it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub edition_settings: BTreeMap<&'static str, &'static str>,
     /// The principal whose permissions the pipe has. `None` if it has those of the node.
     pub owner: Option<String>,
     /// The dead-letter topic.
@@ -187,6 +168,10 @@ pub struct PipeDetails {
     pub nodes: Vec<NodeStatus>,
     /// The pipe's event counts, by node and by event class (a group of log levels).
     pub counts: Vec<ClassCounts>,
+    /// The pipe's totals over all nodes.
+    pub activity: PipeActivity,
+    /// The tables that the pipe captures or copies.
+    pub tables: Vec<PipeTable>,
     /// Descriptions of where the pipe (built-in connector) reads from and where it writes to.
     #[serde(skip)]
     pub endpoints: (String, String),
@@ -256,7 +241,10 @@ pub async fn explain(admin: &Admin, name: &str) -> Result<Explanation, Failure> 
     let pipe = Pipe::parse(name, &definition.settings, kinds).map_err(Failure::failed)?;
     let (overall, problem) = overall_state(&state, name);
     let hint = (problem == NOT_RUNNING).then_some(NOT_RUNNING_HINT);
+    let tables = Box::pin(tables::of_pipe(admin, &state, &pipe)).await;
     state.statuses.retain(|(pipe, _), _| pipe == name);
+    let mut activity = activity(&state, &pipe);
+    activity.lag = lag(admin, &pipe).await;
     let nodes = statuses(&state, name).into_iter().map(|(node, status)| NodeStatus {
         node: node.to_owned(),
         state: status.state.clone(),
@@ -270,10 +258,15 @@ pub async fn explain(admin: &Admin, name: &str) -> Result<Explanation, Failure> 
         state: overall,
         problem,
         settings: pipe.shown(),
+        edition_settings: UserSettings::of_pipe(&pipe.settings)
+            .map(|it| it.added())
+            .unwrap_or_default(),
         owner: state.owners.get(name).map(|it| it.owner.principal.clone()),
         errors_topic: pipe.errors.to_string(),
         nodes: nodes.collect(),
         counts: counts(&state),
+        activity,
+        tables,
         endpoints: endpoints(&pipe),
         hint,
     })))

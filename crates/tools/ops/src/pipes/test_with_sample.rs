@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use keld_client::Admin;
-use keld_pipes::{Item, Payload, Pipe, PipeDirection};
+use keld_pipes::{Item, Pipe, PipeDirection};
 use serde::Serialize;
 
 use super::config_store::Pipes;
@@ -85,7 +85,7 @@ pub async fn test_sample(
             let topic = pipe.consumed_topics().next().map(str::to_owned).ok_or_else(|| {
                 Failure::failed("`from` has only patterns").with_hint("enter a sample")
             })?;
-            newest_items(admin, &topic).await?
+            newest_items(admin, &pipe, &topic).await?
         }
         _ => {
             let now_ns = env.clock.wall_ms().saturating_mul(1_000_000);
@@ -106,25 +106,20 @@ pub async fn test_sample(
     env.block("test a pipe", work).await.ok_or_else(Failure::task_lost)
 }
 
-pub(super) async fn newest_items(admin: &Admin, topic: &str) -> Result<Vec<Item>, Failure> {
+pub(super) async fn newest_items(
+    admin: &Admin,
+    pipe: &Pipe,
+    topic: &str,
+) -> Result<Vec<Item>, Failure> {
     let query = RecordQuery {
         topic: topic.to_owned(),
         from: "newest".to_owned(),
         count: NEWEST_RECORDS,
         ..RecordQuery::default()
     };
-    let records = Records::open(admin.client(), &query).await?.decoded_page().await?;
-    let items = records.into_iter().map(|record| Item {
-        topic: topic.to_owned(),
-        partition: record.partition.partition.get(),
-        offset: record.offset.get(),
-        timestamp_ms: record.timestamp,
-        key: record.key,
-        value: record.value.map_or(Payload::Nothing, Payload::Bytes),
-        headers: record.headers.into_iter().map(|it| (it.key, it.value)).collect(),
-        ..Item::default()
-    });
-    Ok(items.collect())
+    let records = Records::open(admin.client(), &query).await?.stored_page().await?;
+    let items = Box::pin(keld_connect::decode_sample(admin.client(), pipe, records)).await;
+    items.map_err(|error| Failure::failed(error.to_string()))
 }
 
 fn shorten(Trace { steps, destination, outcome }: Trace) -> TestedRecord {

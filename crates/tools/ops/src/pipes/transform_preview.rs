@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use keld_pipes::{Classes, Item, LookupTables, Payload, Pipe, PipeDirection};
+use keld_pipes::{Classes, Item, LookupTables, Pipe, PipeDirection};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
@@ -71,14 +71,11 @@ pub(super) fn trace_within(
 ) -> Trace {
     let mut steps = vec![TraceStep { step: String::new(), text: item.text().into_owned() }];
     let mut destination = BTreeMap::new();
-    // As in `Pipe::carry`, a tombstone reaches the target topic unchanged.
-    let keeps_value = item.value == Payload::Nothing && pipe.target_topic().is_some();
-    for step in &pipe.steps {
+    let carried = latest.run_steps(&mut item, &pipe.steps, |_, step, item| {
         if steps.last().is_some_and(|input| input.text.len() > bytes_max) {
-            return Trace { steps, destination, outcome: TraceOutcome::TooLarge };
+            return Err(TraceOutcome::TooLarge);
         }
-        let is_skipped = keeps_value && step.changes_value();
-        let result = if is_skipped { Ok(true) } else { step.apply(&mut item, latest) };
+        let result = step.apply(item, latest);
         let text = match &result {
             Ok(true) => match (step.subject().and(latest.schema.as_ref()), item.bytes()) {
                 (Some(schema), Some(bytes)) => {
@@ -90,12 +87,14 @@ pub(super) fn trace_within(
             Err(reason) => format!("goes to {}: {reason}", pipe.errors),
         };
         steps.push(TraceStep { step: step.text.clone(), text });
-        match result {
-            Ok(true) => {}
-            Ok(false) => return Trace { steps, destination, outcome: TraceOutcome::Dropped },
-            Err(_) => return Trace { steps, destination, outcome: TraceOutcome::DeadLetter },
-        }
+        result.map_err(|_| TraceOutcome::DeadLetter)
+    });
+    match carried {
+        Ok(true) => {}
+        Ok(false) => return Trace { steps, destination, outcome: TraceOutcome::Dropped },
+        Err(outcome) => return Trace { steps, destination, outcome },
     }
+
     match &pipe.way {
         PipeDirection::In { .. } => {
             let class = pipe.class_of(classes, &item);

@@ -48,7 +48,7 @@ pub async fn new_pipe_warnings(admin: &Admin, new: &NewPipe) -> Vec<Note> {
     let items = match first {
         Some(topic) if can_be_tried => {
             // The topic may not exist yet.
-            newest_items(admin, topic).await.unwrap_or_default()
+            newest_items(admin, &pipe, topic).await.unwrap_or_default()
         }
         _ => Vec::new(),
     };

@@ -155,7 +155,11 @@ impl Export {
             {
                 continue;
             }
-            let (record, is_decoded) = self.source.renderer.try_decode(record).await;
+            let (record, is_decoded) = self
+                .source
+                .renderer
+                .try_decode(record, matches!(self.format, ExportFormat::Csv))
+                .await;
             let cells = Cells::of(&record);
             text.push_str(&self.format.line(&record, &cells, &self.columns));
             let lacks_fields =

@@ -16,7 +16,7 @@ use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::command_error::Failure;
-use crate::schema_serde::schema_headers;
+use crate::schema_serde::{WRAPPER_START, has_type_header, schema_headers};
 use crate::search::{ScannedFetch, Search, scan_range};
 use crate::shared_arguments::topic_name;
 use crate::start_positions::{Bounds, Start, decode_cursor, described, encode_cursor};
@@ -179,9 +179,18 @@ impl Source {
                 found: VecDeque::new(),
             };
             for record in self.scan_window(sample).await?.0.found {
+                if has_type_header(&record) {
+                    return Ok(Encoding::Schema);
+                }
+                let value = record.value.as_deref().unwrap_or_default();
+                if value.starts_with(WRAPPER_START)
+                    || keld_pipes::postgres::event_field_names(value).is_some()
+                {
+                    encoding = Encoding::ChangeEvents;
+                }
                 let headers = schema_headers(&record);
                 for (data, header) in [&record.key, &record.value].into_iter().zip(headers) {
-                    match self.renderer.read(data.as_ref(), header.as_deref(), false).await {
+                    match self.renderer.read(data.as_ref(), header.as_deref(), None).await {
                         Some(Ok(_)) => return Ok(Encoding::Schema),
                         Some(Err(reason)) => encoding = Encoding::Undecodable(reason),
                         None => {}
@@ -267,7 +276,8 @@ impl Records {
         if let Some(search) = search.map(Arc::new) {
             // The raw bytes of a schema-encoded value do not contain its numbers as text.
             let is_encoded = query.formats.iter().any(Option::is_some)
-                || (!query.is_raw && source.sample_encoding(&parts).await? == Encoding::Schema);
+                || (!query.is_raw
+                    && source.sample_encoding(&parts).await?.hides_types(search.has_times()));
             match is_encoded {
                 true => source.in_text = Some(search),
                 false => source.search = search,
@@ -288,7 +298,13 @@ impl Records {
     /// Returns the next chunk of matching records with the scan's progress, or `None` once the page
     /// of results is complete. A chunk may have no records.
     pub async fn next(&mut self) -> Result<Option<RecordChunk>, Failure> {
-        let Some(found) = self.advance().await? else { return Ok(None) };
+        let Some(found) = self.advance().await? else {
+            // An empty result must not hide that the records could not be tested.
+            if self.remaining == self.source.count {
+                self.source.in_text.as_ref().unwrap_or(&self.source.search).check_decided()?;
+            }
+            return Ok(None);
+        };
         let mut records = Vec::new();
         for record in found {
             records.push(self.source.renderer.json(record).await);
@@ -304,14 +320,11 @@ impl Records {
         }))
     }
 
-    /// Reads one whole page of the query's results, and decodes the records with their Schema
-    /// Registry schemas.
-    pub(crate) async fn decoded_page(mut self) -> Result<Vec<ConsumerRecord>, Failure> {
+    /// Reads one whole page of the query's results, as they are stored.
+    pub(crate) async fn stored_page(mut self) -> Result<Vec<ConsumerRecord>, Failure> {
         let mut page = Vec::new();
         while let Some(found) = self.advance().await? {
-            for record in found {
-                page.push(self.source.renderer.try_decode(record).await.0);
-            }
+            page.extend(found);
         }
         Ok(page)
     }
@@ -385,11 +398,22 @@ impl Records {
 pub enum Encoding {
     /// No sampled key or value starts with a schema ID.
     Plain,
-    /// At least one sampled key or value was decoded with a registered schema.
+    /// At least one sampled key or value was decoded with a registered schema, or has its types in a
+    /// header.
     Schema,
+    /// The values are change events of Keld's sources or have Kafka Connect's wrapper, so their
+    /// times are counts.
+    ChangeEvents,
     /// Some sampled keys or values start with a schema ID, but could not be decoded, for the given
     /// reason.
     Undecodable(String),
+}
+
+impl Encoding {
+    /// Whether a search must decode each record, instead of scanning the stored bytes.
+    pub fn hides_types(&self, needs_times: bool) -> bool {
+        *self == Self::Schema || (*self == Self::ChangeEvents && needs_times)
+    }
 }
 
 /// Samples a topic's newest records to determine whether they are encoded with Schema Registry

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use keld_client::{Client, ConsumerRecord};
-use keld_schemas::{Framed, FramingError, LogicalFields, SchemaId, SchemalessFormat};
+use keld_schemas::{Framed, FramingError, Node, Readable, SchemaId, SchemalessFormat, TypeTree};
 use keld_types::IsolationLevel;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use super::columns::{Cells, Column};
 use super::masking::mask;
 use crate::json_record::{self, Binary};
-use crate::schema_serde::{Decoded, Schemas, ValueFormat, schema_headers};
+use crate::schema_serde::{Decoded, Schemas, ValueFormat, WRAPPER_START, schema_headers};
 use crate::search::Search;
 
 /// The maximum number of characters that the record browser shows in one column of a record.
@@ -44,6 +44,8 @@ pub struct RecordQuery {
     /// Whether to return keys and values as they are stored, without decoding them with their
     /// Schema Registry schema.
     pub is_raw: bool,
+    /// Whether decimals are shown as numbers, times in ISO 8601 and bytes in Base64.
+    pub is_readable: bool,
     /// The formats of the key and of the value, if they are binary without a schema.
     pub formats: [Option<SchemalessFormat>; 2],
     /// The names of the JSON fields and headers to hide. Searches see them nevertheless.
@@ -109,6 +111,7 @@ pub fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
 pub(super) struct RecordRenderer {
     /// The cache of schemas for decoding keys and values. `None` if records are shown raw.
     schemas: Option<Mutex<SchemaCache>>,
+    is_readable: bool,
     formats: [Option<SchemalessFormat>; 2],
     masked_fields: Vec<String>,
     bytes_max: usize,
@@ -130,6 +133,7 @@ impl RecordRenderer {
         let known = |schemas| Mutex::new(SchemaCache { schemas, missing: BTreeSet::new() });
         Self {
             schemas: schemas.map(known),
+            is_readable: query.is_readable,
             formats: query.formats,
             masked_fields: query.masked_fields.clone(),
             bytes_max: query.bytes_max,
@@ -143,7 +147,7 @@ impl RecordRenderer {
         &self,
         data: Option<&Bytes>,
         header: Option<&[u8]>,
-        is_tested: bool,
+        search: Option<(&Search, &str)>,
     ) -> Option<Result<Decoded, String>> {
         let (schemas, data) = (self.schemas.as_ref()?, data?);
         let id = match Framed::detect(data, header) {
@@ -157,7 +161,10 @@ impl RecordRenderer {
         if let Some(id) = id.filter(|id| known.missing.contains(id)) {
             return Some(Err(not_known(id)));
         }
-        let decoded = known.schemas.decode(data, header, is_tested).await;
+        let decoded = match search {
+            Some((search, topic)) => known.schemas.decode_for(search, topic, data, header).await,
+            None => known.schemas.decode(data, header, false).await,
+        };
         Some(decoded.map_err(|failure| {
             known.missing.extend(id.filter(|id| failure.message() == not_known(*id)));
             failure.message().to_owned()
@@ -170,16 +177,11 @@ impl RecordRenderer {
         format: Option<SchemalessFormat>,
         data: Option<&Bytes>,
         header: Option<&[u8]>,
-        is_tested: bool,
+        search: Option<(&Search, &str)>,
     ) -> Option<Result<Decoded, String>> {
-        let Some(format) = format else { return self.read(data, header, is_tested).await };
+        let Some(format) = format else { return self.read(data, header, search).await };
         let text = format.to_text(data?).map_err(|error| error.to_string());
-        Some(text.map(|text| Decoded {
-            id: 0,
-            schema: None,
-            text,
-            types: LogicalFields::default(),
-        }))
+        Some(text.map(|text| Decoded { id: 0, text, types: TypeTree::Unknown }))
     }
 
     /// Whether `record` matches `search` once its key and value are decoded, where that is possible.
@@ -189,8 +191,15 @@ impl RecordRenderer {
     }
 
     /// Decodes and masks the key and the value, and returns whether every encoded part was decoded.
-    pub(super) async fn try_decode(&self, record: ConsumerRecord) -> (ConsumerRecord, bool) {
-        let (mut record, is_decoded, _) = self.decode(record, None).await;
+    pub(super) async fn try_decode(
+        &self,
+        record: ConsumerRecord,
+        is_for_csv: bool,
+    ) -> (ConsumerRecord, bool) {
+        let (mut record, is_decoded, types) = self.decode(record, None).await;
+        if is_for_csv {
+            self.present(&mut record, &types);
+        }
         mask(&mut record, &self.masked_fields);
         (record, is_decoded)
     }
@@ -199,30 +208,57 @@ impl RecordRenderer {
         &self,
         mut record: ConsumerRecord,
         search: Option<&Search>,
-    ) -> (ConsumerRecord, bool, LogicalFields) {
-        let is_tested = search.is_some();
+    ) -> (ConsumerRecord, bool, [TypeTree; 2]) {
         let topic = record.partition.topic.clone();
         let mut is_decoded = true;
-        let mut types = LogicalFields::default();
+        let mut all_types =
+            self.recorded_types(&record, search.is_some_and(Search::has_times)).await;
         let headers = schema_headers(&record);
         let parts = [&mut record.key, &mut record.value].into_iter().zip(headers);
-        for ((data, header), format) in parts.zip(self.formats) {
-            match self.read_as(format, data.as_ref(), header.as_deref(), is_tested).await {
-                Some(Ok(mut decoded)) => {
-                    if let (Some(schemas), Some(search)) = (&self.schemas, search) {
-                        let mut known = schemas.lock().await;
-                        let completed =
-                            known.schemas.complete(search, topic.as_str(), &mut decoded);
-                        is_decoded &= completed.await.is_ok();
-                    }
+        for (((data, header), format), types) in parts.zip(self.formats).zip(&mut all_types) {
+            match self
+                .read_as(format, data.as_ref(), header.as_deref(), search.zip(Some(topic.as_str())))
+                .await
+            {
+                Some(Ok(decoded)) => {
                     *data = Some(decoded.text.into());
-                    types.merge(decoded.types);
+                    *types = decoded.types;
                 }
                 Some(Err(_)) => is_decoded = false,
                 None => {}
             }
         }
-        (record, is_decoded, types)
+        (record, is_decoded, all_types)
+    }
+
+    /// After a failed lookup, a time stays a count, and a condition on it reports that.
+    async fn recorded_types(&self, record: &ConsumerRecord, needs_times: bool) -> [TypeTree; 2] {
+        let Some(known) = &self.schemas else { return Default::default() };
+        let mut known = known.lock().await;
+        known
+            .schemas
+            .recorded_types(record, needs_times || self.is_readable)
+            .await
+            .unwrap_or_default()
+    }
+
+    /// Gives the decoded `record` its readable form if the query asks for it, and else only its
+    /// decimals. Kafka Connect's wrapper stays, because a column's path may name it.
+    fn present(&self, record: &mut ConsumerRecord, types: &[TypeTree; 2]) {
+        let scope = if self.is_readable { Readable::All } else { Readable::Decimals };
+        for (data, types) in [&mut record.key, &mut record.value].into_iter().zip(types) {
+            if let Some(data) = data.as_mut().filter(|_| self.schemas.is_some())
+                && (types.has_leaves() || data.starts_with(WRAPPER_START))
+                && let Ok(value) = serde_json::from_slice(data)
+            {
+                let wrapped = TypeTree::of_wrapper(&value);
+                let readable = Node { value: &value, types: wrapped.as_ref().unwrap_or(types) }
+                    .to_readable(scope);
+                if readable != value {
+                    *data = readable.to_string().into();
+                }
+            }
+        }
     }
 
     /// The record as JSON.
@@ -230,12 +266,15 @@ impl RecordRenderer {
         let mut notes: Vec<(String, Value)> = Vec::new();
         let [key_header, value_header] = schema_headers(&record);
         let [key_format, value_format] = self.formats;
-        for (name, data, header, format) in [
-            ("key", &mut record.key, key_header, key_format),
-            ("value", &mut record.value, value_header, value_format),
+        let mut all_types = self.recorded_types(&record, false).await;
+        let [key_types, value_types] = &mut all_types;
+        for (name, data, header, format, part_types) in [
+            ("key", &mut record.key, key_header, key_format, key_types),
+            ("value", &mut record.value, value_header, value_format, value_types),
         ] {
-            match self.read_as(format, data.as_ref(), header.as_deref(), false).await {
-                Some(Ok(Decoded { id, text, .. })) => {
+            match self.read_as(format, data.as_ref(), header.as_deref(), None).await {
+                Some(Ok(Decoded { id, text, types })) => {
+                    *part_types = types;
                     let id = Some(id).filter(|_| format.is_none());
                     notes.extend(id.map(|id| (format!("{name}_schema"), json!(id))));
                     *data = Some(text.into());
@@ -243,6 +282,9 @@ impl RecordRenderer {
                 Some(Err(reason)) => notes.push((format!("{name}_problem"), json!(reason))),
                 None => {}
             }
+        }
+        if self.is_readable {
+            self.present(&mut record, &all_types);
         }
         if mask(&mut record, &self.masked_fields) {
             notes.push(("is_masked".to_owned(), json!(true)));

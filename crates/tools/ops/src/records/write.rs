@@ -27,6 +27,8 @@ pub struct WrittenRecord {
     partition: i32,
     offset: i64,
     timestamp: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 /// Produces one record, given as a line in the format of `keld produce -J`.
@@ -41,6 +43,7 @@ pub async fn write_record(
         json_record::read(line, &topic).map_err(|error| Failure::usage(error.to_string()))?;
     let mut record = read.record;
     record.partition = read.partition;
+    let mut warning = None;
     let parts =
         [("key", encoding.key, &mut record.key), ("value", encoding.value, &mut record.value)];
     for (part, is_encoded, data) in parts {
@@ -48,6 +51,7 @@ pub async fn write_record(
             && let Some(mut schemas) = Schemas::new(client, ValueFormat::Auto)
         {
             *data = schemas.written(ValueFormat::Auto, &format!("{topic}-{part}"), data).await?;
+            warning = warning.or(schemas.warning().map(str::to_owned));
         }
     }
     let config = ProducerConfig {
@@ -63,5 +67,13 @@ pub async fn write_record(
         partition: written.partition.partition.get(),
         offset: written.offset.get(),
         timestamp: written.timestamp,
+        warning,
     })
+}
+
+/// An example of the JSON that the latest schema of `subject` accepts, if the subject has a schema.
+pub async fn template(client: &Client, subject: &str) -> Result<Option<String>, Failure> {
+    let mut schemas = keld_client::Schemas::new(client);
+    let Some(id) = schemas.latest(subject).await? else { return Ok(None) };
+    Ok(Some(schemas.schema(id).await?.template().to_text()))
 }

@@ -19,6 +19,7 @@ use super::request::{RestoreRequest, SCHEMAS_TOPIC};
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::share_starts;
 
 /// How long a restore waits for a partition to get a leader, or for a broker to apply a metadata
 /// change.
@@ -68,6 +69,9 @@ impl Restore<'_> {
             let (label, total) = ("restoring offsets", self.plan.groups.len() as u64);
             monitor.progress(PhaseProgress { label, done, total, bytes: None });
             self.commit_offsets(group).await?;
+        }
+        for group in &self.plan.share_groups {
+            self.set_start_offsets(group).await?;
         }
         self.make_writable().await?;
         match self.request.take_over && self.plan.prefix_owner.is_some() {
@@ -234,6 +238,19 @@ impl Restore<'_> {
                 "cannot restore the offsets of group {id}: {reason}"
             ))
             .with_hint(format!("fix that or add --no-offsets, {RUN_AGAIN}")));
+        }
+        Ok(())
+    }
+
+    async fn set_start_offsets(&self, group: &GroupOffsets) -> Outcome {
+        let id = GroupId::new(group.group.as_str());
+        for topic in self.unfinished() {
+            let offsets = group.offsets.iter().filter(|it| it.topic == topic.source_id);
+            let starts = offsets.map(|it| (it.partition, it.offset)).collect();
+            let name = TopicName::new(topic.name.as_str());
+            share_starts::set(self.admin, &id, &name, &starts).await.map_err(|failure| {
+                failure.with_hint(format!("stop its consumers or add --no-offsets, {RUN_AGAIN}"))
+            })?;
         }
         Ok(())
     }

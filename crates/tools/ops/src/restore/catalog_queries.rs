@@ -43,6 +43,20 @@ pub(crate) async fn versions(
     }
 }
 
+/// Lists the store's directories of the deleted copies and sources of `topics`.
+pub(crate) async fn related_backups(
+    admin: &Admin,
+    broker: BrokerId,
+    topics: Vec<Id>,
+    monitor: &mut dyn Monitor,
+) -> Result<Vec<String>, Failure> {
+    match ask_if_known(admin, broker, &CatalogQuery::RelatedBackups(topics), monitor).await? {
+        Some(CatalogResponse::RelatedBackups(locations)) => Ok(locations),
+        // An earlier release gives copies no lineage.
+        _other => Ok(Vec::new()),
+    }
+}
+
 /// Fails unless the cluster of `broker` owns the store's prefix.
 pub(crate) async fn check_owner(
     admin: &Admin,
@@ -76,7 +90,7 @@ async fn upload(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<String>,
                 let hint = "upgrade it, or write only the catalog with --catalog-only";
                 result = result.and(Err(Failure::failed(message).with_hint(hint)));
             }
-            Err(failure) => result = result.and(Err(failure)),
+            Err(failure) => result = result.and(Err(with_catalog_only_hint(failure))),
         }
     }
     result?;
@@ -88,6 +102,15 @@ async fn upload(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<String>,
             .with_hint("see `keld cluster health`, then run the same command again"));
     }
     Ok(BTreeSet::from_iter(all.local_topics).into_iter().collect())
+}
+
+fn with_catalog_only_hint(failure: Failure) -> Failure {
+    let hint = "--catalog-only, the default of --edition 3, writes the catalog without uploading";
+    let hint = match &failure {
+        Failure::Failed { hint: Some(first), .. } => format!("{first}; {hint}"),
+        _ => hint.to_owned(),
+    };
+    failure.with_hint(hint)
 }
 
 /// Makes every broker write its part of the restore catalog to the object store now. The catalog

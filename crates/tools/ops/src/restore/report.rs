@@ -122,7 +122,7 @@ impl RestoreReport {
             source: plan.source.clone(),
             mark_ms: plan.mark_ms,
             topics: plan.topics.iter().map(topic).collect(),
-            groups: plan.groups.len(),
+            groups: plan.groups.len() + plan.share_groups.len(),
             acls: plan.acls.len(),
             settings: settings.brokers.len() + of_groups + quotas,
             warnings,

@@ -1,6 +1,6 @@
 //! Finds insecure node configs and overly broad ACLs.
 
-use keld_config::{AuthorizationConfig, ClientAuth, Listener, NodeConfig};
+use keld_config::{AuthorizationConfig, ClientAuth, Listener, NodeConfig, acl_gaps};
 use keld_security::acl::{Acl, AclOperation, Permission, ResourceType, WILDCARD};
 use keld_types::Principal;
 use serde::Serialize;
@@ -139,6 +139,15 @@ pub(super) fn node(config: &NodeConfig, acls: Option<&[Acl]>) -> Vec<Finding> {
         });
     }
     findings.extend(broad_permissions(config));
+
+    let entries = acls.unwrap_or_default().iter().map(|acl| (&*acl.principal, &*acl.host));
+    findings.extend(acl_gaps(config, entries).into_iter().map(|gap| Finding {
+        level: Level::Warning,
+        open: format!("data behind {}", gap.acls),
+        to: gap.clients.to_owned(),
+        may: "bypass those ACLs".to_owned(),
+        remedy: format!("# keld.edition=5 includes:\n{}", gap.remedy),
+    }));
     findings
 }
 
@@ -165,11 +174,7 @@ fn broad_permissions(config: &NodeConfig) -> Vec<Finding> {
         });
     }
 
-    let listeners = config.protection.listeners.values().filter_map(|it| it.sasl.as_ref());
-    let mut with_tokens = listeners.filter(|it| it.mechanisms.iter().any(|it| it == "OAUTHBEARER"));
-    if with_tokens.any(|sasl| !sasl.tokens.has_strict_claims)
-        || config.console_oidc.as_ref().is_some_and(|oidc| !oidc.has_strict_claims)
-    {
+    if config.has_lax_claims() {
         findings.push(Finding {
             level: Level::Note,
             open: "what ACLs grant to a group or an email address".to_owned(),

@@ -14,9 +14,6 @@ use crate::shared_arguments::{meant, topic_name};
 use crate::shared_reports::{Done, Partial};
 use crate::text_formatting::plural;
 
-/// The config source of a topic-level override in `DescribeConfigs`.
-const TOPIC_OVERRIDE: i8 = 1;
-
 /// Validates topic names.
 pub fn names(names: &[String]) -> Result<Vec<TopicName>, Failure> {
     names.iter().map(|name| topic_name(name)).collect()
@@ -179,7 +176,7 @@ pub async fn overrides(
     let mut overrides = BTreeMap::new();
     for entries in admin.describe_configs(&[resource], false, false).await?.into_values() {
         let entries = entries.map_err(|error| Failure::of_topic(topic, &error))?.into_iter();
-        let own = entries.filter(|entry| entry.source == TOPIC_OVERRIDE);
+        let own = entries.filter(keld_client::ConfigEntry::is_topic_override);
         overrides.extend(own.map(|entry| (entry.name, entry.value)));
     }
     Ok(overrides)

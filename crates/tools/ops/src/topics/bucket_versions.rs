@@ -6,6 +6,7 @@ use keld_diagnostics::FaultKind;
 use keld_types::{BrokerId, TopicName};
 
 use super::deleted;
+use super::relations::PurgeScope;
 use crate::command_error::Failure;
 use crate::progress_reporter::Monitor;
 use crate::restore;
@@ -14,13 +15,13 @@ use crate::text_formatting::{grouped_plural, human_bytes};
 /// A query is a config name of at most 32,767 bytes, and a topic takes up to 280 of them.
 const TOPICS_PER_QUERY: usize = 100;
 
-/// Describes what a purge of `names` leaves in the brokers' store. `None` if they have none, or
-/// own a directory.
+/// Describes what a purge of `scope` leaves in the brokers' store. `None` if they have none, or
+/// own a directory in which nothing stays.
 ///
 /// Call it before the purge, because the brokers then forget where the topics' objects are.
 pub async fn describe(
     admin: &Admin,
-    names: &[TopicName],
+    scope: &PurgeScope,
     monitor: &mut dyn Monitor,
 ) -> Option<String> {
     let metadata = admin.client().refresh_topics(std::iter::empty(), false).await.ok()?;
@@ -33,6 +34,7 @@ pub async fn describe(
 
     // The query would claim a store that is not in use, and wait for one that is down.
     let is_used = store.restore_point.is_some() || !status.partitions.is_empty();
+    let is_up = store.fault.is_none();
     let obstacle = match store.fault {
         Some(fault) => matches!(fault.kind, FaultKind::ForeignPrefix | FaultKind::WrongStore)
             .then_some(fault.message),
@@ -41,6 +43,12 @@ pub async fn describe(
             failure.map(|failure| failure.message().to_owned())
         }
         None => None,
+    };
+    let topics: Vec<(String, Id)> =
+        scope.topics.iter().map(|(name, id)| (name.clone(), Id::from(*id))).collect();
+    let obstacle = match obstacle {
+        None if is_used && is_up => related_backups(admin, broker, &topics, monitor).await,
+        other => other,
     };
     let warning = obstacle
         .map(|cause| format!("warning: the topic's records may stay in the object store: {cause}"));
@@ -52,12 +60,13 @@ pub async fn describe(
         "note: the brokers delete the topic's objects in {location}, if it has any, in the \
          background"
     );
-    match count(admin, names, monitor).await {
+    match count_by_id(admin, &topics, monitor).await {
         Ok(directories) if directories.is_empty() => {
             text.push_str("; the bucket keeps no old versions of them");
         }
         Ok(directories) => {
-            for DirectoryVersions { location, versions, bytes } in directories {
+            for DirectoryVersions { location, versions, bytes, noncurrent } in directories {
+                let versions = versions.max(noncurrent.unwrap_or(0));
                 let versions = grouped_plural(versions, "object version");
                 let size = human_bytes(bytes);
                 text.push_str(&format!(
@@ -76,8 +85,26 @@ pub async fn describe(
     Some(text)
 }
 
+/// Names the directories of the deleted copies and sources of `topics`, if there are any.
+async fn related_backups(
+    admin: &Admin,
+    broker: BrokerId,
+    topics: &[(String, Id)],
+    monitor: &mut dyn Monitor,
+) -> Option<String> {
+    // The purge refuses more, and so many fit in one query.
+    let ids = topics.iter().take(deleted::PURGE_TOPICS_MAX).map(|it| it.1).collect();
+    match restore::related_backups(admin, broker, ids, monitor).await {
+        Ok(locations) if locations.is_empty() => None,
+        Ok(locations) => {
+            Some(format!("a deleted copy or source has objects in {}", locations.join(", ")))
+        }
+        Err(failure) => Some(failure.message().to_owned()),
+    }
+}
+
 /// Counts the versions of the live and the deleted topics that have one of the `names`.
-async fn count(
+pub(super) async fn count(
     admin: &Admin,
     names: &[TopicName],
     monitor: &mut dyn Monitor,
@@ -93,6 +120,14 @@ async fn count(
     }
 
     topics.retain(|(name, _)| names.iter().any(|named| named.as_str() == name));
+    count_by_id(admin, &topics, monitor).await
+}
+
+async fn count_by_id(
+    admin: &Admin,
+    topics: &[(String, Id)],
+    monitor: &mut dyn Monitor,
+) -> Result<Vec<DirectoryVersions>, Failure> {
     let mut directories: Vec<DirectoryVersions> = Vec::new();
     for some in topics.chunks(TOPICS_PER_QUERY) {
         directories.extend(restore::versions(admin, some.to_vec(), monitor).await?);

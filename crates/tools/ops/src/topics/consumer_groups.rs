@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use keld_client::{Admin, ConfigResourceType, GroupListing};
 use keld_config::GROUP_COUNT_QUERY;
-use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
+use keld_types::{ErrorCode, TopicName, TopicPartition};
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use keld_wire::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
+use keld_wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use keld_wire::messages::{DescribeConfigsRequest, OffsetFetchRequest};
 use serde::Serialize;
 
@@ -51,7 +52,7 @@ pub async fn list(admin: &Admin, topic: &TopicName) -> Result<Vec<TopicReader>, 
     {
         return Err(Failure::of_topic(topic, &error));
     }
-    let describe = |Reader { group, members, partitions, lag }| TopicReader {
+    let describe = |Reader { group, members, partitions, lag, .. }| TopicReader {
         group: group.group.as_str().to_owned(),
         group_type: group.group_type.to_lowercase(),
         state: group.state,
@@ -105,6 +106,8 @@ pub(super) struct Reader {
     pub(super) group: GroupListing,
     /// The number of the group's members that have partitions of the topic assigned.
     pub(super) members: usize,
+    /// Whether the group has members, with or without partitions of the topic.
+    pub(super) is_running: bool,
     partitions: usize,
     /// The group's lag on the topic, in offsets. `None` if the brokers do not report it.
     lag: Option<i64>,
@@ -120,7 +123,7 @@ type Committed = BTreeMap<i32, i64>;
 pub(super) async fn find(admin: &Admin, topic: &TopicName) -> Result<Vec<Reader>, Failure> {
     let groups = admin.list_groups(&[], &[]).await?;
     let bounds = bounds(admin, topic).await?;
-    let committed = committed(admin, topic, &bounds, &groups).await?;
+    let committed = committed(admin, topic, &groups).await?;
     let (bounds, committed) = (&bounds, &committed);
     let asked = stream::iter(groups).map(|group| async move {
         match group.group_type.to_lowercase().as_str() {
@@ -149,11 +152,7 @@ pub(super) async fn hidden_groups_warning(
     };
     let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
 
-    let client = admin.client();
-    let broker = client.metadata().brokers.keys().next().copied();
-    let broker = broker.ok_or_else(|| Failure::failed("no broker is available"))?;
-    let timeout = client.config().request_timeout;
-    let response = client.call_broker(broker, request, BATCHED_VERSION, timeout).await?;
+    let response = admin.client().call_any_up_to(request, BATCHED_VERSION).await?;
     let is_denied =
         response.groups.iter().any(|it| it.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED);
     Ok(is_denied.then(|| {
@@ -179,12 +178,9 @@ pub(super) async fn hidden_group_count(
     let request =
         DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
 
-    let client = admin.client();
-    let timeout = client.config().request_timeout;
-    let brokers: Vec<BrokerId> = client.metadata().brokers.keys().copied().collect();
+    let responses = admin.client().call_every_broker(request, i16::MAX, |_, _| Ok(())).await?;
     let mut total = 0_usize;
-    for broker in brokers {
-        let response = client.call_broker(broker, request.clone(), i16::MAX, timeout).await?;
+    for response in responses.into_values() {
         let entry = response.results.first().and_then(|result| result.configs.first());
         let count = entry.and_then(|entry| entry.value.as_deref()?.parse::<usize>().ok());
         let Some(count) = count else { return Ok(None) };
@@ -198,37 +194,66 @@ pub(super) async fn hidden_group_count(
 async fn committed(
     admin: &Admin,
     topic: &TopicName,
-    bounds: &Bounds,
     groups: &[GroupListing],
 ) -> Result<BTreeMap<String, Committed>, Failure> {
-    let (client, mut found) = (admin.client(), BTreeMap::new());
-    let timeout = client.config().request_timeout;
-    let brokers: Vec<BrokerId> = client.metadata().brokers.keys().copied().collect();
+    let mut found = BTreeMap::new();
+    for group in fetch_offsets(admin, topic, groups, false).await? {
+        let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+        let known = partitions.filter(|partition| partition.committed_offset >= 0);
+        let own: Committed = known.map(|it| (it.partition_index, it.committed_offset)).collect();
+        if !own.is_empty() {
+            found.insert(group.group_id.to_string(), own);
+        }
+    }
+    Ok(found)
+}
+
+/// A group for which an open transaction has offsets in `topic`. It may have no committed ones.
+pub(super) async fn with_pending_offsets(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<Option<String>, Failure> {
+    admin.client().topic(topic, false).await?;
+    let groups = admin.list_groups(&[], &[]).await?;
+
+    let pending = fetch_offsets(admin, topic, &groups, true).await?.into_iter().find(|group| {
+        let mut partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.any(|it| it.error_code == ErrorCode::UNSTABLE_OFFSET_COMMIT)
+    });
+    Ok(pending.map(|group| group.group_id.to_string()))
+}
+
+async fn fetch_offsets(
+    admin: &Admin,
+    topic: &TopicName,
+    groups: &[GroupListing],
+    require_stable: bool,
+) -> Result<Vec<OffsetFetchResponseGroup>, Failure> {
+    let client = admin.client();
+    let mut found = Vec::new();
+    // Includes the partitions without a leader, whose lag is unknown.
+    let metadata = client.metadata();
+    let count = metadata.topics.get(topic).map_or(0, |it| it.partitions.len());
+    let indexes: Vec<i32> = (0..).take(count).collect();
+
     for groups in groups.chunks(GROUPS_MAX) {
         let wanted = groups.iter().map(|group| OffsetFetchRequestGroup {
             group_id: group.group.as_str().into(),
             topics: Some(vec![OffsetFetchRequestTopics {
                 name: topic.as_str().into(),
-                partition_indexes: bounds.keys().copied().collect(),
+                partition_indexes: indexes.clone(),
                 ..OffsetFetchRequestTopics::default()
             }]),
             ..OffsetFetchRequestGroup::default()
         });
-        let request =
-            OffsetFetchRequest { groups: wanted.collect(), ..OffsetFetchRequest::default() };
-        for broker in &brokers {
-            let answer =
-                client.call_broker(*broker, request.clone(), BATCHED_VERSION, timeout).await?;
-            for group in answer.groups {
-                let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
-                let known = partitions.filter(|partition| partition.committed_offset >= 0);
-                let own: Committed =
-                    known.map(|found| (found.partition_index, found.committed_offset)).collect();
-                if !own.is_empty() {
-                    found.insert(group.group_id.to_string(), own);
-                }
-            }
-        }
+        let request = OffsetFetchRequest {
+            groups: wanted.collect(),
+            require_stable,
+            ..OffsetFetchRequest::default()
+        };
+        let answers = client.call_every_broker(request, BATCHED_VERSION, |_, _| Ok(())).await?;
+        let groups = answers.into_values().flat_map(|answer| answer.groups);
+        found.extend(groups.filter(|group| !group.topics.is_empty()));
     }
     Ok(found)
 }
@@ -259,8 +284,9 @@ async fn of_group(
         let (start, end) = bounds.get(index)?;
         Some(sum.saturating_add((end - committed.get(index).unwrap_or(start)).max(0)))
     });
+    let is_running = !members.is_empty();
     let members = reading.count();
-    Ok(Some(Reader { members, partitions: indexes.len(), lag, group }))
+    Ok(Some(Reader { is_running, members, partitions: indexes.len(), lag, group }))
 }
 
 async fn of_share_group(
@@ -282,5 +308,5 @@ async fn of_share_group(
     let lags: Option<Vec<i64>> =
         offsets.iter().map(|(_, offset)| offset.as_ref().ok()?.as_ref()?.lag).collect();
     let lag = lags.map(|lags| lags.into_iter().fold(0, i64::saturating_add));
-    Ok(Some(Reader { members, partitions: offsets.len(), lag, group }))
+    Ok(Some(Reader { is_running: members > 0, members, partitions: offsets.len(), lag, group }))
 }

@@ -10,9 +10,10 @@ use keld_client::{
     Admin, ConfigOperation, ConfigResource, ConfigResourceType, GroupOffset, NewTopic, OffsetSpec,
     SharedLog,
 };
+use keld_links::Lineage;
 use keld_record::{BatchBuilder, Compression, RecordBatch};
 use keld_types::{
-    ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, TopicName, TopicPartition,
+    ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition,
 };
 
 use self::offset_translation::OffsetTranslator;
@@ -20,6 +21,7 @@ use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
 use crate::backup::load_archive::TIMESTAMP_TYPE;
 use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
+use crate::decoded_batches::fetch_retained;
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::shared_reports::Done;
@@ -46,6 +48,7 @@ pub(super) type ConfigChanges = Vec<(String, ConfigOperation)>;
 #[derive(Debug)]
 pub(super) struct SourceTopic {
     pub(super) name: TopicName,
+    pub(super) id: TopicId,
     /// The topic's config overrides.
     pub(super) configs: BTreeMap<String, String>,
     pub(super) ranges: BTreeMap<TopicPartition, Range<i64>>,
@@ -68,7 +71,8 @@ pub async fn copy(
     monitor: &mut dyn Monitor,
 ) -> Result<Done, Failure> {
     let source = SourceTopic::describe(admin, from).await?;
-    let copied = source.copy_to(admin, to, &Committed::new(), monitor).await?;
+    let copied =
+        source.copy_to(admin, to, Lineage::of_copy(source.id), &Committed::new(), monitor).await?;
     let records = grouped_plural(copied.records, "record");
     Ok(Done::new(format!("copied {records} from {from} to {to}")))
 }
@@ -111,6 +115,7 @@ impl SourceTopic {
 
         Ok(Self {
             name: name.clone(),
+            id: topic.id,
             configs: saved.configs,
             ranges,
             replication_factor: replication_factor.unwrap_or(1),
@@ -129,12 +134,13 @@ impl SourceTopic {
         &self,
         admin: &Admin,
         to: &TopicName,
+        lineage: Lineage,
         committed: &Committed,
         monitor: &mut dyn Monitor,
     ) -> Result<Copied, Failure> {
         let mut stop = monitor.stop_handle()?;
         let (topic, deferred) = self.definition(to);
-        create(admin, topic).await?;
+        create(admin, topic, lineage).await?;
 
         let fill = async {
             schemas::copy(admin, (&self.name, to), &self.configs, monitor).await?;
@@ -197,7 +203,7 @@ impl SourceTopic {
             let mut offsets = OffsetTranslator::new(offsets.map(|offset| offset.offset.get()));
             let mut at = range.start;
             while at < range.end {
-                let read = log.stored_batches(Offset::new(at)).await?;
+                let read = fetch_retained(admin, &log, partition, Offset::new(at)).await?;
                 if read.next.get() <= at {
                     return Err(Failure::failed(format!(
                         "{partition} returned no records at offset {at}"
@@ -260,7 +266,16 @@ pub(super) fn resource(topic: &TopicName) -> ConfigResource {
     ConfigResource::new(ConfigResourceType::Topic, topic.as_str())
 }
 
-pub(super) async fn create(admin: &Admin, topic: NewTopic) -> Outcome {
+/// Creates an empty copy, whose ID has `lineage` if the controller supports that.
+pub(super) async fn create(admin: &Admin, mut topic: NewTopic, lineage: Lineage) -> Outcome {
+    topic.configs.insert(Lineage::OPTION.to_owned(), lineage.to_string());
+    let probed = admin.create_topics(std::slice::from_ref(&topic), true).await?;
+    let refusals =
+        [ErrorCode::INVALID_CONFIG, ErrorCode::INVALID_REQUEST, ErrorCode::POLICY_VIOLATION];
+    if probed.values().any(|it| matches!(it, Err(error) if refusals.contains(&error.code))) {
+        topic.configs.remove(Lineage::OPTION);
+    }
+
     for (name, result) in admin.create_topics(&[topic], false).await? {
         result.map_err(|error| {
             let why = kafka_message(&error);

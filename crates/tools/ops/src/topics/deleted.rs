@@ -1,16 +1,19 @@
 //! Lists and purges the deleted topics that brokers keep during their grace period.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use keld_catalog::{CatalogQuery, CatalogResponse};
 use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_config::Undelete;
 use keld_diagnostics::{DELETED_TOPICS_QUERY, DeletedTopics};
+use keld_links::{Origins, REMOTE_ORIGIN, TopicHistory};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::basic_operations::{self, DeletedTopic};
+use super::copy::resource;
 use super::polling::Polling;
 use super::topic_id_agreement::agreed_id;
 use crate::command_error::{Failure, Outcome};
@@ -22,10 +25,13 @@ use crate::shared_reports::Partial;
 const PURGED_IDS_KEPT: usize = 100;
 
 /// The most topics that one command purges. Their ids must fit in one config value.
-const PURGE_TOPICS_MAX: usize = 1_000;
+pub(super) const PURGE_TOPICS_MAX: usize = 1_000;
 
 /// How long a purge waits for the brokers to remove the files.
 const PURGE_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// How long the purge of a restored topic waits for an update of the catalog.
+const CATALOG_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The interval at which a purge asks the brokers for their progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,6 +59,17 @@ pub struct KeptTopic {
     pub(super) is_undeleted: bool,
     #[serde(skip)]
     deleted_ms: i64,
+}
+
+/// A deleted topic that a rename by copying has left.
+#[derive(Clone, Debug)]
+pub struct RenamedSource {
+    /// The name before the rename.
+    pub topic: String,
+    /// The topic id.
+    pub id: String,
+    /// The name that its successor has now.
+    pub renamed_to: String,
 }
 
 /// The brokers' responses to a query for deleted topics.
@@ -129,6 +146,16 @@ impl BrokerResponses {
         topics
     }
 
+    /// Like [`Self::topics`], with each of `sources` also under the name of its successor.
+    fn topics_by_successor(&self, sources: &[RenamedSource]) -> Vec<KeptTopic> {
+        let mut topics = self.topics();
+        for source in sources {
+            let kept = topics.iter().find(|it| it.id == source.id && !it.is_undeleted).cloned();
+            topics.extend(kept.map(|it| KeptTopic { topic: source.renamed_to.clone(), ..it }));
+        }
+        topics
+    }
+
     /// Fails if no broker supports undelete.
     pub(super) fn check_supported(&self) -> Outcome {
         if !self.by_broker.is_empty() {
@@ -160,10 +187,11 @@ pub async fn list(admin: &Admin) -> Result<Partial<Vec<KeptTopic>>, Failure> {
 }
 
 /// Deletes the topics `names` and erases their records at once. Also erases earlier topics of those
-/// names that are still in their grace period.
+/// names that are still in their grace period, and their `sources`.
 pub async fn purge(
     admin: &Admin,
     names: &[TopicName],
+    sources: &[RenamedSource],
     if_exists: bool,
 ) -> Result<Partial<Vec<DeletedTopic>>, Failure> {
     let responses = query(admin, None).await?;
@@ -171,7 +199,8 @@ pub async fn purge(
         return basic_operations::delete(admin, names, if_exists).await;
     }
     let is_named = |name: &str| names.iter().any(|named| named.as_str() == name);
-    let kept: Vec<_> = responses.topics().into_iter().filter(|it| is_named(&it.topic)).collect();
+    let mut kept = responses.topics_by_successor(sources);
+    kept.retain(|it| is_named(&it.topic));
     let mut live = admin.list_topics(true).await?;
     live.retain(|topic| is_named(topic.name.as_str()));
     if live.len() + kept.len() > PURGE_TOPICS_MAX {
@@ -180,6 +209,13 @@ pub async fn purge(
         ))
         .with_hint("name fewer topics"));
     }
+    let mut history = TopicHistory::default();
+    for topic in &kept {
+        add_kept(admin, &mut history, &topic.id).await?;
+    }
+    let ids = live.iter().map(|it| (resource(&it.name), it.id)).collect();
+    let hidden = add_live(admin, &mut history, &ids).await?;
+
     // Without this permission the topics would be deleted but not erased.
     record_purge(admin, &[TopicId::ZERO.to_string()], true).await?;
     // The ID of a hidden topic is unknown, so its records would stay.
@@ -190,6 +226,11 @@ pub async fn purge(
             ))
             .with_hint("grant the user DESCRIBE on the topic; nothing was deleted"));
         }
+    }
+    if live.iter().flat_map(|it| history.ancestors(it.id)).any(|it| !it.is_same_topic())
+        && let Some(writer) = responses.by_broker.keys().next()
+    {
+        update_catalog(admin, *writer).await;
     }
     let is_only_kept = |name: &&TopicName| {
         kept.iter().any(|it| it.topic == name.as_str()) && live.iter().all(|it| it.name != **name)
@@ -202,27 +243,44 @@ pub async fn purge(
     let lists_first = !responses.has_grace_period() && !live.is_empty();
     let listed = if lists_first { &live[..] } else { &[] };
     if lists_first {
-        let ids: Vec<String> = listed.iter().map(|it| it.id.to_string()).collect();
+        let ids = with_earlier_ids(&history, listed.iter().map(|it| it.id.to_string()));
         record_purge(admin, &ids, false).await?;
     }
     let mut deleted = match to_delete.is_empty() {
         true => Partial { report: Vec::new(), outcome: Ok(()) },
         false => basic_operations::delete(admin, &to_delete, if_exists).await?,
     };
+    if if_exists && deleted.outcome.is_ok() && deleted.report.len() < live.len() {
+        // After a lost response, the repeated request finds no topic, but the brokers keep it.
+        let now_kept = query(admin, None).await?.topics();
+        for topic in &live {
+            let is_kept = now_kept.iter().any(|it| it.id == topic.id.to_string());
+            if is_kept && deleted.report.iter().all(|it| it.topic != topic.name.as_str()) {
+                deleted.report.push(DeletedTopic::of(&topic.name));
+            }
+        }
+    }
     for topic in listed {
         if deleted.report.iter().any(|it| it.topic == topic.name.as_str()) {
             wait_until_deleted(admin, &topic.name, topic.id).await?;
         } else {
-            change_purged_ids(admin, ConfigOperation::Subtract(topic.id.to_string()), false)
-                .await?;
+            let ids = with_earlier_ids(&history, [topic.id.to_string()]).join(",");
+            change_purged_ids(admin, ConfigOperation::Subtract(ids), false).await?;
         }
     }
 
     deleted.report.extend(only_kept.into_iter().map(DeletedTopic::of));
+    // A user who may not describe a topic's options finds them in the record of its deletion.
+    for topic in live.iter().filter(|it| hidden.contains(&it.id)) {
+        if deleted.report.iter().any(|it| it.topic == topic.name.as_str()) {
+            wait_until_deleted(admin, &topic.name, topic.id).await?;
+            add_kept(admin, &mut history, &topic.id.to_string()).await?;
+        }
+    }
     let ids = live.iter().map(|it| (it.name.as_str(), it.id.to_string()));
     let ids = ids.chain(kept.iter().map(|it| (it.topic.as_str(), it.id.clone())));
     let ids = ids.filter(|(name, _)| deleted.report.iter().any(|it| it.topic == *name));
-    let ids: Vec<String> = ids.map(|(_, id)| id).collect();
+    let ids = with_earlier_ids(&history, ids.map(|(_, id)| id));
     if !ids.is_empty() {
         if !lists_first || !kept.is_empty() {
             record_purge(admin, &ids, false).await?;
@@ -230,6 +288,63 @@ pub async fn purge(
         deleted.outcome = deleted.outcome.and(wait_until_erased(admin, &ids).await);
     }
     Ok(deleted)
+}
+
+/// Has the catalog record the sources of a topic that was restored moments ago, because the brokers
+/// purge them from there. That happens by itself within seconds, so a failure is no error.
+async fn update_catalog(admin: &Admin, writer: BrokerId) {
+    let name = CatalogQuery::Flush.to_string();
+    let polling = Polling::every(admin, POLL_INTERVAL).within(CATALOG_TIMEOUT);
+    while let Ok(lines) = admin.describe_lines(writer, &name).await {
+        let is_working =
+            matches!(CatalogResponse::parse(&lines), Some(CatalogResponse::Working { .. }));
+        if !is_working || !polling.wait().await {
+            break;
+        }
+    }
+}
+
+/// Adds the live `topics` to `history`. Returns those whose options this user may not describe.
+async fn add_live(
+    admin: &Admin,
+    history: &mut TopicHistory,
+    topics: &BTreeMap<ConfigResource, TopicId>,
+) -> Result<Vec<TopicId>, Failure> {
+    let resources: Vec<ConfigResource> = topics.keys().cloned().collect();
+    let entries = admin.describe_config(&resources, REMOTE_ORIGIN).await?;
+
+    let mut hidden = Vec::new();
+    for (resource, id) in topics {
+        match entries.get(resource) {
+            Some(entry) => {
+                let origins = entry.value.as_deref().and_then(Origins::parse);
+                history.add_topic(*id, origins.unwrap_or_default());
+            }
+            None => hidden.push(*id),
+        }
+    }
+    Ok(hidden)
+}
+
+/// Adds the deleted topic `id` to `history`, if a broker keeps it.
+async fn add_kept(admin: &Admin, history: &mut TopicHistory, id: &str) -> Outcome {
+    let responses = query(admin, Some(id)).await?;
+    let record = responses.by_broker.values().find_map(|response| response.topics.first());
+    if let Some((id, record)) = id.parse().ok().zip(record) {
+        history.add_topic(TopicId::new(id), Origins::of(Some(&record.configs)));
+    }
+    Ok(())
+}
+
+/// Returns `ids` and the IDs that those topics had before a rename or an undelete.
+fn with_earlier_ids(history: &TopicHistory, ids: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut all = BTreeSet::new();
+    for id in ids {
+        let earlier = id.parse().map(|id| history.earlier_ids(TopicId::new(id)));
+        all.extend(earlier.iter().flatten().map(TopicId::to_string));
+        all.insert(id);
+    }
+    all.into_iter().collect()
 }
 
 /// Whether this user may not describe the topic `name`, and the log directories do not rule it out.
@@ -252,6 +367,11 @@ pub(super) async fn purge_kept(admin: &Admin, name: &TopicName) -> Result<bool, 
     let kept = query(admin, None).await?.topics().into_iter();
     let kept = kept.filter(|it| it.topic == name.as_str() && !it.is_undeleted);
     let ids: Vec<String> = kept.map(|it| it.id).collect();
+    let mut history = TopicHistory::default();
+    for id in &ids {
+        add_kept(admin, &mut history, id).await?;
+    }
+    let ids = with_earlier_ids(&history, ids);
     if ids.is_empty() {
         return Ok(false);
     }

@@ -2,9 +2,12 @@
 //! (`docs/design/erasure.md`). The keys and the condition never leave this process: the brokers get
 //! only offsets.
 
+mod change_events;
 mod confirmation;
 mod other_copies;
+mod remaining_copies;
 mod scan;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,16 +17,22 @@ use keld_client::{
     Admin, ConfigOperation, ConfigResource, ConfigResourceType, Producer, ProducerConfig,
     ProducerRecord,
 };
-use keld_types::{BrokerId, ErasureList, ErasureOption, TopicName};
+use keld_types::{BrokerId, ErasureList, ErasureOption, TopicId, TopicName};
 use serde::Serialize;
 
+pub use self::change_events::ErasedRows;
+use self::change_events::LastOffsets;
 use self::confirmation::Brokers;
+use self::remaining_copies::RemainingCopies;
 use self::scan::{Matches, Scanner};
-use super::{deleted, is_system_topic};
+pub use self::views::{CurrentRows, ViewCleaning, ViewErasure};
+use super::write_fence::replacement;
+use super::{deleted, is_system_topic, write_fence};
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::Monitor;
 use crate::search::Search;
+use crate::start_positions::bounds;
 
 /// The most lists, of 32 kB each, that one metadata change adds.
 const LISTS_PER_CHANGE: usize = 64;
@@ -38,6 +47,10 @@ pub enum Selection {
     Keys(BTreeSet<Bytes>),
     /// The records that match. In a compacted topic, all records of their keys.
     Condition(Search),
+    /// The records of a view's topic that are not its current rows.
+    ReplacedRows(CurrentRows),
+    /// The older change events of rows whose newest one is erased.
+    OlderEvents(ErasedRows),
 }
 
 /// The options of [`ErasePlan::execute`].
@@ -45,6 +58,8 @@ pub enum Selection {
 pub struct EraseOptions {
     /// Whether the deleted topics of the same name are purged.
     pub purges_deleted: bool,
+    /// Whether to erase a delete that a pipe or a view has not read.
+    pub allows_unread_deletes: bool,
     /// How long to wait for a broker that makes no progress.
     pub timeout: Duration,
 }
@@ -56,7 +71,7 @@ pub struct EraseReport {
     pub topic: String,
     /// Whether the erasure was started, and not only previewed.
     pub executed: bool,
-    /// Whether every broker has confirmed that it has no copy left.
+    /// Whether every broker has confirmed that it has no copy left, and no other one was found.
     pub complete: bool,
     /// The number of matching records.
     pub records: u64,
@@ -68,10 +83,15 @@ pub struct EraseReport {
     pub partitions: Vec<PartitionErasure>,
     /// The brokers that have confirmed.
     pub confirmed_brokers: Vec<i32>,
-    /// The copies that keep the erasure from being complete.
+    /// The copies that keep the brokers from confirming.
     pub outstanding: Vec<String>,
     /// The copies that this command does not reach.
     pub not_covered: Vec<String>,
+    /// The number of those that are known to exist, and that may have the records.
+    pub found_copies: usize,
+    /// The number of those that could not be searched: the targets of pipes, and each search that
+    /// failed or was denied. As in release 0.4, they leave `complete` true.
+    pub unsearched_copies: usize,
     /// The other effects of the erasure.
     pub notes: Vec<String>,
 }
@@ -90,8 +110,12 @@ pub struct PartitionErasure {
 #[derive(Debug)]
 pub struct ErasePlan {
     topic: TopicName,
+    id: TopicId,
+    /// The write fence before the search. A cutover changes it.
+    fence: Option<String>,
     brokers: Brokers,
     list: ErasureList,
+    deletes: LastOffsets,
     tombstones: Vec<ProducerRecord>,
     unseen_keys: BTreeSet<Bytes>,
     report: EraseReport,
@@ -111,10 +135,12 @@ impl ErasePlan {
         }
         let described = admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic);
         let described = described.ok_or_else(|| Failure::unknown_topic(topic))?;
-        let partitions = described.map_err(|error| Failure::of_topic(topic, &error))?.partitions;
+        let described = described.map_err(|error| Failure::of_topic(topic, &error))?;
+        let partitions = described.partitions;
         let holders: BTreeSet<BrokerId> =
             partitions.iter().flat_map(|it| it.replicas.iter().copied()).collect();
         let brokers = Brokers::ask(admin, topic, &holders).await?;
+        let fence = write_fence::reason(admin, topic).await?;
 
         let is_compacted = brokers.topic.is_compacted;
         let scanner = Scanner {
@@ -131,24 +157,48 @@ impl ErasePlan {
             let keys = Selection::Keys(matches.keys());
             scanner.scan(&keys, &mut matches, monitor).await?;
         }
+        let rows = std::mem::take(&mut matches.rows);
+        let has_rows = !rows.is_empty();
+        if has_rows {
+            scanner.scan(&Selection::OlderEvents(rows), &mut matches, monitor).await?;
+        }
 
-        // A mirror gets its tombstones from its source.
-        let tombstones =
-            if brokers.topic.is_mirror { Vec::new() } else { matches.tombstones(topic) };
+        // A mirror gets its tombstones from its source, and a cutover has moved the consumers away.
+        let is_retired = fence.as_deref().and_then(replacement).is_some();
+        let tombstones = if brokers.topic.is_mirror || is_retired {
+            Vec::new()
+        } else {
+            matches.tombstones(topic)
+        };
         let mut report = EraseReport::of(topic, &matches.list, &tombstones);
         report.outstanding.extend(matches.gaps());
         report.not_covered.extend(matches.unstructured_note());
+        report.add_unsearched(other_copies::pipe_targets(admin, topic).await);
         report.not_covered.extend(other_copies::list(admin, topic, &brokers).await);
         // Without the permission for this query, the brokers report a deleted topic of the same name
         // during the erasure.
-        let kept = deleted::list(admin).await.map(|kept| kept.report).unwrap_or_default();
-        report.not_covered.extend(other_copies::deleted_topics(&kept, topic));
-        report.notes = other_copies::effects(&kept, topic, is_compacted);
+        let kept = deleted::list(admin).await.map(|kept| kept.report).ok();
+        report.unsearched_copies += usize::from(kept.is_none());
+        report.not_covered.extend(other_copies::deleted_topics(kept.as_deref(), topic));
+        let is_trimmed = bounds(admin, topic).await?.values().any(|(start, _)| *start > 0);
+        report.notes.extend(is_trimmed.then(|| other_copies::TRIMMED_RECORDS.to_owned()));
+        report.notes.extend(other_copies::effects(&kept.unwrap_or_default(), topic, is_compacted));
+        report.notes.extend(has_rows.then(|| other_copies::OLDER_EVENTS.to_owned()));
         report.unmatched_keys = matches.unseen_keys.len();
         report.unknown_fields = matches.unseen_fields.iter().map(|it| it.0.clone()).collect();
 
-        let Matches { list, unseen_keys, .. } = matches;
-        Ok(Self { topic: topic.clone(), brokers, list, tombstones, unseen_keys, report })
+        let Matches { list, deletes, unseen_keys, .. } = matches;
+        Ok(Self {
+            topic: topic.clone(),
+            id: described.id,
+            fence,
+            brokers,
+            list,
+            deletes,
+            tombstones,
+            unseen_keys,
+            report,
+        })
     }
 
     /// Whether `key` is selected and no record has it.
@@ -156,7 +206,21 @@ impl ErasePlan {
         self.unseen_keys.contains(key)
     }
 
-    /// The preview.
+    /// The preview, with the copies that would remain.
+    pub async fn preview(
+        &self,
+        admin: &Admin,
+        selection: &Selection,
+        monitor: &mut dyn Monitor,
+    ) -> EraseReport {
+        let mut report = self.report.clone();
+        let copies =
+            RemainingCopies { admin, topic: &self.topic, brokers: &self.brokers, selection };
+        Box::pin(copies.add_to(&mut report, BTreeSet::new(), monitor)).await;
+        report
+    }
+
+    /// The result of the search.
     pub fn report(&self) -> &EraseReport {
         &self.report
     }
@@ -166,10 +230,27 @@ impl ErasePlan {
     pub async fn execute(
         self,
         admin: &Admin,
+        selection: &Selection,
         options: EraseOptions,
         monitor: &mut dyn Monitor,
     ) -> Result<EraseReport, Failure> {
-        let Self { topic, brokers, list, tombstones, mut report, .. } = self;
+        if !options.allows_unread_deletes {
+            change_events::await_readers(admin, &self.topic, &self.deletes, options.timeout)
+                .await?;
+        }
+
+        let Self { topic, id, fence, brokers, list, deletes, tombstones, mut report, .. } = self;
+        brokers.check_not_leased(admin).await?;
+        let is_cut_over =
+            write_fence::reason(admin, &topic).await?.is_some_and(|now| Some(now) != fence);
+        let described = admin.describe_topics(std::slice::from_ref(&topic)).await?.remove(&topic);
+        if !matches!(described, Some(Ok(now)) if now.id == id) || is_cut_over {
+            return Err(Failure::failed(format!(
+                "topic {topic} was renamed or replaced during the search, so nothing was erased"
+            ))
+            .with_hint("run the command again on each topic that has the records now"));
+        }
+
         let env = admin.client().env();
         let prefix = format!("{:013}-{:08x}", env.clock.wall_ms(), env.random.below(1 << 32));
         let values = list.values().into_iter().enumerate();
@@ -185,6 +266,11 @@ impl ErasePlan {
                            brokers delete them in the background";
             report.not_covered.push(objects.to_owned());
         }
+        if options.allows_unread_deletes
+            && let Err(failure) = change_events::request_snapshots(admin, &topic, &deletes).await
+        {
+            report.notes.push(format!("no snapshot was requested: {}", failure.message()));
+        }
         // The tombstones go first: once the records are erased, another run cannot find their keys.
         write_tombstones(admin, tombstones).await?;
         for some in lists.chunks(LISTS_PER_CHANGE) {
@@ -197,11 +283,15 @@ impl ErasePlan {
         report.executed = true;
         report.confirmed_brokers = confirmed.brokers;
         report.outstanding.extend(confirmed.outstanding);
-        report.not_covered.extend(confirmed.unsearched);
-        report.complete = report.outstanding.is_empty();
-        if report.complete {
+        report.found_copies += confirmed.unsearched.len();
+        report.not_covered.splice(..0, confirmed.unsearched);
+        if report.outstanding.is_empty() {
             alter(admin, &topic, closing_changes(&ids, &brokers.topic.confirmed), false).await?;
         }
+
+        let copies = RemainingCopies { admin, topic: &topic, brokers: &brokers, selection };
+        Box::pin(copies.add_to(&mut report, confirmed.related_topics, monitor)).await;
+        report.complete = report.outstanding.is_empty() && report.found_copies == 0;
         Ok(report)
     }
 }
@@ -227,7 +317,25 @@ impl EraseReport {
             confirmed_brokers: Vec::new(),
             outstanding: Vec::new(),
             not_covered: Vec::new(),
+            found_copies: 0,
+            unsearched_copies: 0,
             notes: Vec::new(),
+        }
+    }
+
+    fn add_unsearched(&mut self, copies: Vec<String>) {
+        self.unsearched_copies += copies.len();
+        self.not_covered.extend(copies);
+    }
+
+    /// The end of the summary line, once every broker has confirmed.
+    pub fn verdict(&self) -> &'static str {
+        if self.found_copies > 0 {
+            "confirmed, but the copies below may still have them"
+        } else if self.unsearched_copies > 0 {
+            "confirmed, but some of the copies below could not be searched"
+        } else {
+            "confirmed that no copy is left"
         }
     }
 
@@ -239,7 +347,8 @@ impl EraseReport {
         let copies = self.outstanding.join("\n  ");
         Err(match self.executed {
             true => Failure::failed(format!("the erasure is not complete:\n  {copies}")).with_hint(
-                "the brokers continue, also after a restart; run the same command again to confirm",
+                "the brokers continue, also after a restart; run the same command again to confirm \
+                 (in edition 5, add --no-strict)",
             ),
             false => Failure::failed(format!("the preview is not complete:\n  {copies}"))
                 .with_hint("--execute erases the records that were found"),

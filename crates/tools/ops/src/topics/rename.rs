@@ -3,11 +3,12 @@
 mod by_copy;
 pub(super) mod in_place;
 mod references;
+mod views;
 
 use keld_client::Admin;
 use keld_types::{ErrorCode, TopicName};
 
-use super::write_fence;
+use super::{exclusive, relations, write_fence};
 use crate::backup::save;
 use crate::command_error::Failure;
 use crate::progress_reporter::Monitor;
@@ -39,6 +40,30 @@ pub async fn rename(
     monitor: &mut dyn Monitor,
 ) -> Result<Done, Failure> {
     let RenameRequest { from, to, .. } = request;
+    let command = format!("topic rename {from} {to}");
+    let steps = async {
+        let renamed = Box::pin(run(admin, request, monitor)).await;
+        if renamed.is_ok()
+            && let Err(failure) = Box::pin(relations::follow_rename(admin, from, to)).await
+        {
+            monitor.note(&format!(
+                "warning: the write fences of the topics that {from} has replaced keep that name: {}",
+                failure.message()
+            ));
+        }
+        let resumed = Box::pin(views::resume(admin, from, to, monitor)).await;
+        let hint = "run the same command again, or the SQL views that read the topic stay paused";
+        renamed.and_then(|done| resumed.map(|()| done).map_err(|it| it.with_hint(hint)))
+    };
+    exclusive::run(admin, [from, to], &command, Box::pin(steps)).await
+}
+
+async fn run(
+    admin: &Admin,
+    request: &RenameRequest,
+    monitor: &mut dyn Monitor,
+) -> Result<Done, Failure> {
+    let RenameRequest { from, to, .. } = request;
     if let Some(done) = in_place::resume(admin, from, to, monitor).await? {
         return Ok(done);
     }
@@ -51,7 +76,7 @@ pub async fn rename(
     let copies = !request.is_in_place;
     if !copies && let Some(obstacle) = in_place::obstacle(admin, &topic, to).await? {
         return Err(Failure::failed(format!("cannot rename {from} in place: {obstacle}"))
-            .with_hint("without --in-place, the records are copied"));
+            .with_hint("with --by-copy, the records are copied"));
     }
     let mut references = references::find(admin, from, to).await;
     if copies {
@@ -60,7 +85,7 @@ pub async fn rename(
     }
     if request.is_strict && !references.is_empty() {
         return Err(Failure::failed(format!("{from} was not renamed: {}", references.join("; ")))
-            .with_hint("change them first, or leave out --strict"));
+            .with_hint("change them first, or use --no-strict"));
     }
     if !copies && !request.allows_other_acls {
         let changes = references::changed_access(admin, from, to).await?;
@@ -70,6 +95,7 @@ pub async fn rename(
         }
     }
 
+    Box::pin(views::pause(admin, from, to)).await?;
     let done = if copies {
         Box::pin(by_copy::rename(admin, from, to, monitor)).await?
     } else {

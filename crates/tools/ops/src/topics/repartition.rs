@@ -13,6 +13,7 @@ mod target_partition;
 use std::collections::BTreeMap;
 
 use keld_client::Admin;
+use keld_links::Lineage;
 use keld_types::{ErrorCode, TopicName};
 
 use self::copier::Copier;
@@ -20,6 +21,7 @@ use self::key_placement::KeyPlacement;
 use self::positions::Translation;
 use self::target_partition::not_a_copy;
 use super::copy::{self, Committed, ConfigChanges, SourceTopic};
+use super::exclusive::{self, Erasures};
 use super::group_positions::{self, in_use, is_share_group};
 use super::rename::in_place::lasting_fence;
 use super::{consumer_groups, write_fence};
@@ -51,6 +53,19 @@ pub struct RepartitionRequest {
 
 /// Copies a topic. Without a cutover, it must have no active clients, and is never changed.
 pub async fn repartition(
+    admin: &Admin,
+    request: &RepartitionRequest,
+    monitor: &mut dyn Monitor,
+) -> Result<Done, Failure> {
+    let RepartitionRequest { from, to, .. } = request;
+    let work = Box::pin(run(admin, request, monitor));
+    if !request.cutover {
+        return work.await;
+    }
+    exclusive::run(admin, [from, to], &format!("topic copy {from} {to} --cutover"), work).await
+}
+
+async fn run(
     admin: &Admin,
     request: &RepartitionRequest,
     monitor: &mut dyn Monitor,
@@ -103,9 +118,11 @@ async fn copy_records(
     let RepartitionRequest { from, to, partitions, .. } = request;
     let source = SourceTopic::describe_as(admin, from, request.cutover).await?;
     refuse_stateful_groups(admin, from).await?;
+    let erasures = Erasures::of(admin, from).await?;
     let mut committed = Committed::new();
     if request.cutover {
         cutover::check_possible(admin, from, request.retire_as.as_ref()).await?;
+        group_positions::refuse_running_elsewhere(admin, from).await?;
     } else {
         committed = group_positions::committed(admin, from).await?;
     }
@@ -128,15 +145,17 @@ async fn copy_records(
     topic.partitions = Some(*partitions);
     match existing {
         Some(_) => monitor.note(&format!("note: topic {to} exists, so the copy continues in it")),
-        None => copy::create(admin, topic).await?,
+        None => copy::create(admin, topic, Lineage::of_copy(source.id)).await?,
     }
     let filled = async {
         copy::schemas::copy(admin, (from, to), &source.configs, monitor).await?;
         copier.start_writing().await?;
         copier.advance(&source.ends(), monitor).await?;
         match request.cutover {
-            true => Box::pin(cut_over(admin, request, &mut copier, deferred, monitor)).await,
-            false => complete(admin, request, &mut copier, &committed, deferred).await,
+            true => {
+                Box::pin(cut_over(admin, request, &mut copier, &erasures, deferred, monitor)).await
+            }
+            false => complete(admin, request, &mut copier, &committed, &erasures, deferred).await,
         }
     };
     let filled = Box::pin(filled).await;
@@ -162,25 +181,28 @@ async fn cut_over(
     admin: &Admin,
     request: &RepartitionRequest,
     copier: &mut Copier<'_>,
+    erasures: &Erasures,
     deferred: ConfigChanges,
     monitor: &mut dyn Monitor,
 ) -> Result<Translation, Failure> {
     let from = &request.from;
     cutover::follow(admin, from, copier, request.retire_as.is_some(), monitor).await?;
     // The slow and the fallible steps come before the fence.
+    erasures.check_unchanged(admin, from, &request.to).await?;
     refuse_stateful_groups(admin, from).await?;
     let committed = group_positions::committed(admin, from).await?;
     translate(admin, request, copier, &committed).await?;
 
     let before = lasting_fence(write_fence::reason(admin, from).await?);
     let fenced = async {
-        let reason = cutover::fence_reason(&request.to, request.retire_as.as_ref().map(|_| from));
+        let reason =
+            write_fence::cutover_reason(&request.to, request.retire_as.as_ref().map(|_| from));
         let ends = write_fence::drain(admin, from, &reason).await?;
         copier.advance(&ends, monitor).await?;
         // Schemas that producers registered during the copy.
         let configs = SourceTopic::describe(admin, from).await?.configs;
         copy::schemas::copy(admin, (from, &request.to), &configs, monitor).await?;
-        complete(admin, request, copier, &committed, deferred).await
+        complete(admin, request, copier, &committed, erasures, deferred).await
     };
     match fenced.await {
         Ok(translation) => Ok(translation),
@@ -194,9 +216,11 @@ async fn complete(
     request: &RepartitionRequest,
     copier: &mut Copier<'_>,
     committed: &Committed,
+    erasures: &Erasures,
     deferred: ConfigChanges,
 ) -> Result<Translation, Failure> {
     let from = &request.from;
+    erasures.check_unchanged(admin, from, &request.to).await?;
     let busy = |client: &str| {
         Failure::failed(format!("{client} {from}"))
             .with_hint("stop its clients, then run the same command again")

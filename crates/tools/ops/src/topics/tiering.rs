@@ -7,8 +7,8 @@ use keld_diagnostics::{PartitionTiering, StoreStatus, TieringFault, TieringStatu
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use serde::Serialize;
 
-use crate::text_formatting::human_bytes;
-use crate::tiering_status::query;
+pub use crate::tiering_status::store_activity;
+use crate::tiering_status::{hit_percent, query};
 
 /// A tiered partition, as its leader reports it. A value that is unknown is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -43,29 +43,6 @@ pub struct StoreUsage {
     /// The object store's location, its request counts and its current fault.
     #[serde(flatten)]
     pub status: StoreStatus,
-}
-
-/// Formats the combined cache hit rate and request counts of the object store clients in `stores`.
-pub fn store_activity(stores: &[&StoreStatus]) -> String {
-    let sum = |count: fn(&StoreStatus) -> u64| stores.iter().map(|it| count(it)).sum::<u64>();
-    let cache = match hit_percent(sum(|it| it.cache_hits), sum(|it| it.cache_misses)) {
-        Some(percent) => {
-            format!("cache hit rate {percent}% ({})", human_bytes(sum(|it| it.cache_bytes)))
-        }
-        None => "no remote reads".to_owned(),
-    };
-    format!(
-        "{cache}; requests: {} GET, {} PUT, {} LIST, {} DELETE, {} failed",
-        sum(|it| it.requests.get),
-        sum(|it| it.requests.put),
-        sum(|it| it.requests.list),
-        sum(|it| it.requests.delete),
-        sum(|it| it.requests.failed),
-    )
-}
-
-fn hit_percent(hits: u64, misses: u64) -> Option<u64> {
-    hits.saturating_mul(100).checked_div(hits.saturating_add(misses))
 }
 
 /// Describes those of the partitions in `leaders` that are tiered. A topic whose configuration the

@@ -7,10 +7,13 @@ mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use keld_client::{Admin, ApiResult, ClientError, GroupOffset, NewTopic, OffsetSpec};
-use keld_config::Undelete;
+use keld_client::{
+    Admin, ApiResult, ClientError, ConfigResource, ConfigResourceType, GroupOffset, NewTopic,
+    OffsetSpec,
+};
+use keld_config::{AUTO_CREATE_EXCLUDE, Undelete};
 use keld_diagnostics::DeletedTopic;
-use keld_links::{Origins, REMOTE_ORIGIN};
+use keld_links::{Origins, REMOTE_ORIGIN, RENAME_EPOCH_STEP};
 use keld_types::{
     BrokerId, ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId,
     TopicName, TopicPartition,
@@ -24,6 +27,7 @@ use super::write_fence;
 use crate::command_error::{Failure, Outcome};
 use crate::hanging_transactions;
 use crate::kafka_error_messages::kafka_message;
+use crate::share_starts;
 use crate::shared_reports::Partial;
 use crate::text_formatting::{plural, shell_quote};
 
@@ -92,7 +96,9 @@ pub async fn undelete(
         let partitions = (0..).zip(&record.partitions);
         sources.extend(partitions.filter_map(|(index, it)| plan::source(&records, index, it)));
         check_complete(&kept, record, &sources, request, &mut warnings)?;
-        create(admin, name, record, &sources, &mut warnings).await?;
+        let keeps_producers =
+            *name == request.topic && !is_name_reused(admin, &listed, &kept).await?;
+        create(admin, name, record, &sources, keeps_producers, &mut warnings).await?;
         agreed_id(admin, name, true).await?;
     }
     let partition = |index| TopicPartition::new(name.clone(), PartitionIndex::new(index));
@@ -113,6 +119,8 @@ pub async fn undelete(
         warnings.push(warning.to_owned());
     }
     let (groups, outcome) = restore_offsets(admin, name, &records).await;
+    let groups =
+        groups + restore_share_groups(admin, name, &records, is_resumed, &mut warnings).await;
     let records = ends.iter().zip(&starts).map(|(end, start)| end.abs_diff(*start)).sum();
     let (topic, partitions) = (name.to_string(), partitions.len());
     Ok(Partial { report: UndeletedTopic { topic, partitions, records, groups, warnings }, outcome })
@@ -157,7 +165,8 @@ fn not_kept(listed: &BrokerResponses, request: &UndeleteRequest) -> Failure {
     Failure::failed(message).with_hint(if listed.has_grace_period() {
         "`keld topic undelete` without a name lists the topics that can be brought back"
     } else {
-        "keld.topic.delete.grace.ms is 0, so brokers keep no deleted topics; set it for the future"
+        "keld.topic.delete.grace.ms is 0, so brokers keep no deleted topics; set it for the future, \
+         as keld.edition=5 does"
     })
 }
 
@@ -190,18 +199,38 @@ fn check_complete(
         .with_hint(format!("{remedy} add --allow-data-loss to bring back what is left")))
 }
 
+/// Whether another topic may have had the name since the deletion. A running producer's sequence
+/// numbers have then moved on. That topic is kept too, or a rename in place has blocked the name.
+async fn is_name_reused(
+    admin: &Admin,
+    listed: &BrokerResponses,
+    kept: &KeptTopic,
+) -> Result<bool, Failure> {
+    let newest = listed.topics().into_iter().find(|it| it.topic == kept.topic);
+    if newest.is_some_and(|it| it.id != kept.id) {
+        return Ok(true);
+    }
+
+    let cluster = ConfigResource::new(ConfigResourceType::Broker, "");
+    let entries = admin.describe_config(&[cluster], AUTO_CREATE_EXCLUDE).await?;
+    let blocked = entries.into_values().find_map(|entry| entry.value).unwrap_or_default();
+    Ok(blocked.split(',').any(|name| name.trim() == kept.topic))
+}
+
 async fn create(
     admin: &Admin,
     name: &TopicName,
     record: &DeletedTopic,
     sources: &[Source],
+    keeps_producers: bool,
     warnings: &mut Vec<String>,
 ) -> Outcome {
     let id = &record.summary.id;
     let topic_id = id.parse().map(TopicId::new);
     let topic_id = topic_id.map_err(|_| Failure::failed(format!("invalid topic id {id}")))?;
     let epoch = record.partitions.iter().map(|it| it.leader_epoch).max().unwrap_or(0);
-    let leader_epoch = LeaderEpoch::new(epoch.saturating_add(1));
+    let step = if keeps_producers { 1 } else { RENAME_EPOCH_STEP };
+    let leader_epoch = LeaderEpoch::new(epoch.saturating_add(step));
     let mut topic = NewTopic::new(name.clone());
     topic.configs.clone_from(&record.configs);
     if let Some(link) = topic.configs.get(keld_links::MIRROR_LINK) {
@@ -212,8 +241,13 @@ async fn create(
         topic.configs.remove(write_fence::CONFIG);
         warnings.push(format!("the topic was renamed, which reset its {}", write_fence::CONFIG));
     }
-    let is_tiered = record.configs.get("remote.storage.enable");
-    if is_tiered.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+    let is_on = |name: &str| {
+        record.configs.get(name).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    };
+    if is_on("remote.storage.enable")
+        || is_on("remote.log.delete.on.disable")
+        || record.configs.contains_key(REMOTE_ORIGIN)
+    {
         let old_name = TopicName::new(record.summary.topic.as_str());
         let origins = Origins::of(Some(&record.configs)).after_undelete(old_name, topic_id);
         topic.configs.insert(REMOTE_ORIGIN.to_owned(), origins.to_string());
@@ -349,6 +383,41 @@ async fn restore_offsets(admin: &Admin, name: &TopicName, records: &Records) -> 
         outcome = Err(failure);
     }
     (restored, outcome)
+}
+
+/// Sets the saved start offsets of share groups, and returns the number of groups that have them.
+/// A resumed run keeps the offsets that a group has, because it may have consumed since.
+async fn restore_share_groups(
+    admin: &Admin,
+    name: &TopicName,
+    records: &Records,
+    is_resumed: bool,
+    warnings: &mut Vec<String>,
+) -> usize {
+    let mut by_group: BTreeMap<GroupId, BTreeMap<i32, i64>> = BTreeMap::new();
+    for kept in records.values().flat_map(|record| &record.share_offsets) {
+        by_group
+            .entry(GroupId::new(kept.group.as_str()))
+            .or_default()
+            .insert(kept.partition, kept.offset);
+    }
+
+    let mut restored = 0;
+    for (group, starts) in &by_group {
+        let outcome = match is_resumed {
+            true => share_starts::set_missing(admin, group, name, starts).await,
+            false => share_starts::set(admin, group, name, starts).await,
+        };
+        match outcome {
+            Ok(()) => restored += 1,
+            Err(failure) => warnings.push(format!(
+                "{}; the group may skip its backlog, so stop its consumers and reset it to these \
+                 offsets by partition: {starts:?}",
+                failure.message()
+            )),
+        }
+    }
+    restored
 }
 
 async fn restore_group(

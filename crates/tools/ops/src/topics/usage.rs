@@ -8,12 +8,12 @@ use futures_util::future::join_all;
 use keld_client::{Admin, OffsetSpec};
 use keld_diagnostics::{DiagnosticsQuery, DiagnosticsResponse};
 use keld_env::Monotonic;
-use keld_types::{BrokerId, IsolationLevel, TopicName, TopicPartition};
+use keld_types::{BrokerId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::command_error::Failure;
-use crate::diagnostics;
 use crate::topic_visibility::may_miss_topics;
+use crate::{decoded_batches, diagnostics};
 
 /// The default time in seconds between the two samples from which topics' write and growth rates
 /// are computed.
@@ -29,6 +29,8 @@ pub struct UsageRequest {
     /// The time in seconds between the two samples from which write and growth rates are computed.
     /// With 0 the rates are omitted.
     pub sample_seconds: u32,
+    /// Whether to read the topics, and so count their committed records instead of their offsets.
+    pub counts_records: bool,
 }
 
 /// The measured size and growth rate of each requested topic.
@@ -47,8 +49,8 @@ pub struct TopicUsage {
     pub topic: String,
     /// The number of partitions.
     pub partitions: usize,
-    /// The number of offsets that the topic's partitions span. It approximates the record count,
-    /// because it includes records that compaction has removed.
+    /// The number of offsets that the topic's partitions span, which include transaction markers and
+    /// aborted and compacted records, unless the request counts records.
     pub records: i64,
     /// The rate at which records are written to the topic, per second. `None` if it was not
     /// sampled.
@@ -73,12 +75,53 @@ pub async fn measure(admin: &Admin, request: &UsageRequest) -> Result<UsageRepor
         sample().await?
     };
 
-    let topics = compare(&before, &now);
+    let mut topics = compare(&before, &now);
+    if request.counts_records {
+        for topic in &mut topics {
+            topic.records = Box::pin(committed_records(admin, topic)).await?;
+        }
+    }
+
     let mut warnings = now.warnings;
+    let metadata = admin.client().metadata();
+    for topic in now.topics.keys().filter_map(|name| metadata.topics.get(name)) {
+        if topic.partitions.iter().any(|partition| partition.leader.is_none()) {
+            warnings.push(format!(
+                "the figures of {} exclude its partitions without a leader",
+                topic.name
+            ));
+        }
+    }
     if request.names.is_empty() && may_miss_topics(admin).await? {
         warnings.push("the list is partial: this user may not describe all topics".to_owned());
     }
     Ok(UsageReport { topics, warnings })
+}
+
+/// The number of records that a `read_committed` consumer gets.
+async fn committed_records(admin: &Admin, topic: &TopicUsage) -> Result<i64, Failure> {
+    let name = TopicName::new(topic.topic.as_str());
+    let partitions = (0..)
+        .take(topic.partitions)
+        .map(|it| TopicPartition::new(name.clone(), PartitionIndex::new(it)));
+    let wanted = partitions.map(|partition| (partition, OffsetSpec::Latest)).collect();
+
+    let mut count = 0;
+    for (partition, end) in admin.list_offsets(&wanted, IsolationLevel::ReadCommitted).await? {
+        let end = end.map_err(|error| Failure::of_topic(&name, &error))?.offset;
+        let mut next = Offset::ZERO;
+        while next < end {
+            let (batches, after) = decoded_batches::read_retained(admin, &partition, next).await?;
+            if after == next {
+                return Err(Failure::failed(format!(
+                    "{partition} became shorter while it was counted"
+                )));
+            }
+            count += batches.iter().map(|batch| batch.records.len()).sum::<usize>();
+            next = after;
+        }
+    }
+    Ok(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
 /// A topic's size.

@@ -7,10 +7,13 @@ use keld_client::{Client, ClientConfig};
 use keld_env::Env;
 use keld_pipes::{Classes, LookupTables, Pipe};
 
+use super::super::strict::has_warning;
 use super::super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::input_files;
-use keld_ops::pipes::{Pipes, Trace, TraceStep, trace, transform_warnings};
+use keld_ops::pipes::{
+    Pipes, Trace, TraceStep, layout_note, parse_notes, trace, transform_warnings,
+};
 use keld_terminal::output::OutputFormat;
 use keld_terminal::stdio::Terminal;
 
@@ -113,6 +116,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: TestArgs) -> O
         return Err(Failure::failed("the sample is empty"));
     }
     warnings.extend(transform_warnings(&pipe, &latest, &items));
+    warnings.extend(layout_note(&pipe, &sample, now_ns));
+    warnings.extend(parse_notes(&pipe, &latest, &items));
     let traces = items.into_iter().map(|item| trace(&pipe, &classes, &latest, item));
     match args.shown.form() {
         OutputFormat::Table => traces.for_each(|trace| print(terminal, &trace)),
@@ -122,7 +127,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: TestArgs) -> O
     if pipe.steps.iter().any(|step| step.mistake().is_some()) {
         terminal.error("note: `keld pipe create` refuses a pipe with an invalid transform");
     }
-    if args.strict && !warnings.is_empty() {
+    if args.strict && has_warning(&warnings) {
         return Err(Failure::failed("the pipe has warnings, which --strict does not allow"));
     }
     Ok(())

@@ -31,6 +31,8 @@ pub(super) struct Destination {
     /// Whether the topic was missing before the first record. `None` until that record.
     was_missing: Option<bool>,
     checks: StrictArgs,
+    /// Whether a missing topic passes `--strict`.
+    pub(super) allows_new_topic: bool,
     is_partitioner_checked: bool,
 }
 
@@ -49,6 +51,7 @@ impl Destination {
             may_create_topic,
             was_missing: None,
             checks,
+            allows_new_topic: false,
             is_partitioner_checked: false,
         }
     }
@@ -86,7 +89,7 @@ impl Destination {
         let topic = &self.topic;
         let mut notes = Vec::new();
         if self.was_missing == Some(true) {
-            if self.checks.strict {
+            if self.checks.strict && !self.allows_new_topic {
                 notes.push(Note::Warning(format!("topic {topic} does not exist")));
             } else if !self.is_created().await && self.is_missing().await {
                 notes.push(Note::Info(format!(
@@ -126,7 +129,8 @@ impl Destination {
         let Some(warning) = warning else { return Ok(()) };
         terminal.error(warning);
         if self.checks.strict {
-            return Err(Failure::failed("no record with a key was written, because of --strict"));
+            return Err(Failure::failed("no record with a key was written, because of --strict")
+                .with_hint("choose the partitioner, or use --no-strict"));
         }
         Ok(())
     }

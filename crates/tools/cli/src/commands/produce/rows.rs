@@ -395,6 +395,10 @@ impl<'a> RowSender<'a> {
         Failure::failed(format!("line {line}: {error}; {outcome}")).with_hint(advice)
     }
 
+    pub(super) fn schema_warning(&self) -> Option<String> {
+        Some(format!("warning: {}", self.schema.as_ref()?.warning()?))
+    }
+
     /// The warnings to print after all input is read.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let short =

@@ -6,7 +6,7 @@ use keld_ops::command_error::Outcome;
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::text_formatting::{grouped_plural, plural};
 use keld_ops::topics::undelete::{self, UndeleteRequest};
-use keld_ops::topics::{self, bucket_versions, deleted};
+use keld_ops::topics::{self, bucket_versions, deleted, relations};
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
@@ -67,14 +67,18 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
         false => connect.confirm_on_any_cluster(terminal, &what)?,
     }
     let admin = connect.admin(env)?;
-    let mut versions = None;
+    let mut remainders = Vec::new();
+    let mut sources = Vec::new();
     if purge {
+        let scope = relations::PurgeScope::read(&admin, &names).await?;
         let mut monitor = TerminalMonitor::new(terminal, env);
-        versions = bucket_versions::describe(&admin, &names, &mut monitor).await;
+        remainders.extend(bucket_versions::describe(&admin, &scope, &mut monitor).await);
+        remainders.extend(scope.warnings);
+        sources = scope.sources;
     }
 
     let deleted = match purge {
-        true => deleted::purge(&admin, &names, if_exists).await?,
+        true => deleted::purge(&admin, &names, &sources, if_exists).await?,
         false => topics::delete(&admin, &names, if_exists).await?,
     };
     let verb = if purge { "purged" } else { "deleted" };
@@ -86,8 +90,15 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
             }
         }
     }
-    if let Some(versions) = versions.filter(|_| !deleted.report.is_empty()) {
-        terminal.error(versions);
+    for deleted::RenamedSource { topic, renamed_to, .. } in sources {
+        if deleted.report.iter().any(|it| it.topic == renamed_to) {
+            terminal.error(format!(
+                "note: also purged the deleted topic {topic}, which was renamed to {renamed_to}"
+            ));
+        }
+    }
+    if !remainders.is_empty() && !deleted.report.is_empty() {
+        terminal.error(remainders.join("\n"));
     }
     deleted.outcome
 }

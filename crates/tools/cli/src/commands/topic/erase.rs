@@ -12,7 +12,9 @@ use keld_ops::shared_arguments::topic_name;
 use keld_ops::shared_reports::Note;
 use keld_ops::text_formatting::{grouped_plural, plural};
 use keld_ops::time_spec::duration_ms;
-use keld_ops::topics::erase::{EraseOptions, ErasePlan, EraseReport, Selection};
+use keld_ops::topics::erase::{
+    EraseOptions, ErasePlan, EraseReport, Selection, ViewCleaning, ViewErasure,
+};
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
@@ -52,6 +54,20 @@ pub(in crate::commands) struct Erase {
     /// Also purge the deleted topics of this name, with all their records.
     #[arg(long)]
     purge_deleted: bool,
+    /// Erase a delete although a pipe or a view has not read it, and so keeps the row.
+    #[arg(long)]
+    allow_unread_deletes: bool,
+    /// Also rebuild the SQL views that the topic feeds, and erase their old rows and state. `all`
+    /// includes streams, which repeat their rows, and views that would lose old totals.
+    #[arg(
+        long,
+        value_name = "WHICH",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "safe",
+        value_parser = ["safe", "all"]
+    )]
+    clean_views: Option<String>,
     /// How long to wait for brokers that make no progress.
     #[arg(long, value_name = "DURATION", default_value = "2m")]
     timeout: String,
@@ -76,21 +92,35 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, arguments: Erase) ->
         Failure::usage(format!("--timeout {}: expected a duration such as 30s", arguments.timeout))
     })?;
 
+    let options = EraseOptions {
+        purges_deleted: arguments.purge_deleted,
+        allows_unread_deletes: arguments.allow_unread_deletes,
+        timeout,
+    };
+    let cleaning = match arguments.clean_views.as_deref() {
+        None => ViewCleaning::Erased,
+        Some("all") => ViewCleaning::All,
+        Some(_) => ViewCleaning::Safe,
+    };
+
     let admin = arguments.connect.admin(env)?;
     let plan = {
         let monitor = &mut TerminalMonitor::new(terminal, env);
         ErasePlan::new(&admin, &topic, &selection, monitor).await?
     };
-    let mut report = plan.report().clone();
     let warnings = selection_warnings(&plan, &keys);
     arguments.strict.report(terminal, &warnings)?;
-    if arguments.execute {
-        let action = format!("erase {} of {topic}", grouped_plural(report.records, "record"));
+    let mut report = if arguments.execute {
+        let action =
+            format!("erase {} of {topic}", grouped_plural(plan.report().records, "record"));
         strict::confirm(terminal, &arguments.connect, &warnings, &action)?;
-        let options = EraseOptions { purges_deleted: arguments.purge_deleted, timeout };
         let monitor = &mut TerminalMonitor::new(terminal, env);
-        report = plan.execute(&admin, options, monitor).await?;
-    }
+        plan.execute(&admin, &selection, options, monitor).await?
+    } else {
+        plan.preview(&admin, &selection, &mut TerminalMonitor::new(terminal, env)).await
+    };
+    let views = ViewErasure { admin: &admin, selection: &selection, options, cleaning };
+    views.add_to(&mut report, &mut TerminalMonitor::new(terminal, env)).await;
 
     match arguments.shown.form() {
         OutputFormat::Json => terminal.report(&report),
@@ -98,6 +128,10 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, arguments: Erase) ->
     }
     if !report.executed {
         terminal.error("nothing was erased; add --execute to erase these records");
+    } else if report.found_copies > 0 {
+        terminal.error(
+            "warning: the erasure is not complete: the report names copies that it may not touch",
+        );
     }
     report.outcome()
 }
@@ -163,9 +197,10 @@ fn print_table(terminal: &mut Terminal, report: &EraseReport) {
         let columns = ["partition", "records", "first_offset", "last_offset", "tombstones"];
         print_list(terminal, OutputFormat::Table, &columns, &report.partitions);
     }
-    if report.complete {
+    if report.executed && report.outstanding.is_empty() {
+        let result = report.verdict();
         terminal.line(format!(
-            "erased {} of {}; {} confirmed that no copy is left",
+            "erased {} of {}; {} {result}",
             grouped_plural(report.records, "record"),
             report.topic,
             plural(report.confirmed_brokers.len(), "broker")

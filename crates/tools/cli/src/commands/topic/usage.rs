@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 use crate::commands::watch::Watch;
 use crate::commands::{Connect, OutputArgs};
 
+const OFFSETS_NOTE: &str = "note: RECORDS counts offsets, including transaction markers and aborted \
+    or compacted records; --count gives the exact number";
+
 #[derive(Debug, Args)]
 pub(in crate::commands) struct Usage {
     /// Topic names (default: all).
@@ -22,6 +25,9 @@ pub(in crate::commands) struct Usage {
     /// Sampling time for the rates, in seconds. 0 omits them.
     #[arg(long, value_name = "SECONDS", default_value_t = SAMPLE_SECONDS)]
     over: u32,
+    /// Read the topics to count their committed records, instead of their offsets.
+    #[arg(long)]
+    count: bool,
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -33,11 +39,19 @@ pub(in crate::commands) struct Usage {
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, usage: Usage) -> Outcome {
     let admin = usage.connect.admin(env)?;
     let names = keld_ops::topics::names(&usage.names)?;
-    let request = UsageRequest { names, include_internal: usage.all, sample_seconds: usage.over };
+    let request = UsageRequest {
+        names,
+        include_internal: usage.all,
+        sample_seconds: usage.over,
+        counts_records: usage.count,
+    };
     let mut watching = usage.watch.start(terminal, env)?;
     loop {
         let report = measure(&admin, &request).await;
         let printed = report.map(|report| print(terminal, usage.shown.form(), &report));
+        if printed.is_ok() && !usage.count && usage.shown.form() == OutputFormat::Table {
+            terminal.error(OFFSETS_NOTE);
+        }
         if let Some(outcome) = watching.end(terminal, printed).await {
             return outcome;
         }

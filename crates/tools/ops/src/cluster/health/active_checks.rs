@@ -9,7 +9,9 @@ use keld_client::Admin;
 
 use super::check_timeout::in_time;
 use super::finding::{Area, Finding};
-use super::{balance, certificates, dead_letters, links, registry, tiering, views};
+use super::{
+    balance, certificates, clocks, dead_letters, links, registry, settings, tiering, views,
+};
 use crate::cluster::state_snapshot::ClusterSnapshot;
 
 type Source<'a> = (Area, BoxFuture<'a, Vec<Finding>>);
@@ -28,6 +30,8 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
         source(Area::Groups, views::check(admin, snapshot)),
         source(Area::Links, links::check(admin)),
         source(Area::Registry, registry::check(admin, snapshot)),
+        source(Area::Settings, clocks::check(admin, snapshot)),
+        source(Area::Settings, settings::check(admin, snapshot)),
         source(Area::Tiering, tiering::check(admin, snapshot)),
     ];
     let mut checks = Vec::new();

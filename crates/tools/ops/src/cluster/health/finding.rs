@@ -54,6 +54,8 @@ pub enum Area {
     Balance,
     /// The scrub, and committed records that were truncated.
     Integrity,
+    /// The brokers' clocks and settings.
+    Settings,
     /// The producer IDs that clients ask for.
     Producers,
 }
@@ -80,6 +82,7 @@ impl Area {
             Self::Tiering => "tiered storage",
             Self::Balance => "the balance of the brokers",
             Self::Integrity => "the integrity of stored records",
+            Self::Settings => "the brokers' clocks and settings",
             Self::Producers => "the producer IDs",
         }
     }

@@ -1,7 +1,7 @@
 //! The health check of pipes, which reports those that fail or make no progress.
 
 use keld_client::Admin;
-use keld_pipes::{State, Status, TOPIC};
+use keld_pipes::{State, Status, TOPIC, TableState, TableStatuses};
 use keld_types::TopicName;
 
 use super::finding::{Finding, Level};
@@ -43,6 +43,24 @@ pub(super) fn is_stopped(state: &State, name: &str, snapshot: &ClusterSnapshot) 
         || statuses(state, name, snapshot).any(|(_, status)| status.state == "failed")
 }
 
+/// Names the failed tables of a pipe, and its input topics with a gap.
+fn failed_tables(state: &State, name: &str, snapshot: &ClusterSnapshot) -> Option<Finding> {
+    let mut tables = TableStatuses::default();
+    statuses(state, name, snapshot).for_each(|(_, status)| tables.merge(&status.tables));
+    tables.0.retain(|_, table| table.state == TableState::Failed);
+
+    let (topic, first) = tables.0.first_key_value()?;
+    let others = match tables.0.len() - 1 {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    Some(Finding::new(
+        Level::Warning,
+        format!("pipe {name} is incomplete for {topic}{others}: {}", first.reason),
+        format!("`keld pipe explain {}` has the state of each table", shell_quote(name)),
+    ))
+}
+
 pub(super) fn diagnose(state: &State, snapshot: &ClusterSnapshot) -> Vec<Finding> {
     let (mut findings, mut not_running) = (Vec::new(), Vec::new());
     for (name, _) in state.pipes.iter().filter(|(_, pipe)| !pipe.is_paused) {
@@ -59,6 +77,8 @@ pub(super) fn diagnose(state: &State, snapshot: &ClusterSnapshot) -> Vec<Finding
                     "remove the cause, and the pipe continues; or run `keld pipe pause {quoted}`"
                 ),
             ));
+        } else {
+            findings.extend(failed_tables(state, name, snapshot));
         }
     }
     if !not_running.is_empty() {

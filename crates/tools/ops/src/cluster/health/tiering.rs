@@ -12,7 +12,7 @@ use super::finding::{Finding, Level, is_unauthorized};
 use crate::cluster::state_snapshot::ClusterSnapshot;
 use crate::text_formatting::{human_bytes, plural};
 use crate::tiering_status::query;
-use crate::topics::tiering::store_activity;
+use crate::tiering_status::store_activity;
 
 /// The topic whose existence shows that a cluster uses tiered storage.
 const METADATA_TOPIC: &str = "__remote_log_metadata";

@@ -1,17 +1,19 @@
 //! The health check of SQL streams and materialized views, from the topics that `keld-sql` writes.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use keld_client::{Admin, ApiError, ClientError, OffsetSpec, SharedLog};
+use futures_util::future::join_all;
+use keld_client::{Admin, ClientError};
 use keld_definitions::sql::{STATUS_TOPIC, TOPIC as DEFINITIONS_TOPIC};
-use keld_types::{ErrorCode, GroupId, IsolationLevel, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{ErrorCode, GroupId, TopicName};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::finding::{Finding, Level};
 use super::lag::printable;
 use crate::cluster::state_snapshot::ClusterSnapshot;
+use crate::group_backlog::{backlog, failed};
+use crate::sql_definitions::read_existing;
 use crate::topic_visibility::may_miss_topics;
 
 /// A status that is older than this is from a server that has stopped. `SHOW VIEWS` has the same limit.
@@ -20,11 +22,17 @@ const EXPIRY_MS: i64 = 30_000;
 /// The lag from which `SHOW VIEWS` says `lagging`.
 const LAG_MAX: i64 = 10_000;
 
+/// A refresh may take this long, or one period if that is more, as in `SHOW VIEWS`.
+const REFRESH_SLACK_MS: i64 = 60_000;
+
+const LAG_REMEDY: &str =
+    "`keld sql 'show views'` shows whether the lag falls; if it grows, add servers or --threads";
+
 /// The `rows` of an input whose records a view reads one by one.
 const RECORDS: &str = "records";
 
 /// Each view by name, with its problem if it has one.
-type Views = BTreeMap<String, (View, Option<ViewProblem>)>;
+pub(crate) type Views = BTreeMap<String, (View, Option<ViewProblem>)>;
 
 #[derive(Deserialize)]
 struct Definition {
@@ -32,21 +40,39 @@ struct Definition {
 }
 
 #[derive(Deserialize)]
-struct View {
-    application: String,
+pub(crate) struct View {
+    pub(crate) application: String,
     is_dropped: bool,
     replacement: Option<Replacement>,
     #[serde(default)]
     is_materialized: bool,
     #[serde(default)]
-    tables: BTreeMap<String, Input>,
+    pub(crate) tables: BTreeMap<String, Input>,
     #[serde(default)]
     repartition_topics: Vec<String>,
+    refresh_ms: Option<i64>,
+    #[serde(default)]
+    built_ms: i64,
+    pub(crate) rebuild: Option<String>,
+    paused_by: Option<String>,
+    #[serde(default)]
+    is_restored: bool,
+    #[serde(default)]
+    first_defects: Vec<String>,
+    /// Whether a server has recently reported on the view, without an error.
+    #[serde(skip)]
+    pub(crate) has_working_server: bool,
+}
+
+impl View {
+    pub(crate) fn has_replacement(&self) -> bool {
+        self.replacement.is_some()
+    }
 }
 
 #[derive(Deserialize)]
-struct Input {
-    topic: String,
+pub(crate) struct Input {
+    pub(crate) topic: String,
     /// Whether the view reads all records, or only the latest rows.
     #[serde(default)]
     rows: serde_json::Value,
@@ -66,6 +92,17 @@ struct Status {
     late: u64,
     bad_records: u64,
     is_waiting: bool,
+    current_ms: i64,
+    caveats: Vec<Caveat>,
+    snapshots: BTreeMap<String, i64>,
+}
+
+/// A reason why a view may differ from its query, although it runs.
+#[derive(Deserialize)]
+struct Caveat {
+    kind: String,
+    reason: String,
+    until_after: Option<(String, i64)>,
 }
 
 /// The state of the view that writes a topic, for `keld why`.
@@ -82,16 +119,18 @@ pub(crate) struct ViewProblem {
     pub(crate) remedy: &'static str,
 }
 
-/// Reports at most one finding for each view. The check of consumer lag covers a slow view.
+/// Reports at most one finding for each view.
 pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
     let existing: Vec<TopicName> =
         state_topics().into_iter().filter(|topic| snapshot.topics.contains_key(topic)).collect();
     match read_views(admin, &existing).await {
-        Ok(views) => views
-            .into_values()
-            .filter_map(|(_, problem)| problem)
-            .map(|it| Finding::new(Level::Warning, it.what, it.remedy))
-            .collect(),
+        Ok(views) => {
+            let mut checks = Vec::new();
+            for (name, (view, problem)) in views {
+                checks.push(finding(admin, name, view, problem));
+            }
+            join_all(checks).await.into_iter().flatten().collect()
+        }
         Err(error) => {
             let remedy =
                 format!("run the check with Read on {DEFINITIONS_TOPIC} and {STATUS_TOPIC}");
@@ -99,6 +138,23 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
             vec![Finding::new(Level::Note, what, remedy)]
         }
     }
+}
+
+async fn finding(
+    admin: &Admin,
+    name: String,
+    view: View,
+    problem: Option<ViewProblem>,
+) -> Option<Finding> {
+    if let Some(ViewProblem { what, remedy }) = problem {
+        return Some(Finding::new(Level::Warning, what, remedy));
+    }
+    let (level, what) = match lag(admin, &view).await {
+        Ok(..LAG_MAX) => return None,
+        Ok(lag) => (Level::Warning, format!("SQL view {name} has a lag of {lag} offsets")),
+        Err(error) => (Level::Note, format!("the lag of SQL view {name} is unknown: {error}")),
+    };
+    Some(Finding::new(level, printable(&what), LAG_REMEDY))
 }
 
 /// Reports on the view that writes `topic`, if there is one.
@@ -131,9 +187,7 @@ pub(crate) async fn view_report(admin: &Admin, topic: &str) -> ViewReport {
         Ok(lag) => {
             let what = printable(&format!("SQL view {topic} has a lag of {lag} offsets"));
             if lag >= LAG_MAX {
-                let remedy = "`keld sql 'show views'` shows whether the lag falls; if it grows, \
-                              add servers or --threads";
-                problems.push(ViewProblem { what: what.clone(), remedy });
+                problems.push(ViewProblem { what: what.clone(), remedy: LAG_REMEDY });
             }
             what
         }
@@ -143,7 +197,7 @@ pub(crate) async fn view_report(admin: &Admin, topic: &str) -> ViewReport {
 }
 
 /// `None` if the user may not describe the topics that would have them.
-async fn visible_views(admin: &Admin) -> Result<Option<Views>, ClientError> {
+pub(crate) async fn visible_views(admin: &Admin) -> Result<Option<Views>, ClientError> {
     // Asking for a hidden topic by name would be audited as a denied request.
     if !admin.list_topics(true).await?.iter().any(|it| it.name.as_str() == DEFINITIONS_TOPIC) {
         let may_be_hidden = may_miss_topics(admin).await?;
@@ -162,59 +216,20 @@ async fn visible_views(admin: &Admin) -> Result<Option<Views>, ClientError> {
     read_views(admin, &existing).await.map(Some)
 }
 
-fn failed(action: &str, object: &dyn std::fmt::Display, error: ApiError) -> ClientError {
-    ClientError::Api { what: format!("{action} {object}"), error }
-}
-
 /// The unprocessed offsets of a view's inputs and repartition topics, as in `SHOW VIEWS`.
-async fn lag(admin: &Admin, view: &View) -> Result<i64, ClientError> {
+pub(crate) async fn lag(admin: &Admin, view: &View) -> Result<i64, ClientError> {
+    if view.refresh_ms.is_some() {
+        return Ok(0);
+    }
+
     // A stream reads its lookup tables without a group.
     let is_consumed = |input: &&Input| view.is_materialized || input.rows == RECORDS;
     let inputs = view.tables.values().filter(is_consumed).map(|input| &input.topic);
     let topics = inputs.chain(&view.repartition_topics).map(|it| TopicName::new(it.as_str()));
-    let topics: Vec<TopicName> = topics.collect::<BTreeSet<_>>().into_iter().collect();
+    let topics = topics.collect();
 
-    let mut partitions = Vec::new();
-    for (name, described) in admin.describe_topics(&topics).await? {
-        match described {
-            Ok(topic) => {
-                let indexes = topic.partitions.iter().map(|partition| partition.index);
-                partitions.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
-            }
-            // A server creates the repartition topics when it first runs the view.
-            Err(error)
-                if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-                    && view.repartition_topics.iter().any(|it| it == name.as_str()) => {}
-            Err(error) => return Err(failed("describing topic", &name, error)),
-        }
-    }
-
-    let group = GroupId::new(view.application.as_str());
-    let mut committed = admin.list_group_offsets(&group, Some(&partitions[..])).await?;
-    let starts = offsets(admin, &partitions, OffsetSpec::Earliest).await?;
-    let ends = offsets(admin, &partitions, OffsetSpec::Latest).await?;
-
-    let mut lag = 0;
-    for ((partition, start), end) in starts.into_iter().zip(ends.into_values()) {
-        let offset = committed.remove(&partition).transpose();
-        let offset = offset.map_err(|error| failed("reading the offsets of", &group, error))?;
-        lag += (end - offset.map_or(start, |it| it.offset.get().max(start))).max(0);
-    }
-    Ok(lag)
-}
-
-async fn offsets(
-    admin: &Admin,
-    partitions: &[TopicPartition],
-    spec: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-    let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-    let mut offsets = BTreeMap::new();
-    for (partition, listed) in admin.list_offsets(&wanted, IsolationLevel::ReadCommitted).await? {
-        let listed = listed.map_err(|error| failed("listing the offsets of", &partition, error))?;
-        offsets.insert(partition, listed.offset.get());
-    }
-    Ok(offsets)
+    // A server creates the repartition topics when it first runs the view.
+    backlog(admin, &GroupId::new(view.application.as_str()), topics, &view.repartition_topics).await
 }
 
 fn state_topics() -> [TopicName; 2] {
@@ -228,15 +243,21 @@ async fn read_views(admin: &Admin, existing: &[TopicName]) -> Result<Views, Clie
 
     let now_ms = admin.client().env().clock.wall_ms();
     let views = definitions.into_iter().filter_map(|(name, definition)| {
-        let view = definition.view.filter(|it| !it.is_dropped)?;
+        let mut view = definition.view.filter(|it| !it.is_dropped)?;
         let prefix = format!("{}/", view.application);
         let own = statuses.iter().filter(|(key, _)| key.starts_with(&prefix));
         let own: Vec<&Status> = own.map(|(_, status)| status).collect();
-        let problem = if view.replacement.as_ref().is_some_and(|it| it.is_publishing) {
+        view.has_working_server = own
+            .iter()
+            .any(|it| it.error.is_none() && now_ms.saturating_sub(it.written_ms) < EXPIRY_MS);
+        let is_publishing = view.replacement.as_ref().is_some_and(|it| it.is_publishing);
+        let problem = if let Some(command) = &view.paused_by {
+            Some((format!("is paused by `{command}`"), "run that again if it was interrupted"))
+        } else if is_publishing && view.rebuild.is_none() {
             let paused = "is paused by CREATE OR REPLACE".to_owned();
             Some((paused, "run that again if it was interrupted"))
         } else {
-            diagnose(&own, now_ms)
+            diagnose(&view, &own, now_ms)
         };
 
         let problem = problem.map(|(problem, remedy)| ViewProblem {
@@ -249,13 +270,31 @@ async fn read_views(admin: &Admin, existing: &[TopicName]) -> Result<Views, Clie
 }
 
 /// The problem of a view with these statuses, and its remedy.
-fn diagnose(statuses: &[&Status], now_ms: i64) -> Option<(String, &'static str)> {
+fn diagnose(view: &View, statuses: &[&Status], now_ms: i64) -> Option<(String, &'static str)> {
     let live = || statuses.iter().filter(|it| now_ms.saturating_sub(it.written_ms) < EXPIRY_MS);
-    if live().next().is_none() {
+    let needs_server = view.refresh_ms != Some(0) || view.rebuild.is_some();
+    if needs_server && live().next().is_none() {
         return Some(("is out of date: no server runs it".to_owned(), "start `keld sql --serve`"));
     }
     if let Some(error) = live().find_map(|it| it.error.as_ref()) {
         return Some((format!("has failed: {error}"), "`keld sql 'show views'` shows its state"));
+    }
+    if let Some(reason) = &view.rebuild {
+        let problem = format!("is out of date: it is being rebuilt, because {reason}");
+        return Some((problem, "`keld sql 'show views'` shows its state"));
+    }
+    if let Some(problem) = caveat(view, statuses, now_ms) {
+        return Some((problem, "`keld sql 'show views'` shows its state"));
+    }
+    if let Some(period_ms) = view.refresh_ms {
+        let age_ms = now_ms - statuses.iter().map(|it| it.current_ms).fold(view.built_ms, i64::max);
+        let problem = format!("is out of date: its last refresh was {} s ago", age_ms / 1000);
+        let is_overdue = period_ms > 0 && age_ms > period_ms + period_ms.max(REFRESH_SLACK_MS);
+        return is_overdue.then_some((problem, "make its query cheaper, or its period longer"));
+    }
+    if view.is_restored {
+        let problem = "is incomplete: it has continued from a backup".to_owned();
+        return Some((problem, "check its rows, and then replace or rebuild it"));
     }
     if live().all(|it| it.is_waiting) {
         let problem = "is out of date: it waits for the views that it reads".to_owned();
@@ -265,9 +304,28 @@ fn diagnose(statuses: &[&Status], now_ms: i64) -> Option<(String, &'static str)>
     statuses.iter().any(|it| it.late > 0 || it.bad_records > 0).then(|| {
         (
             "is incomplete: it has left out bad or late records".to_owned(),
-            "`keld sql 'show views'` counts them; fix the cause, then create the view again",
+            "`keld sql 'show views'` counts them; fix the cause, then rebuild the view",
         )
     })
+}
+
+/// The first caveat that changes the view's state in `SHOW VIEWS`.
+fn caveat(view: &View, statuses: &[&Status], now_ms: i64) -> Option<String> {
+    let is_refreshed = statuses.iter().any(|it| it.current_ms > 0);
+    if let Some(reason) = view.first_defects.first().filter(|_| !is_refreshed) {
+        return Some(format!("is incomplete: {reason}"));
+    }
+
+    let is_repaired = |(table, snapshot): &(String, i64)| {
+        statuses.iter().any(|it| it.snapshots.get(table) > Some(snapshot))
+    };
+    let valid = statuses
+        .iter()
+        .filter(|it| it.written_ms == 0 || now_ms.saturating_sub(it.written_ms) < EXPIRY_MS);
+    let found = valid
+        .flat_map(|it| &it.caveats)
+        .find(|it| it.kind != "note" && !it.until_after.as_ref().is_some_and(is_repaired))?;
+    Some(format!("is {}: {}", found.kind, found.reason))
 }
 
 /// The latest valid value of each key in a compacted topic of one partition, which need not exist.
@@ -282,19 +340,10 @@ async fn latest<T: DeserializeOwned>(
         return Ok(values);
     }
 
-    let log = SharedLog::new(admin.client(), TopicPartition::new(topic, PartitionIndex::new(0)));
-    let mut next = log.start().await?;
-    let end = log.end().await?;
-    while next < end {
-        let read = log.read(next, Duration::ZERO).await?;
-        for record in read.records {
-            let key = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
-            match record.value.and_then(|json| serde_json::from_slice(&json).ok()) {
-                Some(value) => values.insert(key, value),
-                None => values.remove(&key),
-            };
+    for (key, record) in read_existing(admin, topic).await? {
+        if let Some(value) = record.value.and_then(|json| serde_json::from_slice(&json).ok()) {
+            values.insert(key, value);
         }
-        next = read.next;
     }
     Ok(values)
 }

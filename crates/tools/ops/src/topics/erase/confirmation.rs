@@ -5,18 +5,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use keld_client::{Admin, ConfigResourceType};
+use keld_client::{Admin, ConfigResourceType, OutagePolicy};
 use keld_diagnostics::{ErasureQuery, ErasureStatus};
-use keld_transport::timer;
 use keld_types::{BrokerId, ErrorCode, TopicName};
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 
-use crate::command_error::Failure;
+use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::topics::exclusive;
 use crate::topics::polling::Polling;
 
-const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The brokers that take part in an erasure.
@@ -29,6 +28,8 @@ pub(super) struct Brokers {
     pub(super) replicas_differ: bool,
     /// The brokers without a replica that run Apache Kafka or an earlier Keld version.
     pub(super) unsupported: Vec<BrokerId>,
+    /// The links of other clusters that mirror the topic.
+    pub(super) mirror_links: BTreeSet<String>,
 }
 
 /// The brokers' last responses.
@@ -37,7 +38,8 @@ pub(super) struct Confirmation {
     /// The brokers that have no copy left.
     pub(super) brokers: Vec<i32>,
     pub(super) outstanding: Vec<String>,
-    pub(super) unsearched: Vec<String>,
+    pub(super) unsearched: BTreeSet<String>,
+    pub(super) related_topics: BTreeSet<String>,
     is_working: bool,
     processed_bytes: u64,
     broker_count: usize,
@@ -67,11 +69,13 @@ impl Brokers {
         let mut topic = None;
         let mut replicas_differ = false;
         let mut unsupported = Vec::new();
+        let mut mirror_links = BTreeSet::new();
         let mut cause = "there is no broker".to_owned();
         for (broker, response) in ask_all(admin, name, ErasureQuery::Lists).await? {
             match response {
                 Ok(status) => {
                     replicas_differ |= status.is_compacted || status.has_compacted_replica;
+                    mirror_links.extend(status.mirror_links.iter().cloned());
                     topic = Some(status);
                 }
                 Err(error @ NoStatus::Denied) => {
@@ -91,7 +95,25 @@ impl Brokers {
             }
         }
         let topic = topic.ok_or_else(|| Failure::failed(cause))?;
-        Ok(Self { name: name.clone(), topic, replicas_differ, unsupported })
+        // The restore would add records behind the search.
+        if topic.is_restoring == Some(true) {
+            return Err(exclusive::busy(name, "restore")
+                .with_hint("wait for that command, or run it again if it was interrupted"));
+        }
+        Ok(Self { name: name.clone(), topic, replicas_differ, unsupported, mirror_links })
+    }
+
+    /// Fails if a rename or a cutover is running, which would undo the erasure.
+    pub(super) async fn check_not_leased(&self, admin: &Admin) -> Outcome {
+        let polling = exclusive::lease_polling(admin);
+        loop {
+            let responses = ask_all(admin, &self.name, ErasureQuery::Lists).await?;
+            let holder = responses.into_iter().find_map(|(_, status)| status.ok()?.lease_holder);
+            let Some(holder) = holder else { return Ok(()) };
+            if !polling.wait().await {
+                return Err(exclusive::busy(&self.name, &holder));
+            }
+        }
     }
 
     /// Waits until no broker works on the lists `ids` any more, or none has made progress for
@@ -147,6 +169,7 @@ impl Brokers {
                     round.is_working |= !status.waiting.is_empty();
                     round.processed_bytes += status.processed_bytes;
                     round.unsearched.extend(status.unsearched);
+                    round.related_topics.extend(status.related_topics);
                     [status.blocked, status.waiting].concat()
                 }
                 Err(error) => vec![error.to_string()],
@@ -190,11 +213,10 @@ async fn ask_broker(
         }],
         ..DescribeConfigsRequest::default()
     };
-    // The call would first wait for the address of a broker that has just been fenced.
-    let clock = &*admin.client().env().clock;
-    let call = admin.client().call_broker(broker, request, i16::MAX, QUERY_TIMEOUT);
-    let response = timer::until(clock, clock.monotonic() + QUERY_TIMEOUT, call).await;
-    let response = response.map_err(|_| NoStatus::Failed("the request timed out".to_owned()))?;
+    let policy = OutagePolicy::default().with_timeout(OutagePolicy::TIMEOUT);
+    let client = admin.client().clone().with_outage_policy(Some(policy));
+    let timeout = client.config().request_timeout;
+    let response = client.call_broker(broker, request, i16::MAX, timeout).await;
     let response = response.map_err(|error| NoStatus::Failed(error.to_string()))?;
 
     let result = response.results.first().ok_or(NoStatus::Unsupported)?;

@@ -1,12 +1,11 @@
 //! Names the copies of a topic's records that an erasure does not reach, and its other effects.
 
 use keld_client::Admin;
-use keld_links::NameFilter;
-use keld_pipes::{Pipe, PipeDirection};
+use keld_definitions::sql::APPLICATION_PREFIX;
 use keld_types::TopicName;
 
 use super::confirmation::Brokers;
-use crate::pipes::Pipes;
+use crate::flow::{self, Relation};
 use crate::topics::consumer_groups;
 use crate::topics::deleted::KeptTopic;
 
@@ -14,61 +13,75 @@ use crate::topics::deleted::KeptTopic;
 const DELETED_NAMES_MAX: usize = 10;
 
 /// The copies that this cluster cannot see, and so are always named.
-const INVISIBLE: [&str; 4] = [
-    "mirrors in other clusters: a running link applies this erasure, but only the same command \
-     there confirms it",
-    "SQL views, applications' state (also of groups that this user may not see), dead-letter \
-     topics, copied topics and saved files",
-    "deleted topics and stray replicas that have an earlier name of this topic",
-    "old versions of objects in the bucket, disk snapshots and freed disk blocks",
-];
+const INVISIBLE: &str =
+    "any mirror, copied topic, saved file or disk snapshot that this cluster cannot see";
 
-/// Lists the copies that the erasure of `topic` does not reach.
+/// The note for a topic that does not start at offset 0.
+pub(super) const TRIMMED_RECORDS: &str = "records that retention or a trim has deleted cannot be \
+    searched, so all that remain on disk or in the bucket are erased too";
+
+/// The note for a condition that matches the newest change event of a row.
+pub(super) const OLDER_EVENTS: &str = "the condition matches the newest change event of a row, so \
+    the row's older events are erased too, or one of them would become its current version";
+
+/// Lists the copies that the erasure of `topic` does not reach, apart from [`pipe_targets`].
 pub(super) async fn list(admin: &Admin, topic: &TopicName, brokers: &Brokers) -> Vec<String> {
-    let mut copies = pipe_targets(admin, topic).await;
+    let mut copies = Vec::new();
     match consumer_groups::list(admin, topic).await {
-        Ok(readers) => copies.extend(readers.iter().map(|reader| {
-            format!("the application or view of group {}, which reads the topic", reader.group())
-        })),
+        Ok(readers) => copies.extend(
+            readers.iter().filter(|it| !it.group().starts_with(APPLICATION_PREFIX)).map(|reader| {
+                format!("the application of group {}, which reads the topic", reader.group())
+            }),
+        ),
         Err(failure) => copies.push(format!("consumer groups are unknown: {}", failure.message())),
     }
 
+    if !matches!(consumer_groups::hidden_groups_warning(admin, topic).await, Ok(None)) {
+        copies.push("the applications of groups that this user may not describe".to_owned());
+    }
     copies.extend(brokers.unsupported.iter().map(|broker| {
         format!("any former replica on broker {broker}, which runs Apache Kafka or an older Keld")
     }));
-    copies.extend(
-        brokers.topic.restored_from.iter().map(|origin| {
+    // Later brokers erase that backup, or name it themselves.
+    if brokers.topic.has_bucket.is_none() {
+        copies.extend(brokers.topic.restored_from.iter().map(|origin| {
             format!("the backup of topic {origin}, from which this topic was restored")
-        }),
-    );
+        }));
+    }
     if brokers.topic.is_mirror {
         copies.push("the source of this mirror".to_owned());
     }
-    copies.extend(INVISIBLE.map(str::to_owned));
+    copies.push(INVISIBLE.to_owned());
     copies
 }
 
-async fn pipe_targets(admin: &Admin, topic: &TopicName) -> Vec<String> {
-    let pipes = Pipes::of(admin);
-    let state = match pipes.state().await {
-        Ok(state) => state,
-        Err(error) => return vec![format!("the targets of pipes are unknown: {error}")],
+/// The targets of the pipes that the topic's records reach, also through lookups, views and other pipes.
+pub(super) async fn pipe_targets(admin: &Admin, topic: &TopicName) -> Vec<String> {
+    let graph = match flow::dependencies(admin).await {
+        Ok(graph) => graph,
+        Err(failure) => {
+            return vec![format!("the targets of pipes are unknown: {}", failure.message())];
+        }
     };
 
-    let targets = state.pipes.iter().filter_map(|(name, definition)| {
-        let pipe = Pipe::parse(name, &definition.settings, pipes.kinds()).ok()?;
-        let PipeDirection::Out { from, kind, .. } = &pipe.way else { return None };
-        let target = pipe.target_topic().unwrap_or(kind.name);
-        NameFilter::new(from, &[])
-            .has(topic.as_str())
-            .then(|| format!("the target of pipe {name} ({target})"))
+    let pipes = graph.downstream(topic.as_str()).into_iter().filter(|node| node.kind == "pipe");
+    let targets = pipes.map(|pipe| {
+        let outputs =
+            graph.outputs_of(pipe).filter(|(_, relation)| *relation != Relation::DeadLetters);
+        let names = Vec::from_iter(outputs.map(|(output, _)| output.name.as_str()));
+        format!("the target of pipe {} ({})", pipe.name, names.join(", "))
     });
-    targets.collect()
+    targets
+        .chain(graph.notes.iter().map(|note| format!("further copies are unknown: {note}")))
+        .collect()
 }
 
-/// Names the `kept` topics of other names, newest first. A rename by copying leaves one, but nothing
-/// records which.
-pub(super) fn deleted_topics(kept: &[KeptTopic], topic: &TopicName) -> Option<String> {
+/// Names the `kept` topics of other names, newest first. The copies of earlier releases have no
+/// lineage, so any of them can be a source.
+pub(super) fn deleted_topics(kept: Option<&[KeptTopic]>, topic: &TopicName) -> Option<String> {
+    let Some(kept) = kept else {
+        return Some("deleted topics of other names, which could not be listed".to_owned());
+    };
     let others = kept.iter().map(|it| it.topic.as_str()).filter(|name| *name != topic.as_str());
     let names: Vec<&str> = others.collect();
     let more = if names.len() > DELETED_NAMES_MAX { " and more" } else { "" };
@@ -83,11 +96,7 @@ pub(super) fn deleted_topics(kept: &[KeptTopic], topic: &TopicName) -> Option<St
 
 /// Describes what else the erasure of `topic` changes.
 pub(super) fn effects(kept: &[KeptTopic], topic: &TopicName, is_compacted: bool) -> Vec<String> {
-    let mut notes = vec![
-        "records that retention or a trim has deleted cannot be searched, so all that remain on \
-         disk or in the bucket are erased too"
-            .to_owned(),
-    ];
+    let mut notes = Vec::new();
     if is_compacted {
         notes.push(
             "the topic is compacted: whole keys are erased, and a tombstone holds each key until \

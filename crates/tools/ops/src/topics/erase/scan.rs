@@ -11,7 +11,7 @@ use keld_client::{
 };
 use keld_filter::PathPattern;
 use keld_record::{BatchHeader, Header, Record, RecordBatch, stored_batches};
-use keld_schemas::LogicalFields;
+use keld_schemas::change_event::{ChangeEvent, ChangeKind};
 use keld_types::{
     BrokerId, ErasureList, ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName,
     TopicPartition,
@@ -20,6 +20,7 @@ use keld_wire::messages::FetchRequest;
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 
 use super::Selection;
+use super::change_events::{ErasedRows, LastOffsets};
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::schema_serde::{Schemas, ValueFormat, schema_headers};
@@ -50,6 +51,13 @@ pub(super) struct Scanner<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Matches {
     pub(super) list: ErasureList,
+    /// The last selected delete or tombstone of each partition, unless the topic is compacted.
+    pub(super) deletes: LastOffsets,
+    /// The rows whose newest change event satisfies the condition.
+    pub(super) rows: ErasedRows,
+    /// Whether a selected value could not be decoded. Binary values can look like schema IDs, and
+    /// each would take a request.
+    has_unknown_schema: bool,
     /// The keys of the matches in a compacted topic, each with the header that names its schema.
     keys: BTreeMap<(PartitionIndex, Bytes), Vec<Header>>,
     /// The keys whose latest record is a tombstone that stays.
@@ -87,6 +95,7 @@ struct Progress<'a> {
 impl Matches {
     pub(super) fn new(selection: &Selection) -> Self {
         match selection {
+            Selection::ReplacedRows(_) | Selection::OlderEvents(_) => Self::default(),
             Selection::Keys(keys) => Self { unseen_keys: keys.clone(), ..Self::default() },
             Selection::Condition(search) => {
                 Self { unseen_fields: search.value_fields().to_vec(), ..Self::default() }
@@ -280,14 +289,55 @@ impl ReplicaScan<'_> {
                 && record.headers.iter().all(names_key_schema);
             let is_match = match self.selection {
                 Selection::Keys(keys) => record.key.as_ref().is_some_and(|key| keys.contains(key)),
+                Selection::ReplacedRows(current) => {
+                    record.value.is_some() && current.has_replaced(self.index(), record.offset)
+                }
+                Selection::OlderEvents(rows) => rows.has_replaced(self.index(), &record),
                 Selection::Condition(_) if is_tombstone => false,
                 Selection::Condition(search) => self.satisfies(search, header, &record).await?,
             };
+            // In a compacted topic, whole keys are erased, and a tombstone stays.
+            if !self.scanner.is_compacted && self.follower.is_none() {
+                self.track_changes(&record, is_match).await;
+            }
             if is_match {
                 self.add(header, record, is_tombstone);
             }
         }
         Ok(())
+    }
+
+    async fn track_changes(&mut self, record: &Record, is_match: bool) {
+        let index = self.index();
+        let kind = if is_match { self.change_kind(record).await } else { None };
+
+        if matches!(kind, Some(ChangeKind::Delete | ChangeKind::Truncate)) {
+            let last = self.matches.deletes.entry(index).or_insert(record.offset);
+            *last = record.offset.max(*last);
+        }
+        if matches!(self.selection, Selection::Condition(_)) {
+            self.matches.rows.pass(index, record, kind.is_some());
+        }
+    }
+
+    /// `None` unless `record` is a change event or a tombstone.
+    async fn change_kind(&mut self, record: &Record) -> Option<ChangeKind> {
+        let Some(value) = &record.value else {
+            return record.key.is_some().then_some(ChangeKind::Delete);
+        };
+
+        let header = record.headers.iter().rfind(|it| it.key == keld_client::Schemas::VALUE_HEADER);
+        let header = header.and_then(|it| it.value.as_deref());
+        let mut text = value.clone();
+        if (header.is_some() || Schemas::id_of(value).is_some()) && !self.matches.has_unknown_schema
+        {
+            let decoded = self.schemas.as_mut()?.decode(value, header, false).await;
+            self.matches.has_unknown_schema = decoded.is_err();
+            text = decoded.ok()?.text.into();
+        }
+
+        let kind = ChangeEvent::new(serde_json::from_slice(&text).ok()?).kind;
+        (!matches!(kind, ChangeKind::Plain | ChangeKind::Unknown)).then_some(kind)
     }
 
     /// Notes a match. A tombstone stays, because replicas and applications that are behind need it.
@@ -301,7 +351,9 @@ impl ReplicaScan<'_> {
             offsets.insert(header.partition_leader_epoch, record.offset..record.offset.next());
         }
 
-        let Some(key) = record.key.filter(|_| self.scanner.is_compacted) else { return };
+        let deletes_key =
+            self.scanner.is_compacted && !matches!(self.selection, Selection::ReplacedRows(_));
+        let Some(key) = record.key.filter(|_| deletes_key) else { return };
         // A copy, because the record's key keeps its whole fetch response in memory.
         let key = (index, Bytes::copy_from_slice(&key));
         if !is_tombstone {
@@ -332,24 +384,25 @@ impl ReplicaScan<'_> {
             headers: record.headers.clone(),
         };
         let [key_header, value_header] = schema_headers(&tested);
+        let mut types = match self.schemas.as_mut() {
+            Some(schemas) => schemas.recorded_types(&tested, search.has_times()).await?,
+            None => Default::default(),
+        };
         let mut parsed_value: Option<serde_json::Value> = None;
         let parts = [
             (&mut tested.key, key_header, search.reads_key_fields(), &mut None),
             (&mut tested.value, value_header, search.reads_value_fields(), &mut parsed_value),
         ];
-        let mut types = LogicalFields::default();
         let is_counted = u64::from(self.follower.is_none());
-        for (data, schema, is_read, parsed) in parts {
+        for ((data, schema, is_read, parsed), types) in parts.into_iter().zip(&mut types) {
             let Some(data) = data.as_mut().filter(|_| is_read) else { continue };
             let has_schema = schema.is_some() || Schemas::id_of(data).is_some();
             if let Some(schemas) = self.schemas.as_mut().filter(|_| has_schema) {
-                match schemas.decode(data, schema.as_deref(), true).await {
-                    Ok(mut decoded) => {
-                        schemas
-                            .complete(search, self.partition.topic.as_str(), &mut decoded)
-                            .await?;
+                let topic = self.partition.topic.as_str();
+                match schemas.decode_for(search, topic, data, schema.as_deref()).await {
+                    Ok(decoded) => {
                         *data = decoded.text.into();
-                        types.merge(decoded.types);
+                        *types = decoded.types;
                     }
                     Err(Failure::Failed { .. }) => {
                         self.matches.undecoded += 1;
@@ -372,7 +425,8 @@ impl ReplicaScan<'_> {
         {
             self.matches.unseen_fields.retain(|(_, path)| !path.is_in(&json));
         }
-        Ok(search.finds_decoded(&tested, &types))
+        let is_found = search.finds_decoded(&tested, &types);
+        search.check_decided().map(|()| is_found)
     }
 }
 

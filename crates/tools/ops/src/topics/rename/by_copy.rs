@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use keld_client::Admin;
+use keld_links::Lineage;
 use keld_types::{ErrorCode, TopicName};
 
 use crate::command_error::{Failure, Outcome};
@@ -13,6 +14,7 @@ use crate::progress_reporter::Monitor;
 use crate::shared_reports::Done;
 use crate::text_formatting::{grouped_plural, plural};
 use crate::topics::copy::{self, SourceTopic};
+use crate::topics::exclusive::Erasures;
 use crate::topics::group_positions::{commit, committed};
 use crate::topics::{consumer_groups, write_fence};
 
@@ -27,6 +29,7 @@ pub(super) async fn rename(
     let source = SourceTopic::describe(admin, from).await?;
     check_not_interrupted(from, &source.configs)?;
     let before = committed(admin, from).await?;
+    let erasures = Erasures::of(admin, from).await?;
 
     let not_renamed = |failure: Failure| match failure {
         Failure::Failed { message, hint } => {
@@ -34,13 +37,15 @@ pub(super) async fn rename(
         }
         other => other,
     };
-    let copied = source.copy_to(admin, to, &before, monitor).await.map_err(not_renamed)?;
+    let lineage = Lineage::of_successor(source.id);
+    let copied = source.copy_to(admin, to, lineage, &before, monitor).await.map_err(not_renamed)?;
     let switch = async {
         commit(admin, &copied.offsets).await?;
         if committed(admin, from).await? != before {
             return Err(Failure::failed(format!("a group is consuming {from}"))
                 .with_hint("stop its consumers, then try again"));
         }
+        erasures.check_unchanged(admin, from, to).await?;
         // So that a busy topic is never fenced.
         check_unchanged(admin, &source, false).await?;
         fence(admin, &source, monitor).await

@@ -11,13 +11,14 @@ use keld_client::{
     TopicDescription,
 };
 use keld_config::{AUTO_CREATE_EXCLUDE, RENAME_OPTION};
-use keld_types::{ErrorCode, GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{ErrorCode, GroupId, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::Monitor;
+use crate::share_starts;
 use crate::shared_reports::Done;
 use crate::start_positions::bounds;
 use crate::text_formatting::{grouped_plural, plural};
@@ -25,10 +26,8 @@ use crate::topics::copy::schemas;
 use crate::topics::group_positions::{in_use, is_share_group};
 use crate::topics::polling::Polling;
 use crate::topics::topic_id_agreement::agreed_id;
+use crate::topics::write_fence::RENAME_PREFIX;
 use crate::topics::{consumer_groups, write_fence};
-
-/// The start of a rename's fence.
-const FENCE_PREFIX: &str = "being renamed from ";
 
 /// How long the coordinators may take to move the committed offsets.
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,12 +44,12 @@ struct Carried {
 
 impl Carried {
     fn parse(fence: &str) -> Option<Self> {
-        serde_json::from_str(fence.strip_prefix(FENCE_PREFIX)?.split_once(';')?.1).ok()
+        serde_json::from_str(fence.strip_prefix(RENAME_PREFIX)?.split_once(';')?.1).ok()
     }
 }
 
 fn fence_reason(from: &TopicName, to: &TopicName) -> String {
-    format!("{FENCE_PREFIX}{from} to {to};")
+    format!("{RENAME_PREFIX}{from} to {to};")
 }
 
 /// The fence that a topic has apart from that of an interrupted rename.
@@ -149,7 +148,9 @@ impl Switch<'_> {
                 return Err(in_use(group, from));
             }
             if is_share_group(&reader) {
-                carried.shares.insert(group.to_string(), share_starts(admin, group, from).await?);
+                carried
+                    .shares
+                    .insert(group.to_string(), share_starts::list(admin, group, from).await?);
             } else {
                 groups.insert(group.clone());
             }
@@ -202,7 +203,7 @@ async fn finish(
     let steps = async {
         agreed_id(admin, to, true).await?;
         for (group, starts) in &carried.shares {
-            restore_share_starts(admin, &GroupId::new(group.as_str()), to, starts).await?;
+            share_starts::set_missing(admin, &GroupId::new(group.as_str()), to, starts).await?;
         }
         let groups = wait_for_offsets(admin, to, groups).await?;
         let bounds = bounds(admin, to).await?;
@@ -242,45 +243,4 @@ async fn wait_for_offsets(
             return Err(Failure::failed(format!("the offsets of group {missing} have not moved")));
         }
     }
-}
-
-async fn share_starts(
-    admin: &Admin,
-    group: &GroupId,
-    topic: &TopicName,
-) -> Result<BTreeMap<i32, i64>, Failure> {
-    let mut starts = BTreeMap::new();
-    for (partition, offset) in admin.list_share_group_offsets(group, None).await? {
-        if partition.topic == *topic
-            && let Some(offset) = offset?
-            && offset.start_offset >= Offset::ZERO
-        {
-            starts.insert(partition.partition.get(), offset.start_offset.get());
-        }
-    }
-    Ok(starts)
-}
-
-async fn restore_share_starts(
-    admin: &Admin,
-    group: &GroupId,
-    topic: &TopicName,
-    starts: &BTreeMap<i32, i64>,
-) -> Outcome {
-    let present = share_starts(admin, group, topic).await?;
-    let mut missing = BTreeMap::new();
-    for (index, start) in starts.iter().filter(|(index, _)| !present.contains_key(*index)) {
-        let partition = TopicPartition::new(topic.clone(), PartitionIndex::new(*index));
-        missing.insert(partition, Offset::new(*start));
-    }
-    if missing.is_empty() {
-        return Ok(());
-    }
-
-    for result in admin.alter_share_group_offsets(group, &missing).await?.into_values() {
-        result.map_err(|error| {
-            Failure::failed(format!("share group {group}: {}", kafka_message(&error)))
-        })?;
-    }
-    Ok(())
 }

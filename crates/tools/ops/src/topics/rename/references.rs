@@ -1,27 +1,24 @@
 //! Finds the ACLs, pipes, SQL views, links and dead-letter queues that a rename affects. It changes
 //! none of them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
-use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType, SharedLog};
-use keld_config::{LinkConfig, links_of};
-use keld_connect::KINDS;
+use keld_client::{Admin, ClientError};
+use keld_config::describe_configs::is_secret;
+use keld_config::{LinkConfig, Scope, links_of};
 use keld_links::NameFilter;
-use keld_pipes::Pipe;
 use keld_security::acl::{AclFilter, PatternFilter, ResourceType};
-use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{ErrorCode, TopicName};
 
 use crate::command_error::Failure;
 use crate::groups::dead_letter_queues;
-use crate::pipes::Pipes;
+use crate::node_settings;
 
 /// A sentence for each thing that depends on the name `from`, and for each check that failed.
 pub(super) async fn find(admin: &Admin, from: &TopicName, to: &TopicName) -> Vec<String> {
     let checks = [
         ("ACLs", changed_access(admin, from, to).await.map_err(Failure::from)),
-        ("pipes", pipes(admin, from).await.map_err(Failure::from)),
-        ("SQL views", views(admin, from).await.map_err(Failure::from)),
+        ("pipes and SQL views", definitions(admin, from).await),
         ("links", links(admin, from).await),
         ("dead-letter queues", dead_letter_groups(admin, from).await),
     ];
@@ -35,12 +32,6 @@ pub(super) async fn find(admin: &Admin, from: &TopicName, to: &TopicName) -> Vec
         }
     }
     sentences
-}
-
-/// Whether `text` has the whole `name`, and not only a longer name that contains it.
-fn mentions(text: &str, name: &TopicName) -> bool {
-    let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter);
-    text.split(is_separator).any(|word| word == name.as_str())
 }
 
 /// A sentence for each principal whose ACLs differ between the two names.
@@ -71,56 +62,22 @@ pub(super) async fn changed_access(
     Ok(principals.into_iter().map(sentence).collect())
 }
 
-async fn pipes(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, ClientError> {
-    let state = Pipes::of(admin).state().await?;
-    let naming = state.pipes.iter().filter(|(name, pipe)| {
-        let parsed = Pipe::parse(name, &pipe.settings, KINDS);
-        let is_dead_letter_topic = parsed.is_ok_and(|it| it.errors == topic.as_str());
-        is_dead_letter_topic
-            || pipe.settings.iter().any(|(key, value)| {
-                let can_name = ["from", "to"].contains(&key.as_str()) || key.starts_with("step.");
-                can_name && mentions(value, topic)
-            })
+async fn definitions(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, Failure> {
+    let graph = crate::flow::dependencies(admin).await?;
+    // A view follows the rename of an input, but not that of its own topic.
+    let users = graph.users_of(topic.as_str()).into_iter();
+    let sentences = users.filter(|it| it.kind != "view" || it.name == topic.as_str()).map(|user| {
+        let kind = if user.kind == "pipe" { "pipe" } else { "SQL definition" };
+        format!("{kind} {} still names {topic}", user.name)
     });
-    Ok(naming.map(|(name, _)| format!("pipe {name} still names {topic}")).collect())
-}
-
-async fn views(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, ClientError> {
-    let definitions = TopicName::new(keld_definitions::sql::TOPIC);
-    let described = admin.describe_topics(std::slice::from_ref(&definitions)).await?;
-    let mut errors = described.into_values().filter_map(Result::err);
-    if errors.any(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
-        return Ok(Vec::new());
-    }
-
-    let partition = TopicPartition::new(definitions, PartitionIndex::new(0));
-    let log = SharedLog::new(admin.client(), partition);
-    let mut next = log.start().await?;
-    let end = log.end().await?;
-    let mut naming = BTreeMap::new();
-    while next < end {
-        let read = log.read(next, Duration::ZERO).await?;
-        for record in read.records {
-            let name = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
-            // In JSON, a line break before the name is the two letters `\n`.
-            let text =
-                String::from_utf8_lossy(&record.value.unwrap_or_default()).replace("\\n", " ");
-            naming.insert(name, mentions(&text, topic));
-        }
-        next = read.next;
-    }
-    let names = naming.into_iter().filter(|(_, is_naming)| *is_naming);
-    Ok(names.map(|(name, _)| format!("SQL definition {name} still names {topic}")).collect())
+    Ok(sentences.chain(graph.notes.iter().cloned()).collect())
 }
 
 /// The links of this cluster whose patterns select the name, as after a promotion.
 async fn links(admin: &Admin, topic: &TopicName) -> Result<Vec<String>, Failure> {
-    let cluster = ConfigResource::new(ConfigResourceType::Broker, "");
-    let mut options = BTreeMap::new();
-    for entries in admin.describe_configs(&[cluster], false, false).await?.into_values() {
-        // Secrets have no value.
-        options.extend(entries?.into_iter().filter_map(|it| Some((it.name, it.value?))));
-    }
+    let mut options = node_settings::of_broker(admin, "").await?;
+    // Secrets have no value.
+    options.retain(|name, _| !is_secret(Scope::Broker, name));
 
     let mut sentences = Vec::new();
     for (link, options) in links_of(&options) {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use keld_client::Admin;
 use keld_record::{BatchBuilder, BuildError, RecordBatch};
-use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::key_placement::KeyPlacement;
 use super::positions::{Chunk, Positions};
@@ -26,9 +26,8 @@ pub(super) async fn read(
     at: i64,
     end: i64,
 ) -> Result<(Vec<DecodedBatch>, i64), Failure> {
-    let isolation = IsolationLevel::ReadCommitted;
     let (mut batches, next) =
-        decoded_batches::read(admin, partition, Offset::new(at), isolation).await?;
+        decoded_batches::read_retained(admin, partition, Offset::new(at)).await?;
     if next.get() <= at {
         return Err(Failure::failed(format!("{partition} returned no records at offset {at}")));
     }

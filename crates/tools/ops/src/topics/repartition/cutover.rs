@@ -13,6 +13,7 @@ use crate::topics::copy::SourceTopic;
 use crate::topics::polling::Polling;
 use crate::topics::rename::in_place::{self, Switch};
 use crate::topics::topic_id_agreement::agreed_id;
+use crate::topics::write_fence::cutover_reason;
 use crate::topics::{consumer_groups, write_fence};
 
 /// The copy has caught up once a round takes less than this. The round behind the fence then takes
@@ -22,15 +23,6 @@ const ROUND_MAX: Duration = Duration::from_secs(1);
 /// The producers count as stopped after this time without a new record.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The write fence of a source that the topic `to` has replaced. `final_name` is the name that the
-/// copy gets afterwards, and then the only one that producers see.
-pub(super) fn fence_reason(to: &TopicName, final_name: Option<&TopicName>) -> String {
-    match final_name {
-        Some(name) => format!("replaced by a new topic {name}; copied as {to}"),
-        None => format!("replaced by topic {to}"),
-    }
-}
 
 /// Fails unless this user can cut over in this cluster.
 pub(super) async fn check_possible(
@@ -56,8 +48,8 @@ pub(super) async fn check_possible(
     }
 }
 
-/// Copies new records until the copy has caught up and the consumers have stopped. With
-/// `needs_quiet`, the producers must stop too.
+/// Copies new records until the copy has caught up and the consumers have stopped and ended their
+/// transactions. With `needs_quiet`, the producers must stop too.
 pub(super) async fn follow(
     admin: &Admin,
     from: &TopicName,
@@ -79,8 +71,14 @@ pub(super) async fn follow(
         }
 
         let readers = consumer_groups::find(admin, from).await?;
-        let awaited = match readers.iter().find(|reader| reader.members > 0) {
-            Some(reader) => format!("group {}", reader.group.group),
+        let consumer = match readers.iter().find(|reader| reader.members > 0) {
+            Some(reader) => Some(format!("group {}", reader.group.group)),
+            None => consumer_groups::with_pending_offsets(admin, from)
+                .await?
+                .map(|group| format!("the transactions of group {group}")),
+        };
+        let awaited = match consumer {
+            Some(consumer) => consumer,
             None if needs_quiet && clock.monotonic() < quiet_at => "the producers".to_owned(),
             None => return Ok(()),
         };
@@ -100,7 +98,7 @@ pub(super) async fn is_retired(
     retired: &TopicName,
 ) -> Result<bool, Failure> {
     let fence = write_fence::reason(admin, retired).await?;
-    Ok(in_place::lasting_fence(fence) == Some(fence_reason(to, Some(from))))
+    Ok(in_place::lasting_fence(fence) == Some(cutover_reason(to, Some(from))))
 }
 
 /// Renames the source `from` to `retired`, and the copy `to` to `from`. Skips what is done.
@@ -114,7 +112,7 @@ pub(super) async fn exchange_names(
         in_place::resume(admin, from, retired, monitor).await?;
     } else {
         // Otherwise an idle client could create the name while it is free.
-        let fence = Some(fence_reason(to, Some(from)));
+        let fence = Some(cutover_reason(to, Some(from)));
         let switch = Switch { from, to: retired, fence, blocks_old_name: true };
         Box::pin(switch.run(admin, monitor)).await?;
     }

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use keld_client::{Admin, GroupOffset};
 use keld_record::Record;
-use keld_types::{IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use crate::command_error::Failure;
 use crate::decoded_batches;
@@ -42,6 +42,8 @@ pub(super) struct Positions {
     chunks: Vec<Chunk>,
     /// The records of a chunk below a committed offset, by the chunk's index and that offset.
     partly_read: BTreeMap<(usize, i64), Counts>,
+    /// For the same keys, the records that may have been read too, but are deleted from the source.
+    uncounted: BTreeMap<(usize, i64), u64>,
 }
 
 /// The groups' offsets in the copy.
@@ -64,6 +66,7 @@ impl Positions {
             ends: Counts::new(),
             chunks: Vec::new(),
             partly_read: BTreeMap::new(),
+            uncounted: BTreeMap::new(),
         }
     }
 
@@ -147,13 +150,38 @@ impl Positions {
             for stop in stops {
                 let is_inside = chunk.offsets.start < stop && stop < chunk.offsets.end;
                 if is_inside && !self.partly_read.contains_key(&(number, stop)) {
-                    let counts =
-                        self.count(admin, &chunk.source, chunk.offsets.start..stop).await?;
+                    let (counts, uncounted) = self.count_read(admin, chunk, stop).await?;
                     self.partly_read.insert((number, stop), counts);
+                    self.uncounted.insert((number, stop), uncounted);
                 }
             }
         }
         Ok(())
+    }
+
+    /// Counts the records of `chunk` below `stop`. Also returns how many more there may be.
+    async fn count_read(
+        &self,
+        admin: &Admin,
+        chunk: &Chunk,
+        stop: i64,
+    ) -> Result<(Counts, u64), Failure> {
+        let read = self.count(admin, &chunk.source, chunk.offsets.start..stop).await?;
+        let log_start = decoded_batches::log_start(admin, &chunk.source).await?;
+        if log_start <= chunk.offsets.start {
+            return Ok((read, 0));
+        }
+
+        // Retention has deleted the first records. The others tell as much, unless they have gaps.
+        let rest = stop.max(log_start).min(chunk.offsets.end)..chunk.offsets.end;
+        let unread = self.count(admin, &chunk.source, rest.clone()).await?;
+        if unread.values().sum::<i64>() < rest.end - rest.start {
+            return Ok((read, log_start.min(stop).abs_diff(chunk.offsets.start)));
+        }
+        let counts = chunk.placed.iter().map(|(index, placed)| {
+            (*index, placed.end - placed.start - unread.get(index).unwrap_or(&0))
+        });
+        Ok((counts.collect(), 0))
     }
 
     async fn count(
@@ -165,8 +193,7 @@ impl Positions {
         let mut counts = Counts::new();
         let mut at = Offset::new(offsets.start);
         while at.get() < offsets.end {
-            let (batches, next) =
-                decoded_batches::read(admin, source, at, IsolationLevel::ReadCommitted).await?;
+            let (batches, next) = decoded_batches::read_retained(admin, source, at).await?;
             if next <= at {
                 return Err(Failure::failed(format!(
                     "{source} returned no records at offset {at}"
@@ -190,6 +217,7 @@ impl Positions {
         for (number, chunk) in self.chunks.iter().enumerate() {
             let stop = committed.get(&chunk.source).map_or(0, |stop| stop.offset.get());
             let partly = self.partly_read.get(&(number, stop));
+            repeats += self.uncounted.get(&(number, stop)).copied().unwrap_or(0);
             for (index, placed) in &chunk.placed {
                 let read = match stop >= chunk.offsets.end {
                     true => placed.end - placed.start,

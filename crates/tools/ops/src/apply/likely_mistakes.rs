@@ -1,0 +1,170 @@
+//! Finds declarations that parse, but cannot have been meant.
+//!
+//! A denial that would deny nothing is an error, because the user would keep access. The rest are
+//! warnings.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use keld_config::{Properties, Scope, Text, definition, meant, stray_syntax};
+use keld_security::acl::Permission;
+
+use super::desired_state::DesiredState;
+use super::file_names;
+use crate::acl_mistakes;
+use crate::command_error::Failure;
+
+/// A lower byte rate was probably meant in KB or MB.
+const BYTE_RATE_MIN: f64 = 100.0;
+
+/// A lower retention was probably meant in days or GB. 0 and 1 are the usual way to empty a topic.
+const RETENTION_MIN: usize = 1000;
+
+/// Returns the warnings about `desired`, which was read from `directory`.
+pub(super) fn check(directory: &Path, desired: &DesiredState) -> Result<BTreeSet<String>, Failure> {
+    let mut warnings = BTreeSet::new();
+    for kind in ["topics", "users", "clients"].map(|kind| directory.join(kind)) {
+        if kind.exists() {
+            for file in file_names::files(&kind, &["properties"])? {
+                check_file(&file.path, &mut warnings)?;
+            }
+        }
+    }
+    check_file(&directory.join("brokers.properties"), &mut warnings)?;
+
+    let users = || desired.users.iter().flatten();
+    for (name, user) in users() {
+        if let Some(advice) = acl_mistakes::in_user_name(name) {
+            let message = format!("the user name `{}` {advice}", name.escape_debug());
+            if user.acls.iter().any(|acl| acl.permission == Permission::Deny) {
+                return Err(ineffective_denial(&message));
+            }
+            warnings.insert(message);
+        }
+        for acl in &user.acls {
+            let Some(mistake) = acl_mistakes::find(acl) else { continue };
+            let message = format!("an ACL of user {name}: {}", mistake.message);
+            if mistake.is_certain && acl.permission == Permission::Deny {
+                return Err(ineffective_denial(&message));
+            }
+            warnings.insert(message);
+        }
+    }
+
+    let of_users = users().map(|(name, user)| (name, &user.quotas));
+    for (name, quotas) in of_users.chain(desired.clients.iter().flatten()) {
+        for (quota, rate) in quotas {
+            if quota.ends_with("_byte_rate") && *rate < BYTE_RATE_MIN {
+                warnings.insert(format!("{quota} of {name} is only {rate} bytes per second"));
+            }
+        }
+    }
+
+    for (name, topic) in desired.topics.iter().flatten() {
+        let number = |option: &str| topic.settings.get(option)?.trim().parse::<usize>().ok();
+        if number("min.insync.replicas").zip(topic.replicas).is_some_and(|(min, all)| min > all) {
+            warnings.insert(format!("topic {name} has fewer replicas than min.insync.replicas"));
+        }
+        for option in ["retention.ms", "retention.bytes"] {
+            if let Some(value @ 2..RETENTION_MIN) = number(option) {
+                warnings.insert(format!("{option} of topic {name} is only {value}: add a unit"));
+            }
+        }
+    }
+
+    for option in ["log.retention.ms", "log.retention.bytes"] {
+        let text = desired.brokers.as_ref().and_then(|settings| settings.get(option));
+        if let Some(value @ 2..RETENTION_MIN) = text.and_then(|it| it.trim().parse::<usize>().ok())
+        {
+            warnings.insert(format!("{option} of the brokers is only {value}: add a unit"));
+        }
+    }
+
+    // Brokers store an unknown option without an error, as Kafka's do.
+    for (name, _) in desired.brokers.iter().flatten() {
+        let is_scoped = ["listener.name.", "keld.link."].iter().any(|it| name.starts_with(it));
+        if !is_scoped && definition(Scope::Broker, name).is_none() {
+            let hint = meant(Scope::Broker, name, "").map(|it| format!(": did you mean {it}?"));
+            warnings.insert(format!("{name} is not a broker option{}", hint.unwrap_or_default()));
+        }
+    }
+    Ok(warnings)
+}
+
+/// Checks the syntax of a file. It has been read before, so a file that fails now is absent.
+fn check_file(path: &Path, warnings: &mut BTreeSet<String>) -> Result<(), Failure> {
+    let text = std::fs::read(path).ok().and_then(|bytes| Text::decode(bytes).ok());
+    let Some((settings, repeated)) = text.and_then(|it| Properties::from_text(&it).ok()) else {
+        return Ok(());
+    };
+
+    let path = path.display();
+    for name in repeated {
+        let message =
+            format!("{path}: {name} is set more than once, and only its last line counts");
+        if name.starts_with("deny.") {
+            return Err(ineffective_denial(&format!("{message}: join the values with commas")));
+        }
+        warnings.insert(message);
+    }
+    for (name, value) in settings.iter() {
+        let Some(advice) = stray_syntax(value) else { continue };
+        let message = format!("{path}: {name} {advice}");
+        if name.starts_with("deny.") {
+            return Err(ineffective_denial(&format!("{message}, or write %23 for a # in a name")));
+        }
+        warnings.insert(message);
+    }
+    Ok(())
+}
+
+fn ineffective_denial(reason: &str) -> Failure {
+    Failure::failed(format!("nothing was changed, because a denial would have no effect: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outcome(file: &str, text: &str) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(file).with_extension("properties");
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+        match check(directory.path(), &DesiredState::read(directory.path()).unwrap()) {
+            Ok(warnings) => Vec::from_iter(warnings).concat(),
+            Err(_) => "refused".to_owned(),
+        }
+    }
+
+    #[test]
+    fn denials_without_effect_are_refused_and_other_mistakes_are_reported() {
+        for (file, text, expected) in [
+            ("users/bob", "deny.read=topic:cards  # finance only", "refused"),
+            ("users/bob", "deny.read=topic:\"cards\"", "refused"),
+            ("users/bob", "deny.read=topic:a topic:b", "refused"),
+            ("users/bob", "deny.read=topic:*.cards", "refused"),
+            ("users/bob", "deny.read@office=topic:cards", "refused"),
+            ("users/bob", "deny.read=topic:a\ndeny.read=topic:b", "refused"),
+            ("users/bob", "deny.read=group:a # why", "refused"),
+            ("users/bob", "deny.read=group:a\u{200b}", "refused"),
+            ("users/bob", "deny.read@10.0.0.0/33=topic:a", "refused"),
+            ("users/team-*", "deny.read=topic:a", "refused"),
+            ("users/bob ", "deny.read=topic:a", "refused"),
+            ("users/bob", "read=group:a # why", "# comment"),
+            ("topics/a", "replicas=3\nmin.insync.replicas=5", "fewer replicas"),
+            ("topics/a", "retention.ms=7", "only 7"),
+            ("brokers", "log.retention.ms=7", "only 7"),
+            ("users/bob", "deny.read=group:a group:b", "the name `a group:b`"),
+            ("users/bob", "read=topic:a/b", "no topic can have"),
+            ("users/User:bob", "read=topic:a", "remove the prefix"),
+            ("clients/web", "producer_byte_rate=10", "only 10 bytes"),
+            ("topics/a", "retention.ms=1\nretention.ms=2", "more than once"),
+            ("brokers", "log.retenton.ms=5", "did you mean log.retention.ms"),
+        ] {
+            let outcome = outcome(file, text);
+            assert!(outcome.contains(expected), "{text}: {outcome}");
+        }
+        assert_eq!(outcome("users/bob", "deny.read@10.0.0.0/8=topic:*, topic:a.*, group:a/b"), "");
+    }
+}

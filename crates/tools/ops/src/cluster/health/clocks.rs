@@ -1,0 +1,103 @@
+//! The health check of the brokers' wall clocks. They are compared with each other, so the clock of
+//! the machine that runs the check does not matter.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use keld_client::{Admin, ClientError};
+use keld_diagnostics::{CLOCK_QUERY, CLOCK_TOLERANCE_MS};
+use keld_types::BrokerId;
+
+use super::finding::{Finding, Level};
+use super::storage::human_age;
+use crate::cluster::state_snapshot::ClusterSnapshot;
+
+const REMEDY: &str = "synchronize the clocks, for example with NTP; until then, data can expire late and records can get wrong timestamps";
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Reading {
+    /// The broker's wall clock minus the local monotonic clock.
+    origin_ms: i64,
+    /// The round trip, which bounds the error of `origin_ms`.
+    error_ms: u64,
+    broker: BrokerId,
+}
+
+/// The check of settings names the brokers that refuse such a query.
+pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
+    let brokers = snapshot.responsive_brokers();
+    if brokers.len() < 2 {
+        return Vec::new();
+    }
+    let responses = join_all(brokers.iter().map(|id| read(admin, *id))).await;
+
+    let mut readings = Vec::new();
+    let mut findings = Vec::new();
+    for (id, response) in brokers.iter().zip(responses) {
+        match response {
+            Ok(Some(reading)) => readings.push(reading),
+            Ok(None) => findings.push(Finding::new(
+                Level::Note,
+                format!("cannot check the clock of broker {id}"),
+                "upgrade it: Apache Kafka and earlier Keld versions do not report their clocks",
+            )),
+            Err(_) => {}
+        }
+    }
+    findings.extend(diagnose(readings));
+    findings
+}
+
+async fn read(admin: &Admin, broker: BrokerId) -> Result<Option<Reading>, ClientError> {
+    let clock = &admin.client().env().clock;
+    let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+
+    let sent_ms = millis(clock.monotonic());
+    let lines = admin.describe_lines(broker, CLOCK_QUERY).await?;
+    let received_ms = millis(clock.monotonic());
+
+    let wall_ms: Option<i64> = lines.first().and_then(|line| line.parse().ok());
+    Ok(wall_ms.map(|wall_ms| Reading {
+        origin_ms: wall_ms.saturating_sub(received_ms),
+        error_ms: received_ms.abs_diff(sent_ms),
+        broker,
+    }))
+}
+
+fn diagnose(mut readings: Vec<Reading>) -> Vec<Finding> {
+    readings.sort_unstable();
+    let Some(median) = readings.get(readings.len() / 2) else { return Vec::new() };
+
+    let finding = |reading: &Reading| {
+        let offset_ms = reading.origin_ms.abs_diff(median.origin_ms);
+        let direction = if reading.origin_ms > median.origin_ms { "ahead of" } else { "behind" };
+        (offset_ms > CLOCK_TOLERANCE_MS + reading.error_ms.max(median.error_ms)).then(|| {
+            let what = format!(
+                "the clock of broker {} is {} {direction} that of broker {}",
+                reading.broker,
+                human_age(offset_ms),
+                median.broker
+            );
+            Finding::new(Level::Warning, what, REMEDY)
+        })
+    };
+    readings.iter().filter_map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_clock_is_reported_and_a_slow_response_is_not() {
+        let readings = [(1, 0, 5), (2, 40, 5), (3, 10_800_100, 5), (4, -9_000, 9_500)];
+        let readings = readings.map(|(id, origin_ms, error_ms)| Reading {
+            origin_ms,
+            error_ms,
+            broker: BrokerId::new(id),
+        });
+
+        let found: Vec<String> = diagnose(readings.into()).into_iter().map(|it| it.what).collect();
+        assert_eq!(found, ["the clock of broker 3 is 3 hours ahead of that of broker 2"]);
+    }
+}

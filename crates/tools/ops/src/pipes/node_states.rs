@@ -1,0 +1,42 @@
+//! Combines the statuses that the nodes report for a pipe.
+
+use keld_pipes::{State, Status};
+
+/// The problem description shown for a pipe (built-in connector) that no node has started.
+pub(super) const NOT_RUNNING: &str = "no node is running it";
+
+/// Returns the status that each node reports for the pipe (built-in connector) named `pipe`.
+pub(super) fn statuses<'a>(state: &'a State, pipe: &str) -> Vec<(&'a str, &'a Status)> {
+    let own = state.statuses.iter().filter(|((name, _), _)| name == pipe);
+    own.map(|((_, node), status)| (&**node, status)).collect()
+}
+
+/// Returns the overall state of the pipe (built-in connector) `name`, such as `running`, and a
+/// description of its problem, if any.
+pub(crate) fn overall_state(state: &State, name: &str) -> (&'static str, String) {
+    let statuses = statuses(state, name);
+    let first = |state: &str| statuses.iter().find(|(_, status)| status.state == state);
+    if state.pipes.get(name).is_some_and(|pipe| pipe.is_paused) {
+        return ("paused", String::new());
+    }
+    if let Some((node, status)) = first("failed") {
+        return ("failed", format!("{} (node {node})", status.reason));
+    }
+    let warned: Vec<_> =
+        statuses.iter().filter(|(_, it)| it.state == "running" && !it.reason.is_empty()).collect();
+    if let Some((node, status)) = warned.first().filter(|_| warned.len() < statuses.len()) {
+        return ("running", format!("{} (node {node})", status.reason));
+    }
+    if let Some((_, status)) = first("running") {
+        return ("running", status.reason.clone());
+    }
+    // A single-node source waits for its leader election after every start.
+    let problem = match first("waiting") {
+        Some((node, status)) if status.restarts > 0 => {
+            format!("restarting after a failure: see the log of node {node}")
+        }
+        Some(_) => "starting, or waiting for the election of its node".to_owned(),
+        None => NOT_RUNNING.to_owned(),
+    };
+    ("waiting", problem)
+}

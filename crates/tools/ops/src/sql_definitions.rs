@@ -1,0 +1,87 @@
+//! Reads and changes the stored definitions of SQL tables, views and dashboards.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use keld_client::{Admin, ClientError, Producer, ProducerConfig, ProducerRecord, SharedLog};
+use keld_definitions::writer;
+use keld_record::Record;
+use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use serde_json::{Value, json};
+
+/// The JSON of each definition, by name.
+pub(crate) async fn read(admin: &Admin) -> Result<BTreeMap<String, Bytes>, ClientError> {
+    read_topic(admin, keld_definitions::sql::TOPIC).await
+}
+
+/// The latest value of each key in a compacted topic of one partition, which need not exist.
+pub(crate) async fn read_topic(
+    admin: &Admin,
+    topic: &str,
+) -> Result<BTreeMap<String, Bytes>, ClientError> {
+    let records = read_records(admin, topic).await?.into_iter();
+    Ok(records.filter_map(|(name, record)| Some((name, record.value?))).collect())
+}
+
+/// The field `view` of each stream and materialized view that is not being dropped.
+pub(crate) async fn read_views(admin: &Admin) -> Result<BTreeMap<String, Value>, ClientError> {
+    let views = read(admin).await?.into_iter().filter_map(|(name, json)| {
+        let view = serde_json::from_slice::<Value>(&json).ok()?.get_mut("view")?.take();
+        (view["is_dropped"] == false).then_some((name, view))
+    });
+    Ok(views.collect())
+}
+
+/// The descriptions of a view's inputs.
+pub(crate) fn inputs(view: &Value) -> Vec<&Value> {
+    view["tables"].as_object().into_iter().flat_map(|tables| tables.values()).collect()
+}
+
+/// Changes the field `view` of a definition, if it has one. Its writer stays among its owners.
+pub(crate) async fn change_view(
+    admin: &Admin,
+    name: &str,
+    change: impl FnOnce(&mut Value),
+) -> Result<(), ClientError> {
+    let topic = keld_definitions::sql::TOPIC;
+    let Some(record) = read_records(admin, topic).await?.remove(name) else { return Ok(()) };
+    let stored = record.value.unwrap_or_default();
+    let mut definition: Value = serde_json::from_slice(&stored).unwrap_or_default();
+    let Some(view) = definition.get_mut("view").filter(|it| it.is_object()) else { return Ok(()) };
+
+    let mut headers = Vec::new();
+    for header in record.headers.iter().filter(|it| it.key.starts_with(writer::PREFIX.as_bytes())) {
+        let parts = [&header.key[..], header.value.as_deref().unwrap_or_default()];
+        headers.push(parts.map(|part| String::from_utf8_lossy(part).into_owned()));
+    }
+    let mut owners = view["owners"].as_array().cloned().unwrap_or_default();
+    if !headers.is_empty() && !owners.contains(&json!(headers)) {
+        owners.push(json!(headers));
+        view["owners"] = owners.into();
+    }
+    change(view);
+
+    let changed = ProducerRecord::new(TopicName::new(topic), definition.to_string());
+    let producer = Producer::new(admin.client(), ProducerConfig::default())?;
+    producer.send(changed.with_key(name.to_owned())).await?.await.map(drop)
+}
+
+async fn read_records(admin: &Admin, topic: &str) -> Result<BTreeMap<String, Record>, ClientError> {
+    let topic = TopicName::new(topic);
+    let described = admin.describe_topics(std::slice::from_ref(&topic)).await?;
+    let mut errors = described.into_values().filter_map(Result::err);
+    if errors.any(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
+        return Ok(BTreeMap::new());
+    }
+    read_existing(admin, topic).await
+}
+
+/// The latest record of each key in a compacted topic of one partition.
+pub(crate) async fn read_existing(
+    admin: &Admin,
+    topic: TopicName,
+) -> Result<BTreeMap<String, Record>, ClientError> {
+    let log = SharedLog::new(admin.client(), TopicPartition::new(topic, PartitionIndex::new(0)));
+    let offsets = log.start().await?..log.end().await?;
+    log.latest_records(offsets, &|_: &str| true).await
+}

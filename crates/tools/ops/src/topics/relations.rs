@@ -1,0 +1,318 @@
+//! Finds the other topics that have a topic's records after a copy, a cutover, a rename by copying
+//! or a restore, for erasures and purges (`docs/design/topic-history.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use keld_client::{Admin, ConfigOperation, ConfigResource};
+use keld_config::WRITE_FENCE;
+use keld_links::{Lineage, Origins, REMOTE_ORIGIN, TopicFamily, TopicHistory};
+use keld_types::{TopicId, TopicName};
+
+use super::copy::{self, resource};
+use super::deleted::{self, RenamedSource};
+use super::write_fence::{self, cutover_reason, replacement};
+use crate::command_error::{Failure, Outcome};
+
+/// The most deleted topics whose options are read, besides the sources of renames. Each takes a
+/// request per broker.
+const DELETED_TOPICS_MAX: usize = 100;
+
+/// The topics that a purge covers, and those that keep the same records.
+#[derive(Debug)]
+pub struct PurgeScope {
+    /// The deleted topics that are purged with the named ones.
+    pub sources: Vec<RenamedSource>,
+    /// A warning for each topic that is not purged.
+    pub warnings: Vec<String>,
+    /// The names and IDs of all purged topics.
+    pub(super) topics: Vec<(String, TopicId)>,
+}
+
+/// The live and the deleted topics of a cluster, as far as the user may see them.
+#[derive(Default)]
+pub(super) struct Relations {
+    topics: Vec<KnownTopic>,
+    history: TopicHistory,
+    /// The lineages of `topics`, also from before an undelete.
+    lineages: BTreeSet<Lineage>,
+}
+
+struct KnownTopic {
+    name: String,
+    id: TopicId,
+    is_live: bool,
+    configs: BTreeMap<String, String>,
+}
+
+impl PurgeScope {
+    /// Call it before the purge of `names`.
+    pub async fn read(admin: &Admin, names: &[TopicName]) -> Result<Self, Failure> {
+        Ok(Box::pin(Relations::read(admin)).await?.purge_scope(names))
+    }
+}
+
+/// Makes the fences of the topics that `from` has replaced name `to`, its new name.
+pub(super) async fn follow_rename(admin: &Admin, from: &TopicName, to: &TopicName) -> Outcome {
+    for source in live_topics(admin, &[WRITE_FENCE]).await? {
+        if source.target() == Some(from.as_str()) {
+            let change = (WRITE_FENCE.to_owned(), ConfigOperation::Set(cutover_reason(to, None)));
+            copy::alter(admin, &TopicName::new(source.name.as_str()), vec![change]).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists the live topics with the values of their `options`.
+async fn live_topics(admin: &Admin, options: &[&str]) -> Result<Vec<KnownTopic>, Failure> {
+    let mut topics = BTreeMap::new();
+    for listing in admin.list_topics(false).await? {
+        let name = listing.name.to_string();
+        let topic = KnownTopic { name, id: listing.id, is_live: true, configs: BTreeMap::new() };
+        topics.insert(resource(&listing.name), topic);
+    }
+
+    let resources: Vec<ConfigResource> = topics.keys().cloned().collect();
+    for option in options {
+        for (resource, entry) in admin.describe_config(&resources, option).await? {
+            if let Some((topic, value)) = topics.get_mut(&resource).zip(entry.value) {
+                topic.configs.insert(entry.name, value);
+            }
+        }
+    }
+    Ok(topics.into_values().collect())
+}
+
+impl Relations {
+    /// Leaves out the deleted topics if they cannot be listed, which an erasure reports by itself.
+    pub(super) async fn read(admin: &Admin) -> Result<Self, Failure> {
+        let mut relations = Self::default();
+        for topic in live_topics(admin, &[WRITE_FENCE, REMOTE_ORIGIN]).await? {
+            relations.add(topic);
+        }
+
+        // The newest comes first, so a topic's successor is known before it.
+        let listed = deleted::query(admin, None).await.unwrap_or_default().topics();
+        for (index, kept) in listed.into_iter().enumerate() {
+            let Ok(id) = kept.id.parse().map(TopicId::new) else { continue };
+            if kept.is_undeleted {
+                relations.history.add_id(id);
+                relations.lineages.insert(Lineage::of(id));
+                continue;
+            }
+
+            let mut configs = BTreeMap::new();
+            if index < DELETED_TOPICS_MAX || relations.lineages.contains(&Lineage::of_successor(id))
+            {
+                let responses = deleted::query(admin, Some(&kept.id)).await?;
+                let record = responses.by_broker.values().find_map(|it| it.topics.first());
+                configs = record.map(|it| it.configs.clone()).unwrap_or_default();
+            }
+            relations.add(KnownTopic { name: kept.topic, id, is_live: false, configs });
+        }
+        Ok(relations)
+    }
+
+    fn add(&mut self, topic: KnownTopic) {
+        // Brokers that report no IDs would make all topics one family.
+        if topic.id != TopicId::ZERO {
+            self.history.add_topic(topic.id, Origins::of(Some(&topic.configs)));
+            self.lineages.insert(Lineage::of(topic.id));
+            self.topics.push(topic);
+        }
+    }
+
+    /// The names of the other live topics that may have the records of `name`.
+    pub(super) fn live_partners(&self, name: &str) -> BTreeSet<String> {
+        let holders = self.holders(&[name]).into_iter();
+        holders.filter(|it| it.is_live).map(|it| it.name.clone()).collect()
+    }
+
+    /// The other names of the deleted topics that may have the records of `name`.
+    pub(super) fn deleted_partners(&self, name: &str) -> BTreeSet<String> {
+        let holders = self.holders(&[name]).into_iter();
+        holders.filter(|it| !it.is_live).map(|it| it.name.clone()).collect()
+    }
+
+    fn purge_scope(&self, names: &[TopicName]) -> PurgeScope {
+        let names: Vec<&str> = names.iter().map(TopicName::as_str).collect();
+        let mut sources = Vec::new();
+        let mut topics = Vec::new();
+        let mut holders = BTreeSet::new();
+        for topic in self.topics.iter().filter(|it| names.contains(&it.name.as_str())) {
+            topics.push((topic.name.clone(), topic.id));
+            for source in self.renamed_sources(topic) {
+                topics.push((source.name.clone(), source.id));
+                sources.push(RenamedSource {
+                    topic: source.name.clone(),
+                    id: source.id.to_string(),
+                    renamed_to: topic.name.clone(),
+                });
+            }
+
+            // The source of a restore can be known only to the store.
+            if let Some(source) = Origins::of(Some(&topic.configs)).separate_source(&topic.name)
+                && self.topics.iter().all(|it| TopicFamily::of(it.id) != TopicFamily::of(source.id))
+            {
+                holders.insert(format!("the deleted topic {}", source.topic));
+            }
+        }
+
+        for holder in self.holders(&names) {
+            if topics.iter().all(|(_, id)| *id != holder.id) {
+                let state = if holder.is_live { "topic" } else { "the deleted topic" };
+                holders.insert(format!("{state} {}", holder.name));
+            }
+        }
+        let warnings = holders.iter().map(|holder| {
+            format!(
+                "warning: {holder} or its backup may have the same records after a copy or a \
+                 restore, and was not purged"
+            )
+        });
+        PurgeScope { sources, warnings: warnings.collect(), topics }
+    }
+
+    /// The deleted topics that renames by copying have turned into `topic`, newest first.
+    fn renamed_sources(&self, topic: &KnownTopic) -> Vec<&KnownTopic> {
+        // An interrupted rename and a later, complete one give their targets the same lineage.
+        let has_other_successor = |source: &KnownTopic| {
+            let mut others = self.topics.iter().filter(|it| it.is_live && it.id != topic.id);
+            others.any(|it| self.history.succeeds(it.id, source.id))
+        };
+        let mut candidates: Vec<&KnownTopic> =
+            self.topics.iter().filter(|it| it.is_renamed() && !has_other_successor(it)).collect();
+        let mut sources = Vec::new();
+        let mut id = topic.id;
+        while let Some(index) = candidates.iter().position(|it| self.history.succeeds(id, it.id)) {
+            let source = candidates.swap_remove(index);
+            id = source.id;
+            sources.push(source);
+        }
+        sources
+    }
+
+    /// The topics of other names that any chain of copies and restores connects with `names`.
+    fn holders(&self, names: &[&str]) -> Vec<&KnownTopic> {
+        let mut others: Vec<_> =
+            self.topics.iter().map(|it| (it, self.history.families(it.id))).collect();
+        let mut pending: Vec<_> =
+            others.extract_if(.., |(it, _)| names.contains(&it.name.as_str())).collect();
+
+        let mut holders = Vec::new();
+        while let Some((topic, families)) = pending.pop() {
+            pending.extend(others.extract_if(.., |(other, other_families)| {
+                !families.is_disjoint(other_families)
+                    || topic.target() == Some(other.name.as_str())
+                    || other.target() == Some(topic.name.as_str())
+            }));
+            holders.push(topic);
+        }
+
+        holders.retain(|it| !names.contains(&it.name.as_str()));
+        holders.extend(others.into_iter().map(|it| it.0).filter(|it| self.has_unknown_target(it)));
+        holders
+    }
+
+    /// Whether the deleted `topic` was copied to a topic without a lineage, which can be any.
+    fn has_unknown_target(&self, topic: &KnownTopic) -> bool {
+        if topic.is_renamed() {
+            return !self.lineages.contains(&Lineage::of_successor(topic.id));
+        }
+
+        // The fence of a deleted topic cannot follow a rename.
+        let is_gone = |name: &str| !self.topics.iter().any(|it| it.is_live && it.name == name);
+        !topic.is_live
+            && topic.target().is_some_and(is_gone)
+            && !self.lineages.contains(&Lineage::of_copy(topic.id))
+    }
+}
+
+impl KnownTopic {
+    /// The topic that has replaced this one in a cutover. Earlier releases gave it no lineage.
+    fn target(&self) -> Option<&str> {
+        replacement(self.configs.get(WRITE_FENCE)?)
+    }
+
+    /// Whether a rename by copying has deleted this topic. It fences only after the last record.
+    fn is_renamed(&self) -> bool {
+        !self.is_live && write_fence::is_set(&self.configs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_types::Uuid;
+
+    use super::*;
+
+    const RENAMED: (&str, &str) = (write_fence::CONFIG, write_fence::FENCED);
+
+    impl Relations {
+        /// Adds a topic, which is deleted if its name starts with `old`.
+        fn create(
+            &mut self,
+            name: &str,
+            lineage: Option<Lineage>,
+            configs: &[(&str, &str)],
+        ) -> TopicId {
+            let number = u64::try_from(self.topics.len() + 1).expect("few topics");
+            let random = Uuid::from_parts(number, number << 48);
+            let id = lineage.map_or(TopicId::new(random), |it| it.new_id(random));
+            let configs = configs.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
+            self.add(KnownTopic {
+                name: name.to_owned(),
+                id,
+                is_live: !name.starts_with("old"),
+                configs,
+            });
+            id
+        }
+    }
+
+    #[test]
+    fn copies_restores_and_the_fences_of_earlier_releases_are_followed_in_both_directions() {
+        let mut relations = Relations::default();
+        relations.create("a", None, &[(WRITE_FENCE, "replaced by topic old")]);
+        let old = relations.create("old", None, &[]);
+        let copy = relations.create("copy", Some(Lineage::of_copy(old)), &[]);
+        relations.create("restored", None, &[(REMOTE_ORIGIN, &format!("copy:{copy}:0-1"))]);
+        relations.create("unrelated", None, &[]);
+
+        assert_eq!(Vec::from_iter(relations.live_partners("a")), ["copy", "restored"]);
+        assert_eq!(Vec::from_iter(relations.live_partners("restored")), ["a", "copy"]);
+        assert!(relations.deleted_partners("unrelated").is_empty());
+        relations.create("old-release", None, &[RENAMED]);
+        assert_eq!(Vec::from_iter(relations.deleted_partners("unrelated")), ["old-release"]);
+    }
+
+    #[test]
+    fn a_purge_keeps_a_source_that_another_rename_may_have_deleted() {
+        let mut relations = Relations::default();
+        let source = relations.create("old", None, &[RENAMED]);
+        relations.create("interrupted", Some(Lineage::of_successor(source)), &[]);
+        relations.create("complete", Some(Lineage::of_successor(source)), &[]);
+
+        let scope = relations.purge_scope(&[TopicName::new("interrupted")]);
+        assert!(scope.sources.is_empty(), "{scope:?}");
+    }
+
+    #[test]
+    fn a_purge_covers_only_the_sources_of_complete_renames() {
+        let mut relations = Relations::default();
+        let first = relations.create("old-1", None, &[RENAMED]);
+        let second = relations.create("old-2", Some(Lineage::of_successor(first)), &[RENAMED]);
+        relations.create("last", Some(Lineage::of_successor(second)), &[]);
+        relations.create("copy", Some(Lineage::of_copy(second)), &[]);
+        let mistake = relations.create("old-mistake", None, &[]);
+        relations.create("interrupted", Some(Lineage::of_successor(mistake)), &[]);
+
+        for (name, sources, warnings) in [("last", 2, 1), ("copy", 0, 3), ("interrupted", 0, 1)] {
+            let scope = relations.purge_scope(&[TopicName::new(name)]);
+            assert_eq!(
+                (scope.sources.len(), scope.warnings.len()),
+                (sources, warnings),
+                "{scope:?}"
+            );
+        }
+    }
+}

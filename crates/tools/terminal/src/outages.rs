@@ -1,0 +1,40 @@
+//! Gives all clients of a command one [`OutagePolicy`], so that no command needs its own timeouts.
+
+use keld_client::{ClientConfig, OutagePolicy};
+use keld_command::command_error::{Failure, Outcome};
+use keld_command::shared_arguments::joined;
+use keld_config::Properties;
+
+tokio::task_local! {
+    /// Set while a read-only command runs.
+    static READ_ONLY_POLICY: OutagePolicy;
+}
+
+/// Runs a command that changes nothing, so it may stop waiting and print what it knows. It fails
+/// afterwards if a list lacks a broker's entries.
+pub async fn run_read_only(command: impl Future<Output = Outcome>) -> Outcome {
+    let policy = OutagePolicy::default().with_partial_results();
+    READ_ONLY_POLICY.scope(policy.clone(), command).await?;
+
+    let omitted = policy.omitted_brokers();
+    if omitted.is_empty() {
+        return Ok(());
+    }
+    let brokers = joined(omitted.iter().map(|id| format!("broker {id}")), " and ");
+    Err(Failure::failed(format!("the result is incomplete: {brokers} did not respond"))
+        .with_hint("`keld cluster health` shows the state of the brokers"))
+}
+
+/// The policy for a client of the running command. Longer timeouts in `settings` extend the wait.
+pub(crate) fn policy(settings: &Properties, config: &ClientConfig) -> OutagePolicy {
+    let Ok(policy) = READ_ONLY_POLICY.try_with(OutagePolicy::clone) else {
+        return OutagePolicy::default();
+    };
+
+    let timeouts = [
+        ("default.api.timeout.ms", config.api_timeout),
+        ("request.timeout.ms", config.request_timeout),
+    ];
+    let given = timeouts.into_iter().filter(|(name, _)| settings.contains(name));
+    policy.with_timeout(given.map(|(_, timeout)| timeout).fold(OutagePolicy::TIMEOUT, Ord::max))
+}
