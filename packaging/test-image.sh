@@ -83,4 +83,17 @@ if tool "keld topic list -b broker:19092 -X default.api.timeout.ms=2000" 2> /dev
     echo "a client connected without a password" && exit 1
 fi
 stop
+step run as another user, and verify an HTTPS server with the system bundle
+bundle=$root/etc/ssl/certs/ca-certificates.crt
+test "$(grep -c 'BEGIN CERTIFICATE' "$bundle")" -gt 100
+start KAFKA_LOG_DIRS=/var/lib/kafka/data/other KAFKA_KELD_REGISTRY_LISTENERS=https://127.0.0.1:8081 \
+    "KAFKA_SSL_KEYSTORE_LOCATION=$secrets/node.pem" "$(command -v chroot)" --userspec=12345:0 "$root" "$@"
+tool "keld topic create times"
+schemas="keld schema list -X schema.registry.url=https://broker:8081"
+tool "$schemas" 2>&1 | grep -q certificate
+cat "$root$secrets/ca.pem" >> "$bundle"
+tool "$schemas"
+step read a time zone
+tool "TZ=Asia/Tokyo keld consume times --since 2020-01-01 -e" 2>&1 | grep -q JST
+stop
 step "all checks passed"

@@ -66,6 +66,10 @@ test "$(keld consume orders -o beginning -e)" = kept
 kafka-topics.sh --bootstrap-server localhost:9092 --create --topic wide
 keld topic describe wide | grep -q "^wide *2 "
 stop
+step start with a failed disk
+touch /var/lib/failed
+echo log.dirs=/var/lib/keld,/var/lib/failed >> /etc/keld/server.properties
+/usr/lib/keld/format
 step remove
 remove
 test ! -e /usr/bin/kafka-topics

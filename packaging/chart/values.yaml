@@ -1,4 +1,7 @@
 # Default values of the Keld chart.
+#
+# Write `edition: 5` in the values of a new cluster. It selects the nodes' edition, and turns on the
+# values below that are null. Without it, the edition is 4.
 
 image:
   repository: keld
@@ -8,14 +11,33 @@ image:
   pullSecrets: []
 
 # Number of combined broker and controller nodes: 1, 3 or 5. They form the KRaft quorum, so a majority
-# must be running. Do not change this number after installation.
+# must be running. After installation it can only go from 3 to 5, with a dynamic quorum.
 nodes: 3
 
+# Makes the `nodes` only controllers. It needs `brokers`, and cannot be changed after installation.
+dedicatedControllers: false
+
+# Stores the voters in the metadata log, so that a controller with a new volume does not vote until it
+# has caught up. It cannot be changed after installation; if it is null, `helm upgrade` keeps it.
+dynamicQuorum: null
+
 # Number of additional broker-only nodes. To add capacity, raise it and run `keld cluster rebalance`.
+# If you lower it, `helm upgrade` first moves the replicas of the removed brokers.
 brokers: 0
 
-# The cluster ID. Generate a unique one for each cluster with `keld storage random-uuid`.
-clusterId: 5L6g3nShT-eMCtK--X86sw
+# Keeps the broker-only pods as they are while an upgrade restarts the `nodes`.
+holdBrokers: false
+
+# The cluster ID, from `keld storage random-uuid`.
+clusterId: ""
+
+# Gives a new cluster without `clusterId` its own ID instead of 5L6g3nShT-eMCtK--X86sw. It is random with
+# `helm install`, and follows from the namespace and the release's name with `helm template`.
+generateClusterId: null
+
+# Sets each broker's rack to this label of its Kubernetes node, such as topology.kubernetes.io/zone,
+# and spreads the pods over its values. It needs a service account, which gets the right to read nodes.
+rackLabel: ""
 
 storage:
   size: 20Gi
@@ -35,7 +57,7 @@ tls:
   clientAuth: none
   # Applies `clientAuth` to SASL_SSL listeners too, so that a client needs a certificate as well as
   # a password. Otherwise those listeners ask only for the password.
-  clientAuthWithUsers: false
+  clientAuthWithUsers: null
 
 # SASL users and passwords.
 users:
@@ -43,10 +65,15 @@ users:
   # inter-node authentication. These users are created with the cluster. Add more later with
   # `keld apply` or kafka-configs. With users, Prometheus needs one of them to read metrics.
   secret: ""
+  # Makes each starting broker create the Secret's users and set their passwords. It deletes none.
+  sync: null
+  # The nodes log in as the first of these users, and controllers accept all. The Secret has the
+  # password of NAME in NAME-password. A second name lets you change the password under load.
+  nodeUsers: [node]
   # Without `tls.secret`, makes the controllers require node-password, which must not contain " or \.
   # Otherwise any pod that reaches port 9093 can change the cluster. If it is null, `helm install` turns
-  # it on, `helm upgrade` keeps it as it is, and `helm template` leaves it off. Changing it needs a
-  # restart of all pods at once. With `tls.secret`, the controllers always require a certificate.
+  # it on, `helm upgrade` keeps it as it is, and `helm template` follows the edition. Changing it
+  # needs a restart of all pods at once. With `tls.secret`, the controllers require a certificate.
   authenticateControllers: null
   # Closes the open controller port of a running cluster with three rolling restarts. Upgrade with 1
   # (also listen on 9097, with node-password), 2 (connect to 9097) and 3 (close 9093), and keep 3.
@@ -55,10 +82,33 @@ users:
 # The console, the REST proxy, metrics and health checks, on port 9464.
 console:
   # Serves them over HTTPS with the certificate of `tls.secret`, and no longer over HTTP.
-  https: false
+  https: null
   # A Secret with client-secret, for single sign-on. Set the other keld.console.oidc.* options in
   # `config`.
   oidcSecret: ""
+
+# The Schema Registry, at SERVICE-registry:8081. It uses HTTPS with `tls.secret`.
+registry:
+  enabled: false
+
+# SQL servers, at SERVICE-sql:5433. With `users.secret` they need `tls.secret`.
+sql:
+  replicas: 0
+  # Without `users.secret`, confirms that every client of the Service acts with the nodes' permissions.
+  allowAnonymous: false
+  resources: {}
+
+# Objects for the Prometheus Operator.
+monitoring:
+  podMonitor: false
+  # The alerts of alerts.yml, for the series of the PodMonitor.
+  rules: false
+  # The labels by which Prometheus selects both.
+  labels: {}
+  # A Secret with the username and password of a user with DESCRIBE on the cluster.
+  secret: ""
+  # With client certificates instead of users, a Secret with the tls.crt and tls.key of Prometheus.
+  tlsSecret: ""
 
 # The bucket of tiered storage. Set keld.remote.location in `config`.
 objectStore:
@@ -83,25 +133,56 @@ listeners:
     # NodePort or LoadBalancer.
     type: NodePort
     # The advertised host name of a node. `{index}` is replaced by the pod's ordinal, which is
-    # prefixed with 10 for broker-only nodes.
+    # prefixed with 10 for broker-only nodes. With LoadBalancer, several brokers need `{index}`.
     host: ""
     # A node's port is this prefix followed by its ordinal: 30090, 30091 and so on. Broker-only nodes
     # use the next ten ports. With LoadBalancer the port is 9094.
     nodePortPrefix: 3009
+    # Annotations of each node's Service, in which `{index}` is replaced as in `host`.
     annotations: {}
+    # Further annotations by broker ID, such as `"0": {NAME: VALUE}`.
+    nodeAnnotations: {}
+    # One more Service, SERVICE-external, which leads to any ready broker.
+    bootstrap:
+      enabled: false
+      # With NodePort, 0 lets Kubernetes choose the port.
+      nodePort: 0
+      annotations: {}
 
 # The PodDisruptionBudget: how many pods may be unavailable during a Kubernetes node drain.
 disruptionBudget:
   maxUnavailable: 1
 
-# Time allowed for controlled shutdown, in which a node transfers its partition leaderships.
-terminationGracePeriodSeconds: 300
+# Time allowed for a pod to stop. For all but 30 seconds of it, a node keeps serving while stopping
+# would make writes fail. If it is null, it is 300, or in edition 5 a day, which leaves time to undo
+# a change that keeps another pod unready.
+terminationGracePeriodSeconds: null
 
 resources:
   requests:
     cpu: 500m
     memory: 1Gi
 
+serviceAccount:
+  create: false
+  # An existing account, or the name of the new one, which defaults to SERVICE.
+  name: ""
+  # For example, the cloud role of the pods.
+  annotations: {}
+
+# Replaces the default, which runs as user and group 1000. `runAsNonRoot: true` alone leaves the user
+# ID to OpenShift. With `runAsUser`, `fsGroup` defaults to `runAsGroup`, or else to the user ID.
+podSecurityContext: {}
+
+# Variables and volumes cannot have the name of one that the chart sets.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+priorityClassName: ""
+# A constraint without labelSelector applies to the pods of each StatefulSet.
+topologySpreadConstraints: []
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

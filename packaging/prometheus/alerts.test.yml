@@ -8,6 +8,12 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="keld", instance="a"}', values: '1x120' }
+      - { series: 'keld_health_findings{instance="a", kind="balance", severity="note"}', values: '1x120' }
+      - { series: 'keld_health_check_success{instance="a"}', values: '1x120' }
+      - { series: 'keld_quorum_has_leader{instance="a"}', values: '1x120' }
+      - { series: 'keld_under_min_isr_partitions{instance="a"}', values: '0x120' }
+      - { series: 'keld_certificate_expiry_timestamp_seconds{instance="b", role="own"}', values: '604800x120' }
+      - { series: 'keld_certificate_notice_seconds{instance="b", role="own"}', values: '151200x120' }
       - { series: 'keld_offline_partitions{instance="a"}', values: '0x120' }
       - { series: 'keld_under_replicated_partitions{instance="a"}', values: '0 0 3 0x117' }
       - { series: 'keld_directory_online{instance="a", directory="/d"}', values: '1x120' }
@@ -31,6 +37,11 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="keld", instance="b"}', values: '0x480' }
+      - { series: 'keld_health_findings{instance="a", kind="cluster", severity="critical"}', values: '1x480' }
+      - { series: 'keld_health_findings{instance="a", kind="tiering", severity="warning"}', values: '1x480' }
+      - { series: 'keld_health_check_success{instance="a"}', values: '0x480' }
+      - { series: 'keld_quorum_has_leader{instance="a"}', values: '0x480' }
+      - { series: 'keld_under_min_isr_partitions{instance="a"}', values: '2x480' }
       - { series: 'keld_offline_partitions{instance="a"}', values: '2x480' }
       - { series: 'keld_under_replicated_partitions{instance="a"}', values: '7x480' }
       - { series: 'keld_directory_online{instance="a", directory="/d"}', values: '0x480' }
@@ -53,6 +64,11 @@ tests:
         eval_time: 8h
         exp_samples:
           - { labels: '{alertname="KeldNodeDown"}', value: 1 }
+          - { labels: '{alertname="KeldHealthCritical"}', value: 1 }
+          - { labels: '{alertname="KeldHealthWarning"}', value: 1 }
+          - { labels: '{alertname="KeldHealthUnknown"}', value: 1 }
+          - { labels: '{alertname="KeldQuorumLost"}', value: 1 }
+          - { labels: '{alertname="KeldWritesRefused"}', value: 1 }
           - { labels: '{alertname="KeldPartitionsOffline"}', value: 1 }
           - { labels: '{alertname="KeldDirectoryOffline"}', value: 1 }
           - { labels: '{alertname="KeldRecordsCut"}', value: 1 }

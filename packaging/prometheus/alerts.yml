@@ -10,6 +10,42 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
           do: "check its log and restart it; `keld cluster health` against another node shows the affected partitions"
+      # Findings are aggregated over instances, because another broker can take over the check.
+      - alert: KeldHealthCritical
+        expr: max without (instance, pod) (keld_health_findings{severity="critical"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "critical health findings of the kind {{ $labels.kind }}: {{ $value }}"
+          do: "`keld cluster health` shows each finding and its fix"
+      - alert: KeldHealthWarning
+        expr: max without (instance, pod) (keld_health_findings{severity="warning"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "health warnings of the kind {{ $labels.kind }}: {{ $value }}"
+          do: "`keld cluster health` shows each finding and its fix"
+      - alert: KeldHealthUnknown
+        expr: keld_health_check_success == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot check the cluster's health"
+          do: "read its log, and check that its principal is in `super.users`"
+      - alert: KeldQuorumLost
+        expr: keld_quorum_has_leader == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has no active controller"
+          do: "start a majority of the controllers, and check that they reach each other"
+      - alert: KeldWritesRefused
+        expr: keld_under_min_isr_partitions > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "partitions below min.insync.replicas on {{ $labels.instance }}: {{ $value }}"
+          do: "`keld cluster health` shows which brokers are missing"
       - alert: KeldPartitionsOffline
         expr: keld_offline_partitions > 0
         for: 1m
@@ -116,7 +152,9 @@ groups:
           summary: "a mirror on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its source"
           do: "`keld link list` shows the link's state and errors"
       - alert: KeldCertificateExpiring
-        expr: keld_certificate_expiry_timestamp_seconds{role!="crl"} - time() < 30 * 86400
+        expr: >-
+          keld_certificate_expiry_timestamp_seconds{role!="crl"} - time() < 30 * 86400
+          unless keld_certificate_expiry_timestamp_seconds - time() >= keld_certificate_notice_seconds
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.role }} certificate {{ $labels.subject }} on {{ $labels.instance }} expires within 30 days"

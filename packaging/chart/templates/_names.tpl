@@ -25,7 +25,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{ include "keld.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end -}}
 
-{{- /* The controllers: the nodes of the first set, by their numbers. */ -}}
+{{- /* The labels of the pods that serve clients. */ -}}
+{{- define "keld.brokerSelector" -}}
+{{ include "keld.selector" . }}
+{{- if .Values.dedicatedControllers }}
+keld/set: {{ include "keld.name" . }}-broker
+{{- end }}
+{{- end -}}
+
+{{- /* The controllers, as ID@HOST:PORT with commas between them. */ -}}
 {{- define "keld.voters" -}}
 {{- $name := include "keld.name" . -}}
 {{- $domain := include "keld.domain" . -}}
@@ -36,10 +44,23 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
+{{- /* The voters with which a dynamic quorum starts, each with a directory ID. */ -}}
+{{- define "keld.initialControllers" -}}
+{{- range $index, $voter := splitList "," (include "keld.voters" .) -}}
+{{- if $index }},{{ end -}}
+{{ $voter }}:{{ include "keld.uuid" $voter }}
+{{- end -}}
+{{- end -}}
+
+{{- define "keld.nodeUser" -}}
+{{ first (default (list "node") .Values.users.nodeUsers) }}
+{{- end -}}
+
 {{- /* Whole numbers without an exponent, which YAML's large ones have here. */ -}}
 {{- define "keld.option" -}}
 {{- if and (kindIs "float64" .) (eq . (floor .)) -}}
-{{ int64 . }}
+{{- /* As a float, the largest 64-bit integer rounds up, and would overflow. */ -}}
+{{ ternary "9223372036854775807" (int64 .) (ge . 9223372036854775807.0) }}
 {{- else -}}
 {{ . }}
 {{- end -}}
@@ -74,15 +95,17 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- /*
 Not empty if port 9093 requires the nodes' password. A running cluster cannot change that in one
 rolling restart, so by default only `helm install` turns it on, and an upgrade keeps what it finds.
-A lookup is empty in `helm template`, which cannot tell a new cluster from a running one.
+A lookup is empty in `helm template`, so there the edition decides.
 */ -}}
 {{- define "keld.authenticatesControllers" -}}
 {{- if kindIs "bool" .Values.users.authenticateControllers -}}
 {{- if .Values.users.authenticateControllers }}true{{ end -}}
 {{- else if and .Values.users.secret (not .Values.users.controllerMigrationStep) -}}
-{{- $found := lookup "v1" "ConfigMap" .Release.Namespace (include "keld.name" .) -}}
-{{- if $found -}}
-{{- if contains "CONTROLLER:SASL_PLAINTEXT" (dig "data" "server.properties" "" $found) }}true{{ end -}}
+{{- $running := include "keld.runningProperties" . -}}
+{{- if $running -}}
+{{- if contains "CONTROLLER:SASL_PLAINTEXT" $running }}true{{ end -}}
+{{- else if include "keld.switch" (list . "users.authenticateControllers") -}}
+true
 {{- else if .Release.IsInstall -}}
 {{- if lookup "v1" "Secret" .Release.Namespace "" }}true{{ end -}}
 {{- end -}}
@@ -141,13 +164,13 @@ ssl.keystore.location=/etc/kafka/tls
 config.providers=env
 config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
 sasl.mechanism=SCRAM-SHA-512
-sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="node" password="${env:KAFKA_INTER_BROKER_PASSWORD}";
+sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="{{ include "keld.nodeUser" . }}" password="${env:KAFKA_INTER_BROKER_PASSWORD}";
 {{- end }}
 {{- end -}}
 
 {{- /* The options of all nodes. */ -}}
 {{- define "keld.properties" -}}
-{{- $all := add (int .Values.nodes) (int .Values.brokers) | int -}}
+{{- $all := add (ternary (int .Values.nodes) 0 (not .Values.dedicatedControllers)) (int .Values.brokers) | int -}}
 {{- $copies := min $all 3 | int -}}
 {{- $inSync := max 1 (sub $copies 1) | int -}}
 {{- $internal := include "keld.protocol" (dict "values" .Values "own" .Values.listeners.internal.protocol) -}}
@@ -155,9 +178,13 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 listener.security.protocol.map=INTERNAL:{{ $internal }},CONTROLLER:{{ include "keld.controllerProtocol" . }},EXTERNAL:{{ $external }}{{ if .Values.users.controllerMigrationStep }},QUORUM:SASL_PLAINTEXT{{ end }}
 inter.broker.listener.name=INTERNAL
 controller.listener.names={{ include "keld.controllerListeners" . }}
+{{- if include "keld.isDynamic" . }}
+controller.quorum.bootstrap.servers={{ regexReplaceAll "[0-9]+@" (include "keld.voters" .) "" }}
+{{- else }}
 controller.quorum.voters={{ include "keld.voters" . }}
+{{- end }}
 log.dirs=/var/lib/kafka/data/records
-{{- $https := (default dict .Values.console).https }}
+{{- $https := include "keld.switch" (list . "console.https") }}
 {{- if $https }}
 {{- $_ := required "console.https needs tls.secret" .Values.tls.secret }}
 keld.http.listeners=https://0.0.0.0:9464
@@ -188,7 +215,7 @@ ssl.client.auth={{ .Values.tls.clientAuth }}
 listener.name.controller.ssl.client.auth=required
 {{- end }}
 {{- /* As in Kafka, a SASL_SSL listener ignores ssl.client.auth without its prefix. */}}
-{{- if .Values.tls.clientAuthWithUsers }}
+{{- if include "keld.switch" (list . "tls.clientAuthWithUsers") }}
 {{- if or (not .Values.tls.secret) (eq .Values.tls.clientAuth "none") }}
 {{- fail "tls.clientAuthWithUsers needs tls.secret, and tls.clientAuth set to requested or required" }}
 {{- end }}

@@ -2,14 +2,70 @@
 {{- $name := include "keld.name" . -}}
 {{- $external := .Values.listeners.external -}}
 {{- $port := int .Values.listeners.internal.port -}}
-{{- $https := (default dict .Values.console).https -}}
+{{- $https := include "keld.switch" (list . "console.https") -}}
 {{- $controllerListeners := splitList "," (include "keld.controllerListeners" .) -}}
-{{- $sets := list (dict "name" $name "roles" "broker,controller" "prefix" "" "replicas" (int .Values.nodes)) -}}
+{{- $isDynamic := include "keld.isDynamic" . -}}
+{{- $clusterId := include "keld.clusterId" . -}}
+{{- $hasRegistry := (default dict .Values.registry).enabled -}}
+{{- $grace := include "keld.gracePeriod" . | int -}}
+{{- /* A process that fails a probe serves no client, so it does not get the whole grace period. */ -}}
+{{- $probeGrace := min $grace 300 -}}
+{{- include "keld.checkUpgrade" . -}}
+{{- if and .Values.dedicatedControllers (not .Values.brokers) -}}
+{{- fail "dedicatedControllers needs brokers above 0" -}}
+{{- end -}}
+{{- if and $isDynamic .Values.users.controllerMigrationStep -}}
+{{- fail "users.controllerMigrationStep needs a static quorum: set dynamicQuorum=false if the cluster has one" -}}
+{{- end -}}
+{{- if and .Values.users.sync (not .Values.users.secret) -}}
+{{- fail "users.sync needs users.secret" -}}
+{{- end -}}
+{{- $spread := default list .Values.topologySpreadConstraints -}}
+{{- if and .Values.rackLabel (not $spread) -}}
+{{- $spread = list (dict "maxSkew" 1 "topologyKey" .Values.rackLabel "whenUnsatisfiable" "ScheduleAnyway") -}}
+{{- end -}}
+{{- $roles := ternary "broker,controller" "controller" (not .Values.dedicatedControllers) -}}
+{{- $sets := list (dict "name" $name "roles" $roles "prefix" "" "replicas" (int .Values.nodes)) -}}
 {{- if .Values.brokers -}}
 {{- $brokers := dict "name" (printf "%s-broker" $name) "roles" "broker" "prefix" "10" "replicas" (int .Values.brokers) -}}
 {{- $sets = append $sets $brokers -}}
 {{- end -}}
+{{- if and (not .Values.clusterId) (include "keld.switch" (list . "generateClusterId")) }}
+# Like the volumes, this outlasts `helm uninstall`, so that the next installation can open them.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-cluster-id
+  labels:
+    {{- include "keld.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+data:
+  cluster-id: {{ b64enc $clusterId }}
+{{- end }}
 {{- range $set := $sets }}
+{{- $isBroker := contains "broker" $set.roles }}
+{{- $isController := contains "controller" $set.roles }}
+{{- $rackLabel := and $isBroker $top.Values.rackLabel }}
+{{- $host := printf "$(POD_NAME).%s" (include "keld.domain" $top) }}
+{{- $listeners := list }}
+{{- $advertised := list }}
+{{- if $isBroker }}
+{{- $listeners = append $listeners (printf "INTERNAL://:%d" $port) }}
+{{- $advertised = append $advertised (printf "INTERNAL://%s:%d" $host $port) }}
+{{- end }}
+{{- if $isController }}
+{{- range $controllerListeners }}
+{{- $listeners = append $listeners (printf "%s://:%s" . (include "keld.controllerPort" .)) }}
+{{- if or $isDynamic (not $isBroker) }}
+{{- $advertised = append $advertised (printf "%s://%s:%s" . $host (include "keld.controllerPort" .)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and $isBroker $external.enabled }}
+{{- $listeners = append $listeners "EXTERNAL://:9094" }}
+{{- $advertised = append $advertised (printf "EXTERNAL://%s" (include "keld.external" (dict "external" $external "set" $set))) }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -22,6 +78,11 @@ spec:
   replicas: {{ $set.replicas }}
   # Controllers need each other before any of them is ready.
   podManagementPolicy: Parallel
+  {{- if and $top.Values.holdBrokers (not $isController) }}
+  updateStrategy:
+    rollingUpdate:
+      partition: {{ $set.replicas }}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "keld.selector" $top | nindent 6 }}
@@ -29,37 +90,33 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "keld.labels" $top | nindent 8 }}
-        keld/set: {{ $set.name }}
+        {{- $own := set (include "keld.labels" $top | fromYaml) "keld/set" $set.name }}
+        {{- range $label, $_ := $top.Values.podLabels }}
+        {{- if hasKey $own $label }}{{ fail (printf "podLabels: the chart sets %s itself" $label) }}{{ end }}
+        {{- end }}
+        {{- merge $own (default dict $top.Values.podLabels) | toYaml | nindent 8 }}
       annotations:
         keld/config: {{ include "keld.properties" $top | sha256sum }}
         {{- with $top.Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
+        {{- include "keld.strings" . | nindent 8 }}
         {{- end }}
     spec:
-      # Kubernetes would set variables for each service, some of which look like options.
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      terminationGracePeriodSeconds: {{ int $top.Values.terminationGracePeriodSeconds }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
-      {{- with $top.Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
+      {{- include "keld.pod" $top | nindent 6 }}
+      {{- with include "keld.serviceAccount" $top }}
+      serviceAccountName: {{ quote . }}
       {{- end }}
-      {{- with $top.Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $top.Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
+      automountServiceAccountToken: {{ not (empty $rackLabel) }}
+      terminationGracePeriodSeconds: {{ $grace }}
+      {{- with $spread }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ toYaml . | indent 10 | trim }}
+          {{- if not .labelSelector }}
+          labelSelector:
+            matchLabels:
+              keld/set: {{ $set.name }}
+          {{- end }}
+        {{- end }}
       {{- end }}
       affinity:
         {{- if $top.Values.affinity }}
@@ -76,89 +133,38 @@ spec:
         {{- end }}
       containers:
         - name: keld
-          image: "{{ $top.Values.image.repository }}:{{ $top.Values.image.tag | default $top.Chart.AppVersion }}"
-          imagePullPolicy: {{ $top.Values.image.pullPolicy }}
+          {{- include "keld.container" $top | nindent 10 }}
+          {{- with $top.Values.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           env:
-            - name: POD_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            - name: POD_INDEX
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            - name: CLUSTER_ID
-              value: {{ $top.Values.clusterId | quote }}
-            - name: KAFKA_NODE_ID
-              value: "{{ $set.prefix }}$(POD_INDEX)"
-            - name: KAFKA_PROCESS_ROLES
-              value: {{ $set.roles | quote }}
-            - name: KAFKA_LISTENERS
-              value: "INTERNAL://:{{ $port }}{{ if not $set.prefix }}{{ range $controllerListeners }},{{ . }}://:{{ include "keld.controllerPort" . }}{{ end }}{{ end }}{{ if $external.enabled }},EXTERNAL://:9094{{ end }}"
-            - name: KAFKA_ADVERTISED_LISTENERS
-              value: "INTERNAL://$(POD_NAME).{{ include "keld.domain" $top }}:{{ $port }}{{ if $external.enabled }},EXTERNAL://{{ include "keld.external" (dict "external" $external "set" $set) }}{{ end }}"
-            {{- with $top.Values.users.secret }}
-            - name: KAFKA_INTER_BROKER_USER
-              value: node
-            - name: KAFKA_INTER_BROKER_PASSWORD
-              valueFrom:
-                secretKeyRef:
-                  name: {{ . }}
-                  key: node-password
-            {{- with include "keld.passwordListener" $top }}
-            # Only nodes get an account at the controllers.
-            - name: KAFKA_LISTENER_NAME_{{ . }}_PLAIN_SASL_JAAS_CONFIG
-              value: >-
-                org.apache.kafka.common.security.plain.PlainLoginModule required username="node"
-                password="$(KAFKA_INTER_BROKER_PASSWORD)" user_node="$(KAFKA_INTER_BROKER_PASSWORD)";
+            {{- $variables := include "keld.variables" (dict "top" $top "set" $set "clusterId" $clusterId "listeners" $listeners "advertised" $advertised "rackLabel" $rackLabel) }}
+            {{- $variables | nindent 12 }}
+            {{- range $top.Values.extraEnv }}
+            {{- if contains (printf "- name: %s\n" .name) $variables }}
+            {{- fail (printf "extraEnv: the chart sets %s itself" .name) }}
             {{- end }}
-            - name: KAFKA_CLIENT_USERS
-              valueFrom:
-                secretKeyRef:
-                  name: {{ . }}
-                  key: client-users
-            - name: KAFKA_CLIENT_PASSWORDS
-              valueFrom:
-                secretKeyRef:
-                  name: {{ . }}
-                  key: client-passwords
             {{- end }}
-            {{- with (default dict $top.Values.console).oidcSecret }}
-            - name: KAFKA_KELD_CONSOLE_OIDC_CLIENT_SECRET
-              valueFrom:
-                secretKeyRef:
-                  name: {{ . }}
-                  key: client-secret
-            {{- end }}
-            {{- with (default dict $top.Values.objectStore).secret }}
-            - name: KAFKA_KELD_REMOTE_ACCESS_KEY_ID
-              valueFrom:
-                secretKeyRef:
-                  name: {{ . }}
-                  key: access-key-id
-                  optional: true
-            - name: KAFKA_KELD_REMOTE_SECRET_ACCESS_KEY
-              valueFrom:
-                secretKeyRef:
-                  name: {{ . }}
-                  key: secret-access-key
-            - name: KAFKA_KELD_REMOTE_SESSION_TOKEN
-              valueFrom:
-                secretKeyRef:
-                  name: {{ . }}
-                  key: session-token
-                  optional: true
+            {{- with $top.Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
+            {{- if $isBroker }}
             - name: kafka
               containerPort: {{ $port }}
-            {{- if not $set.prefix }}
+            {{- end }}
+            {{- if $isController }}
             {{- range $controllerListeners }}
             - name: {{ lower . }}
               containerPort: {{ include "keld.controllerPort" . }}
             {{- end }}
             {{- end }}
-            {{- if $external.enabled }}
+            {{- if and $isBroker $hasRegistry }}
+            - name: registry
+              containerPort: 8081
+            {{- end }}
+            {{- if and $isBroker $external.enabled }}
             - name: external
               containerPort: 9094
             {{- end }}
@@ -174,6 +180,7 @@ spec:
               {{- end }}
             periodSeconds: 2
             failureThreshold: 450
+            terminationGracePeriodSeconds: {{ $probeGrace }}
           livenessProbe:
             httpGet:
               path: /health/live
@@ -184,9 +191,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: {{ $probeGrace }}
+          # Rollouts and evictions go on when a pod is ready, so its replicas must have caught up.
           readinessProbe:
             httpGet:
-              path: /health/ready
+              path: /health/ready?in-sync
               port: http
               {{- if $https }}
               scheme: HTTPS
@@ -195,37 +204,10 @@ spec:
             timeoutSeconds: 5
           resources:
             {{- toYaml $top.Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - name: data
               mountPath: /var/lib/kafka/data
-            # The root file system is read-only, and Kerberos keeps its replay cache here.
-            - name: tmp
-              mountPath: /tmp
-            - name: config
-              mountPath: /mnt/shared/config
-              readOnly: true
-            {{- if $top.Values.tls.secret }}
-            - name: tls
-              mountPath: /etc/kafka/tls
-              readOnly: true
-            {{- end }}
-      volumes:
-        {{- with $top.Values.tls.secret }}
-        - name: tls
-          secret:
-            secretName: {{ . }}
-            defaultMode: 0440
-        {{- end }}
-        - name: tmp
-          emptyDir: {}
-        - name: config
-          configMap:
-            name: {{ $name }}
+            {{- include "keld.mounts" $top | nindent 12 }}
   volumeClaimTemplates:
     - metadata:
         name: data
