@@ -9,6 +9,7 @@
 #   keld start, keld storage format --no-initial-controllers     quorum:: in keld-testkit
 #   keld dev --nodes, keld cluster drain NODE                    multi_node_dev:: in keld
 #   keld container                                               container:: in keld
+#   keld edition expand FILE                                     editions:: in keld
 #   keld demo                                                    demo:: in keld
 #   keld console                                                 console:: in keld-testkit
 #   keld pipe run, keld pipe resync TABLE                        pipes:: in keld-testkit
@@ -112,6 +113,7 @@ keld produce jobs <<<job
 keld kafka-console-share-consumer --bootstrap-server "$here" --topic jobs --group workers --reject --max-messages 1
 suggests health "keld group redrive workers --to-source"
 suggests "keld topic redrive jobs" "keld consume jobs -o beginning -e -J"
+keld topic copy jobs copied-jobs
 
 # Pipes
 keld pipe create --help
@@ -122,8 +124,13 @@ suggests health "keld topic trim rejected --to latest --execute"
 keld pipe create feed --replace -c from=jobs -c to=done
 keld pipe list
 keld pipe explain feed
+keld pipe describe feed
+keld pipe reset feed --execute
+echo source=http >sample.properties
+echo '{}' | keld pipe test sample.properties
 keld pipe pause feed
 keld pipe resume feed
+keld pipe resume feed --accept-gaps
 keld pipe delete feed
 echo debug.overload=shed >classes.properties
 keld pipe classes classes.properties
@@ -136,12 +143,18 @@ keld schema get orders-value
 keld config set topic:_schemas cleanup.policy=delete
 suggests health "keld config set topic:_schemas cleanup.policy=compact"
 keld sql 'show views'
+mkdir -p declared/dashboards
+printf '%s\n' '-- panel number: Orders' 'SELECT count(*) FROM orders;' >declared/dashboards/sales.sql
+keld dashboard create sales declared/dashboards/sales.sql
+prints sales "keld dashboard list"
+keld apply -f declared
 
 # Users and ACLs
 echo a-long-password >password
 keld user create anna --mechanism SCRAM-SHA-512 --password-file password
 keld user passwd anna --password-file password
 keld user list
+keld cluster quorum
 keld acl --help
 keld acl add anna read -t orders
 keld acl add anna describe -t '*'
@@ -186,6 +199,7 @@ keld produce history <<<kept
 keld restore --flush
 keld restore --check
 keld restore --list
+keld restore --claim-store
 keld restore history --at "$(($(date +%s) * 1000 + 1000))" --as history-then
 prints "no catalog of an earlier cluster" "keld restore --dry-run --skip-existing"
 

@@ -51,7 +51,7 @@ const range = ({ cluster }) => ({
   },
   protocol: ({ topics }) => ({
     name: 'range',
-    metadata: AssignerProtocol.MemberMetadata.encode({ version: 1, topics })
+    metadata: AssignerProtocol.MemberMetadata.encode({ version: 0, topics })
   })
 })
 

@@ -193,6 +193,9 @@ def api_server(config_map):
         paths[f"/apis/{version}" if group else "/api/v1"] = listing
 
     class Handler(http.server.BaseHTTPRequestHandler):
+        def log_message(self, *_):
+            pass
+
         def do_GET(self):
             found = paths.get(self.path.partition("?")[0])
             self.send_response(200 if found else 404)
@@ -343,6 +346,28 @@ def a_value_without_its_effect_is_reported():
         assert text in done.stdout + done.stderr, values
 
 
+def a_value_that_cannot_work_renders_with_a_warning():
+    external = "nodes=3,listeners.external.enabled=true,listeners.external.type=LoadBalancer"
+    for option, wrong, right in [
+        (f"{external},listeners.external.host", "k.example", "k{index}.example"),
+        (r"config.log\.dirs", "/tmp/kafka-logs", "/var/lib/kafka/data/logs"),
+        ("listeners.internal.port", "9093", "9094"),
+    ]:
+        for value in (wrong, right):
+            done = template(f"{option}={value}")
+            assert done.returncode == 0, done.stderr
+            assert ("WARNING" in done.stdout) == (value == wrong), (option, value)
+
+
+def large_numbers_keep_their_sign_and_digits():
+    for number in (2**63 - 1, 10**12, -1):
+        objects = render("nodes=1", "--set-json", f'config={{"log.retention.bytes":{number}}}')
+        lines = objects["ConfigMap"]["data"]["server.properties"].splitlines()
+        assert f"log.retention.bytes={number}" in lines, lines
+
+
+a_value_that_cannot_work_renders_with_a_warning()
+large_numbers_keep_their_sign_and_digits()
 the_network_policy_keeps_other_pods_from_the_controllers()
 the_read_only_container_has_a_writable_tmp()
 a_value_without_its_effect_is_reported()

@@ -9,6 +9,9 @@ import http.client
 import io
 import itertools
 import json
+import logging
+import re
+import sys
 import threading
 import time
 import urllib.parse
@@ -26,6 +29,8 @@ from confluent_kafka import (
     ShareConsumer,
     TopicPartition,
 )
+from endurance_transactions import TOPIC as ROLLING_TOPIC
+from endurance_transactions import Transactor
 
 KEYS = 5
 FIRST_LOADED_NUMBER = 1 << 41
@@ -35,6 +40,10 @@ FIRST_WRITE_INTERVALS_S = [0.1] * 15
 WRITE_INTERVAL_S = 0.5
 BACKLOG_WRITES = 10
 RECONNECT = {"reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 1000}
+# After a timeout, librdkafka sends the later records again in a new epoch, which can duplicate them.
+# A producer also keeps asking for the topics that it has used, and must not create a deleted one.
+WRITER = {"message.timeout.ms": 0, "allow.auto.create.topics": False}
+TRANSACTOR = {**WRITER, "transactional.id": "lasting", "transaction.timeout.ms": 900_000}
 OUTCOMES = {
     KafkaError._PARTITION_EOF: "allowed",
     KafkaError.TOPIC_AUTHORIZATION_FAILED: "denied",
@@ -122,7 +131,7 @@ def poll_until(condition, goal, progress=lambda: None):
 def read_to_end(consumer, partitions):
     unfinished = set(partitions)
     records = []
-    for _ in poll_until(lambda: not unfinished, lambda: f"read to the end of {sorted(unfinished)}"):
+    for _ in poll_until(lambda: not unfinished, lambda: f"read to the end of {sorted(unfinished)}", records.__len__):
         message = consumer.poll(0.1)
         if message is None:
             continue
@@ -160,10 +169,38 @@ def assign(consumer, topics):
     return partitions
 
 
+def await_metadata(producer, topics):
+    """Waits until a producer knows the partitions of `topics`, which may have changed since its last write."""
+
+    def stale():
+        known = {topic: producer.list_topics(topic, TIMEOUT_S).topics[topic] for topic in topics}
+        return [topic for topic, count in topics.items() if len(known[topic].partitions) != count]
+
+    for _ in poll_until(lambda: not stale(), lambda: f"get the metadata of {stale()}"):
+        producer.poll(0.05)
+
+
+class EpochLog:
+    """A logger that collects the topics whose metadata librdkafka ignores.
+
+    It keeps a name's leader epoch when the topic is recreated, and then never finds the new leader.
+    """
+
+    def __init__(self):
+        self.stale_topics = set()
+
+    def log(self, level, template, *arguments):
+        line = template % arguments
+        if ignored := re.search(r"(\S+) \[\d+\]: ignoring outdated metadata", line):
+            self.stale_topics.add(ignored[1])
+        elif level >= logging.WARNING:
+            print(line, file=sys.stderr)
+
+
 class Traffic(threading.Thread):
     """An idempotent producer and a consumer on every partition of some topics."""
 
-    def __init__(self, bootstrap, topics, numbers):
+    def __init__(self, bootstrap, topics, numbers, producer, transactor):
         super().__init__(daemon=True)
         self.numbers = numbers
         self.sent = []
@@ -171,8 +208,8 @@ class Traffic(threading.Thread):
         self.error = None
         self.stopping = threading.Event()
         self.lock = threading.Lock()
-        # After a timeout, librdkafka sends the later records again in a new epoch, which can duplicate them.
-        self.producer = open_producer(bootstrap, {"message.timeout.ms": 0})
+        self.producer = producer
+        self.transactor = transactor
         self.consumer = open_consumer(bootstrap)
         self.consumer.list_topics(timeout=TIMEOUT_S)
         self.partitions = assign(self.consumer, topics)
@@ -207,6 +244,9 @@ class Traffic(threading.Thread):
             while not self.stopping.wait(next(intervals, WRITE_INTERVAL_S)):
                 self.write()
                 self.producer.poll(0)
+                if self.transactor:
+                    with self.lock:
+                        self.transactor.write()
                 self.receive(10_000, 0)
         except Exception as error:  # noqa: BLE001 - `finish` raises it in the main thread
             self.error = error
@@ -220,17 +260,69 @@ class Traffic(threading.Thread):
             raise self.error
         if unsent:
             raise TimeoutError(f"cannot write {unsent} records")
+        if self.transactor:
+            self.transactor.end()
         return {"sent": self.sent, "received": self.received}
 
 
 class Driver:
     def __init__(self):
         self.numbers = itertools.count()
+        self.use = None
         self.traffic = None
+        self.producer = None
+        self.transactor = None
+        self.epoch_log = EpochLog()
 
-    def start_traffic(self, bootstrap, topics):
-        self.traffic = Traffic(bootstrap, topics, self.numbers)
+    def keep_producers(self, bootstrap):
+        """Starts the idempotent and the transactional producer that all later traffic uses."""
+
+        def send_new(producer, topic, partition):
+            return send(producer, [topic, partition, next(self.numbers), None])
+
+        self.producer = self.open_lasting(bootstrap, WRITER)
+        self.transactor = Transactor(self.open_lasting(bootstrap, TRANSACTOR), send_new)
+
+    def open_lasting(self, bootstrap, settings):
+        # A single broker is always the leader.
+        watched = {"debug": "topic", "logger": self.epoch_log} if "," in bootstrap else {}
+        return open_producer(bootstrap, {**settings, **watched})
+
+    def refresh(self, producer, topics):
+        """Updates the producer's metadata, and returns whether it has accepted that of all `topics`."""
+        producer.poll(0)
+        self.epoch_log.stale_topics.clear()
+        await_metadata(producer, topics)
+        producer.poll(0)
+        return self.epoch_log.stale_topics.isdisjoint(topics)
+
+    def start_traffic(self, bootstrap, topics, transactional):
+        """`transactional` are those of `topics` that accept transactions."""
+        committed = []
+        if self.transactor:
+            if not self.refresh(self.producer, topics):
+                self.producer = self.open_lasting(bootstrap, WRITER)
+            if not self.refresh(self.transactor.producer, {**transactional, ROLLING_TOPIC: 1}):
+                self.transactor.producer = self.open_lasting(bootstrap, TRANSACTOR)
+                self.transactor.producer.init_transactions(TIMEOUT_S)
+            committed = self.transactor.transact(partitions_of(transactional))
+            self.transactor.begin()
+
+        producer = open_producer(bootstrap, WRITER) if self.producer is None else self.producer
+        self.traffic = Traffic(bootstrap, topics, self.numbers, producer, self.transactor)
+        self.traffic.sent[:0] = committed
         self.traffic.start()
+
+    def check_rolling(self, bootstrap):
+        self.transactor.check(self.read(bootstrap, [ROLLING_TOPIC])["records"])
+
+    def hold_offset(self, bootstrap, group):
+        settings = {"group.id": group, "isolation.level": "read_uncommitted"}
+        with self.traffic.lock, contextlib.closing(open_consumer(bootstrap, settings)) as consumer:
+            self.transactor.hold_offset(consumer)
+
+    def commit_offset(self):
+        self.transactor.commit_offset()
 
     def stop_traffic(self):
         """The records sent, with a null offset if not acknowledged, and the records received."""
@@ -296,6 +388,39 @@ class Driver:
                 producer.abort_transaction(TIMEOUT_S)
             elif end == "fence":
                 producer = start_producer()
+
+    def begin_use(self, bootstrap, topic, group):
+        """Writes to partition 0, commits offset 1 for `group`, and leaves offset 2 in an open transaction."""
+        producer = open_producer(bootstrap)
+        records = self.write_singly(producer, topic)
+        transactor = open_producer(bootstrap, {"transactional.id": group})
+        transactor.init_transactions(TIMEOUT_S)
+        with contextlib.closing(open_consumer(bootstrap, {"group.id": group})) as consumer:
+            membership = consumer.consumer_group_metadata()
+        for offset in (1, 2):
+            transactor.begin_transaction()
+            transactor.send_offsets_to_transaction([TopicPartition(topic, 0, offset)], membership, TIMEOUT_S)
+            if offset == 1:
+                transactor.commit_transaction(TIMEOUT_S)
+        self.use = (producer, transactor, records)
+
+    def end_use(self, topic):
+        """Commits the transaction of `begin_use`, and has its producer write to the topic's new name."""
+        (producer, transactor, records), self.use = self.use, None
+        transactor.commit_transaction(TIMEOUT_S)
+        records += self.write_singly(producer, topic)
+        with self.traffic.lock:
+            self.traffic.sent += [[topic, *record[1:]] for record in records]
+
+    def write_singly(self, producer, topic):
+        """Writes three batches to partition 0, all of which must be acknowledged."""
+        records = []
+        for _ in range(3):
+            records.append(send(producer, [topic, 0, next(self.numbers), None]))
+            producer.flush(TIMEOUT_S + 5)
+            if records[-1][3] is None:
+                raise RuntimeError(f"cannot write to {topic}")
+        return records
 
     def consume_in_group(self, bootstrap, group, protocol, topic, partitions):
         """Joins a group, reads to the end of the topic, commits and leaves."""

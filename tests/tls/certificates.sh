@@ -57,7 +57,14 @@ echo 01 >number && echo crlnumber=number >>ca.conf
 ca -gencrl | openssl crl -outform DER -out version-2.crl
 ca -gencrl -crl_lastupdate 20200101000000Z -crl_nextupdate 20200201000000Z -out overdue.crl
 
-sign expiring ca /CN=localhost/O=expiring "$localhost" -days 10
+# Issued long ago, because a short-lived certificate is reported later.
+key expiring
+echo "$localhost" >extensions
+printf '%s\n' serial=serial "[any]" commonName=supplied organizationName=supplied | cat ca.conf - >issue.conf
+openssl req -new -key expiring.key -subj /CN=localhost/O=expiring -out expiring.csr
+openssl ca -config issue.conf -batch -notext -policy any -rand_serial -outdir . -in expiring.csr \
+  -extfile extensions -startdate 20200101000000Z -days 10 -out expiring.crt
+cat expiring.key expiring.crt ca.crt >expiring.pem
 
 if [ "${1:-}" = policies ]; then
   policy=certificatePolicies=critical,1.2.3.4

@@ -24,12 +24,14 @@ interrupted session loses nothing, and `report` updates the pages.
 
 Scenarios:
   defaults         throughput, latency and CPU time of ordinary workloads
+  cloud            throughput and latency on an emulated cloud volume
   failover         the gap in acknowledgements when a partition leader is killed
   steady           latency and CPU time at fixed rates on three nodes, also during replica moves
   partitions       one write to each of 2,000 and 20,000 partitions
   node             startup time, idle memory and idle CPU time
   tiering          a cold read from the object store
   pipes            throughput and CPU time of topic-to-topic pipes
+  logs             parsing an access log into a topic, beside rsyslog
   soak             memory and latency during a long run
 
 Options:
@@ -50,6 +52,7 @@ In place of a scenario:
   sql              measure SQL against DuckDB and Flink; see `cargo xtask bench sql --help`
 
 Requires JDK 17 or later, Maven, and for librdkafka cc, make and OpenSSL (Debian: libssl-dev).
+`logs` also needs rsyslog with its Kafka output (Debian: rsyslog-kafka).
 
 Example:
   cargo xtask bench defaults failover

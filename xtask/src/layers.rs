@@ -24,7 +24,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// Each crate with its layer number. A crate may depend only on crates with a lower number.
-const LAYERS: [(&str, u8); 48] = [
+const LAYERS: [(&str, u8); 49] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
     ("keld-events", 0),
@@ -42,6 +42,7 @@ const LAYERS: [(&str, u8); 48] = [
     ("keld-shares", 3),
     ("keld-links", 1),
     ("keld-definitions", 0),
+    ("keld-metrics", 0),
     ("keld-diagnostics", 2),
     ("keld-filter", 2),
     ("keld-tiering", 2),
@@ -79,7 +80,7 @@ const LAYERS: [(&str, u8); 48] = [
 const OUTSIDE: [&str; 3] = ["xtask", "keld-bench", "keld-guard"];
 
 /// The directory names of the sans-IO crates, which must not perform any I/O themselves.
-pub(crate) const SANS_IO: [&str; 19] = [
+pub(crate) const SANS_IO: [&str; 20] = [
     "types",
     "record",
     "wire",
@@ -93,6 +94,7 @@ pub(crate) const SANS_IO: [&str; 19] = [
     "shares",
     "links",
     "definitions",
+    "metrics",
     "diagnostics",
     "filter",
     "tiering",

@@ -85,7 +85,8 @@ fn lint(root: &Path, language: Language, files: &[&str]) -> Result<Vec<String>> 
             // `go vet` checks the whole package of a file.
             let vet = |file: &&str| {
                 let package = root.join(file).with_file_name("");
-                failure(Command::new("go").args(["vet", "."]).current_dir(package)).transpose()
+                let arguments = ["vet", setup::GO_COMPILER_FLAGS, "."];
+                failure(Command::new("go").args(arguments).current_dir(package)).transpose()
             };
             return files.iter().filter_map(vet).collect();
         }
@@ -95,7 +96,8 @@ fn lint(root: &Path, language: Language, files: &[&str]) -> Result<Vec<String>> 
             let streams = setup::program_jars()?.join("*");
             let serializers = setup::avro_jars()?.join("*");
             let libraries = format!("{}:{}", streams.display(), serializers.display());
-            javac.arg(format!("{}:{libraries}", setup::fixture_class_path()?));
+            let loggers = setup::java_events()?;
+            javac.arg(format!("{}:{libraries}:{loggers}", setup::fixture_class_path()?));
             javac
         }
         Language::JavaScript => {

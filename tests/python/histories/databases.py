@@ -20,6 +20,9 @@ template_lock = threading.Lock()
 class Server(Daemon):
     """A server whose files start as a copy of `template`, which the first such server creates."""
 
+    # The options that change names or the log. Each group has a random subset in `settings`.
+    SETTINGS = ()
+
     def __init__(self, installation, directory, template):
         super().__init__(directory / "server.log")
         self.installation = installation
@@ -28,6 +31,7 @@ class Server(Daemon):
         self.data = directory / "data"
         self.port = self.free_port()
         self.sessions = {}
+        self.settings = []
         directory.mkdir()
 
     def create(self):
@@ -75,6 +79,13 @@ class Postgres(Server):
     SYSTEM_DATABASE = "postgres"
     SHUTDOWN = signal.SIGINT
     KILL = signal.SIGQUIT
+    SETTINGS = (
+        "--logical_decoding_work_mem=64kB",
+        "--standard_conforming_strings=off",
+        "--quote_all_identifiers=on",
+        "--wal_compression=on",
+        "--DateStyle=German",
+    )
 
     def __init__(self, installation, directory, template):
         super().__init__(installation, directory, template)
@@ -101,7 +112,7 @@ class Postgres(Server):
             "autovacuum=off",
             "fsync=off",
         ]
-        command = [self.installation / "postgres", "-D", self.data]
+        command = [self.installation / "postgres", "-D", self.data, *self.settings]
         command += [f"--{setting}" for setting in settings]
         self.spawn(command, lambda: self.admin("SELECT 1"), **self.options)
 
@@ -131,6 +142,17 @@ class MySql(Server):
     SERVER = "bin/mysqld"
     CLIENT = "bin/mysql"
     POSITION = "SELECT @@global.gtid_executed"
+    SETTINGS = (
+        "--lower-case-table-names=1",
+        "--binlog-checksum=NONE",
+        "--sql-mode=ANSI_QUOTES",
+        "--character-set-server=latin1",
+        "--transaction-isolation=READ-COMMITTED",
+        "--max-binlog-size=4096",
+        "--binlog-transaction-compression=ON",
+        "--binlog-rows-query-log-events=ON",
+        "--innodb-native-foreign-keys=ON",
+    )
 
     def __init__(self, installation, directory, template):
         super().__init__(installation, directory, template)
@@ -151,6 +173,7 @@ class MySql(Server):
             "--innodb-log-buffer-size=2M",
             "--performance-schema=OFF",
             *self.storage_flags(),
+            *self.settings,
         ]
 
     def storage_flags(self):
@@ -209,6 +232,7 @@ class MySql(Server):
         """Creates a replica that has the transactions so far, in binlog files of its own."""
         replica = type(self)(self.installation, self.directory / "replica", self.template)
         replica.id = 2
+        replica.settings = self.settings
         expected = self.admin(self.POSITION)
         try:
             Server.create(replica)
@@ -231,6 +255,12 @@ class MariaDb(MySql):
     SERVER = "usr/sbin/mariadbd"
     CLIENT = "usr/bin/mariadb"
     POSITION = "SELECT @@global.gtid_binlog_pos"
+    SETTINGS = (
+        *MySql.SETTINGS[:6],
+        "--log-bin-compress=ON",
+        "--binlog-alter-two-phase=ON",
+        "--gtid-domain-id=7",
+    )
 
     def __init__(self, installation, directory, template):
         super().__init__(installation, directory, template)

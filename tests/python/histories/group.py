@@ -42,8 +42,13 @@ class Group:
         self.lake.mkdir(parents=True)
 
         def server(kind, name):
-            template = directory.parent / f"template-{name}"
-            return kind(installations[kind], directory / name, template)
+            settings = [it for it in kind.SETTINGS if self.random.random() < 0.5]
+            # MySQL cannot change this setting after its initialization.
+            case = "lower" if "--lower-case-table-names=1" in settings else "exact"
+            template = directory.parent / f"template-{name}-{case}"
+            created = kind(installations[kind], directory / name, template)
+            created.settings = settings
+            return created
 
         self.target = server(Postgres, "target")
         self.sources = {}

@@ -70,6 +70,7 @@ class History:
 
     def create(self):
         random, target = self.random, self.group.target
+        self.note(f"server settings: {self.workload.server.settings}")
         self.workload.server.admin(f"CREATE DATABASE {self.database}")
         self.execute(f"{self.workload.SCHEMA}; {self.workload.first_rows()}")
         partitions = random.choice([2, 3, 3, 4])
@@ -99,7 +100,8 @@ class History:
             "sink.snapshot.delete": "true",
             "sink.transactions": str(self.is_copy_ordered).lower(),
         }
-        self.create_pipe(self.copy, copy)
+        isolation = {"sink.isolate.tables": random.choice(["true", "false"])}
+        self.create_pipe(self.copy, copy | isolation)
         lake = {
             "from": topics,
             "sink": "table",
@@ -108,7 +110,7 @@ class History:
             "sink.interval.ms": 500,
             "sink.transactions": str(is_lake_ordered).lower(),
         }
-        self.create_pipe(self.lake, lake)
+        self.create_pipe(self.lake, lake | isolation)
         self.compare()
 
     def write(self):

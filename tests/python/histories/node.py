@@ -1,4 +1,4 @@
-"""A Keld cluster of one node, which runs the pipes of all histories of a group."""
+"""A Keld node that runs pipes."""
 
 import json
 import signal
@@ -8,24 +8,32 @@ from processes import TIMEOUT_SECONDS, Daemon, NotYet, require, run
 
 
 class Node(Daemon):
-    def __init__(self, binary, directory, lake):
+    def __init__(self, binary, directory, lake, is_alone=True):
         super().__init__(directory / "node.log")
         self.binary = binary
         self.address = f"127.0.0.1:{self.free_port()}"
         self.connect_port = self.free_port()
         self.properties = directory / "server.properties"
 
-        controller = f"127.0.0.1:{self.free_port()}"
+        self.controller = f"127.0.0.1:{self.free_port()}"
+        self.lake = lake
+        if is_alone:
+            self.format([self], run([binary, "storage", "random-uuid"]).strip())
+
+    def format(self, nodes, cluster):
+        """Makes this one of the `nodes` of a cluster."""
+        directory = self.properties.parent
+        voters = ",".join(f"{number}@{it.controller}" for number, it in enumerate(nodes, 1))
         settings = {
             "process.roles": "broker,controller",
-            "node.id": 1,
-            "controller.quorum.voters": f"1@{controller}",
+            "node.id": nodes.index(self) + 1,
+            "controller.quorum.voters": voters,
             "controller.listener.names": "CONTROLLER",
-            "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{controller}",
+            "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{self.controller}",
             "log.dirs": directory / "data",
-            "offsets.topic.replication.factor": 1,
+            "offsets.topic.replication.factor": len(nodes),
             "offsets.topic.num.partitions": 2,
-            "transaction.state.log.replication.factor": 1,
+            "transaction.state.log.replication.factor": len(nodes),
             "transaction.state.log.min.isr": 1,
             "transaction.state.log.num.partitions": 2,
             "group.initial.rebalance.delay.ms": 0,
@@ -33,12 +41,12 @@ class Node(Daemon):
             "keld.http.listeners": "127.0.0.1:0",
             "keld.connect.listeners": f"http://127.0.0.1:{self.connect_port}",
             "keld.pipes.enable": "true",
-            "keld.pipes.folders": lake,
+            "keld.pipes.folders": self.lake,
+            "default.replication.factor": len(nodes),
         }
         directory.mkdir()
         self.properties.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        cluster = run([binary, "storage", "random-uuid"]).strip()
-        run([binary, "storage", "format", "-t", cluster, "-c", self.properties])
+        run([self.binary, "storage", "format", "-t", cluster, "-c", self.properties])
 
     def start(self):
         command = [self.binary, "start", self.properties]

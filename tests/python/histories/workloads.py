@@ -72,6 +72,12 @@ class Workload:
             f"{alter} {self.WIDEN}; UPDATE {table} SET n = n + 5000000000 WHERE id = 20",
             f"{alter} DROP n; {alter} ADD n bigint DEFAULT {number}",
             f"CREATE INDEX i{number} ON {table} (n)",
+            (
+                f"{alter} ADD c{number} varchar(3); UPDATE {table} SET c{number} = 'abc'; "
+                f"{alter} {self.RETYPE.format(f'c{number}')} varchar(9); "
+                f"UPDATE {table} SET c{number} = 'abcdefghi' WHERE id = 20"
+            ),
+            f"{alter} ADD c{number} int",
         ]
         added = sorted(set(self.rows(table)[0]) - FIXED_COLUMNS)
         if added:
@@ -99,6 +105,7 @@ class PostgresWorkload(Workload):
     # PostgreSQL stores such a value out of line (TOAST), and omits it from updates.
     BODY_BYTES = 2100
     WIDEN = "ALTER n TYPE bigint USING n * 2"
+    RETYPE = "ALTER {} TYPE"
     SCHEMA = """
         CREATE TABLE orders (id int PRIMARY KEY, code int UNIQUE, n int, body text NOT NULL,
             follows int REFERENCES orders ON DELETE SET NULL ON UPDATE CASCADE);
@@ -122,15 +129,22 @@ class MySqlWorkload(Workload):
     SOURCE = "mysql"
     BODY_BYTES = 30
     WIDEN = "MODIFY n bigint"
-    # Only MySQL 9.6 and later log the changes of a cascade, so these keys have none.
+    RETYPE = "MODIFY {}"
     SCHEMA = """
         CREATE TABLE orders (id int PRIMARY KEY, code int UNIQUE, n int, body text NOT NULL,
-            follows int, FOREIGN KEY (follows) REFERENCES orders (id));
+            follows int, FOREIGN KEY (follows) REFERENCES orders (id) ON DELETE SET NULL);
         CREATE TABLE items (id int PRIMARY KEY, n int, of_order int,
-            FOREIGN KEY (of_order) REFERENCES orders (id))"""
+            FOREIGN KEY (of_order) REFERENCES orders (id) ON DELETE CASCADE ON UPDATE CASCADE)"""
 
     def topic(self, pipe, table):
-        return f"{pipe}.{self.database}.{table}"
+        return f"{pipe}.{self.spelled_database()}.{table}"
+
+    def spelled_database(self):
+        ignores_case = "--lower-case-table-names=1" in self.server.settings
+        return self.database.upper() if ignores_case else self.database
+
+    def source_settings(self):
+        return super().source_settings() | {"source.database": self.spelled_database()}
 
     def transaction(self, unit):
         # `IGNORE` skips each row that would violate a constraint.

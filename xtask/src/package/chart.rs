@@ -16,13 +16,16 @@ const CHART: &str = "packaging/chart";
 
 /// The `--set` values with which the Helm chart is tested. Each changes which Kubernetes objects
 /// the chart renders.
-const TEST_VALUES: [&str; 6] = [
+const TEST_VALUES: [&str; 7] = [
     "nodes=3",
     "nodes=1,storage.className=fast,config.log\\.retention\\.ms=86400000",
     "brokers=2,listeners.external.enabled=true,listeners.external.host=n{index}.example.com",
     "listeners.external.enabled=true,listeners.external.type=LoadBalancer,listeners.external.host=h",
     "tls.secret=certificates,tls.clientAuth=required,listeners.external.protocol=PLAINTEXT",
     "tls.secret=certificates,users.secret=people",
+    "dedicatedControllers=true,brokers=3,holdBrokers=true,rackLabel=zone,serviceAccount.create=true,\
+     registry.enabled=true,sql.replicas=1,sql.allowAnonymous=true,generateClusterId=true,\
+     listeners.external.enabled=true,listeners.external.host=h,listeners.external.bootstrap.enabled=true",
 ];
 
 pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
@@ -146,9 +149,17 @@ mod tests {
         }
     }
 
+    /// A chart cannot read files outside its directory.
+    #[test]
+    fn the_chart_has_a_current_copy_of_the_alerts() {
+        let is_current = read("alerts.yml") == read("../prometheus/alerts.yml");
+        assert!(is_current, "copy packaging/prometheus/alerts.yml to {CHART}");
+    }
+
     #[test]
     fn values_templates_and_their_schema_agree() {
-        let values = names(&read("values.yaml"));
+        let mut values = names(&read("values.yaml"));
+        assert!(values.insert("edition".to_owned()), "only the user may choose an edition");
         let schema: Value = serde_json::from_str(&read("values.schema.json")).expect("JSON");
         let mut known = BTreeSet::new();
         names_of_schema(&schema, "", &mut known);

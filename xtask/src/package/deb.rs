@@ -22,6 +22,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
         "Package: keld\nVersion: {version}\nArchitecture: {architecture}\nSection: net\n\
          Priority: optional\nMaintainer: Keld <keld@keld.invalid>\n\
          Depends: libc6, libgcc-s1, passwd\n\
+         Recommends: ca-certificates, tzdata\n\
          Suggests: libgssapi-krb5-2\n\
          Description: event streaming platform that is compatible with Apache Kafka\n \
          Broker, controller, schema registry, SQL, and the tools for them.\n"

@@ -1,8 +1,9 @@
 //! Builds a container image without a daemon, from `tar` layers and a few JSON files.
 //!
 //! The image contains only `keld` with its symlinks, `keld-sql`, their shared libraries, a shell
-//! for Compose health checks, and data directories. The archive is a reproducible OCI layout that
-//! `docker load` also accepts. The test image adds what Testcontainers' Kafka modules run.
+//! for Compose health checks, CA certificates, time zones and data directories. The archive is a
+//! reproducible OCI layout that `docker load` also accepts.
+//! The test image adds what Testcontainers' Kafka modules run.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,6 +25,9 @@ const SCRIPT_DIRECTORIES: [&str; 2] = ["opt/kafka/bin", "opt/bitnami/kafka/bin"]
 
 /// The data directories of the Apache and Bitnami images, owned by `USER`.
 const DATA: [&str; 3] = ["var/lib/kafka/data", "bitnami/kafka", "bitnami/kafka/data"];
+
+/// Mozilla's CAs. The build machine's own bundle may also have private CAs, which must not ship.
+const PUBLIC_CAS: &str = "/usr/share/ca-certificates/mozilla";
 
 /// The tools that the start scripts of Testcontainers use.
 const TEST_TOOLS: [&str; 7] = ["bash", "cat", "cut", "grep", "hostname", "sed", "sleep"];
@@ -212,7 +216,25 @@ fn fill(tree: &Tree, content: &Content<'_>) -> anyhow::Result<()> {
     tree.file("usr/share/doc/keld/copyright", &fs::read("LICENSE")?, 0o644)?;
     tree.folder("mnt/shared/config", 0o755)?;
     tree.folder("tmp", 0o1777)?;
-    DATA.iter().try_for_each(|folder| tree.folder(folder, 0o755))
+    tree.file("etc/ssl/certs/ca-certificates.crt", &ca_bundle()?, 0o644)?;
+    copy_time_zones(tree)?;
+    DATA.iter().try_for_each(|folder| tree.folder(folder, 0o775))
+}
+
+fn ca_bundle() -> anyhow::Result<Vec<u8>> {
+    let entries =
+        fs::read_dir(PUBLIC_CAS).context("the image needs CAs: install ca-certificates")?;
+    let paths: BTreeSet<PathBuf> =
+        entries.map(|it| it.map(|it| it.path())).collect::<Result<_, _>>()?;
+    let certificates: Vec<Vec<u8>> = paths.iter().map(fs::read).collect::<Result<_, _>>()?;
+    Ok(certificates.join(&b'\n'))
+}
+
+fn copy_time_zones(tree: &Tree) -> anyhow::Result<()> {
+    let mut copy = Command::new("cp");
+    copy.args(["--archive", "/usr/share/zoneinfo"]).arg(tree.root.join("usr/share"));
+    finish(&mut copy).context("the image needs time zones: install tzdata")?;
+    tree.file("etc/localtime", &fs::read("/usr/share/zoneinfo/UTC")?, 0o644)
 }
 
 fn copy_libraries(tree: &Tree, libraries: impl IntoIterator<Item = PathBuf>) -> anyhow::Result<()> {
@@ -225,9 +247,9 @@ fn copy_libraries(tree: &Tree, libraries: impl IntoIterator<Item = PathBuf>) -> 
 }
 
 /// The `tar` arguments for a container image layer that holds only the data directories, owned by
-/// the node's user.
+/// the node's user. A container with any other user ID gets the group 0.
 fn data() -> Vec<&'static str> {
-    let mut arguments = vec!["--no-recursion", "--owner=1000", "--group=1000"];
+    let mut arguments = vec!["--no-recursion", "--owner=1000", "--group=0"];
     arguments.extend(DATA);
     arguments
 }

@@ -7,6 +7,9 @@ use crate::features::EXTENDED_CRATES;
 
 const FILE: &str = "xtask/test-plan.txt";
 
+/// The crates whose integration tests `cargo xtask scenarios` builds.
+const SCENARIO_CRATES: [&str; 3] = ["keld-sql", "keld-streams", "keld-testkit"];
+
 /// The commands that run a test. The file's header explains each tier.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub(super) enum Tier {
@@ -49,8 +52,9 @@ impl Plan {
                 bail!("{FILE}: `{line}` is not a mark, a crate and the start of a test name");
             };
             ensure!(
-                mark != "scenario" || package == "keld-testkit",
-                "{FILE}: `{line}`: only tests of keld-testkit can be scenarios"
+                mark != "scenario" || SCENARIO_CRATES.contains(&package),
+                "{FILE}: `{line}`: only tests of {} can be scenarios",
+                SCENARIO_CRATES.join(", ")
             );
 
             let mark: fn(&mut Marks) = match mark {
@@ -132,6 +136,11 @@ mod tests {
             let test = Test { executable: &executable, name: name.to_owned() };
             assert_eq!(plan.marks(&test).tier, tier, "{package} {name}");
         }
+    }
+
+    #[test]
+    fn the_projects_plan_is_valid() {
+        Plan::parse(include_str!("../../test-plan.txt")).unwrap();
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::profile::Profile;
 /// The test name filters that select the multi-node tests if the command line gives none. The
 /// longest tests come first, so that the run does not end with idle cores.
 const DEFAULT: [&str; 8] = [
-    "pipes::random_histories::",
+    "pipes::random_histories::copies_equal",
     "pipes::postgres_random_",
     "ecosystem_applications::",
     "crash_recovery::",
@@ -44,17 +44,22 @@ const IN_BOTH_LAYOUTS: [&str; 4] = [
 /// This test locks a broker out, but dedicated controllers always make the broker a super user.
 const ONLY_COMBINED: &str = "nodes_that_reject_each_other";
 
-const MULTI_NODE_TARGETS: [&str; 4] = [
+const MULTI_NODE_TARGETS: [&str; 5] = [
     "--package=keld-testkit",
     "--package=keld-streams",
     "--features=keld-testkit/spark",
     "--test=it",
+    "--test=sql",
 ];
 const SIMULATION_TARGETS: [&str; 2] = ["--package=keld-broker", "--lib"];
 
 const LONG_WORKLOADS: [(&str, &str); 2] = [("KELD_TEST_ROUNDS", "10"), ("KELD_TEST_MINUTES", "5")];
-const SEEDS: [(&str, &str); 3] =
-    [("KELD_SIM_SEEDS", "500"), ("KELD_SIM_LINK_SEEDS", "100"), ("KELD_SIM_TIERING_SEEDS", "2000")];
+const SEEDS: [(&str, &str); 4] = [
+    ("KELD_SIM_SEEDS", "500"),
+    ("KELD_SIM_NETWORK_SEEDS", "200"),
+    ("KELD_SIM_LINK_SEEDS", "100"),
+    ("KELD_SIM_TIERING_SEEDS", "2000"),
+];
 
 /// How long a test with a long workload may run before it counts as hung.
 const TIMEOUT: Duration = Duration::from_mins(120);

@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::advice;
 use crate::clients::Traffic;
 use crate::model::{Kind, Log, Model, Observed, TOPICS};
+use crate::rolling_topic;
 use crate::rules::{COMMANDS, COPIES, HEALTH, RECORDS};
 use crate::world::World;
 
@@ -33,6 +34,9 @@ pub(crate) fn state(world: &mut World, model: &Model) -> Result<Model> {
     }
     for (name, topic) in &mut model.topics {
         check_logs(name, &mut topic.partitions, &snapshot.records).context(RECORDS)?;
+    }
+    if model.has_lasting_producers {
+        rolling_topic::check(world).context(RECORDS)?;
     }
     if model.is_upgraded {
         check_released_topic(world).context(RECORDS)?;

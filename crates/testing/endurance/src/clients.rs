@@ -35,13 +35,17 @@ impl Clients {
         Ok(Self(Driver::start("endurance", command)?))
     }
 
-    /// Starts to write to and read from `topics`, which maps names to partition counts.
+    /// Starts to write to and read from `topics`, which maps names to partition counts. Those in
+    /// `transactional` also get a transaction, if the producers are lasting.
     pub(crate) fn start_traffic(
         &mut self,
         bootstrap: &str,
         topics: &BTreeMap<&str, usize>,
+        transactional: &BTreeMap<&str, usize>,
     ) -> Result<()> {
-        self.0.try_call("start_traffic", json!({ "bootstrap": bootstrap, "topics": topics }))?;
+        let request =
+            json!({ "bootstrap": bootstrap, "topics": topics, "transactional": transactional });
+        self.0.try_call("start_traffic", request)?;
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use crate::rules::{self, COMMANDS};
 use crate::world::{ADMIN, Api, World};
 
 /// The time after which a command is killed. Its outcome is then unknown.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Parts of error messages which mean that the command may have taken effect.
 const UNKNOWN_OUTCOME: [&str; 7] =
@@ -110,7 +110,11 @@ impl World {
     ) -> Result<Finished> {
         let (stdout, stderr) = (self.path("stdout.txt"), self.path("stderr.txt"));
         let mut command = Command::new(setup::keld_binary()?);
-        command.args(arguments).env_remove("KELD_PROFILE");
+        command.args(arguments).env_remove("KELD_PROFILE").env_remove("KELD_EDITION");
+        // Without the setting, the search also works with a binary of release 0.4.
+        if arguments.starts_with(&["pipe", "create"]) && self.edition != "4" {
+            command.args(["-c", &format!("edition={}", self.edition)]);
+        }
         if !arguments.contains(&"--bootstrap-server") {
             command.args(["--bootstrap-server", bootstrap]);
         }

@@ -95,7 +95,7 @@ fn possible(mut found: Pairs) -> Pairs {
 fn simulate(seed: u64, found: &mut Pairs) {
     let mut generator = Generator::new(seed);
     let (nodes, has_acls) = generator.cluster();
-    let mut model = Model::new(nodes, has_acls);
+    let mut model = Model { has_lasting_producers: true, ..Model::new(nodes, has_acls) };
     let mut history = History::default();
 
     for number in 0..STEPS as u64 {

@@ -14,6 +14,25 @@ const CANDIDATES: usize = 12;
 /// in many orders. A large one reaches those that need several others first.
 const SUBSET_PERCENTS: [usize; 3] = [35, 55, 80];
 
+/// The starts of the names of the operations that change a topic's identity or its stored copies.
+/// One sequence in three uses only these, so that such changes form long chains.
+const HISTORY_OPERATIONS: [&str; 14] = [
+    "cluster-take-over",
+    "overlap-",
+    "rolling-",
+    "store-",
+    "topic-cleanup",
+    "topic-create",
+    "topic-delete",
+    "topic-erase",
+    "topic-purge",
+    "topic-rename",
+    "topic-restore",
+    "topic-rewind",
+    "topic-tier",
+    "topic-undelete",
+];
+
 pub(crate) struct Generator {
     random: Random,
     /// The random subset of the operations that this sequence uses.
@@ -24,11 +43,19 @@ impl Generator {
     pub(crate) fn new(seed: u64) -> Self {
         let mut random = Random(seed);
         let percent = random.pick(&SUBSET_PERCENTS);
+        let is_of_history = seed.is_multiple_of(3);
         let is_used = |operation: &&Operation| {
+            if is_of_history {
+                return HISTORY_OPERATIONS.iter().any(|start| operation.name.starts_with(start));
+            }
             operation.name == "topic-create" || random.below(100) < percent
         };
         let operations = operations::ALL.iter().filter(is_used).collect();
         Self { random, operations }
+    }
+
+    pub(crate) fn exclude(&mut self, names: &[String]) {
+        self.operations.retain(|operation| names.iter().all(|name| name != operation.name));
     }
 
     /// Returns the node count, and whether ACLs are on.

@@ -7,6 +7,7 @@
 )]
 
 mod advice;
+mod background;
 mod checks;
 mod clients;
 mod commands;
@@ -18,6 +19,7 @@ mod model;
 mod operations;
 mod pairs;
 mod process;
+mod rolling_topic;
 mod rules;
 mod run;
 mod scenario_file;
@@ -52,6 +54,9 @@ struct Options {
     /// Save a failing sequence as it is.
     #[arg(long, conflicts_with_all = NO_SEARCH)]
     no_shrink: bool,
+    /// Leave out these operations, such as those with a known fault.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with_all = NO_SEARCH)]
+    without: Vec<String>,
     /// Run a scenario file.
     #[arg(long, group = "mode", value_name = "FILE")]
     replay: Option<String>,
@@ -86,7 +91,14 @@ fn main() -> Result<()> {
 
     if let Some((seed, minutes)) = options.seed.zip(options.minutes) {
         let duration = Duration::from_mins(minutes.into());
-        Search { seed, duration, shrinks: !options.no_shrink, pairs_file }.run()?;
+        let excluded = options.without;
+        for name in &excluded {
+            ensure!(
+                pairs::index_of(name).is_some(),
+                "unknown operation `{name}`; `--operations` lists them"
+            );
+        }
+        Search { seed, duration, shrinks: !options.no_shrink, excluded, pairs_file }.run()?;
     } else if let Some(file) = options.replay {
         replay(&file).with_context(|| format!("replay {file}"))?;
     } else if options.report {

@@ -19,11 +19,15 @@ pub(crate) struct Model {
     pub(crate) has_acls: bool,
     /// Whether this user may mount a tmpfs.
     pub(crate) can_mount: bool,
+    /// Whether the lasting producers and the rolling topic have started.
+    pub(crate) has_lasting_producers: bool,
     /// The number of operations so far. It makes the names of groups and copies unique.
     pub(crate) steps: usize,
     pub(crate) topics: BTreeMap<String, Topic>,
     /// The last deleted topic of each name, while it can be undeleted.
     pub(crate) deleted: BTreeMap<String, Topic>,
+    /// The names in `deleted` that a rename by copying has left.
+    pub(crate) renamed: BTreeSet<String>,
     /// The number of versions of each subject.
     pub(crate) subjects: BTreeMap<String, usize>,
     pub(crate) users: BTreeSet<String>,
@@ -46,8 +50,10 @@ pub(crate) struct Topic {
     pub(crate) is_tiered: bool,
     /// Whether conditional append is on, so that the topic refuses transactions.
     pub(crate) is_conditional: bool,
-    /// Whether another topic with the same records may have put them in the object store.
-    pub(crate) is_duplicated: bool,
+    /// The numbers of the records that another topic may have put in the object store too.
+    pub(crate) duplicated: BTreeSet<u64>,
+    /// The offsets of the records that compaction has removed, by number. A backup can have them.
+    pub(crate) replaced: BTreeMap<u64, Option<u64>>,
     /// Whether a restore has made another topic use the same remote segments.
     pub(crate) shares_segments: bool,
     /// The committed offset of each group on partition 0.
@@ -105,6 +111,12 @@ impl Model {
         Self { nodes: nodes.into(), has_acls, can_mount: true, users, ..Self::default() }
     }
 
+    /// Forgets the deleted topic `name`, and those that may have been renamed to it.
+    pub(crate) fn purge(&mut self, name: &str) {
+        let renamed = std::mem::take(&mut self.renamed);
+        self.deleted.retain(|deleted, _| deleted != name && !renamed.contains(deleted));
+    }
+
     /// Makes each waiting pipe read a new topic with the name of its input, from the start.
     pub(crate) fn resume_pipes(&mut self) {
         for (name, topic) in &mut self.topics {
@@ -148,8 +160,24 @@ impl Model {
 impl Topic {
     /// Returns a topic with the same records and settings, but without groups and copies.
     pub(crate) fn duplicate(&mut self) -> Self {
-        self.is_duplicated = true;
+        self.duplicated = self.records().map(|record| record.number).collect();
         Self { groups: BTreeMap::new(), copies: Vec::new(), ..self.clone() }
+    }
+
+    /// Moves the replaced records of each partition to `replaced`.
+    pub(crate) fn compact(&mut self) {
+        for log in &mut self.partitions {
+            self.replaced.extend(log.0.iter().map(|record| (record.number, record.offset)));
+            log.compact();
+            for record in &log.0 {
+                self.replaced.remove(&record.number);
+            }
+        }
+    }
+
+    /// Whether compaction has removed `record` from the offset at which it was read.
+    pub(crate) fn has_replaced(&self, record: &Observed) -> bool {
+        self.replaced.get(&record.number).is_some_and(|it| it.is_none() || *it == record.offset)
     }
 
     /// Returns the records of all partitions.

@@ -6,6 +6,7 @@ mod cdc_resync;
 mod client_access;
 mod cluster_rebalance;
 mod cluster_restore;
+mod cluster_take_over;
 mod conditional_append;
 mod database_migrate;
 mod database_restart;
@@ -18,32 +19,43 @@ mod key_delete;
 mod link_create;
 mod link_failover;
 mod link_pause;
+mod network_cut;
+mod network_misroute;
+mod network_slow_names;
 mod node_add;
+mod node_clock;
 mod node_drain;
+mod node_misconfigure;
 mod node_replace;
 mod node_restart;
 mod node_upgrade;
+mod overlap;
 mod pipe_create;
 mod pipe_mask;
 mod pipe_pause;
 mod record_load;
 mod replica_move;
+mod rolling_cutover;
 mod schema_evolve;
 mod share_consume;
 mod sink_create;
+mod store_flush;
 mod topic_cleanup;
 mod topic_compact;
 mod topic_copy;
 mod topic_create;
 mod topic_delete;
 mod topic_erase;
+mod topic_erase_in_cutover;
 mod topic_expire;
 mod topic_grow;
 mod topic_purge;
 mod topic_redrive;
 mod topic_rename;
+mod topic_rename_in_use;
 mod topic_repartition;
 mod topic_restore;
+mod topic_rewind;
 mod topic_tier;
 mod topic_trim;
 mod topic_undelete;
@@ -69,6 +81,7 @@ pub(crate) static ALL: &[Operation] = &[
     client_access::OPERATION,
     cluster_rebalance::OPERATION,
     cluster_restore::OPERATION,
+    cluster_take_over::OPERATION,
     conditional_append::OPERATION,
     database_migrate::OPERATION,
     database_restart::OPERATION,
@@ -81,32 +94,44 @@ pub(crate) static ALL: &[Operation] = &[
     link_create::OPERATION,
     link_failover::OPERATION,
     link_pause::OPERATION,
+    network_cut::OPERATION,
+    network_misroute::OPERATION,
+    network_slow_names::OPERATION,
     node_add::OPERATION,
+    node_clock::OPERATION,
     node_drain::OPERATION,
+    node_misconfigure::OPERATION,
     node_replace::OPERATION,
     node_restart::OPERATION,
     node_upgrade::OPERATION,
+    overlap::ERASE,
+    overlap::IDENTITY,
     pipe_create::OPERATION,
     pipe_mask::OPERATION,
     pipe_pause::OPERATION,
     record_load::OPERATION,
     replica_move::OPERATION,
+    rolling_cutover::OPERATION,
     schema_evolve::OPERATION,
     share_consume::OPERATION,
     sink_create::OPERATION,
+    store_flush::OPERATION,
     topic_cleanup::OPERATION,
     topic_compact::OPERATION,
     topic_copy::OPERATION,
     topic_create::OPERATION,
     topic_delete::OPERATION,
     topic_erase::OPERATION,
+    topic_erase_in_cutover::OPERATION,
     topic_expire::OPERATION,
     topic_grow::OPERATION,
     topic_purge::OPERATION,
     topic_redrive::OPERATION,
     topic_rename::OPERATION,
+    topic_rename_in_use::OPERATION,
     topic_repartition::OPERATION,
     topic_restore::OPERATION,
+    topic_rewind::OPERATION,
     topic_tier::OPERATION,
     topic_trim::OPERATION,
     topic_undelete::OPERATION,

@@ -4,7 +4,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 use keld_scenario::{ParsedCommand, Script};
 
 use crate::commands::CommandFailed;
@@ -12,11 +12,12 @@ use crate::model::Model;
 use crate::operations::{self, Operation, Step};
 use crate::rules;
 use crate::world::World;
-use crate::{OUTPUT_DIRECTORY, checks, interrupt, scenario_file};
+use crate::{OUTPUT_DIRECTORY, checks, interrupt, rolling_topic, scenario_file};
 
 #[derive(Default, Debug)]
 pub(crate) struct Run {
     world: Option<World>,
+    wants_lasting_producers: bool,
     pub(crate) model: Model,
 }
 
@@ -51,7 +52,11 @@ impl Run {
     /// Copies the output of every server to the directory `NAME-logs`.
     pub(crate) fn save_logs(&self, name: &str) {
         let directory = Path::new(OUTPUT_DIRECTORY).join(format!("{name}-logs"));
-        match self.world.as_ref().map(|world| world.save_logs(&directory)) {
+        match self
+            .world
+            .as_ref()
+            .map(|world| world.save_logs(&directory).and_then(|()| save_status(world, &directory)))
+        {
             Some(Ok(())) => println!("the logs are in {}", directory.display()),
             Some(Err(error)) => println!("cannot save the logs: {error:#}"),
             None => {}
@@ -63,13 +68,21 @@ impl Run {
             let step = Step::parse(command, scenario_file::CLUSTER)?;
             let (nodes, has_acls) = (step.number::<u8>("nodes"), step.text("acls") == "on");
             self.model = Model::new(nodes, has_acls);
-            let world = self.world.insert(World::start(nodes.into(), has_acls)?);
+            let world =
+                self.world.insert(World::start(nodes.into(), has_acls, step.text("edition"))?);
+            self.wants_lasting_producers = step.text("producers") == "lasting";
             self.model.can_mount = world.can_mount();
             return Ok(Outcome::Done);
         }
 
         let (operation, step) = operations::parse(command)?;
-        ensure!(self.world.is_some(), "the first line must be `cluster nodes=N acls=on|off`");
+        let world =
+            self.world.as_mut().context("the first line must be `cluster nodes=N acls=on|off`")?;
+        // The first operation can replace the node's data.
+        if self.model.steps > 0 && std::mem::take(&mut self.wants_lasting_producers) {
+            rolling_topic::start(world)?;
+            self.model.has_lasting_producers = true;
+        }
         if !(operation.precondition)(&self.model, &step) {
             return Ok(Outcome::Skipped);
         }
@@ -99,8 +112,11 @@ impl Run {
         let world = self.world.as_mut().context("no cluster")?;
         let before = self.model.clone();
         let topics = operation.topics_with_traffic(&before, step);
+        let mut transactional = topics.clone();
+        transactional.retain(|name, _| !before.topics[*name].is_conditional);
 
-        world.clients.start_traffic(&world.cluster.bootstrap(), &topics).context(rules::HEALTH)?;
+        let bootstrap = world.cluster.bootstrap();
+        world.clients.start_traffic(&bootstrap, &topics, &transactional).context(rules::HEALTH)?;
         if before.columns.is_some() {
             world.database()?.write_rows(before.steps)?;
         }
@@ -131,6 +147,16 @@ impl Run {
         println!("{}: {failure}", if is_refused { "refused" } else { "failed, but took effect" });
         Ok(is_refused.then_some(failure))
     }
+}
+
+/// Saves the state of the pipes and groups, because one that waits logs nothing.
+fn save_status(world: &World, directory: &Path) -> Result<()> {
+    let mut text = String::new();
+    for command in [["cluster", "health"], ["pipe", "list"], ["group", "list"]] {
+        let output = world.keld_at(&world.cluster.bootstrap(), &command);
+        text.push_str(&output.unwrap_or_else(|error| format!("{error:#}\n")));
+    }
+    Ok(std::fs::write(directory.join("status.txt"), text)?)
 }
 
 /// In a scenario file, an operation that is done prints nothing.

@@ -21,6 +21,8 @@ pub(crate) struct Search {
     pub(crate) seed: u32,
     pub(crate) duration: Duration,
     pub(crate) shrinks: bool,
+    /// The names of the operations that are left out.
+    pub(crate) excluded: Vec<String>,
     pub(crate) pairs_file: PathBuf,
 }
 
@@ -87,8 +89,11 @@ impl Search {
     ) -> Result<()> {
         let mut last_append = Instant::now();
         let mut generator = Generator::new(u64::from(self.seed) << 32 | sequence);
+        generator.exclude(&self.excluded);
         let (nodes, has_acls) = generator.cluster();
-        let line = format!("cluster nodes={nodes} acls={}", if has_acls { "on" } else { "off" });
+        let acls = if has_acls { "on" } else { "off" };
+        let edition = 4 + (u64::from(self.seed) + sequence) % 2;
+        let line = format!("cluster nodes={nodes} acls={acls} edition={edition} producers=lasting");
         lines.push(line.clone());
         run.execute_line(&line)?;
 

@@ -37,8 +37,9 @@ const OPTIONS: &[(&str, &str)] = &[
     ("transaction.state.log.num.partitions", "3"),
     ("share.coordinator.state.topic.num.partitions", "3"),
     ("rlmm.config.remote.log.metadata.topic.num.partitions", "3"),
-    // A new member gets its partitions with a heartbeat.
-    ("group.consumer.heartbeat.interval.ms", "200"),
+    // A new member gets its partitions with a heartbeat. For librdkafka, the consumer interval is also
+    // the timeout of that request.
+    ("group.consumer.heartbeat.interval.ms", "1000"),
     ("group.consumer.min.heartbeat.interval.ms", "200"),
     ("group.share.heartbeat.interval.ms", "200"),
     ("group.share.min.heartbeat.interval.ms", "200"),
@@ -81,6 +82,8 @@ pub(crate) struct World {
     database: Option<Database>,
     directory: TempDir,
     pub(crate) has_acls: bool,
+    /// The edition of the nodes and the pipes. Each operation chooses the flags of its commands.
+    pub(crate) edition: &'static str,
     /// The addresses at which clients authenticate, if ACLs are on.
     sasl_addresses: Vec<String>,
     /// The address of each HTTP API, all on node 1.
@@ -90,7 +93,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn start(nodes: usize, has_acls: bool) -> Result<Self> {
+    pub(crate) fn start(nodes: usize, has_acls: bool, edition: &'static str) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("keld-endurance-").tempdir()?;
         let store = create_store(&directory.path().join("store"))?;
         let replicas = nodes.to_string();
@@ -99,6 +102,7 @@ impl World {
         let mut sasl_addresses = Vec::new();
         let plans = (0..nodes).map(|_| node_plan(Roles::Both, has_acls, &mut sasl_addresses));
         let mut plan = ClusterPlan::new(plans.collect::<Result<_>>()?)
+            .with("keld.edition", edition)
             .with("keld.remote.location", &store)
             .with("default.replication.factor", &replicas)
             .with("offsets.topic.replication.factor", &replicas)
@@ -129,6 +133,7 @@ impl World {
             database: None,
             directory,
             has_acls,
+            edition,
             sasl_addresses,
             api_addresses,
             kill_after: None,
@@ -169,10 +174,13 @@ impl World {
         Ok(self.second_cluster.insert(start_node(SECOND_CLUSTER_ID, options)?).bootstrap())
     }
 
-    /// Starts an empty single-node cluster on the main cluster's object store.
-    pub(crate) fn start_cluster_on_store(&self) -> Result<TestNode> {
+    /// Starts an empty single-node cluster on the object store in `store`.
+    pub(crate) fn start_cluster_on(store: &Path) -> Result<TestNode> {
         let options = NodeOptions::default()
-            .with("keld.remote.location", &self.path("store").display().to_string())
+            .with("keld.remote.location", &store.display().to_string())
+            .with("share.coordinator.state.topic.num.partitions", "1")
+            .with("share.coordinator.state.topic.replication.factor", "1")
+            .with("rlmm.config.remote.log.metadata.topic.num.partitions", "3")
             .with(AUTHORIZER.0, AUTHORIZER.1)
             .with("super.users", "User:ANONYMOUS");
         start_node(RESTORED_CLUSTER_ID, options)

@@ -77,6 +77,8 @@ pub struct NodeOptions {
     /// The network namespace to run the node in, if any. The node listens there on the address in
     /// `member`.
     pub space: Option<Namespace>,
+    /// A program with arguments that executes the node's command without forking, such as `env`.
+    pub launcher: Vec<String>,
     /// Whether the controller runs in the broker's process or in its own. `KELD_TEST_LAYOUT`
     /// overrides this field. The layout has no effect if the field `member` is set, or if the
     /// node's properties set `node.id` or `process.roles`.
@@ -228,6 +230,11 @@ impl TestNode {
             self.controller = Some(spawn_logged(command, &self.controller_file("txt"))?);
         }
         let mut command = self.start_command(&self.properties_file())?;
+        if let Some((program, arguments)) = self.options.launcher.split_first() {
+            let mut launcher = Command::new(program);
+            launcher.args(arguments).arg(command.get_program()).args(command.get_args());
+            command = launcher;
+        }
         if let Some(disk) = self.options.small_disk {
             command = disk.around(&command, &self.small_directory(), &self.volume())?;
         }
@@ -368,6 +375,11 @@ impl TestNode {
                 .with_context(|| format!("remove {}", directory.display()))?;
         }
         Ok(())
+    }
+
+    /// Sets [`NodeOptions::launcher`] for the next start.
+    pub fn set_launcher(&mut self, launcher: Vec<String>) {
+        self.options.launcher = launcher;
     }
 
     /// Adds a line to `server.properties` for the next start.

@@ -48,6 +48,8 @@ struct State {
     delay: Duration,
     open: BTreeMap<u64, Open>,
     next: u64,
+    /// The listening ports whose connections from nodes go to another port.
+    misrouted: BTreeMap<u16, u16>,
     is_closed: bool,
 }
 
@@ -89,6 +91,12 @@ impl Network {
         }
     }
 
+    /// Leads the nodes' new connections for the listener on port `meant` to the one on `reached`,
+    /// as an outdated name does, until [`Self::heal`]. Clients are not affected.
+    pub fn misroute(&self, meant: u16, reached: u16) {
+        self.lock().misrouted.insert(meant, reached);
+    }
+
     /// Sets the one-way delay between nodes.
     pub fn delay(&self, delay: Duration) {
         self.lock().delay = delay;
@@ -99,6 +107,7 @@ impl Network {
     pub fn heal(&self) {
         let mut state = self.lock();
         state.cut.clear();
+        state.misrouted.clear();
         state.delay = Duration::ZERO;
         drop(state);
         self.0.changed.notify_all();
@@ -251,6 +260,9 @@ impl Proxy {
                 }
                 let (network, target) = (network.clone(), target.load(Ordering::Acquire));
                 thread::spawn(move || {
+                    let other = network.lock().misrouted.get(&target).copied();
+                    let other = other.filter(|_| network.source_of(peer, port).is_some());
+                    let target = other.unwrap_or(target);
                     let Some(reached) = reach(target) else { return turn_away(&made) };
                     let _ = network.carry(network.source_of(peer, port), node, made, reached);
                 });

@@ -195,6 +195,9 @@ pub fn avro_oracle() -> Result<PathBuf> {
     javac("avro-oracle", &avro_jars()?, &["AvroOracle.java"])
 }
 
+/// The flags with which Go code is compiled. `go vet` needs the same ones to reuse the libraries.
+pub const GO_COMPILER_FLAGS: &str = "-gcflags=all=-dwarf=false -l";
+
 /// Returns the path of the compiled test program that wraps the Java Schema Registry serializers.
 pub fn java_schemas_driver() -> Result<PathBuf> {
     javac("schemas-driver", &avro_jars()?, &["SchemasDriver.java"])
@@ -360,6 +363,11 @@ pub fn sqlalchemy_python() -> Result<PathBuf> {
     python_with("sqlalchemy-python", "requirements-sqlalchemy.txt")
 }
 
+/// A Python interpreter with `dbt` or `superset`, which only a scenario needs.
+pub fn reporting_python(tool: &str) -> Result<PathBuf> {
+    python_with(&format!("{tool}-python"), &format!("requirements-{tool}.txt"))
+}
+
 /// A Python interpreter with Polars, ADBC and DuckDB's PostgreSQL extension installed.
 pub fn dataframes_python() -> Result<PathBuf> {
     python_with("dataframes-python", "requirements-dataframes.txt")
@@ -469,7 +477,7 @@ pub fn go_drivers() -> Result<PathBuf> {
     installed("go", &inputs, |target| {
         let mut command = Command::new("go");
         command.current_dir(&source).env("GOFLAGS", "-mod=readonly -buildvcs=false");
-        command.args(["build", "-gcflags=all=-dwarf=false -l", "-ldflags=-w"]);
+        command.args(["build", GO_COMPILER_FLAGS, "-ldflags=-w"]);
         run(command.arg("-o").arg(target).args(["./franz", "./sarama", "./schemas", "./postgres"]))
     })
 }
@@ -512,6 +520,24 @@ pub fn mariadb() -> Result<PathBuf> {
     extracted_debian("mariadb", &["mariadb-server-core", "mariadb-client-core"])
 }
 
+/// The root of Debian's packages of Zabbix and Roundcube, which have their databases' SQL.
+pub fn application_databases() -> Result<PathBuf> {
+    require_extended_tier("application-databases")?;
+    installed("application-databases", &[], |target| {
+        update_debian()?;
+        extract_packages(target, ["zabbix-server-mysql", "roundcube-core"])
+    })
+}
+
+fn extract_packages<'a>(target: &Path, packages: impl IntoIterator<Item = &'a str>) -> Result<()> {
+    run(Command::new("apt-get").current_dir(target).args(["download", "-qq"]).args(packages))?;
+    for package in fs::read_dir(target)?.collect::<Result<Vec<_>, _>>()? {
+        run(Command::new("dpkg-deb").arg("-x").arg(package.path()).arg(target))?;
+        fs::remove_file(package.path())?;
+    }
+    Ok(())
+}
+
 /// Extracts Debian's `packages` and the dependencies that the system lacks. Returns their root.
 fn extracted_debian(name: &str, packages: &[&str]) -> Result<PathBuf> {
     require_extended_tier(name)?;
@@ -521,13 +547,7 @@ fn extracted_debian(name: &str, packages: &[&str]) -> Result<PathBuf> {
         plan.args(["install", "--simulate", "--no-install-recommends"]).args(packages);
         let plan = String::from_utf8(plan.output()?.stdout)?;
         let missing = plan.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
-        let mut download = Command::new("apt-get");
-        run(download.current_dir(target).args(["download", "-qq"]).args(packages).args(missing))?;
-        for package in fs::read_dir(target)?.collect::<Result<Vec<_>, _>>()? {
-            run(Command::new("dpkg-deb").arg("-x").arg(package.path()).arg(target))?;
-            fs::remove_file(package.path())?;
-        }
-        Ok(())
+        extract_packages(target, missing.chain(packages.iter().copied()))
     })
 }
 
@@ -755,7 +775,7 @@ fn lock_dependencies() -> Result<File> {
     Ok(file)
 }
 
-fn run(command: &mut Command) -> Result<()> {
+pub(crate) fn run(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| format!("{command:?} could not be started"))?;
     if !output.status.success() {
         bail!(
@@ -768,7 +788,7 @@ fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-fn workspace() -> PathBuf {
+pub(crate) fn workspace() -> PathBuf {
     let crate_folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut above = crate_folder.ancestors();
     above.find(|folder| folder.join("Cargo.lock").is_file()).unwrap_or(crate_folder).to_owned()

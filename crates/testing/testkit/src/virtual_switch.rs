@@ -16,7 +16,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// Environment variable that marks a process as running in its own network namespace.
-const IN_NAMESPACE_VARIABLE: &str = "KELD_TEST_IN_OWN_NETWORK";
+pub(crate) const IN_NAMESPACE_VARIABLE: &str = "KELD_TEST_IN_OWN_NETWORK";
 
 /// An unused MAC address. Packets sent to it are dropped silently.
 const UNUSED_MAC: &str = "02:00:00:00:ff:ff";
@@ -24,7 +24,7 @@ const UNUSED_MAC: &str = "02:00:00:00:ff:ff";
 /// Timeout for `unshare` to create the namespace.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs the calling test's body in its own network namespace, by rerunning the test in a new
+/// Runs the calling test's body in its own network and mount namespaces, by rerunning it in a new
 /// process. Tests that do not run as root also get a user namespace.
 ///
 /// The test fails with the reason if namespaces are not permitted.
@@ -42,7 +42,7 @@ pub fn in_own_network(body: impl FnOnce()) {
         command.args(["--user", "--map-root-user"]);
     }
     let test = std::env::current_exe().unwrap_or_else(|error| panic!("this program: {error}"));
-    command.arg("--net").arg(test);
+    command.args(["--net", "--mount", "--propagation", "private"]).arg(test);
     // `--quiet` keeps the outer test runner from seeing a second test.
     command.args([name.as_str(), "--exact", "--nocapture", "--quiet"]);
     let output = command.env(IN_NAMESPACE_VARIABLE, "1").output();
@@ -176,7 +176,7 @@ fn ip(line: &str) -> Result<()> {
     run(Command::new("ip").args(line.split(' ')))
 }
 
-fn run(command: &mut Command) -> Result<()> {
+pub(crate) fn run(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| format!("start {command:?}"))?;
     let complained = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{command:?}: {}: {complained}", output.status);

@@ -26,7 +26,7 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
     let name = step.topic();
     world.keld(&["restore", "--flush"])?;
 
-    let node = world.start_cluster_on_store()?;
+    let node = World::start_cluster_on(&world.path("store"))?;
     let target = node.bootstrap();
     let mut restore = vec!["restore", "-c", "min.insync.replicas=1"];
     restore.extend((step.text("scope") == "topic").then_some(name));

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::{KILL, Operation, Step};
-use crate::model::{Log, Model, TOPICS};
+use crate::model::{Model, TOPICS};
 use crate::world::World;
 
 pub(super) const OPERATION: Operation = Operation {
@@ -25,6 +25,6 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
 
 fn effect(model: &mut Model, step: &Step) {
     if let Some(topic) = model.topics.get_mut(step.topic()) {
-        topic.partitions.iter_mut().for_each(Log::compact);
+        topic.compact();
     }
 }

@@ -69,8 +69,9 @@ fn effect(model: &mut Model, step: &Step) {
     }
 
     if step.text("purge") == "yes" {
-        model.deleted.remove(&name);
+        model.purge(&name);
     } else {
+        model.renamed.remove(&name);
         model.deleted.insert(name, topic);
     }
 }

@@ -70,6 +70,7 @@ fn effect(model: &mut Model, step: &Step) {
     let Some(topic) = model.topics.get_mut(step.topic()) else { return };
     let key: u64 = step.number("key");
 
+    topic.replaced.retain(|number, _| number % KEYS != key);
     let erased = topic.partitions[0].0.extract_if(.., |record| record.number % KEYS == key);
     let found: BTreeSet<u64> = erased.filter(|it| it.is_required).map(|it| it.number).collect();
 

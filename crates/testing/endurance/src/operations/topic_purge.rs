@@ -41,5 +41,5 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
 }
 
 fn effect(model: &mut Model, step: &Step) {
-    model.deleted.remove(step.topic());
+    model.purge(step.topic());
 }

@@ -35,6 +35,7 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
 fn effect(model: &mut Model, step: &Step) {
     let Some(mut topic) = model.topics.remove(step.topic()) else { return };
     if step.text("mode") == "copy" {
+        model.renamed.insert(step.topic().to_owned());
         model.deleted.insert(step.topic().to_owned(), topic.duplicate());
         for record in topic.partitions.iter_mut().flat_map(|log| &mut log.0) {
             record.offset = None;

@@ -47,6 +47,6 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
 /// The deleted copy keeps its records for the grace period.
 fn effect(model: &mut Model, step: &Step) {
     if let Some(topic) = model.topics.get_mut(step.topic()) {
-        topic.is_duplicated = true;
+        topic.duplicate();
     }
 }

@@ -18,9 +18,11 @@ mod loop_devices;
 mod mixed_with_kafka;
 mod network_faults;
 mod network_namespaces;
+mod partial_outages;
 mod paused_nodes;
 mod reassignment_crashes;
 mod rejected_nodes;
+mod replaced_quorum;
 mod self_balancing;
 mod shares;
 

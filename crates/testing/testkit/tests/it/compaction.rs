@@ -77,7 +77,11 @@ fn send(node: &TestNode, topic: &str, dice: &mut Dice, keys: u64, written: &mut 
         records.push((key, value));
     }
     let bytes: Bytes = builder.finish().expect("a batch");
-    let (code, base) = crate::raw_requests::produce(&node.bootstrap(), topic, bytes);
+    let (code, base) = if written.newest.is_empty() {
+        crate::raw_requests::produce_first(&node.bootstrap(), topic, &bytes)
+    } else {
+        crate::raw_requests::produce(&node.bootstrap(), topic, bytes)
+    };
     assert_eq!(code, 0, "produce");
     if is_idempotent {
         written.sequence += i32::try_from(count).expect("few");

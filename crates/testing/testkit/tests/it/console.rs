@@ -4,6 +4,7 @@
 
 mod charts;
 mod fixture;
+mod flow;
 mod groups;
 mod keld_and_kafka;
 mod links;
@@ -11,6 +12,7 @@ mod overview;
 mod pipes;
 mod rebalance;
 mod records;
+mod reports;
 pub(crate) mod sql;
 mod standalone;
 mod workflows;

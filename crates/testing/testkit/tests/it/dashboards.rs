@@ -144,7 +144,8 @@ fn metrics_used_by_kafka_and_keld_dashboards_are_exported() {
     let asked: BTreeSet<_> = words.filter(|word| word.starts_with("keld_")).collect();
     // Audit metrics exist only if the audit log is enabled, and certificate metrics only with TLS.
     // Uncommitted offsets need a running consumer, which the test of the metrics reference has.
-    let conditional = ["_mirror_", "_audit_", "_certificate_", "_uncommitted_"];
+    // Health is first checked some time after a scrape.
+    let conditional = ["_health_", "_mirror_", "_audit_", "_certificate_", "_uncommitted_"];
     let is_always = |name: &&&str| !conditional.iter().any(|it| name.contains(it));
     let unknown: Vec<_> = asked.difference(&own).filter(is_always).collect();
     assert!(asked.len() > 8 && unknown.is_empty(), "{unknown:?} in none of {own:?}");

@@ -26,6 +26,7 @@ mod message_schema_format;
 mod migration;
 mod mixed_client_groups;
 mod monitoring;
+mod operations;
 mod pipes;
 mod quorum;
 #[allow(dead_code, reason = "the tests of `wire` use more of it")]

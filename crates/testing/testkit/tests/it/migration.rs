@@ -252,13 +252,7 @@ fn idempotent_producer_state_survives_the_migration() {
         driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
         let batch = |sequence: i32| crate::raw_requests::idempotent_batch(77, sequence);
         let send = |node: &TestNode, sequence: i32| {
-            // Kafka reports a topic or a start as done before its replica has become the leader.
-            eventually("the partition has its leader", || {
-                match crate::raw_requests::produce(&node.bootstrap(), &topic, batch(sequence)) {
-                    (code @ (3 | 6), _) => Err(format!("error {code}")),
-                    result => Ok(result),
-                }
-            })
+            crate::raw_requests::produce_first(&node.bootstrap(), &topic, &batch(sequence))
         };
         assert_eq!(send(&node, 0), (0, 0));
         assert_eq!(send(&node, 1), (0, 1));

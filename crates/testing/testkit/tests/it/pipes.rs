@@ -9,6 +9,7 @@ mod file_to_file;
 mod grpc;
 mod iceberg_engines;
 mod iceberg_sink;
+mod input_gaps;
 mod link_failover;
 mod mysql_changes;
 mod mysql_debezium;
@@ -20,6 +21,7 @@ mod object_sink;
 mod postgres_authentication;
 mod postgres_cdc_crashes;
 mod postgres_copy_fixture;
+mod postgres_editions;
 mod postgres_failover;
 mod postgres_fixture;
 mod postgres_generated_columns;
@@ -35,12 +37,17 @@ mod postgres_to_iceberg;
 mod postgres_transactions;
 mod postgres_types;
 mod random_histories;
+mod real_loggers;
 mod recreated_topics;
+mod rolling_upgrade;
 mod schema_encoding;
 mod shared_sinks;
 mod sinks;
+mod slow_batches;
 mod stalls;
+mod table_states;
 mod topic_to_topic;
+mod typed_values;
 mod unmatched_masks;
 
 use crate::console::http;
@@ -110,6 +117,19 @@ fn await_status(node: &TestNode, pipe: &str, state: &str, reason: &str) {
         let rows: Vec<Value> = serde_json::from_str(&list).expect("JSON");
         let row = rows.iter().find(|row| row["pipe"] == pipe).expect("the pipe");
         (row["state"] == state && row.to_string().contains(reason)).then_some(()).ok_or(list)
+    });
+}
+
+/// Waits until `keld pipe describe` shows `table` of `pipe` in `state`, with `reason` in its row.
+#[track_caller]
+fn await_table(node: &TestNode, (pipe, table): (&str, &str), state: &str, reason: &str) {
+    mysql_fixture::eventually(&format!("{table} of {pipe} is {state}: {reason}"), || {
+        let text = keld(node, &["pipe", "describe", pipe, "-o", "json"], "")?;
+        let report: Value = serde_json::from_str(&text).expect("JSON");
+        let row = report["tables"].as_array().into_iter().flatten().find(|it| it["table"] == table);
+        row.is_some_and(|it| it["state"] == state && it.to_string().contains(reason))
+            .then_some(())
+            .ok_or(text)
     });
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use keld_record::{BatchBuilder, BatchProducer, Compression};
-use keld_testkit::{Connection, now_ms};
+use keld_testkit::{Connection, eventually, now_ms};
 use keld_types::{ProducerEpoch, ProducerId};
 use keld_wire::messages::ProduceRequest;
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -65,4 +65,15 @@ pub(crate) fn produce(bootstrap: &str, topic: &str, records: Bytes) -> (i16, i64
         }
         other => panic!("not an answer to Produce: {other:?}"),
     }
+}
+
+/// Like [`produce`], for the first batch after a topic's creation or a start. Kafka reports those as
+/// done before its replica has become the leader.
+pub(crate) fn produce_first(bootstrap: &str, topic: &str, records: &Bytes) -> (i16, i64) {
+    eventually("the partition has its leader", || {
+        match produce(bootstrap, topic, records.clone()) {
+            (code @ (3 | 6), _) => Err(format!("error {code}")),
+            result => Ok(result),
+        }
+    })
 }

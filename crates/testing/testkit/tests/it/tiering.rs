@@ -5,6 +5,7 @@ mod cluster;
 mod erasure;
 mod faults;
 mod fixture;
+mod history;
 mod kafka_interop;
 mod lifecycle;
 mod restore;

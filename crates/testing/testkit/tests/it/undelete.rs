@@ -92,7 +92,7 @@ fn a_deleted_topic_can_be_fully_restored_until_it_is_purged_or_expires() {
 
 #[test]
 fn a_purge_removes_the_former_replicas_of_its_topic_only() {
-    let node = TestNode::started(Broker::Keld, NodeOptions::default()).expect("a node");
+    let mut node = TestNode::started(Broker::Keld, NodeOptions::default()).expect("a node");
     let mut driver = client(&node.bootstrap());
     let mut former_replicas = |topic: &str| {
         run(&node, &format!("topic create {topic} -p 1"));
@@ -107,11 +107,25 @@ fn a_purge_removes_the_former_replicas_of_its_topic_only() {
     };
     let purged = former_replicas("purged");
     let kept = former_replicas("kept");
+    let metadata = std::fs::read(purged[0].join("partition.metadata")).expect("a file");
 
     run(&node, "topic delete purged --purge --force");
 
     assert_eq!(purged.map(|path| path.exists()), [false; 2]);
     assert_eq!(kept.map(|path| path.exists()), [true; 2]);
+
+    // A broker that was down during the purge still has its replica under the original name.
+    driver.kill();
+    node.stop().expect("a clean stop");
+    let missed = node.log_dir().join("purged-0");
+    std::fs::create_dir_all(&missed).expect("a directory");
+    std::fs::write(missed.join("partition.metadata"), metadata).expect("written");
+    node.start().expect("a start");
+    eventually("the replica is removed", || {
+        let mut entries = std::fs::read_dir(node.log_dir()).expect("a directory").flatten();
+        let left = entries.find(|it| it.file_name().to_string_lossy().starts_with("purged-"));
+        left.map_or(Ok(()), |entry| Err(entry.path().display().to_string()))
+    });
 }
 
 fn records_settings_and_offsets_survive_a_kill(node: &mut TestNode) {

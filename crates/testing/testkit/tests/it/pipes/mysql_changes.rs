@@ -18,6 +18,20 @@ const CASES: &[Case] = &[
     ("emptied", "TRUNCATE @; INSERT INTO @ VALUES (3, 3, NULL)", "tc"),
     ("indexed", "ALTER TABLE @ ADD INDEX (n), ADD more int; UPDATE @ SET n = 5", "uu"),
     (
+        "widened",
+        "ALTER TABLE @ MODIFY n bigint, ADD v varchar(5), ADD e enum('a'), ADD at timestamp NULL; \
+         ALTER TABLE @ MODIFY v varchar(500), CHANGE e e enum('a', 'b'); UPDATE @ SET n = 5e9",
+        "uu",
+    ),
+    ("narrowed", "UPDATE @ SET n = 500; SET sql_mode = ''; ALTER TABLE @ MODIFY n tinyint", "|"),
+    (
+        "checked",
+        "CREATE DATABASE percona; CREATE TABLE percona.sums (n int); SET binlog_format = STATEMENT; \
+         REPLACE INTO percona.sums SELECT sum(n) FROM shop.@; SET binlog_format = ROW; \
+         CREATE TABLE _@_gho LIKE @; INSERT INTO _@_gho SELECT * FROM @; UPDATE @ SET n = 5",
+        "uu",
+    ),
+    (
         "two_phases",
         "XA START 'Aj'; UPDATE @ SET n = 7; XA END 'Aj'; XA PREPARE 'Aj'; XA ROLLBACK 'Aj'; \
          XA START 'Bj', 'k', 2; DELETE FROM @ WHERE id = 1; XA END 'Bj', 'k', 2; \
@@ -89,7 +103,9 @@ fn topics_equal_their_tables(flavor: Flavor, own: &[Case]) {
                   INSERT INTO @ VALUES (1, 1, JSON_ARRAY(1, REPEAT('a', 99))), (2, 2, NULL);";
     test.server
         .sql(&cases.iter().map(|(table, ..)| create.replace('@', table)).collect::<String>());
-    test.follow(&[]);
+    // MySQL then needs the password itself, which is encrypted with the server's RSA key.
+    test.server.sql("FLUSH PRIVILEGES");
+    test.follow(&["source.sslmode=disable"]);
     for (table, ..) in &cases {
         assert_eq!(test.await_equal(table), "rr", "{table}");
     }
@@ -104,11 +120,15 @@ fn topics_equal_their_tables(flavor: Flavor, own: &[Case]) {
             _ => assert_eq!(operations, format!("rr{expected}"), "{table}"),
         }
     }
+    test.await_status("shop.statement was changed with statement logging");
     check_types(&test);
 
     test.server.sql("SET sql_log_bin = 0; DELETE FROM plain WHERE id = 1");
     test.keld(&["pipe", "resync", "plain"]);
     assert_eq!(test.await_equal("plain"), "rrcudcd|r");
+    // A needless snapshot would have been taken by now.
+    assert_eq!(["widened", "checked"].map(|table| test.await_equal(table)), ["rruu"; 2]);
+    assert!(!test.keld(&["topic", "list"]).contains("_gho"));
 
     test.server.sql("DROP TABLE indexed; ALTER TABLE emptied ADD old text CHARSET big5");
     test.await_status("table shop.indexed no longer exists");
@@ -127,8 +147,21 @@ fn topics_equal_their_tables(flavor: Flavor, own: &[Case]) {
     match flavor {
         // MySQL logs cascades from 9.6 on.
         Flavor::MySql => assert_eq!(test.await_equal("child"), "rd"),
-        Flavor::MariaDb => test.await_status("table shop.child has a cascading foreign key"),
+        Flavor::MariaDb => assert_eq!(test.await_equal("child"), "r|t"),
     }
+
+    test.server.sql(
+        "CREATE VIEW through AS SELECT id, n FROM checked; SET binlog_format = STATEMENT; \
+         UPDATE through SET n = 6",
+    );
+    test.await_equal("checked");
+
+    test.server.sql(
+        "CREATE TRIGGER audit AFTER UPDATE ON checked FOR EACH ROW UPDATE minimal SET n = 9; \
+         SET binlog_format = STATEMENT; UPDATE checked SET n = 7; GRANT TRIGGER ON shop.* TO keld",
+    );
+    test.follow(&["--replace"]);
+    test.await_equal("minimal");
 }
 
 #[test]

@@ -51,11 +51,13 @@ pub(super) struct Server {
     directory: TempDir,
     pub(super) port: u16,
     id: u32,
+    /// Further options of the server.
+    options: &'static [&'static str],
 }
 
 impl Server {
     /// Starts a server whose user `keld` has no privileges yet.
-    pub(super) fn start(flavor: Flavor) -> Self {
+    pub(super) fn start(flavor: Flavor, options: &'static [&'static str]) -> Self {
         let installation = match flavor {
             Flavor::MySql => setup::mysql().map(|it| it.expect("micromamba installs MySQL")),
             Flavor::MariaDb => setup::mariadb(),
@@ -67,6 +69,7 @@ impl Server {
             directory: tempfile::tempdir().expect("a directory"),
             port: free_port().expect("a port"),
             id: 1,
+            options,
         };
         server.initialize();
         server.run();
@@ -99,6 +102,7 @@ impl Server {
         command.arg(format!("--datadir={}", self.data().display()));
         command.arg(format!("--tmpdir={}", self.directory.path().display()));
         command.args(["--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=0"]);
+        command.args(self.options);
         match self.flavor {
             Flavor::MySql => command.arg("--innodb-redo-log-capacity=32M"),
             Flavor::MariaDb => command
@@ -169,6 +173,7 @@ impl Server {
             directory,
             port: self.port,
             id: self.id,
+            options: self.options,
         }
     }
 
@@ -276,8 +281,12 @@ pub(super) struct Fixture {
 
 impl Fixture {
     pub(super) fn start(flavor: Flavor) -> Self {
+        Self::with_options(flavor, &[])
+    }
+
+    pub(super) fn with_options(flavor: Flavor, options: &'static [&'static str]) -> Self {
         let root = tempfile::tempdir().expect("a directory");
-        Self { node: node(root.path()), server: Server::start(flavor), root }
+        Self { node: node(root.path()), server: Server::start(flavor, options), root }
     }
 
     /// The directory that pipes may use.
@@ -297,7 +306,8 @@ impl Fixture {
             ["source=mysql", "source.database=shop", "source.user=keld", &port, &password];
         let mut words = vec!["pipe", "create", name];
         for setting in [&settings[..], more].concat() {
-            words.extend(["-c", setting]);
+            words.extend((!setting.starts_with("--")).then_some("-c"));
+            words.push(setting);
         }
         keld(&self.node, &words, "")
     }

@@ -173,9 +173,10 @@ fn copies_do_not_depend_on_the_order_of_partitions_and_survive_a_restore() {
     test.await_lake(&["notes"]);
     test.assert_no_dead_letters();
 
+    // The topic lacks the lost records now, so the sink asks for a snapshot.
     test.keld(&["topic", "trim", "db.public.lines", "--to", "1", "--execute"]);
     test.database.script("copy", restore);
-    test.await_status("lines", "failed", "but the topic starts at offset 1");
+    test.await_copies(&["lines"]);
 }
 
 #[test]

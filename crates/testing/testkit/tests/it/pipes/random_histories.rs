@@ -28,3 +28,16 @@ fn copies_equal_their_source_after_a_random_history() {
     let status = command.args(chosen_seeds()).status().expect("Python runs");
     assert!(status.success(), "{status}: the output above names the seeds");
 }
+
+#[test]
+fn the_databases_of_zabbix_and_roundcube_are_copied_through_a_broker_failover() {
+    let mut command = Command::new(setup::events_python().expect("Python installs"));
+    command.arg(setup::tests_directory().join("python/histories/applications.py")).arg("--small");
+    command.arg("--keld").arg(setup::keld_binary().expect("the binary"));
+    command.arg("--postgres").arg(setup::postgres().expect("PostgreSQL installs"));
+    command.arg("--mariadb").arg(setup::mariadb().expect("MariaDB installs"));
+    command.arg("--packages").arg(setup::application_databases().expect("the packages install"));
+
+    let status = command.status().expect("Python runs");
+    assert!(status.success(), "{status}: the output above names the table");
+}

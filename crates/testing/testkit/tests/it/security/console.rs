@@ -53,6 +53,15 @@ fn the_console_enforces_topic_acls() {
         assert_eq!(tables, i32::from(topic == "open"), "{topic}");
     }
 
+    // A super user's dashboard shows only what its viewer may read.
+    let panels =
+        "-- panel number: A\nselect _value from open\n-- panel table: B\nselect _value from seen";
+    keld(&bootstrap, &["dashboard", "create", "both", "-"], panels);
+    keld(&bootstrap, &["acl", "add", "anna", "read", "-t", "_keld_dashboards"], "");
+    visitor.go("dashboards/both");
+    visitor.act("see", json!({ "text": "a record of open", "within": ".is-number" }));
+    visitor.act("see", json!({ "text": "TOPIC_AUTHORIZATION_FAILED", "within": ".is-table" }));
+
     // A deleted user loses access immediately, even with the page still open.
     let scram = ["--delete-config", "SCRAM-SHA-512"];
     let anna = ["--entity-type", "users", "--entity-name", "anna"];

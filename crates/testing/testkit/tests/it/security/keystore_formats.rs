@@ -1,7 +1,7 @@
 //! Keystores from `keytool` and `openssl`, each as a listener's and as a client's, over TLS 1.2 and
 //! 1.3. Kafka's Java client and Keld's connect to both Keld and Apache Kafka.
 //!
-//! Each difference between Java and Keld in [`FORMS`] is documented in `docs/security/keystores.md`.
+//! Each difference between Java and Keld in [`FORMS`] is listed in `docs/reference/certificates.md`.
 
 use super::certificate_files::CertificateFiles;
 use super::fixture::{keld, listen};

@@ -23,7 +23,7 @@ const TIERED: &str = "-c remote.storage.enable=true -c retention.ms=-1";
 const COLD: &str = "-c remote.storage.enable=true -c retention.ms=-1 -c local.retention.ms=1";
 
 /// Starts a cluster of one node. All of them have the same cluster ID.
-fn node_on(store: &Path) -> TestNode {
+pub(super) fn node_on(store: &Path) -> TestNode {
     let options = NodeOptions::default()
         .with("keld.remote.location", store.to_str().expect("UTF-8"))
         .with("keld.remote.catalog.interval.ms", "500");
@@ -50,7 +50,7 @@ fn assert_has(bootstrap: &str, topic: &str, numbers: Range<i64>) {
 
 /// Runs a command that must succeed, and returns its standard error.
 #[track_caller]
-fn warnings_of(bootstrap: &str, line: &str) -> String {
+pub(super) fn warnings_of(bootstrap: &str, line: &str) -> String {
     let mut command = Command::new(setup::keld_binary().expect("the binary"));
     let output = command.args(line.split(' ')).args(["-b", bootstrap]).output().expect("it runs");
     let warnings = String::from_utf8_lossy(&output.stderr).into_owned();

@@ -45,7 +45,7 @@ fn write(driver: &mut Driver, topic: &str) -> Vec<i64> {
 }
 
 /// The files below `directory` that contain `text`, as it is or in a compressed batch.
-fn traces(directory: &Path, text: &str) -> Vec<PathBuf> {
+pub(super) fn traces(directory: &Path, text: &str) -> Vec<PathBuf> {
     let has = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(text);
     let mut found = files(directory, "");
     found.retain(|path| {
@@ -127,6 +127,10 @@ fn a_key_leaves_three_replicas_the_bucket_and_a_mirror() {
         cluster.await_in_sync(topic);
         let erased = report(&brokers, &format!("topic erase {topic} --key {KEY} --execute"));
         assert_eq!(erased["confirmed_brokers"], json!([1, 2, 3]), "{erased}");
+        // The link has read the erasure's list since, so a running broker knows it.
+        let names_mirror = erased["not_covered"].to_string().contains("mirror of link main");
+        assert_eq!(names_mirror, topic == "orders", "{erased}");
+        assert_eq!(erased["complete"], !names_mirror, "{erased}");
     }
     assert_eq!(report(&mirror.bootstrap(), &erase)["complete"], true);
     link(&mirror, "verify main");

@@ -50,6 +50,9 @@ fn store_faults_are_reported_and_lose_nothing() {
         assert_eq!((&found["offset"], &found["value"]), (&json!(offset), &record(offset)["value"]));
     }
     fixture.store.set_versioned(true);
+    let erased = keld(&fixture.address, &format!("topic erase {TOPIC} --key a --execute"));
+    assert!(erased.contains("old object versions in s3://events/tiered-"), "{erased}");
+    assert!(!erased.contains("no copy is left"), "{erased}");
     let note = fixture.purge("stuck");
     assert!(note.contains("object versions (") && note.contains("s3://events/stuck-"), "{note}");
     keld(&fixture.address, &format!("topic delete {TOPIC}"));

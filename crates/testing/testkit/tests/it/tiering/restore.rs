@@ -462,3 +462,23 @@ fn one_topic_is_restored_into_another_cluster_and_faults_are_reported() {
     let refused = driver.call_err("create_topic", json!({ "topic": "stolen", "configs": configs }));
     assert!(refused.contains("requires ALTER on the cluster"), "{refused}");
 }
+
+#[test]
+fn an_open_transaction_fails_a_flush_except_in_edition_3() {
+    let store = tempfile::tempdir().expect("a directory");
+    let options = [("keld.remote.location", store.path().to_str().expect("UTF-8"))];
+    let with = |options: NodeOptions, (name, value)| options.with(name, value);
+    let options = FAST.into_iter().chain(options).fold(NodeOptions::default(), with);
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    let broker = node.bootstrap();
+    keld(&broker, &format!("topic create orders payments -p 2 {TIERED}"));
+    eventually("the store is flushed", || try_keld(&broker, "restore --flush"));
+
+    let mut driver = start(Client::ConfluentPython, &broker);
+    driver.call("transactor", json!({ "producer": "open", "transactional_id": "open" }));
+    write(&mut driver, "open");
+
+    keld(&broker, "restore --flush --edition 3");
+    assert_fails(&broker, "restore --flush", &["a transaction is open", "--catalog-only"]);
+    driver.kill();
+}

@@ -1,0 +1,408 @@
+"""Decimals, times and bytes of every format keep their values through transforms, in every reader and sink."""
+
+import base64
+import copy
+import csv
+import datetime
+import decimal
+import json
+import os
+import pathlib
+import pickle
+import random
+import struct
+import subprocess
+import time
+import unittest
+
+import model
+import psycopg
+from confluent_kafka import Producer
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
+from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+from google.protobuf import (
+    descriptor_pb2,
+    descriptor_pool,
+    json_format,
+    message_factory,
+    timestamp_pb2,
+)
+
+TIMEOUT_S = 120
+ROWS = 4
+LAKE = pathlib.Path(os.environ["LAKE"])
+LOGIN = {"host": "127.0.0.1", "port": os.environ["PGPORT"], "user": "keld", "password": os.environ["PGPASSWORD"]}
+TABLE_SINKS = {"iceberg": ["sink=table"], "parquet": ["sink=objects", "sink.partition=none", "sink.format=parquet"]}
+# This seed gives every format nulls, maps and arrays, and Avro also unions that transforms move.
+SEED = int(os.environ.get("KELD_SEED", "10"))
+
+registry = SchemaRegistryClient({"url": os.environ["REGISTRY"]})
+producer = Producer({"bootstrap.servers": os.environ["BOOTSTRAP"]})
+database = psycopg.connect(dbname="postgres", autocommit=True, row_factory=psycopg.rows.dict_row, **LOGIN)
+
+
+def keld(*arguments, text="", check=True):
+    command = [os.environ["KELD"], *arguments, "-b", os.environ["BOOTSTRAP"]]
+    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    assert done.returncode == 0 or not check, (arguments, done.stderr)
+    return done
+
+
+def printed(topic, *arguments):
+    return keld("consume", topic, "-o", "beginning", "-e", "--read-committed", *arguments, check=False).stdout
+
+
+def parse(text):
+    return [json.loads(line, parse_float=decimal.Decimal) for line in text.split("\n") if line]
+
+
+def pipe(name, settings, steps=()):
+    settings = [*settings, *(f"step.{number}={step}" for number, step in enumerate(steps, 1))]
+    keld("pipe", "create", name, *(f"-c{setting}" for setting in settings))
+
+
+def table_pipe(name, sink, settings):
+    """Starts one of `TABLE_SINKS`, and returns its directory."""
+    (LAKE / name).mkdir()
+    pipe(name, [*settings, *TABLE_SINKS[sink], f"sink.location={LAKE / name}", "sink.interval.ms=100"])
+    return LAKE / name
+
+
+def postgres(side):
+    return [f"{side}=postgres", f"{side}.database=postgres", *(f"{side}.{name}={it}" for name, it in LOGIN.items())]
+
+
+def register(topic, schema):
+    return struct.pack(">bi", 0, registry.register_schema(f"{topic}-value", Schema(json.dumps(schema), "AVRO")))
+
+
+def send(topic, values):
+    keld("topic", "create", topic)
+    for value in values:
+        producer.produce(topic, value)
+    assert producer.flush(TIMEOUT_S) == 0
+
+
+def avro_rows(topic, schema):
+    records = parse(printed(topic, "-J"))
+    values = [base64.b64decode(it["value_base64"]) if "value_base64" in it else it["value"].encode() for it in records]
+    return [model.decode(schema, value[5:]) for value in values]
+
+
+def table_rows(table):
+    exists = database.execute(f"SELECT to_regclass('{table}') AS oid").fetchone()["oid"]
+    return database.execute(f"TABLE {table}").fetchall() if exists else []
+
+
+def connect_schema(shape):
+    if isinstance(shape, model.Union):
+        return connect_schema(model.only_kind(shape)) | {"optional": True}
+    if isinstance(shape, model.Map):
+        return {"type": "map", "keys": {"type": "string"}, "values": connect_schema(shape["a"])}
+    if isinstance(shape, list):
+        return {"type": "array", "items": connect_schema(shape[0])}
+    if isinstance(shape, dict):
+        return {"type": "struct", "fields": [connect_schema(it) | {"field": name} for name, it in shape.items()]}
+    base = {"int": "int32", "long": "int64"}.get(shape.base, shape.base)
+    return {"type": base, "name": shape.connect, "parameters": {"scale": str(shape.scale)}}
+
+
+def describe(message, shape):
+    """Gives a Protobuf message descriptor the fields of `shape`."""
+    scalars = {model.LONG: "TYPE_INT64", model.TEXT: "TYPE_STRING", model.BYTES: "TYPE_BYTES"}
+    for number, (name, inner) in enumerate(shape.items(), 1):
+        label, item = ("LABEL_REPEATED", inner[0]) if isinstance(inner, list) else ("LABEL_OPTIONAL", inner)
+        item = model.only_kind(item) or item
+        if isinstance(item, model.Map):
+            entry = message.nested_type.add(name=f"{name.title()}Entry", options={"map_entry": True})
+            describe(entry, {"key": model.TEXT, "value": item["a"]})
+            message.nested_type.extend(entry.nested_type)
+            entry.ClearField("nested_type")
+            label, of = "LABEL_REPEATED", {"type": "TYPE_MESSAGE", "type_name": entry.name}
+        elif isinstance(item, dict):
+            describe(message.nested_type.add(name=f"{message.name}{number}"), item)
+            of = {"type": "TYPE_MESSAGE", "type_name": f"{message.name}{number}"}
+        elif item in scalars:
+            of = {"type": scalars[item]}
+        else:
+            of = {"type": "TYPE_MESSAGE", "type_name": ".google.protobuf.Timestamp"}
+        if isinstance(inner, model.Union):
+            of["oneof_index"] = len(message.oneof_decl)
+            message.oneof_decl.add(name=f"has_{name}")
+        message.field.add(name=name, number=number, label=label, **of)
+
+
+def json_text(value):
+    return base64.b64encode(value).decode() if isinstance(value, bytes) else value.isoformat()
+
+
+def write(form, topic, shape, stored, rows):
+    """Writes the input. Returns its topic, and the steps that take a row out of its envelope."""
+    if form == "avro":
+        schema = model.avro_schema(shape)
+        send(topic, [register(topic, schema) + model.encode(schema, row) for row in stored])
+        return topic, []
+    if form == "protobuf":
+        file = descriptor_pb2.FileDescriptorProto(name=f"{topic}.proto", syntax="proto3")
+        file.dependency.append(timestamp_pb2.DESCRIPTOR.name)
+        describe(file.message_type.add(name="R"), shape)
+        added = descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
+        message = message_factory.GetMessageClass(added.message_types_by_name["R"])
+        context = SerializationContext(topic, MessageField.VALUE)
+        messages = [json_format.Parse(json.dumps(row, default=json_text), message()) for row in rows]
+        send(topic, [ProtobufSerializer(message, registry)(it, context) for it in messages])
+        return topic, []
+
+    if form == "connect":
+        wrapped = [{"schema": connect_schema(shape), "payload": row} for row in stored]
+        send(topic, [json.dumps(it, default=json_text) for it in wrapped])
+    else:
+        columns = ", ".join(f"{name} {model.only_kind(kind).sql}" for name, kind in shape.items())
+        database.execute(f"SET TimeZone = UTC; CREATE TABLE {topic} ({columns}, PRIMARY KEY (id))")
+        for row in rows:
+            database.execute(f"INSERT INTO {topic} VALUES ({', '.join(['%s'] * len(row))})", list(row.values()))
+        pipe(topic, [*postgres("source"), f"source.tables=public.{topic}"])
+        topic = f"{topic}.public.{topic}"
+    envelope = "payload" if form == "connect" else "after"
+    return topic, [*(f"rename .{envelope}.{name} .{name}" for name in shape), "project ." + " .".join(shape)]
+
+
+def like(expected, found, is_text):
+    """Gives `found` the Python types of `expected`. A time may be a string only if the reader `is_text`."""
+    match expected, found:
+        case dict() | list() | int(), str() if is_text:
+            return like(expected, parse(found)[0], is_text)
+        case dict(), dict():
+            return {name: like(inner, found.get(name), is_text) for name, inner in expected.items()}
+        case dict(), list():
+            return like(expected, dict(found), is_text)
+        case None, "" if is_text:
+            return None
+        case list(), list():
+            return [like(wanted, item, is_text) for wanted, item in zip(expected, found, strict=True)]
+        case datetime.date() | datetime.time(), str() if is_text:
+            return type(expected).fromisoformat(found)
+        case datetime.datetime(), datetime.datetime() if not found.tzinfo:
+            return found.replace(tzinfo=datetime.UTC)
+        case decimal.Decimal(), str() if is_text:
+            return decimal.Decimal(found)
+        case bytes(), str():
+            return base64.b64decode(found)
+    return found
+
+
+def parse_unions(shape, found):
+    """Reads the text in which a table stores a union of a decimal and a time."""
+    match shape, found:
+        case dict(), dict() | list():
+            return {name: parse_unions(shape.get(name), value) for name, value in dict(found).items()}
+        case list(), list():
+            return [parse_unions(shape[0], item) for item in found]
+        case model.Union(), str() if not model.only_kind(shape):
+            time_type = datetime.date if model.DATE in shape else datetime.datetime
+            return time_type.fromisoformat(found) if "-" in found else decimal.Decimal(found)
+    return found
+
+
+class TypedValues(unittest.TestCase):
+    maxDiff = None
+
+    @classmethod
+    def setUpClass(cls):
+        print(f"KELD_SEED={SEED}", flush=True)
+        command = [os.environ["TABLES_PYTHON"], pathlib.Path(__file__).with_name("read_tables.py")]
+        cls.tables = cls.enterClassContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+
+    def read_table(self, directory):
+        self.tables.stdin.write(f"{directory}\n".encode())
+        self.tables.stdin.flush()
+        return pickle.load(self.tables.stdout)
+
+    def check(self, reader, read, rows, is_text=False):
+        deadline = time.monotonic() + TIMEOUT_S
+        while len(found := read()) < len(rows):
+            if time.monotonic() > deadline:
+                self.fail(f"{reader} has {found}: {keld('pipe', 'list').stdout}")
+            time.sleep(0.2)
+        self.assertEqual(like(rows, sorted(found, key=lambda row: int(row["id"])), is_text), rows, reader)
+
+    def check_warning(self, name, text):
+        self.check(text, lambda: [{"id": 1}] * (text in keld("pipe", "explain", name, check=False).stdout), [{"id": 1}])
+
+    def check_sinks(self, name, topic, steps, shape, rows):
+        lake = LAKE / name
+        files = ["sink=objects", "sink.partition=none"]
+        wider = model.avro_schema(shape, model.WIDER)
+        register(f"{name}_out", wider)
+        pipe(f"{name}_out", [f"from={topic}", f"to={name}_out"], [*steps, f"convert {name}_out-value"])
+        sinks = {
+            "csv": [*files, "sink.format=csv", "sink.fields=" + ",".join(shape)],
+            "parquet": [*files, "sink.format=parquet"],
+            "iceberg": ["sink=table"],
+        }
+        for sink, settings in sinks.items():
+            (lake / sink).mkdir(parents=True)
+            settings += [f"sink.location={lake / sink}", "sink.interval.ms=100"]
+        sinks["rows"] = [*postgres("sink"), f"sink.table={name}_rows", "sink.auto.create=true"]
+        for sink, settings in sinks.items():
+            pipe(f"{name}_{sink}", [f"from={topic}", "logical.types=true", *settings], steps)
+
+        def csv_rows():
+            files = (lake / "csv" / topic).glob("*.csv")
+            return [row for file in files for row in csv.DictReader(file.read_text().splitlines())]
+
+        self.check("convert", lambda: avro_rows(f"{name}_out", wider), rows)
+        self.check("CSV", csv_rows, rows, is_text=True)
+        for sink in "parquet", "iceberg":
+            self.check(sink, lambda sink=sink: parse_unions([shape], self.read_table(lake / sink / topic)), rows)
+        # PostgreSQL stores objects as JSON.
+        scalars = [field for field, inner in shape.items() if model.only_kind(inner)]
+        self.check("PostgreSQL", lambda: table_rows(f"{name}_rows"), [{field: row[field] for field in scalars} for row in rows])
+
+        register(f"{name}_again", wider)
+        keld("produce", f"{name}_again", "--value-format", "typed", text=printed(f"{name}_out", "--value-format", "typed"))
+        self.check("produce", lambda: avro_rows(f"{name}_again", wider), rows)
+        for sink in [*sinks, "out"]:
+            keld("pipe", "delete", f"{name}_{sink}")
+
+    def check_search(self, choices, topic, prefix, shape, rows):
+        paths = model.comparable(shape)
+        for path in choices.sample(paths, min(3, len(paths))):
+            bound = choices.choice(model.values(rows, path))
+            condition = f"{prefix}{model.text(path)} >= {model.literal(bound)}"
+            found = [it.get("after", it)["id"] for it in parse(printed(topic, "--readable", "--where", condition))]
+            matching = [row["id"] for row in rows if model.values([row], path) >= [bound]]
+            self.assertEqual(sorted(found), matching, condition)
+
+    def check_format(self, form, fields):
+        name = f"{form}{SEED}"
+        choices = random.Random(name)
+        shape = {"id": model.LONG} | fields(choices)
+        stored = [model.stored(choices, shape, number > 0) | {"id": number + 1} for number in range(ROWS)]
+        schema = model.avro_schema(shape)
+        rows = [model.decode(schema, model.encode(schema, row)) for row in stored]
+        topic, first = write(form, name, shape, stored, rows)
+
+        def readable(topic):
+            return lambda: [it.get("after", it) for it in parse(printed(topic, "--value-format", "auto", "--readable"))]
+
+        def steps():
+            return [model.random_step(choices, shape, rows, form != "protobuf") for _ in range(4)]
+
+        self.check("consume", readable(topic), rows, is_text=True)
+        self.check_search(choices, topic, ".after" if form == "events" else "", shape, rows)
+        pipe(f"{name}_all", [f"from={topic}", f"to={name}_all"], ["filter value"])
+        first += steps()
+        print(name, schema, first, flush=True)
+        pipe(f"{name}_mid", [f"from={name}_all", f"to={name}_mid", "logical.types=true"], first)
+        self.check("pipe", readable(f"{name}_mid"), rows, is_text=True)
+        self.check_search(choices, f"{name}_mid", "", shape, rows)
+
+        second = steps()
+        topic, chain = choices.choice([(topic, first + second), (f"{name}_mid", second)])
+        print(topic, chain, flush=True)
+        self.check_sinks(name, topic, chain, shape, rows)
+
+    def test_avro(self):
+        self.check_format("avro", lambda choices: model.random_shape(choices, model.KINDS, has_unions=True))
+
+    def test_connect_json(self):
+        self.check_format("connect", lambda choices: model.random_shape(choices, model.KINDS))
+
+    def test_protobuf(self):
+        self.check_format("protobuf", lambda choices: model.random_shape(choices, model.KINDS[:5]))
+
+    def test_change_events(self):
+        def columns(choices):
+            kinds = [model.nullable(choices, kind) for kind in choices.sample(model.KINDS, 10)]
+            return dict(zip([*model.NAMES, *"cdefghi"], kinds, strict=True))
+
+        self.check_format("events", columns)
+
+    def test_a_moved_field_of_a_wrapper_keeps_its_unit_and_scale(self):
+        name = f"moved{SEED}"
+        shape = {"id": model.LONG, "a": model.MILLIS, "b": model.MICROS, "c": model.DECIMALS[0], "d": model.DECIMALS[1]}
+        write("connect", name, shape, [{"id": 1, "a": 1000, "b": 7, "c": b"12", "d": b"5"}], [])
+        steps = ["key .id", "rename .payload.a .payload.b", "rename .payload.c .payload.d"]
+        pipe(f"{name}_rows", [f"from={name}", *postgres("sink"), "sink.auto.create=true"], steps)
+        table = ["sink=table", "sink.mode=upsert", f"sink.location={LAKE}", "sink.interval.ms=100"]
+        pipe(f"{name}_iceberg", [f"from={name}", *table], steps)
+        rows = [{"b": datetime.datetime.fromtimestamp(1, datetime.UTC), "d": decimal.Decimal("125.94")}]
+        self.check("Iceberg", lambda: self.read_table(LAKE / name), rows)
+        self.check("PostgreSQL", lambda: table_rows(name), rows)
+
+    def test_every_sink_gets_the_defaults_of_an_older_record(self):
+        name = f"older{SEED}"
+        shape = {"id": model.LONG, "day": model.DATE, "price": model.DECIMALS[0]}
+        newer = model.avro_schema(shape)
+        older = copy.deepcopy(newer) | {"fields": newer["fields"][:1]}
+        newer["fields"][1]["default"], newer["fields"][2]["default"] = 1, "12"
+        send(name, [register(name, older) + model.encode(older, {"id": 1})])
+        register(name, newer)
+        row = {"id": 1, "day": datetime.date(1970, 1, 2), "price": decimal.Decimal("125.94")}
+        self.check_sinks(name, name, [], shape, [row])
+
+    def test_edition_4_keeps_its_records_and_warns(self):
+        name = f"keys{SEED}"
+        shape = {"id": model.LONG, "price": model.DECIMALS[0], "day": model.DATE}
+        write("avro", name, shape, [{"id": 1, "price": b"12", "day": 1000}], [])
+        steps = ["filter .day ~ '^1972' and .day ~ '^1000' and .price ~ '^125'", "key .price", "remove .day"]
+        for edition, key in (4, "12"), (5, "125.94"):
+            out = f"{name}_{edition}"
+            pipe(out, [f"edition={edition}", f"from={name}", f"to={out}"], steps)
+            self.check("pipe", lambda out=out: parse(printed(out)), [{"id": 1}])
+            self.assertEqual((printed(out, "-f", "%k"), "__keld.types" in printed(out, "-J")), (key, edition == 5))
+        self.check_warning(f"{name}_4", "the bytes of a decimal")
+
+    def test_tables_and_files_warn_when_they_infer_a_unit(self):
+        name = f"counts{SEED}"
+        send(name, [json.dumps({"id": 1, "at": 86_400_000})])
+        for sink in TABLE_SINKS:
+            table_pipe(f"{name}_{sink}", sink, [f"from={name}", "sink.column.at=timestamp"])
+        for sink in TABLE_SINKS:
+            self.check_warning(f"{name}_{sink}", "times without a unit")
+
+    def test_each_value_of_a_union_keeps_its_own_unit(self):
+        name = f"unions{SEED}"
+        union = model.Union([model.TEXT, model.DATE, model.MILLIS])
+        shape = {"id": model.LONG, "map": model.Map(a=union, b=union), "list": [{"at": union}]}
+        stored = ["never", 1, 86_400_000_000]
+        spelled = ["never", "1970-01-02", "1972-09-27T00:00:00Z"]
+
+        def rows(values):
+            maps = [{"a": value, "b": values[0]} for value in values]
+            return [{"id": number, "map": it, "list": [{"at": at} for at in values]} for number, it in enumerate(maps)]
+
+        write("avro", name, shape, rows(stored), [])
+        keld("topic", "create", f"{name}_mid")
+        pipe(f"{name}_mid", [f"from={name}", f"to={name}_mid", "logical.types=true"], ["project .id .map .list"])
+        table_pipe(f"{name}_counts", "parquet", [f"from={name}"])
+        for topic, sink in (name, "iceberg"), (f"{name}_mid", "parquet"):
+            directory = table_pipe(f"{name}_{sink}", sink, [f"from={topic}", "logical.types=true"]) / topic
+            expected = rows(spelled) if topic == name else [{"list": row["list"]} for row in rows(spelled)]
+            self.check(sink, lambda directory=directory: self.read_table(directory), expected)
+        self.check_warning(f"{name}_counts", "set logical.types=true")
+
+    def test_a_numeral_is_never_stored_as_bytes_in_silence(self):
+        name = f"prices{SEED}"
+        schema = model.avro_schema({"price": model.DECIMALS[0]})
+        register(name, schema)
+        for form, price, is_stored, is_reported in [
+            ("auto", "19.99", False, True),
+            ("auto", "19,99", False, True),
+            ("auto", "12", True, True),
+            ("auto", "N/A", True, True),
+            ("typed", "N/A", False, True),
+            ("avro", "9.50", True, True),
+            ("typed", "12", True, False),
+        ]:
+            done = keld("produce", name, "--value-format", form, text=json.dumps({"price": price}), check=False)
+            self.assertEqual((done.returncode == 0, "field price" in done.stderr), (is_stored, is_reported), done)
+        prices = [str(row["price"]) for row in avro_rows(name, schema)]
+        self.assertEqual(prices, ["125.94", "51239.05", "9593295.84", "12.00"])
+        self.assertEqual(printed(name, "--grep", "125.94", "-f", "%o"), "0")
+
+
+if __name__ == "__main__":
+    unittest.main()
