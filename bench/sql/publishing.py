@@ -39,5 +39,5 @@ def publish(result: Result, raw: dict[str, Any]) -> None:
     # `cargo xtask bench report` owns the markers that begin with `bench:`.
     begin, end = f"<!-- sql-bench: {measure} -->\n", "<!-- /sql-bench -->\n"
     before, rest = PAGE.read_text().split(begin)
-    source = f"`cargo xtask bench sql {measure}`, {raw['date']}: {raw['machine']}."
+    source = f"`cargo xtask bench sql {measure}`, {raw['date']}, commit {raw['commit']}: {raw['machine']}."
     PAGE.write_text(f"{before}{begin}\n{result.table()}\n{result.workload}\n{source}\n\n{end}{rest.split(end, 1)[1]}")

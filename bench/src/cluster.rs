@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 use crate::clock::{now, pause, wait_until};
+use crate::cloud_volume::CloudVolume;
 use crate::external_programs::Tools;
 use crate::machine_noise::idle_share_max;
 use crate::node_properties::NodeIdentity;
@@ -31,6 +32,8 @@ const PROMPT_DELETION: [(&str, &str); 2] =
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Server>,
+    /// The emulated volume that holds the nodes, if any. It is dropped after them.
+    pub(crate) volume: Option<CloudVolume>,
 }
 
 impl Cluster {
@@ -42,7 +45,7 @@ impl Cluster {
         nodes: usize,
         configure: impl Fn(&Server) -> anyhow::Result<()>,
     ) -> anyhow::Result<Self> {
-        let mut cluster = Self { nodes: Vec::new() };
+        let mut cluster = Self { nodes: Vec::new(), volume: None };
         for identity in NodeIdentity::of_cluster(nodes)? {
             let node = Server::prepare(identity, program, tools)?;
             for (key, value) in PROMPT_DELETION {
@@ -219,6 +222,12 @@ impl Cluster {
     /// The total CPU time of the running nodes.
     pub(crate) fn cpu(&self) -> anyhow::Result<Cpu> {
         self.running().try_fold(Cpu::default(), |all, node| Ok(all + Cpu::of(node.pid()?)?))
+    }
+
+    /// Like [`Self::cpu`], but including the emulator of their volume.
+    pub(crate) fn cpu_with_volume(&self) -> anyhow::Result<Cpu> {
+        let emulator = self.volume.as_ref().map(CloudVolume::cpu).transpose()?;
+        Ok(self.cpu()? + emulator.unwrap_or_default())
     }
 
     pub(crate) fn node_mut(&mut self, id: i32) -> anyhow::Result<&mut Server> {

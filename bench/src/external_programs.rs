@@ -13,6 +13,9 @@ use crate::system_under_test::Program;
 /// An arbitrary valid cluster ID.
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
+/// Debian's rsyslog. Its Kafka output is in the package `rsyslog-kafka`.
+pub(crate) const RSYSLOG: &str = "/usr/sbin/rsyslogd";
+
 /// The JVM options of Kafka's own scripts.
 const JVM: [&str; 6] = [
     "-server",
@@ -58,6 +61,26 @@ pub(crate) fn with_descriptor_limit(command: &Command, descriptors: u32) -> Comm
     shell.args(["-c", r#"ulimit -n "$0" && exec "$@""#, &descriptors.to_string()]);
     shell.arg(command.get_program()).args(command.get_args());
     shell
+}
+
+/// The version of rsyslog, if it is installed.
+pub(crate) fn rsyslog_version() -> Option<String> {
+    let output = Command::new(RSYSLOG).arg("-v").output().ok()?;
+    String::from_utf8_lossy(&output.stdout).split_whitespace().nth(1).map(str::to_owned)
+}
+
+/// Fails with installation advice unless rsyslog can load its Kafka output.
+pub(crate) fn check_rsyslog(scratch: &Path) -> anyhow::Result<()> {
+    // A configuration without an action is invalid.
+    let config = scratch.join("rsyslog-check.conf");
+    std::fs::write(&config, r#"module(load="omkafka") action(type="omfile" file="/dev/null")"#)?;
+
+    let mut command = Command::new(RSYSLOG);
+    command.args(["-N1", "-f"]).arg(config);
+    output_of(command).map(drop).context(
+        "the scenario `logs` needs rsyslog with its Kafka output: \
+         run `apt install rsyslog-kafka`, or name only other scenarios",
+    )
 }
 
 impl Tools {

@@ -54,6 +54,7 @@ pub(crate) fn fixed(tools: &Tools) -> Map<String, Value> {
     put("processor", json!(model.trim_start_matches([' ', '\t', ':'])));
     put("java", json!(java_version(tools)));
     put("kafka", json!(tools.kafka_version()));
+    put("rsyslog", json!(crate::external_programs::rsyslog_version()));
     put("keld", json!(output(&tools.keld, &["--version"])));
     if let Some(baseline) = &tools.baseline {
         put("baseline", json!(output(baseline, &["--version"])));

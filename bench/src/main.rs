@@ -6,6 +6,7 @@
 
 mod child_process;
 mod clock;
+mod cloud_volume;
 mod cluster;
 mod earlier_runs;
 mod external_programs;
@@ -169,6 +170,9 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     let out = report::directory(arguments.out, plan, selection.has_baseline)?;
     std::fs::create_dir_all(&tools.scratch)?;
     std::fs::create_dir_all(&out)?;
+    if jobs.iter().any(|job| job.subjects.contains(&Subject::Rsyslog)) {
+        external_programs::check_rsyslog(&tools.scratch)?;
+    }
 
     let earlier = match arguments.resume {
         true => EarlierRuns::new(report::read_runs(&out)?, &jobs, &tools.keld)?,

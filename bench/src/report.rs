@@ -34,6 +34,7 @@ const PAGES: [(&str, &str); 2] = [("README.md", PUBLISHED), ("docs/benchmarks/RE
 
 const BLOCK_START: &str = "<!-- bench: ";
 const BLOCK_END: &str = "<!-- /bench -->\n";
+const NO_RESULTS: &str = "\nThis scenario has no published results.\n\n";
 
 /// A generated part of a page.
 struct Block {
@@ -47,7 +48,7 @@ impl Block {
     /// The text between the markers. `chart_directory` is relative to the page.
     fn text(&self, chart_directory: &str) -> String {
         if self.table.is_empty() {
-            return String::new();
+            return NO_RESULTS.to_owned();
         }
         let image = self.chart.as_ref().map_or(String::new(), |chart| {
             format!("![{}]({chart_directory}/{})\n\n", chart.description, chart.file)

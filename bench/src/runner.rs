@@ -2,6 +2,7 @@
 //!
 //! A time budget limits only the repetition of disturbed runs. It never skips a round.
 
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
@@ -15,16 +16,19 @@ use crate::earlier_runs::EarlierRuns;
 use crate::external_programs::Tools;
 use crate::machine_noise::{self, NoiseMonitor};
 use crate::measurement::Measurement;
-use crate::metric::{LOST, Metric, Metrics};
+use crate::metric::{CPU_PER_RECORD, LOST, Metric, Metrics};
 use crate::report;
 use crate::scenario::Case;
 use crate::schedule::{Job, minutes};
 use crate::setup::Plan;
-use crate::system_under_test::Subject;
+use crate::system_under_test::{Program, Subject};
 use crate::testbed::Testbed;
 
 /// A disturbed run is repeated until it has had this many attempts.
 const ATTEMPTS_MAX: u32 = 3;
+
+/// Kafka is warm once a run needs at least this share of the previous run's CPU time per record.
+const FLAT_CPU_SHARE: f64 = 0.95;
 
 /// Runs the jobs of one session.
 #[derive(Debug)]
@@ -34,8 +38,8 @@ pub(crate) struct Runner {
     /// The session's name, which is its UTC start time.
     session: String,
     earlier: EarlierRuns,
-    /// The case for which the running Kafka has had its `jit_seconds`.
-    warm_case: Option<&'static str>,
+    /// The cases and subjects for which the running Kafka has been warmed up.
+    warm_cases: BTreeSet<(&'static str, Subject)>,
     /// The description of the machine and the programs.
     fixed: Map<String, Value>,
     budget: Option<Duration>,
@@ -61,7 +65,7 @@ impl Runner {
             out,
             session,
             earlier,
-            warm_case: None,
+            warm_cases: BTreeSet::new(),
             fixed,
             budget,
             began: now(),
@@ -171,8 +175,8 @@ impl Runner {
         let subject = measurement.subject;
         if case.setup.is_some() {
             self.testbed.cluster(subject)?;
-            if subject == Subject::Kafka {
-                self.warm_up_kafka(case)?;
+            if subject.program() == Program::Kafka {
+                self.warm_up_kafka(case, subject)?;
             }
             self.testbed.settle_busy()?;
         }
@@ -192,24 +196,31 @@ impl Runner {
         Ok(())
     }
 
-    fn warm_up_kafka(&mut self, case: &Case) -> anyhow::Result<()> {
-        if self.warm_case.replace(case.name) == Some(case.name) || self.testbed.plan().quick {
+    /// Repeats a case for its `jit_seconds`, and then for as long as its CPU time falls.
+    fn warm_up_kafka(&mut self, case: &Case, subject: Subject) -> anyhow::Result<()> {
+        if !self.warm_cases.insert((case.name, subject)) || self.testbed.plan().quick {
             return Ok(());
         }
 
         let began = now();
-        while began.elapsed().as_secs() < case.jit_seconds {
-            let figures = (case.run)(&mut self.testbed, Subject::Kafka)?;
-            self.testbed.delete_topics(Subject::Kafka)?;
+        let mut last_cpu = f64::INFINITY;
+        let mut is_falling = false;
+        while began.elapsed().as_secs() < case.jit_seconds || is_falling {
+            let figures = (case.run)(&mut self.testbed, subject)?;
+            self.testbed.delete_topics(subject)?;
             eprintln!("   warming up kafka: {}", shown_metrics(case, &figures).join("; "));
+
+            let cpu = figures.get(CPU_PER_RECORD.key).copied().unwrap_or(last_cpu);
+            is_falling = cpu < last_cpu * FLAT_CPU_SHARE;
+            last_cpu = cpu;
         }
         Ok(())
     }
 
     fn stop(&mut self, subject: Subject) {
         self.testbed.stop(subject);
-        if subject == Subject::Kafka {
-            self.warm_case = None;
+        if subject.program() == Program::Kafka {
+            self.warm_cases.clear();
         }
     }
 

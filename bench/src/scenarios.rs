@@ -1,7 +1,9 @@
 //! All scenarios.
 
+mod cloud;
 mod defaults;
 mod failover;
+mod logs;
 mod node;
 mod partitions;
 mod pipes;
@@ -17,8 +19,10 @@ pub(crate) const ALL: &[Scenario] = &[
     failover::SCENARIO,
     steady::SCENARIO,
     partitions::SCENARIO,
+    cloud::SCENARIO,
     node::SCENARIO,
     tiering::SCENARIO,
     pipes::SCENARIO,
+    logs::SCENARIO,
     soak::SCENARIO,
 ];

@@ -34,6 +34,9 @@ impl Program {
 pub(crate) enum Subject {
     /// Kafka's defaults: no fsync before an ack.
     Kafka,
+    /// `flush.messages=1`, the topic's form of `log.flush.interval.messages=1`: an fsync before
+    /// every ack.
+    KafkaFsync,
     /// A pipe that runs in an earlier `keld` binary, against the current broker.
     BaselinePipe,
     /// An earlier `keld` binary as the broker, with its default durability.
@@ -47,11 +50,14 @@ pub(crate) enum Subject {
     Floor,
     /// The floor without its journal, which is the bound for `KeldReplicated`.
     FloorUnsynced,
+    /// rsyslog in place of a pipe, with Keld as its broker.
+    Rsyslog,
 }
 
 impl Subject {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Kafka,
+        Self::KafkaFsync,
         Self::BaselinePipe,
         Self::BaselineFsync,
         Self::BaselineReplicated,
@@ -59,18 +65,21 @@ impl Subject {
         Self::KeldReplicated,
         Self::Floor,
         Self::FloorUnsynced,
+        Self::Rsyslog,
     ];
 
     /// The column heading.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::Kafka => "Kafka",
+            Self::KafkaFsync => "Kafka with fsync",
             Self::BaselinePipe | Self::BaselineFsync => "Baseline",
             Self::BaselineReplicated => "Baseline `replicated`",
             Self::KeldFsync => "Keld default",
             Self::KeldReplicated => "Keld `replicated`",
             Self::Floor => "Floor",
             Self::FloorUnsynced => "Unsynced floor",
+            Self::Rsyslog => "rsyslog",
         }
     }
 
@@ -78,6 +87,7 @@ impl Subject {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Kafka => "kafka",
+            Self::KafkaFsync => "kafka fsync",
             Self::BaselinePipe => "baseline",
             Self::BaselineFsync => "baseline fsync",
             Self::BaselineReplicated => "baseline replicated",
@@ -85,6 +95,7 @@ impl Subject {
             Self::KeldReplicated => "keld replicated",
             Self::Floor => "floor",
             Self::FloorUnsynced => "floor unsynced",
+            Self::Rsyslog => "rsyslog",
         }
     }
 
@@ -105,8 +116,10 @@ impl Subject {
 
     pub(crate) fn program(self) -> Program {
         match self {
-            Self::Kafka => Program::Kafka,
-            Self::BaselinePipe | Self::KeldFsync | Self::KeldReplicated => Program::Keld,
+            Self::Kafka | Self::KafkaFsync => Program::Kafka,
+            Self::BaselinePipe | Self::KeldFsync | Self::KeldReplicated | Self::Rsyslog => {
+                Program::Keld
+            }
             Self::BaselineFsync | Self::BaselineReplicated => Program::Baseline,
             Self::Floor | Self::FloorUnsynced => Program::Floor,
         }
@@ -116,7 +129,8 @@ impl Subject {
     pub(crate) fn topic_options(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Kafka | Self::Floor => &[],
-            Self::BaselinePipe | Self::BaselineFsync | Self::KeldFsync => {
+            Self::KafkaFsync => &[("flush.messages", "1")],
+            Self::BaselinePipe | Self::BaselineFsync | Self::KeldFsync | Self::Rsyslog => {
                 &[("keld.durability", "fsync")]
             }
             Self::BaselineReplicated | Self::KeldReplicated => &[("keld.durability", "replicated")],

@@ -190,7 +190,7 @@ impl Testbed {
         self.run_began = now();
         self.cpu_at_start.clear();
         for (program, cluster) in &self.servers {
-            self.cpu_at_start.insert(*program, cluster.cpu()?);
+            self.cpu_at_start.insert(*program, cluster.cpu_with_volume()?);
         }
         Ok(())
     }
@@ -201,7 +201,7 @@ impl Testbed {
         self.busy.clear();
         for (program, cluster) in &self.servers {
             let before = self.cpu_at_start.get(program).copied().unwrap_or_default();
-            let seconds = (cluster.cpu()? - before).total();
+            let seconds = (cluster.cpu_with_volume()? - before).total();
             usage.all_seconds += seconds;
             if *program != subject.program() {
                 usage.idle_seconds += seconds;

@@ -37,18 +37,22 @@ const HEADLINE_COLUMNS: [Column; 3] = [
 ];
 
 /// A scenario's table has those of these columns whose subjects all have results.
-const COLUMNS: [Column; 15] = {
+const COLUMNS: [Column; 19] = {
     use Column::{Change, Comparison, Median, Share, Spread};
     use Subject::{
-        BaselineFsync, BaselinePipe, BaselineReplicated, Floor, FloorUnsynced, Kafka, KeldFsync,
-        KeldReplicated,
+        BaselineFsync, BaselinePipe, BaselineReplicated, Floor, FloorUnsynced, Kafka, KafkaFsync,
+        KeldFsync, KeldReplicated, Rsyslog,
     };
     [
         Spread(Kafka),
+        Spread(KafkaFsync),
+        Spread(Rsyslog),
         Spread(BaselinePipe),
         Spread(BaselineFsync),
         Spread(KeldFsync),
         Comparison(KeldFsync, Kafka),
+        Comparison(KeldFsync, KafkaFsync),
+        Comparison(KeldFsync, Rsyslog),
         Change(KeldFsync, BaselinePipe),
         Change(KeldFsync, BaselineFsync),
         Spread(BaselineReplicated),
@@ -95,7 +99,9 @@ impl Column {
             Self::Headline(subject, _) => {
                 let median = figure(subject, Cell::median);
                 match result.ratio(subject, Subject::Kafka, metric) {
-                    Some(ratio) if subject != Subject::Kafka => format!("{median} ({ratio})"),
+                    Some(ratio) if !matches!(subject, Subject::Kafka | Subject::KafkaFsync) => {
+                        format!("{median} ({ratio})")
+                    }
                     _ => median,
                 }
             }
@@ -146,6 +152,10 @@ fn by_case(cases: &[CaseResult<'_>], select: fn(&[Metric]) -> Vec<Metric>) -> St
     let is_measured = |subject| cases.iter().any(|result| result.has(subject));
     let mut columns = COLUMNS.to_vec();
     columns.retain(|column| column.subjects().into_iter().all(is_measured));
+    if is_measured(Subject::KafkaFsync) {
+        // Each mode is then compared only with the Kafka that gives the same guarantee.
+        columns.retain(|column| column.subjects() != [Subject::KeldFsync, Subject::Kafka]);
+    }
     render(&["Case", "Metric"], &columns, &rows) + &footer(cases)
 }
 
@@ -205,7 +215,14 @@ fn footer(cases: &[CaseResult<'_>]) -> String {
     });
     let versions = distinct(version);
     let arguments = arguments.join(" ");
+    let commits = distinct(|run| {
+        let is_keld = matches!(run.subject, Subject::KeldFsync | Subject::KeldReplicated);
+        is_keld.then(|| recorded(run, "commit"))
+    });
     let mut text = format!("`cargo xtask bench {arguments}`, {dates}, {machines}: {versions}.\n");
+    if !commits.is_empty() {
+        text += &format!("Keld's commit: {commits}.\n");
+    }
 
     if is_quick {
         text += "These results are from a smoke test. They are not measurements.\n";
@@ -222,10 +239,11 @@ fn version(run: &Measurement) -> Option<String> {
     // `keld --version` prints `keld 0.4.0 (Apache Kafka 4.4 protocol)`.
     let number = |key| recorded(run, key).split(' ').nth(1).map(str::to_owned);
     Some(match run.subject {
-        Subject::Kafka => format!("Apache Kafka {}", recorded(run, "kafka")),
+        Subject::Kafka | Subject::KafkaFsync => format!("Apache Kafka {}", recorded(run, "kafka")),
         Subject::BaselinePipe | Subject::BaselineFsync | Subject::BaselineReplicated => {
             format!("Baseline with version {}", number("baseline")?)
         }
+        Subject::Rsyslog => format!("rsyslog {}", recorded(run, "rsyslog")),
         Subject::Floor | Subject::FloorUnsynced => return None,
         Subject::KeldFsync | Subject::KeldReplicated => format!("Keld {}", number("keld")?),
     })

@@ -11,6 +11,7 @@ fn startups(subject: Subject, values: &[f64]) -> Vec<Measurement> {
     let environment = json!({
         "processors": 2,
         "processor": "Xeon",
+        "commit": "abc123",
         "kafka": "4.4.0",
         "keld": "keld 0.4.0 (Apache Kafka 4.4 protocol)",
         "baseline": "keld 0.1.0 (Apache Kafka 4.4 protocol)",
@@ -278,7 +279,7 @@ fn each_table_counts_its_valid_runs() {
 fn each_table_names_its_command_date_cpu_and_versions() {
     let runs = full_session();
     let expected = "`cargo xtask bench node`, 2026-01-02, 2 cores (Xeon): \
-                    Apache Kafka 4.4.0 and Keld 0.4.0.\n";
+                    Apache Kafka 4.4.0 and Keld 0.4.0.\nKeld's commit: abc123.\n";
     assert!(block(&runs, "node").table.ends_with(expected));
     let pipes = block(&runs, "pipes").table;
     assert!(pipes.contains("pipes --baseline PATH`") && pipes.contains("version 0.1.0"), "{pipes}");
@@ -320,7 +321,7 @@ fn fill_replaces_only_the_marked_blocks_of_a_page() {
         |table: &str| [Block { name: "a".to_owned(), table: table.to_owned(), chart: None }];
     let page = |block: &str| format!("before\n<!-- bench: a -->\n{block}<!-- /bench -->\nafter\n");
     assert_eq!(fill(&page("old\n"), &blocks("new\n"), ".").unwrap(), page("\nnew\n\n"));
-    assert_eq!(fill(&page("old\n"), &blocks(""), ".").unwrap(), page(""));
+    assert_eq!(fill(&page("old\n"), &blocks(""), ".").unwrap(), page(NO_RESULTS));
     assert!(fill(&page("").replace("bench: a", "bench: b"), &blocks(""), ".").is_err());
     assert!(fill("<!-- bench: a -->\nno end\n", &blocks(""), ".").is_err());
 }

@@ -209,7 +209,7 @@ fn register(server: &Server, tools: &Tools, subject: &str, format: Format) -> an
 }
 
 /// Runs a task of `keld-client` to completion.
-fn with_client<T, Task>(
+pub(super) fn with_client<T, Task>(
     server: &Server,
     task: impl FnOnce(Env, ClientConfig) -> Task,
 ) -> anyhow::Result<T>
