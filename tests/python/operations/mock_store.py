@@ -31,13 +31,14 @@ class Store(Handler):
 
     def do_GET(self):
         file = self.file()
-        if file.parent == BUCKETS:
-            [prefix] = parse_qs(urlsplit(self.path).query).get("prefix", [""])
-            self.respond(200, listing(file, prefix).encode())
-        elif file.is_file():
-            self.respond(200, file.read_bytes())
-        else:
-            self.respond(404)
+        with LOCK:
+            if file.parent == BUCKETS:
+                [prefix] = parse_qs(urlsplit(self.path).query).get("prefix", [""])
+                self.respond(200, listing(file, prefix).encode())
+            elif file.is_file():
+                self.respond(200, file.read_bytes())
+            else:
+                self.respond(404)
 
     def do_PUT(self):
         file = self.file()
@@ -53,7 +54,8 @@ class Store(Handler):
         self.respond(200)
 
     def do_DELETE(self):
-        self.file().unlink(missing_ok=True)
+        with LOCK:
+            self.file().unlink(missing_ok=True)
         self.respond(204)
 
 

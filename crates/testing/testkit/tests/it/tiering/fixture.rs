@@ -183,8 +183,10 @@ pub(super) fn reassign(cluster: &TestCluster, topic: &str, replicas: &[i32]) {
 pub(super) fn files(directory: &Path, suffix: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        // The type comes from the listing, because a broker may have removed a directory since.
+        let Ok(file_type) = entry.file_type() else { continue };
         match entry.path() {
-            path if path.is_dir() => found.extend(files(&path, suffix)),
+            path if file_type.is_dir() => found.extend(files(&path, suffix)),
             path if path.to_string_lossy().ends_with(suffix) => found.push(path),
             _ => {}
         }
