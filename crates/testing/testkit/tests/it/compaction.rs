@@ -77,7 +77,7 @@ fn send(node: &TestNode, topic: &str, dice: &mut Dice, keys: u64, written: &mut 
         records.push((key, value));
     }
     let bytes: Bytes = builder.finish().expect("a batch");
-    let (code, base) = if written.newest.is_empty() {
+    let (code, base) = if written.newest.is_empty() && node.broker() == Broker::Kafka {
         crate::raw_requests::produce_first(&node.bootstrap(), topic, &bytes)
     } else {
         crate::raw_requests::produce(&node.bootstrap(), topic, bytes)
