@@ -53,14 +53,17 @@ fn members_of_different_clients_share_a_group() {
     assert_eq!(described["members"].as_array().map(Vec::len), Some(clients.len()));
 
     // The second half leaves at once; the first half takes its partitions.
-    for driver in &mut drivers[clients.len() / 2..] {
-        driver.call("close", json!({ "consumer": "m" }));
-    }
-    let mut members: Vec<Member<'_>> = drivers[..clients.len() / 2]
-        .iter_mut()
-        .map(|driver| Member { driver, consumer: "m".to_owned() })
-        .collect();
-    until_assigned(&mut members, |found| covers(found, &topic, partitions));
+    let (staying, leaving) = drivers.split_at_mut(clients.len() / 2);
+    let mut members: Vec<Member<'_>> =
+        staying.iter_mut().map(|driver| Member { driver, consumer: "m".to_owned() }).collect();
+    // A member that has rejoined after another one left closes only when that rebalance ends.
+    // Java and kafka-python rejoin only in `poll`, so they must be polled meanwhile.
+    std::thread::scope(|scope| {
+        for driver in leaving {
+            scope.spawn(move || driver.call("close", json!({ "consumer": "m" })));
+        }
+        until_assigned(&mut members, |found| covers(found, &topic, partitions));
+    });
 }
 
 /// Cooperative rebalancing: members that use different clients share the partitions evenly.
