@@ -105,14 +105,14 @@ impl Partition {
         check: impl FnOnce(&mut State, &BatchHeader, LeaderEpoch) -> Result<(), PartitionError>,
     ) -> Result<Appended, PartitionError> {
         let now_ms = self.env.clock.wall_ms();
-        let (settings, epoch) = {
+        let (settings, epoch, time_ms) = {
             let mut state = self.state();
             let settings = Arc::clone(&state.settings);
             let epoch = state.leader(append.leader_epoch)?.1.epoch;
-            (settings, epoch)
+            (settings, epoch, state.append_time_ms(now_ms))
         };
         let partition = self.topic_partition();
-        let options = settings.log.validate_options(partition, append.origin, epoch, now_ms);
+        let options = settings.log.validate_options(partition, append.origin, epoch, time_ms);
         let mut batch = [validate(append.batch, &options)?];
         let by = AppendContext { settings: &settings, origin: append.origin, epoch, now_ms };
         let mut state = self.state();
@@ -132,11 +132,11 @@ impl Partition {
     ) -> Vec<Result<Appended, PartitionError>> {
         let origin = AppendOrigin::Client;
         let now_ms = self.env.clock.wall_ms();
-        let (settings, epoch) = {
+        let (settings, epoch, time_ms) = {
             let state = self.state();
-            (Arc::clone(&state.settings), state.role.epoch())
+            (Arc::clone(&state.settings), state.role.epoch(), state.append_time_ms(now_ms))
         };
-        let options = settings.log.validate_options(self.topic_partition(), origin, epoch, now_ms);
+        let options = settings.log.validate_options(self.topic_partition(), origin, epoch, time_ms);
         let mut outcomes = Vec::with_capacity(batches.len());
         let mut valid = Vec::with_capacity(batches.len());
         let mut acks = Vec::with_capacity(batches.len());
@@ -324,6 +324,10 @@ impl AppendContext<'_> {
 }
 
 impl State {
+    pub(crate) fn append_time_ms(&self, own_ms: i64) -> i64 {
+        self.brokers.as_ref().map_or(own_ms, |brokers| brokers.append_time_ms(own_ms))
+    }
+
     /// Returns the partition's log for an append. Fails unless this node is the leader in `epoch`
     /// and the ISR is large enough for the producer's `acks`.
     fn leader_for(

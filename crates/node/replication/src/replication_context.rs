@@ -35,6 +35,11 @@ pub trait ReplicationContext: Send + Sync + Debug {
     /// The current time of the monotonic clock, in milliseconds.
     fn now_ms(&self) -> i64;
 
+    /// The time by which a leader stamps and validates records while its wall clock shows `own_ms`.
+    fn append_time_ms(&self, own_ms: i64) -> i64 {
+        own_ms
+    }
+
     /// `replica.lag.time.max.ms`: how long a follower may lag before the leader removes it from the
     /// ISR.
     fn lag_max_ms(&self) -> i64;

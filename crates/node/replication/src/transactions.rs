@@ -108,8 +108,9 @@ impl Partition {
         let record = record.to_control_record();
         let builder = BatchBuilder::new(Compression::None).producer(producer);
         let mut builder = builder.transactional(true).control(true);
+        let time_ms = self.state().append_time_ms(self.env.clock.wall_ms());
         let batch = builder
-            .append_control(self.env.clock.wall_ms(), &record)
+            .append_control(time_ms, &record)
             .and_then(|()| builder.finish_batch())
             .expect("a marker has a few bytes");
         let append = Append {

@@ -1,7 +1,7 @@
 //! The settings and clocks that the other brokers have last reported.
 
 use keld_diagnostics::CLOCK_TOLERANCE_MS;
-use keld_env::Monotonic;
+use keld_env::{Clock, Monotonic};
 use keld_metadata::ConfigMap;
 use keld_types::{BrokerEpoch, BrokerId, InjectedBug};
 use std::collections::BTreeMap;
@@ -52,6 +52,15 @@ impl PeerReports {
     /// The time for a timestamp from which data ages: the median clock, or the later of the middle two.
     pub(crate) fn stamp_ms(&self, own_ms: i64, now: Monotonic) -> i64 {
         self.ranked_ms(self.clocks.len().div_ceil(2), own_ms, now)
+    }
+
+    /// The local time, unless most clocks are ahead of it. It is never set back, because after a
+    /// suspension of all nodes the reports are late, and current records would be rejected.
+    pub(crate) fn append_time_ms(&self, own_ms: i64, clock: &dyn Clock) -> i64 {
+        if self.clocks.is_empty() {
+            return own_ms;
+        }
+        self.reached_ms(own_ms, clock.monotonic()).map_or(own_ms, |time_ms| time_ms.max(own_ms))
     }
 
     /// The latest time that most clocks have reached. `None` if only the local one is known.

@@ -188,6 +188,22 @@ fn one_brokers_clock_expires_nothing() {
     profiles::run(wrong_clock);
 }
 
+#[test]
+fn a_leader_with_a_late_clock_accepts_records_and_they_do_not_expire() {
+    for timestamp_type in ["LogAppendTime", "CreateTime"] {
+        let random = &mut SplitMix::new(1);
+        let mut world = World::new(random, &[]);
+        world.cluster.create_with(&[("message.timestamp.type", timestamp_type)]);
+        world.restart_others(world.odd_broker, random);
+
+        world.odd_machine.shift_wall(-30 * DAY_MS);
+        write(&world.cluster, "key", Some("value"));
+        world.odd_machine.shift_wall(0);
+        world.cluster.run_for(5000);
+        assert_eq!(world.cluster.log_start(world.odd_broker), 0, "{timestamp_type}");
+    }
+}
+
 #[cfg(debug_assertions)]
 #[test]
 fn injected_expiry_bugs_are_detected() {

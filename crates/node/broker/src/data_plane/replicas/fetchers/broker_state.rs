@@ -54,6 +54,10 @@ impl ReplicationContext for NodeReplicationContext {
         i64::try_from(now).unwrap_or(i64::MAX / 2)
     }
 
+    fn append_time_ms(&self, own_ms: i64) -> i64 {
+        self.node_context.peer_reports.load().append_time_ms(own_ms, &*self.node_context.env.clock)
+    }
+
     fn lag_max_ms(&self) -> i64 {
         self.node_context.config().replication.replica_lag_time_max_ms
     }
