@@ -17,7 +17,7 @@ use keld_wire::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
 };
-use keld_wire::{Message, Str};
+use keld_wire::{ApiKey, Message, Str};
 use std::collections::BTreeMap;
 
 /// A share group's progress in one partition.
@@ -115,13 +115,20 @@ impl Admin {
                 ..DescribeShareGroupOffsetsRequest::default()
             };
             let version = DescribeShareGroupOffsetsRequest::LATEST_STABLE_VERSION;
-            let response = self
-                .at_coordinator(group, request, version, |response| {
-                    response.groups.first().map_or(ErrorCode::NONE, |group| group.error_code)
-                })
-                .await?;
-            let found = response.groups.into_iter().next().unwrap_or_default();
             let what = format!("listing offsets of share group {group}");
+
+            // The coordinator asks the share coordinators and the partitions' leaders.
+            let admin = Self::new(self.client.pool_for(ApiKey::DescribeShareGroupOffsets));
+            let call = admin.at_coordinator(group, request, version, |response| {
+                response.groups.first().map_or(ErrorCode::NONE, |group| group.error_code)
+            });
+            let response = tokio::select! {
+                biased;
+                response = call => response?,
+                error = self.client.watch_all_brokers(&what) => return Err(error),
+            };
+
+            let found = response.groups.into_iter().next().unwrap_or_default();
             check(&what, found.error_code, found.error_message.as_ref())?;
             let mut offsets = BTreeMap::new();
             for topic in found.topics {

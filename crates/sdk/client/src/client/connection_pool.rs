@@ -190,9 +190,19 @@ impl Client {
 
             let failed = |error| self.note_outcome(id, Some(&error)).unwrap_or(error);
             let address = self.address(id).await.map_err(failed)?;
+            let opening = async {
+                match pool.open(&address).await {
+                    // `connect_timeout` can end just before the policy's timeout, and only that one
+                    // makes callers turn to a new leader or report a partial result.
+                    Err(ClientError::Connect { .. }) if self.is_timing_out(id) => {
+                        pool.open(&address).await
+                    }
+                    opened => opened,
+                }
+            };
             let connection = tokio::select! {
                 biased;
-                opened = pool.open(&address) => opened.map_err(failed)?,
+                opened = opening => opened.map_err(failed)?,
                 error = self.watch(Some(Awaited::Broker(id)), &address) => return Err(error),
             };
 

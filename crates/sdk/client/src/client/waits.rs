@@ -10,7 +10,7 @@
 use super::Client;
 use crate::error::{ApiError, ClientError};
 use crate::outage_policy::OutagePolicy;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select_all};
 use keld_env::{Address, Monotonic};
 use keld_transport::{api_versions_request, timer};
 use keld_types::{BrokerId, ErrorCode, TopicPartition};
@@ -31,12 +31,16 @@ const LOG_DELAY: Duration = Duration::from_millis(2250);
 const REPORT_GAP_MAX: Duration = Duration::from_secs(2);
 /// How long calls fail at once after a wait was abandoned.
 const ABANDONED_FOR: Duration = Duration::from_secs(10);
+/// How long a broker may take to finish a request after the failover of one that it depends on.
+const FAILOVER_MARGIN: Duration = Duration::from_secs(2);
 
 /// The connection sets of probes, which must not queue behind other requests or each other.
 const BROKER_PROBE_LANE: u32 = u32::MAX;
 const CONTROLLER_PROBE_LANE: u32 = u32::MAX - 1;
 /// The connection set of queries that brokers forward to the controller.
 const CONTROLLER_QUERY_LANE: u32 = u32::MAX - 2;
+/// The connection set of queries that a coordinator forwards to other brokers.
+const BROKER_QUERY_LANE: u32 = u32::MAX - 3;
 
 /// The subject of a wait.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -99,6 +103,18 @@ impl Client {
         subjects.into_iter().any(|subject| self.abandoned(subject).as_ref() == Some(error))
     }
 
+    /// Whether any wait has just been abandoned, so that the outage policy's timeout is used up.
+    pub fn has_stopped_waiting(&self) -> bool {
+        let subjects: Vec<Awaited> = self.state().waits.keys().copied().collect();
+        subjects.into_iter().any(|subject| self.abandoned(subject).is_some())
+    }
+
+    /// Whether `broker` has been waited for long enough to log it, under a policy with a timeout.
+    pub(super) fn is_timing_out(&self, broker: BrokerId) -> bool {
+        self.outage_policy.as_ref().is_some_and(|policy| policy.timeout.is_some())
+            && self.state().waits.get(&Awaited::Broker(broker)).is_some_and(|wait| wait.is_logged)
+    }
+
     /// Reports that `partition` has no leader. Returns the error if the wait is abandoned.
     pub(crate) fn wait_for_leader(&self, partition: &TopicPartition) -> Option<ClientError> {
         self.outage_policy.as_ref()?;
@@ -126,12 +142,17 @@ impl Client {
         self.report_wait(Awaited::Coordinator, &name, Duration::ZERO, Some(&cause)).unwrap_or(cause)
     }
 
-    /// The handle whose connections carry `api`. Without a quorum, a forwarded query would block
+    /// The handle whose connections carry `api`. During an outage, a forwarded query would block
     /// the requests behind it, which the broker could answer by itself.
-    pub(super) fn pool_for(&self, api: ApiKey) -> Self {
-        let is_query = matches!(api, ApiKey::DescribeQuorum | ApiKey::ListPartitionReassignments);
-        let is_separate = is_query && self.outage_policy.is_some();
-        Self { lane: if is_separate { CONTROLLER_QUERY_LANE } else { self.lane }, ..self.clone() }
+    pub(crate) fn pool_for(&self, api: ApiKey) -> Self {
+        let lane = match self.outage_policy.as_ref().map(|_| api) {
+            Some(ApiKey::DescribeQuorum | ApiKey::ListPartitionReassignments) => {
+                CONTROLLER_QUERY_LANE
+            }
+            Some(ApiKey::DescribeShareGroupOffsets) => BROKER_QUERY_LANE,
+            _ => self.lane,
+        };
+        Self { lane, ..self.clone() }
     }
 
     /// The subject that must respond to a request of `api`, which any broker may receive.
@@ -184,6 +205,36 @@ impl Client {
                 self.state().waits.remove(&subject);
             }
         })
+    }
+
+    /// Runs beside the request `what`, whose receiver needs other brokers to answer it. Completes
+    /// only if the wait for a silent or fenced broker is abandoned.
+    pub(crate) async fn watch_all_brokers(&self, what: &str) -> ClientError {
+        if self.outage_policy.is_none() {
+            return std::future::pending().await;
+        }
+
+        let clock = &*self.env().clock;
+        let metadata = self.metadata();
+        let mut watches = Vec::new();
+        for broker in metadata.brokers.values() {
+            watches.push(self.watch(Some(Awaited::Broker(broker.id)), &broker.address));
+        }
+        watches.push(Box::pin(async move {
+            loop {
+                timer::sleep(clock, CHECK_INTERVAL).await;
+                let error = ApiError { code: ErrorCode::COORDINATOR_NOT_AVAILABLE, message: None };
+                let cause = ClientError::Api { what: what.to_owned(), error };
+                let error = self.wait_for_coordinator(cause).await;
+                if self.has_abandoned(&error) {
+                    return error;
+                }
+            }
+        }));
+
+        let (error, ..) = select_all(watches).await;
+        timer::sleep(clock, FAILOVER_MARGIN).await;
+        error
     }
 
     /// Reports the outcome of a request to `broker`. Returns the error if the wait is abandoned.

@@ -215,19 +215,21 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
         }
         Cluster::Apis { connect, shown } => {
             let mut rows = ReportTable::new(&["broker", "api", "key", "min", "max", "usable"]);
-            for (broker, apis) in of_all_brokers(&connect.admin(env)?).await? {
-                for api in apis? {
+            let brokers = of_all_brokers(&connect.admin(env)?).await?;
+            for (broker, apis) in &brokers {
+                for api in apis.iter().flatten() {
                     rows.push(vec![
                         json!(broker.broker_id),
                         json!(ApiKey::from_code(api.api_key).map(ApiKey::name)),
                         json!(api.api_key),
                         json!(api.min_version),
                         json!(api.max_version),
-                        json!(usable(&api)),
+                        json!(usable(api)),
                     ]);
                 }
             }
             rows.print(terminal, shown.form());
+            brokers.into_iter().try_for_each(|(_, apis)| apis.map(drop))?;
         }
         Cluster::Dirs { connect, shown } => {
             let dirs = info::log_dirs(&connect.admin(env)?).await?;

@@ -38,10 +38,11 @@ const READ_ONLY: [(&str, &[&str]); 16] = [
 ];
 
 /// The commands that only preview their change without `--execute`.
-const PREVIEWS: [(&str, &str); 5] = [
+const PREVIEWS: [(&str, &str); 6] = [
     ("cluster", "rebalance"),
     ("topic", "trim"),
     ("topic", "erase"),
+    ("topic", "redrive"),
     ("group", "reset"),
     ("group", "skip"),
 ];
@@ -63,6 +64,12 @@ pub(super) fn is_read_only(matches: &ArgMatches) -> bool {
     if subcommand == "balancer" && flags.contains_id("mode") {
         return false;
     }
+    if subcommand == "undelete" {
+        return !flags.contains_id("topic");
+    }
+    if subcommand == "classes" {
+        return !flags.contains_id("file");
+    }
 
     READ_ONLY.iter().any(|(command, subcommands)| {
         *command == name && arguments.subcommand_name().is_none_or(|it| subcommands.contains(&it))
@@ -80,6 +87,12 @@ mod tests {
             ("keld topic delete t", false),
             ("keld topic trim t --to 1", true),
             ("keld topic trim t --to 1 --execute", false),
+            ("keld topic redrive t", true),
+            ("keld topic redrive t --execute", false),
+            ("keld topic undelete", true),
+            ("keld topic undelete t", false),
+            ("keld pipe classes", true),
+            ("keld pipe classes f", false),
             ("keld cluster moves", true),
             ("keld cluster moves --cancel", false),
             ("keld cluster balancer", true),

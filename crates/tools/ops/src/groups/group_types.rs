@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use keld_client::{
     Admin, ApiError, ApiResult, ClientError, GroupDescription, GroupOffset, OffsetSpec,
+    ShareGroupOffset,
 };
 use keld_types::{ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
 
@@ -76,16 +77,38 @@ pub(super) async fn committed(
     described: &Described,
 ) -> Result<Offsets, Failure> {
     if is_share_group(described) {
-        let offsets = admin.list_share_group_offsets(group, None).await?.into_iter();
-        let starts = offsets.filter_map(|(partition, result)| {
-            Some((partition, result.ok().flatten()?.start_offset.get()))
-        });
-        return Ok(starts.collect());
+        return start_offsets(group, admin.list_share_group_offsets(group, None).await?);
     }
     let offsets = admin.list_group_offsets(group, None).await?.into_iter();
     let committed =
         offsets.filter_map(|(partition, result)| Some((partition, result.ok()?.offset.get())));
     Ok(committed.collect())
+}
+
+/// Fails if a share coordinator is unavailable, because its partitions would seem to have no lag.
+fn start_offsets(
+    group: &GroupId,
+    listed: BTreeMap<TopicPartition, ApiResult<Option<ShareGroupOffset>>>,
+) -> Result<Offsets, Failure> {
+    let mut starts = Offsets::new();
+    for (partition, result) in listed {
+        match result.map_err(|error| error.code) {
+            Ok(offset) => starts.extend(offset.map(|it| (partition, it.start_offset.get()))),
+            Err(
+                code @ (ErrorCode::COORDINATOR_NOT_AVAILABLE
+                | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+                | ErrorCode::NOT_COORDINATOR
+                | ErrorCode::NETWORK_EXCEPTION),
+            ) => {
+                let message = format!("cannot read the offset of {group} in {partition}: {code}");
+                return Err(Failure::failed(message)
+                    .with_hint("`keld cluster health` shows the state of the brokers"));
+            }
+            // The topic was deleted, or this user may not describe it.
+            Err(_) => {}
+        }
+    }
+    Ok(starts)
 }
 
 /// Returns a share group's lag by partition. Records past the start offset that have already been
@@ -156,5 +179,24 @@ pub(super) fn check_exists(group: &GroupId, described: &Described, has_offsets: 
             Err(group_error(group, &error))
         }
         Ok(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_types::{PartitionIndex, TopicName};
+
+    use super::*;
+
+    #[test]
+    fn an_unavailable_share_coordinator_does_not_hide_a_partition() {
+        let starts = |code| {
+            let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(2));
+            let listed = [(partition, Err(ApiError { code, message: None }))];
+            start_offsets(&GroupId::new("g"), listed.into())
+        };
+        let failure = starts(ErrorCode::COORDINATOR_NOT_AVAILABLE).expect_err("it is unknown");
+        assert!(failure.message().contains("t-2"));
+        assert!(starts(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION).expect("it is gone").is_empty());
     }
 }

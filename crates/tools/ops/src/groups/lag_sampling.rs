@@ -11,6 +11,7 @@ use futures_util::future::try_join3;
 use futures_util::stream::{self, StreamExt as _};
 use keld_client::{
     Admin, ApiResult, Consumer, ConsumerConfig, GroupDescription, OffsetReset, OffsetSpec,
+    OutagePolicy,
 };
 use keld_env::Monotonic;
 use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
@@ -233,9 +234,12 @@ pub(super) async fn resample(
     let clock = &admin.client().env().clock;
     let deadline = clock.monotonic() + longest;
     let mut later = groups.clone();
+    // The wait for a partition has used up the command's time, so its groups get no trend.
+    let is_late = admin.client().has_stopped_waiting() && longest < OutagePolicy::TIMEOUT;
     loop {
         let stalled = groups.iter().filter(|(group, before)| {
             before.lag(isolation) > 0
+                && (!is_late || before.known_lag(isolation).is_some())
                 && later.get(*group).is_some_and(|now| !now.has_consumed(before, isolation))
         });
         let stalled: Vec<GroupId> = stalled.map(|(group, _)| group.clone()).collect();

@@ -1,7 +1,7 @@
 //! Measures disk usage and growth rates per topic.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -85,7 +85,9 @@ pub async fn measure(admin: &Admin, request: &UsageRequest) -> Result<UsageRepor
     let mut warnings = now.warnings;
     let metadata = admin.client().metadata();
     for topic in now.topics.keys().filter_map(|name| metadata.topics.get(name)) {
-        if topic.partitions.iter().any(|partition| partition.leader.is_none()) {
+        if topic.partitions.iter().any(|partition| partition.leader.is_none())
+            || now.incomplete.contains(&topic.name)
+        {
             warnings.push(format!(
                 "the figures of {} exclude its partitions without a leader",
                 topic.name
@@ -142,6 +144,8 @@ struct Size {
 struct Sample {
     at: Monotonic,
     topics: BTreeMap<TopicName, Size>,
+    /// The topics with a partition whose offsets are unknown.
+    incomplete: BTreeSet<TopicName>,
     /// Warnings about topic size data that could not be obtained.
     warnings: Vec<String>,
 }
@@ -170,12 +174,14 @@ impl Sample {
             partitions.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
             topics.insert(name, Size { partitions: found.partitions.len(), ..Size::default() });
         }
+        let mut incomplete = BTreeSet::new();
         for (spec, sign) in [(OffsetSpec::Earliest, -1), (OffsetSpec::Latest, 1)] {
             let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
             for (partition, offset) in
                 admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?
             {
                 let (Some(size), Ok(offset)) = (topics.get_mut(&partition.topic), offset) else {
+                    incomplete.insert(partition.topic);
                     continue;
                 };
                 size.records += sign * offset.offset.get();
@@ -204,7 +210,7 @@ impl Sample {
                 }
             }
         }
-        Ok(Self { at: admin.client().env().clock.monotonic(), topics, warnings })
+        Ok(Self { at: admin.client().env().clock.monotonic(), topics, incomplete, warnings })
     }
 
     /// Gets all topic sizes from Keld's diagnostics, which avoids per-partition queries. Returns
@@ -225,7 +231,7 @@ impl Sample {
             }
         }
         let at = admin.client().env().clock.monotonic();
-        Ok(Some(Self { at, topics, warnings: Vec::new() }))
+        Ok(Some(Self { at, topics, incomplete: BTreeSet::new(), warnings: Vec::new() }))
     }
 }
 
@@ -240,11 +246,12 @@ fn compare(before: &Sample, now: &Sample) -> Vec<TopicUsage> {
     topics.sort_by_key(|(name, size)| (Reverse(size.bytes), *name));
     let usage = topics.into_iter().map(|(name, size)| {
         let earlier = before.topics.get(name).unwrap_or(size);
+        let is_complete = !before.incomplete.contains(name) && !now.incomplete.contains(name);
         TopicUsage {
             topic: name.to_string(),
             partitions: size.partitions,
             records: size.records,
-            records_per_s: rate(size.written, earlier.written),
+            records_per_s: rate(size.written, earlier.written).filter(|_| is_complete),
             bytes: size.bytes,
             bytes_per_s: size.bytes.zip(earlier.bytes).and_then(|(now, before)| rate(now, before)),
         }
@@ -260,6 +267,7 @@ mod tests {
     fn rates_are_the_difference_of_two_samples() {
         let sample = |at, written, bytes| Sample {
             at,
+            incomplete: BTreeSet::new(),
             warnings: Vec::new(),
             topics: [
                 (
@@ -284,5 +292,8 @@ mod tests {
             [("b".to_owned(), Some(2_000), Some(-2_000_000)), ("a".to_owned(), Some(0), Some(0))]
         );
         assert_eq!(compare(&before, &before)[0].bytes_per_s, None);
+
+        let partial = Sample { incomplete: [TopicName::new("b")].into(), ..before };
+        assert_eq!(compare(&partial, &now)[0].records_per_s, None);
     }
 }

@@ -1,14 +1,15 @@
 //! Tests of the admin client while a node is frozen, slow or stopped.
 
 use super::{Address, BrokerId, Cluster, Duration, ErrorCode, PartitionIndex, TopicName, host};
+use crate::tests::support::eligible_replicas_on;
 use keld_client::{Admin, Client, ClientConfig, OffsetSpec, OutagePolicy};
-use keld_types::{IsolationLevel, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, TopicPartition};
 
 /// The time within which a read-only command must print its result.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Cluster {
-    fn admin_under(&self, policy: Option<OutagePolicy>) -> Admin {
+    pub(super) fn admin_under(&self, policy: Option<OutagePolicy>) -> Admin {
         let bootstrap = (1..=3).map(|id| Address { host: host(id), port: 9092 });
         let client =
             Client::lazy(self.client.env().clone(), ClientConfig::new(bootstrap.collect()));
@@ -117,4 +118,41 @@ fn a_diagnosis_does_not_wait_for_the_only_broker() {
     let client = cluster.admin_under(Some(policy())).client().for_diagnosis(Duration::ZERO);
     let error = cluster.brokers_with_log_dirs(Admin::new(client)).unwrap_err();
     assert!(error.contains("node1:9092"), "{error}");
+}
+
+#[test]
+fn the_policy_ends_a_wait_although_the_connection_attempt_times_out_first() {
+    let cluster = Cluster::new(3);
+    cluster.simulation.net().partition("client", &host(2));
+    let mut config = ClientConfig::new(vec![Address { host: host(1), port: 9092 }]);
+    config.connect_timeout = Duration::from_secs(9);
+    let client =
+        Client::lazy(cluster.client.env().clone(), config).with_outage_policy(Some(policy()));
+    cluster.in_time(async move {
+        assert!(!client.has_stopped_waiting());
+        let error = client.api_versions(Some(BrokerId::new(2))).await.unwrap_err();
+        assert!(client.has_abandoned(&error) && client.has_stopped_waiting(), "{error}");
+    });
+}
+
+#[test]
+fn share_group_offsets_do_not_wait_for_a_frozen_broker_behind_the_coordinator() {
+    let cluster = Cluster::with(3, |_| vec![("offsets.topic.num.partitions", "1".to_owned())]);
+    let mut update = eligible_replicas_on();
+    update.feature_updates[0].feature = "share.version".into();
+    assert_eq!(cluster.ask(1, update, 1).error_code, ErrorCode::NONE);
+    cluster.create(1, &[&[1], &[2], &[3]]);
+    cluster.commit_offset(0);
+    let frozen = cluster.leader_of("__consumer_offsets") % 3 + 1;
+    cluster.controller.0.stop();
+    cluster.brokers[&frozen].0.stop();
+
+    let admin = cluster.admin_under(Some(policy()));
+    let error = cluster.in_time(async move {
+        admin.list_topics(false).await.unwrap();
+        let partitions =
+            [TopicPartition::new(TopicName::new("t"), PartitionIndex::new(frozen - 1))];
+        admin.list_share_group_offsets(&GroupId::new("w"), Some(&partitions)).await.unwrap_err()
+    });
+    assert!(error.to_string().contains(&format!("broker {frozen}")), "{error}");
 }
