@@ -498,7 +498,12 @@ impl Consumer {
                 self.commit_if_due(now).await;
                 self.find_positions().await?;
                 self.check_failures()?;
-                let records = self.drain_records(records_max)?;
+                let records = match self.drain_records(records_max) {
+                    Ok(records) => records,
+                    Err(error) => {
+                        return Err(partition_reader::report_corruption(&self.client, error).await);
+                    }
+                };
                 self.start_fetches();
                 if !records.is_empty() || now >= deadline {
                     return Ok(records);

@@ -4,8 +4,11 @@ use super::repair::{compacting, tombstones, write};
 use super::{Cluster, wire};
 use crate::tests::data_path::{fetch, partition};
 use crate::tests::transactions::read_committed;
+use keld_client::{ClientError, Consumer, ConsumerConfig, SharedLog};
 use keld_env::Disk as _;
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use std::path::Path;
+use std::time::Duration;
 use wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 
 const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
@@ -56,6 +59,38 @@ fn a_consumer_that_retries_has_the_batch_repaired() {
         let records = response.responses[0].partitions[0].records.as_ref().unwrap();
         records.to_bytes().unwrap() == intact
     });
+}
+
+#[test]
+fn one_failed_read_of_kelds_client_has_the_batch_repaired() {
+    for reader in ["records", "batches", "consumer"] {
+        let cluster = Cluster::new(3);
+        cluster.create(1, &[&[1, 2]]);
+        (0..2).for_each(|_| write(&cluster, "key", Some("value")));
+        cluster.run_for(5000);
+        let intact = cluster.disk(1).content(Path::new(SEGMENT)).unwrap();
+        cluster.disk(1).flip_bits(Path::new(SEGMENT), RECORD_BYTE, 1).unwrap();
+
+        let client = cluster.admin_under(None).client().clone();
+        let read = async move {
+            let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
+            let log = SharedLog::new(&client, partition.clone());
+            match reader {
+                "records" => log.read(Offset::ZERO, Duration::ZERO).await.map(drop),
+                "batches" => log.stored_batches(Offset::ZERO).await.map(drop),
+                _ => {
+                    let mut consumer = Consumer::new(&client, ConsumerConfig::default())?;
+                    consumer.assign([partition.clone()])?;
+                    consumer.seek(&partition, Offset::ZERO)?;
+                    consumer.poll(Duration::from_secs(10)).await.map(drop)
+                }
+            }
+        };
+        let result = cluster.simulation.run(&cluster.client, read).unwrap();
+        assert!(matches!(result, Err(ClientError::Records { .. })), "{reader}: {result:?}");
+        cluster
+            .wait(reader, |cluster| cluster.disk(1).content(Path::new(SEGMENT)).unwrap() == intact);
+    }
 }
 
 #[test]
