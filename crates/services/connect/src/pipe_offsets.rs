@@ -26,13 +26,9 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The key of a stored source position whose presence shows that a `file` pipe has run before.
 pub(crate) const BEGUN: &str = "begun";
 
-/// Deletes the positions that the source `pipe` has on each worker that `is_chosen`.
-pub fn reset_source<'a>(
-    client: &'a Client,
-    pipe: &'a str,
-    is_chosen: fn(&str) -> bool,
-) -> BoxFuture<'a, Result<(), PipeError>> {
-    delete_positions(client, pipe, move |name| worker_of(name).is_some_and(is_chosen))
+/// Deletes the positions that the source `pipe` has on the nodes. Those of a `keld pipe run` stay.
+pub fn reset_source<'a>(client: &'a Client, pipe: &'a str) -> BoxFuture<'a, Result<(), PipeError>> {
+    delete_positions(client, pipe, |name| worker_of(name).is_some_and(is_node))
 }
 
 /// Makes the `file` source `pipe` read its files from the start, even with `source.from=end`.
@@ -126,6 +122,11 @@ pub async fn positions(
 /// The worker in a position's name: a node ID, `*` for all nodes, or the name of a `keld pipe run`.
 pub fn worker_of(name: &str) -> Option<&str> {
     name.split_once('/').map(|(worker, _)| worker)
+}
+
+/// Whether `worker` is a node's ID or `*`, and not the name of a `keld pipe run`.
+pub(crate) fn is_node(worker: &str) -> bool {
+    worker == "*" || worker.parse::<u32>().is_ok()
 }
 
 /// Takes over the source's transactional ID, so that an instance that is still running can no longer

@@ -20,7 +20,7 @@ use crate::config_store::make_topic;
 use crate::pipe_context::group_id;
 use crate::pipe_error::PipeError;
 use crate::pipe_offsets::{
-    await_empty_group, fence, positions, reset_sink, reset_source, store, worker_of,
+    await_empty_group, fence, is_node, positions, reset_sink, reset_source, store, worker_of,
 };
 use crate::source_offsets;
 
@@ -112,7 +112,7 @@ pub(super) async fn alter(editor: &mut PipeEditor, name: &str, body: &[u8]) -> R
 pub(super) async fn reset(editor: &mut PipeEditor, name: &str) -> RestResult {
     let pipe = stopped_pipe(editor, name).await?;
     match pipe.way {
-        PipeDirection::In { .. } => reset_source(&editor.client, name, is_node).await?,
+        PipeDirection::In { .. } => reset_source(&editor.client, name).await?,
         PipeDirection::Out { .. } => {
             reset_sink(&editor.client, &pipe.name, &group_id(&pipe)).await?
         }
@@ -235,9 +235,4 @@ async fn alter_source(
         })?;
     }
     Ok(())
-}
-
-/// Whether `worker` is a node's ID or `*`, and not the name of a `keld pipe run`.
-fn is_node(worker: &str) -> bool {
-    worker == "*" || worker.parse::<u32>().is_ok()
 }
