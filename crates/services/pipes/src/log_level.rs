@@ -67,14 +67,14 @@ impl Level {
         })
     }
 
-    /// The short names of Serilog, .NET, zerolog and Logrus.
+    /// The short names of Serilog, .NET, zerolog and Logrus, and DNF's finer debug levels.
     fn of_abbreviation(name: &[u8]) -> Option<Self> {
         Some(match name {
             b"ftl" | b"fata" | b"pani" | b"pnc" | b"crt" => Self::Fatal,
             b"erro" | b"eror" | b"fail" | b"failure" => Self::Error,
             b"wrn" => Self::Warn,
             b"inf" => Self::Info,
-            b"dbg" | b"dbug" | b"debu" => Self::Debug,
+            b"dbg" | b"dbug" | b"debu" | b"ddebug" | b"subdebug" => Self::Debug,
             b"trc" | b"trce" | b"trac" | b"vrb" => Self::Trace,
             _ => return None,
         })

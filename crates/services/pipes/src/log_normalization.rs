@@ -45,9 +45,10 @@ const LEVELS: [&str; 7] =
     ["level", "severity", "levelname", "log.level", "severityText", "severitytext", "lvl"];
 /// Where the JSON of ECS, Monolog, Serilog, .NET, PostgreSQL, Loguru, hclog and Logstash has the
 /// level's name.
-const OTHER_LEVELS: [(&str, &str); 10] = [
+const OTHER_LEVELS: [(&str, &str); 11] = [
     ("log", "/level"),
     ("level_name", ""),
+    ("levelName", ""),
     ("@l", ""),
     ("Level", ""),
     ("LogLevel", ""),

@@ -63,6 +63,13 @@ fn is_debug_label(scan: &ColumnScan<'_>, level: &LevelColumn<'_>) -> bool {
     level.word == "debug" && (level.index == 0 || has_colon) && Header::of_syslog(scan).is_none()
 }
 
+/// Whether a letter that all lines have is the level of a log of only errors or warnings, as in `[E]`.
+fn is_error_letter(scan: &ColumnScan<'_>, level: &LevelColumn<'_>) -> bool {
+    scan.columns
+        .get(level.index)
+        .is_some_and(|it| matches!(it.text, "[E]" | "(E)" | "<E>" | "[W]" | "(W)" | "<W>"))
+}
+
 impl FileLayout {
     /// Counts the parts of a line. Only [`Self::header`] needs the loggers.
     pub(crate) fn learn(&mut self, scan: &ColumnScan<'_>, counts_loggers: bool) {
@@ -169,6 +176,7 @@ impl FileLayout {
             Some((usual, false)) => certain.or(Some(usual).filter(|it| {
                 it.level >= Level::Info && Level::of_label(it.word).is_some()
                     || is_debug_label(scan, it)
+                    || is_error_letter(scan, it)
             })),
             None => certain,
         };

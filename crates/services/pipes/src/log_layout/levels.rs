@@ -164,6 +164,10 @@ fn whole<'a>(column: &Column<'a>, word: &'a str) -> Option<(Level, &'a str, Evid
         let is_label = is_marked && (is_capitals(word) || column.text == "[Note]");
         return Some((level, word, if is_label { Evidence::Marked } else { Evidence::Weak }));
     }
+    // The X server doubles the letter.
+    if matches!(column.text, "(II)" | "(WW)" | "(EE)") {
+        return Some((Level::of_letter(word.get(1..)?)?, word, Evidence::Marked));
+    }
     Some((Level::of_letter(word)?, word, Evidence::Weak))
 }
 
@@ -195,6 +199,17 @@ fn embedded<'a>(column: &Column<'a>, text: &'a str) -> Option<(Level, &'a str, E
             || FACILITIES.contains(&module.trim_end_matches(char::is_numeric)))
     {
         return Some((level, word, Evidence::Marked));
+    }
+
+    // Icinga writes `critical/ApiListener:`. A path such as `alert/send.go:7:` has no level.
+    if column.text.ends_with(':')
+        && let Some((word, component)) = text.split_once('/')
+        && !is_capitals(word)
+        && component.starts_with(char::is_uppercase)
+        && component.chars().all(char::is_alphanumeric)
+        && let Some(level) = Level::of_name(word)
+    {
+        return Some((level, word, Evidence::Weak));
     }
 
     let (name, _) = ascii_runs::split(text, |it| it != b'=');

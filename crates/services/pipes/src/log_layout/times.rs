@@ -246,10 +246,12 @@ impl Cursor<'_> {
     fn trailing_year(&mut self) -> Option<i16> {
         let mut ahead = Cursor(self.0);
         let year = ahead.literal(b' ')?.year()?;
-        (ahead.0.is_empty() || ahead.0.starts_with([' ', ']', ':', ',', '\t', '|'])).then(|| {
-            self.0 = ahead.0;
-            year
-        })
+        (ahead.0.is_empty() || ahead.0.starts_with([' ', ']', ':', ',', '\t', '|', '('])).then(
+            || {
+                self.0 = ahead.0;
+                year
+            },
+        )
     }
 
     /// One of `names`, or at least its first three letters. Returns its number, from 1.

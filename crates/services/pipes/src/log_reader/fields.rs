@@ -29,17 +29,19 @@ const OTHER_TIMES: [&str; 11] = [
     "record/time/timestamp",
     "datetime/date",
 ];
-/// Without one of those, the first field with such an ending has the time, as `EdgeStartTimestamp` does.
+/// The last resort is the first field whose [`letters`] have such an ending, as `EdgeStartTimestamp` does.
 const TIME_ENDINGS: [&str; 8] = [
     "timestamp",
-    "started_at",
-    "logged_at",
-    "start_time",
-    "event_time",
-    "log_time",
+    "startedat",
+    "loggedat",
+    "starttime",
+    "eventtime",
+    "logtime",
     "timeunixnano",
     "timegenerated",
 ];
+/// The [`letters`] of the names of the level.
+const LEVEL_NAMES: [&str; 5] = ["level", "levelname", "loglevel", "severity", "severitytext"];
 const OTHER_LOGGERS: [&str; 5] =
     ["log/logger", "@module", "SourceContext", "Category", "record/name"];
 const OTHER_MESSAGES: [&str; 8] = [
@@ -78,12 +80,9 @@ pub(super) fn take_time(
         Value::Number(number) => times::of_field(&number.to_string(), zone, now_ns),
         _ => None,
     };
-    let split = || {
-        let text = format!("{} {}", fields.get("date")?.as_str()?, fields.get("time")?.as_str()?);
-        parse(&text.into())
-    };
-    // `date` and `time` may be the application's data, so any complete timestamp wins over them.
-    let pair = split();
+    // `date` and `time` may be the application's data, so a complete timestamp under a usual name
+    // wins over them.
+    let pair = date_and_time(fields, zone, now_ns);
     let parse = |value: &Value| parse(value).filter(|_| pair.is_none() || !is_time_of_day(value));
     let log4j = || {
         let instant = fields.get("instant")?;
@@ -94,14 +93,38 @@ pub(super) fn take_time(
     let usual = || TIMES.iter().find_map(|name| parse(fields.get(*name)?));
     let found = usual().or_else(log4j);
     let found = found.or_else(|| OTHER_TIMES.iter().find_map(|path| take(fields, path, parse)));
-    let found = found.or_else(|| {
+    let found = found.or_else(|| values_named(fields, &["time", "timestamp"]).find_map(parse));
+    found.or(pair).or_else(|| {
         fields.iter().find_map(|(name, value)| {
-            let name = name.to_ascii_lowercase();
-            (name == "time" || TIME_ENDINGS.iter().any(|it| name.ends_with(it)))
-                .then(|| parse(value))?
+            let name: String = letters(name).collect();
+            TIME_ENDINGS.iter().any(|it| name.ends_with(it)).then(|| parse(value))?
         })
-    });
-    found.or(pair)
+    })
+}
+
+/// The time in the fields `date` and `time`. Firewalls write its zone in a third field.
+fn date_and_time(fields: &Map<String, Value>, zone: &LogZone, now_ns: i64) -> Option<i64> {
+    let text = |names: &'static [&'static str]| values_named(fields, names).find_map(Value::as_str);
+    let local = format!("{} {}", text(&["date"])?, text(&["time"])?);
+    text(&["tz", "timezone"])
+        .and_then(|stated| times::of_field(&format!("{local} {stated}"), zone, now_ns))
+        .or_else(|| times::of_field(&local, zone, now_ns))
+}
+
+/// A field's name in a form that is the same for `log_level`, `logLevel` and `LOG-LEVEL`.
+fn letters(name: &str) -> impl Iterator<Item = char> {
+    name.chars().filter(|it| !matches!(it, '_' | '-')).map(|it| it.to_ascii_lowercase())
+}
+
+/// The values of the fields whose [`letters`] are among `names`.
+fn values_named<'a>(
+    fields: &'a Map<String, Value>,
+    names: &'static [&'static str],
+) -> impl Iterator<Item = &'a Value> {
+    fields
+        .iter()
+        .filter(move |(name, _)| names.iter().any(|it| letters(name).eq(it.chars())))
+        .map(|(_, value)| value)
 }
 
 /// Whether `value` starts with an hour, and so has no date.
@@ -127,6 +150,12 @@ pub(super) fn complete(event: &mut Event) {
         *field = paths.iter().find_map(|path| take(attrs, path, text)).unwrap_or_default();
     }
 
+    if level.is_empty() {
+        // One of several may be a setting that the line reports, so the highest wins.
+        let stated =
+            values_named(attrs, &LEVEL_NAMES).filter_map(|it| Level::of_label(it.as_str()?));
+        stated.max().map_or("", Level::name).clone_into(level);
+    }
     if let Some(known) = levels::of_field(level).filter(|_| Level::of_name(level).is_none()) {
         known.name().clone_into(level);
     }

@@ -61,6 +61,44 @@ fn a_complete_timestamp_wins_over_the_fields_date_and_time() {
 }
 
 #[test]
+fn the_fields_date_and_time_win_over_other_times_and_may_have_a_zone() {
+    for line in [
+        r#"{"started_at":"2025-03-01T19:30:00Z","date":"2025-06-24","time":"11:00:00"}"#,
+        r#"{"Date":"2025-06-24","Time":"11:00:00","due_timestamp":1740000000}"#,
+        r#"date=2025-06-24 time=13:00:00 tz="+0200" action=deny"#,
+        "date=2025-06-24 time=13:00:00 timezone=CEST",
+        "date=2025-06-24 time=11:00:00 timezone=local",
+    ] {
+        assert_eq!(field("ts", &[line]), ["2025-06-24T11:00:00.000Z"], "{line}");
+    }
+}
+
+#[test]
+fn the_names_of_the_time_and_the_level_match_in_any_spelling() {
+    for line in [
+        r#"{"logTime":1750762800,"logLevel":"error"}"#,
+        r#"{"log_time":1750762800,"log_level":"debug","Severity":"ERROR"}"#,
+        r#"{"startedAt":1740000000,"timeStamp":1750762800,"severity_text":"Error"}"#,
+        r#"{"ts":1750762800,"level":50,"logLevel":"debug"}"#,
+    ] {
+        assert_eq!(field("ts", &[line]), ["2025-06-24T11:00:00.000Z"], "{line}");
+        assert_eq!(field("level", &[line]), ["error"], "{line}");
+    }
+}
+
+#[test]
+fn a_log_with_only_errors_has_their_level() {
+    for (line, level) in [
+        ("11:00:00 [E] no stock", "error"),
+        ("11:00:00 critical/Cart: no stock", "fatal"),
+        ("11:00:00 E wing is open", "info"),
+        ("11:00:00 debug/cart.go:7: paid", "info"),
+    ] {
+        assert_eq!(field("level", &[line; 3]), [level; 3], "{line}");
+    }
+}
+
+#[test]
 fn the_basic_layout_adds_no_field() {
     for [.., line] in layouts() {
         assert_eq!(
@@ -121,6 +159,7 @@ fn incomplete_times_follow_the_stated_rules() {
     for (lines, expected) in [
         (&["Dec 31 23:00:00 a"][..], "2024-12-31T21:00"),
         (&["Feb 29 23:00:00 a"], "2024-02-29T21:00"),
+        (&["Mon Jun 24 11:00:00 2019(42) a"], "2019-06-24T09:00"),
         (&["23:00:00 a"], "2025-06-23T21:00"),
         (&["2025-06-24 11:00:00Z a"], "2025-06-24T11:00"),
         (&["03/04/2025 11:00:00 a"], "2025-03-04T09:00"),
