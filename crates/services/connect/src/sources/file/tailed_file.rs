@@ -127,6 +127,12 @@ impl FilePosition {
         self.head > 0 && self.finished.is_none()
     }
 
+    /// Whether the file at `path` has the name and the first bytes of a rotated copy of this log.
+    pub(super) fn resembles_copy(&self, path: &str, head: &[u8]) -> bool {
+        let has_suffix = path.strip_prefix(self.path.as_str()).is_some_and(|it| !it.is_empty());
+        has_suffix && self.rows.is_none() && self.head == HEAD_BYTES && self.is_of(head)
+    }
+
     pub(super) fn is_of(&self, head: &[u8]) -> bool {
         head.get(..self.head).is_some_and(|head| checksum(head) == self.sum)
     }
@@ -410,5 +416,29 @@ impl TailedFile {
     pub(super) fn is_done(&self, now: Monotonic) -> bool {
         let is_silent = now.saturating_sub(self.grew) > ROTATION_GRACE;
         !self.is_named && self.is_read() && is_silent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FilePosition, HEAD_BYTES, checksum};
+
+    #[test]
+    fn a_rotated_copy_has_the_name_and_the_first_bytes_of_its_log() {
+        let head = [b'a'; HEAD_BYTES];
+        let log = FilePosition {
+            path: "/shop.log".to_owned(),
+            end: 1000,
+            head: HEAD_BYTES,
+            sum: checksum(&head),
+            rows: None,
+            tail: None,
+            finished: None,
+        };
+
+        assert!(log.resembles_copy("/shop.log.1", &head));
+        assert!(!log.resembles_copy("/shop.log.1", &[b'b'; HEAD_BYTES]));
+        assert!(!log.resembles_copy("/shop.log", &head));
+        assert!(!log.resembles_copy("/cart.log.1", &head));
     }
 }

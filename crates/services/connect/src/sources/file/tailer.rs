@@ -158,10 +158,27 @@ impl Tailer<'_> {
         }
 
         let stored = self.stored.remove(&new.id);
+        if stored.is_none() && !self.is_first_run && !new.content.is_gzip() {
+            self.warn_of_copy(&new);
+        }
+
         let is_original = |it: &&FilePosition| new.content.is_gzip() && it.is_of(&new.head);
         let position = stored.as_ref().or_else(|| self.rotated.iter().find(is_original));
         let is_from_end = self.is_first_run && self.ctx.options.text("from") == "end";
         self.files.insert(new.id, TailedFile::new(new, &self.format, position, is_from_end));
+    }
+
+    /// Warns if `new` seems to be a plain copy of a log. It is still read, because two logs may start alike.
+    fn warn_of_copy(&self, new: &NewFile) {
+        let is_original = |it: &FilePosition| it.resembles_copy(&new.path, &new.head);
+        let mut open = self.files.values().filter(|it| new.path.starts_with(it.path.as_str()));
+        if open.any(|it| is_original(&it.position())) || self.rotated.iter().any(is_original) {
+            self.ctx.report.warn(&format!(
+                "{} starts like a log that was already read, so its lines may be repeated: with \
+                 copytruncate, source.paths must not match the uncompressed copies",
+                new.path
+            ));
+        }
     }
 
     fn keep_rotated(&mut self, position: FilePosition) {
