@@ -128,9 +128,9 @@ pub(crate) trait Sink: Send {
         false
     }
 
-    /// Whether the destination keeps every change of `topic`, so that no snapshot makes up for one.
-    fn is_change_log(&self, _topic: &TopicName) -> bool {
-        false
+    /// Whether the destination may keep every change of `topic`, so that no snapshot makes up for one.
+    fn may_be_change_log<'a>(&'a mut self, _topic: &'a TopicName) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
     }
 
     /// Gives the copy of `topic` the columns of `table`, and creates it if `table` has had no rows.

@@ -200,11 +200,10 @@ impl<'a> OrderedRunner<'a> {
             WriteError::Failed(reason) => return Err(reason),
         };
         let replaces_rows = writer.sink.tables().replaces_rows(&topic);
-        let is_change_log = writer.sink.tables().is_change_log(&topic);
-        drop(writer);
-
         let snapshot = self.failed.repairing_snapshot(&topic, &reason, replaces_rows).await?;
-        if !is_change_log && snapshot > self.skips_to.get(&topic).copied().unwrap_or(0) {
+        if snapshot > self.skips_to.get(&topic).copied().unwrap_or(0)
+            && !writer.sink.tables().may_be_change_log(&topic).await
+        {
             self.skips_to.insert(topic, snapshot);
             return Ok(());
         }

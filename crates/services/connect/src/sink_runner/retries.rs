@@ -28,7 +28,9 @@ impl SinkRunner<'_> {
             .items
             .iter()
             .rfind(|it| SnapshotMark::of(&it.headers).is_replaced_by(snapshot, it.timestamp_ms));
-        if let Some(last) = replaced.filter(|_| !self.sink.is_change_log(topic)) {
+        if let Some(last) = replaced
+            && !self.sink.may_be_change_log(topic).await
+        {
             // The snapshot may have no row for this partition.
             let next = Offset::new(last.offset + 1);
             self.consumer.seek(&batch.partition, next)?;

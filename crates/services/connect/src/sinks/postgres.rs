@@ -10,6 +10,7 @@
 
 mod bisection;
 mod bookkeeping;
+mod change_logs;
 mod copy_state;
 mod defects;
 mod ordered;
@@ -79,8 +80,9 @@ struct PostgresSink {
     own_tables: BTreeSet<TopicName>,
     /// The topics whose tables the pipe is about to create.
     uncreated: BTreeSet<TopicName>,
-    /// The topics whose tables are logs of changes. Unlike `targets`, this outlives a failed write.
-    change_logs: BTreeSet<TopicName>,
+    /// Whether the rows of each topic had a key at its last write. Unlike the stored state of a
+    /// copy, this outlives a failed transaction.
+    source_keys: BTreeMap<TopicName, bool>,
     /// Why the session could not turn foreign keys and triggers off for whole transactions.
     replica_role_error: Option<PipeError>,
     /// Whether the table `keld_moved_rows` is known to exist.
@@ -145,7 +147,7 @@ impl PostgresSink {
             rules: TableRules::new(&ctx.options)?,
             own_tables: BTreeSet::new(),
             uncreated: BTreeSet::new(),
-            change_logs: BTreeSet::new(),
+            source_keys: BTreeMap::new(),
             replica_role_error: None,
             has_moved_rows: false,
             has_stale_rows: false,
@@ -248,11 +250,7 @@ impl PostgresSink {
         topic: &TopicName,
         items: &[Item],
     ) -> Result<(), PipeError> {
-        if copy.state.is_change_log(target) {
-            self.change_logs.insert(topic.clone());
-        } else {
-            self.change_logs.remove(topic);
-        }
+        self.source_keys.insert(topic.clone(), copy.state.has_source_key() == Some(true));
 
         if !target.keys.is_empty() {
             target.referrers = std::mem::take(&mut copy.referrers);
@@ -261,7 +259,9 @@ impl PostgresSink {
         let was_complete = copy.state.is_complete;
         let start =
             copy.follow_snapshot(connection, target, items, self.deletes_stale_rows(topic)).await?;
-        (target.has_marks, target.snapshot) = (copy.state.has_marks, copy.state.snapshot);
+        target.has_marks = copy.state.has_marks;
+        // A log also needs the changes before a snapshot, in this batch and in other partitions.
+        target.snapshot = if copy.state.is_change_log(target) { 0 } else { copy.state.snapshot };
         if let Some(cached) = self.targets.get(topic) {
             let defects = cached.unfit.defects(target, copy.state.current(items));
             copy.state.defects.extend(defects);
@@ -443,8 +443,9 @@ impl Sink for PostgresSink {
         self.deletes_stale_rows(topic) || self.uncreated.contains(topic)
     }
 
-    fn is_change_log(&self, topic: &TopicName) -> bool {
-        self.change_logs.contains(topic) && !self.uncreated.contains(topic)
+    fn may_be_change_log<'a>(&'a mut self, topic: &'a TopicName) -> BoxFuture<'a, bool> {
+        // After an error, the caller reports the failed write, and asks again when it retries that.
+        Box::pin(async move { self.detect_change_log(topic).await.unwrap_or(true) })
     }
 
     fn follow_schema<'a>(

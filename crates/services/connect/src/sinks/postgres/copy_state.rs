@@ -63,7 +63,12 @@ impl CopyState {
 
     /// Whether `target` drops the source's key, and so is a log of its changes.
     pub(super) fn is_change_log(&self, target: &TargetTable) -> bool {
-        target.keys.is_empty() && !self.key.is_empty() && !self.was_keyless
+        target.keys.is_empty() && self.has_source_key() == Some(true)
+    }
+
+    /// Whether the copied rows had a key in the source, or `None` if no record has shown that.
+    pub(super) fn has_source_key(&self) -> Option<bool> {
+        if self.was_keyless { Some(false) } else { (!self.key.is_empty()).then_some(true) }
     }
 
     /// Notes whether the source of `items` has a key. Fails if it has gained one that `target` lacks.

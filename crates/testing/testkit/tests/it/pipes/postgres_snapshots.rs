@@ -48,6 +48,43 @@ fn a_snapshot_in_parts_lets_changes_flow_and_resumes() {
 }
 
 #[test]
+fn a_change_log_gets_the_changes_before_a_snapshot() {
+    let rows = "CREATE TABLE stock (id int PRIMARY KEY, n int); INSERT INTO stock VALUES (1, 1)";
+    let test = Fixture::without_source("SELECT 1", rows, &[]);
+    let await_records = |count: usize| {
+        eventually("the records are in the topic", || {
+            let keys = try_read(&test.node, "db.public.stock", "%k\n")?;
+            (keys.len() == count).then_some(()).ok_or(keys.concat())
+        });
+    };
+    test.database.follow(&test.node, "db", &["edition=5"]);
+    await_records(1);
+    test.database.sql("UPDATE stock SET n = 2");
+    await_records(2);
+    test.keld(&["pipe", "resync", "stock"]);
+
+    // Both sinks fail before they write. One lacks its table, and the other cannot add a column.
+    test.database.script("copy", "CREATE TYPE item AS (id int); CREATE TABLE typed OF item");
+    let ordered = ["sink.transactions=true", "sink.auto.create=true"];
+    for (name, more, reason, repair) in [
+        ("late", &[][..], "table late does not exist", "CREATE TABLE late (id int, n int)"),
+        ("typed", &ordered, "cannot alter table typed", "ALTER TABLE typed NOT OF"),
+    ] {
+        let table = format!("sink.table={name}");
+        let settings = [&[table.as_str(), "sink.isolate.tables=true"], more].concat();
+        // The command fails if it already sees the error.
+        test.try_copy(name, &["stock"], &settings).ok();
+        test.await_status(name, "failed", reason);
+
+        test.database.script("copy", repair);
+        eventually(&format!("{name} has every record"), || {
+            let log = test.database.ask_in("copy", &format!("SELECT n FROM {name} ORDER BY n"))?;
+            (log == "1\n2\n2\n").then_some(()).ok_or(log)
+        });
+    }
+}
+
+#[test]
 fn partition_roots_and_deferrable_keys_are_copied() {
     let test = Fixture::without_source(
         "CREATE TABLE events (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);
