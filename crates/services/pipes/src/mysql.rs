@@ -16,6 +16,7 @@ mod envelope;
 mod events;
 mod foreign_keys;
 mod gtid;
+mod indirect_writers;
 mod progress;
 mod rows;
 mod statements;
@@ -33,6 +34,7 @@ pub use self::envelope::MySqlEnvelope;
 pub use self::events::{BinlogError, BinlogEvent, EventReader};
 pub use self::foreign_keys::ForeignKeys;
 pub use self::gtid::GtidSet;
+pub use self::indirect_writers::IndirectWriters;
 pub use self::progress::{BinlogPosition, Cascade, TableStates};
 pub use self::rows::SnapshotRows;
 

@@ -291,6 +291,14 @@ impl<'a> Session<'a> {
         Ok(connection)
     }
 
+    /// Waits until `information_schema` shows the DDL that the stream has read.
+    async fn await_ddl(&mut self) -> Result<(), MySqlError> {
+        match self.checkpoint.capture.unconfirmed_ddl.take() {
+            Some(transactions) => self.control.await_commit(&transactions).await,
+            None => Ok(()),
+        }
+    }
+
     /// Reads the server's settings and tables again, if that is due.
     async fn refresh(&mut self) -> Result<(), MySqlError> {
         let now = self.now();
@@ -304,6 +312,7 @@ impl<'a> Session<'a> {
         }
         self.server_warnings = problems.warnings;
 
+        self.await_ddl().await?;
         let mut catalog = self.scope.catalog(&mut self.control, None).await?;
         self.read_dependencies().await?;
         self.catalog_position = Some(self.control.executed().await?);

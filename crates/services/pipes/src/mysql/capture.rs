@@ -18,6 +18,7 @@ use super::envelope::{BinlogOrigin, MySqlEnvelope, RecordBuilder};
 use super::events::{BinlogError, BinlogEvent, EventBody, RowOperation};
 use super::foreign_keys::{ForeignKeys, TableName, table_name};
 use super::gtid::GtidSet;
+use super::indirect_writers::IndirectWriters;
 use super::progress::{BinlogPosition, LastTransaction, TableStates};
 use super::rows::RowDecoder;
 use super::statements::{self, Effect};
@@ -47,6 +48,9 @@ pub struct BinlogCapture {
     pub ignored: BTreeSet<String>,
     /// Set by each statement that may have changed `catalog`.
     pub is_catalog_stale: bool,
+    /// The transactions of those statements. The caller awaits their commit before it reads
+    /// `information_schema`, and then clears them.
+    pub unconfirmed_ddl: Option<GtidSet>,
     /// The foreign keys, unless the binlog has their changes.
     pub foreign_keys: Option<ForeignKeys>,
     /// Whether the caller must read `foreign_keys` and `indirect_writers` again before the next
@@ -55,8 +59,8 @@ pub struct BinlogCapture {
     /// The number of rows that a table has unless a cascade has deleted some. The caller starts each
     /// count at a snapshot.
     pub row_counts: BTreeMap<String, usize>,
-    /// The views and the tables with triggers, in lower case. A statement on one can change any table.
-    pub indirect_writers: BTreeSet<String>,
+    /// The views and the tables with triggers. A statement on one can change any table.
+    pub indirect_writers: IndirectWriters,
     /// The declared columns of the tables, as of `position`. The caller sets them at a snapshot.
     pub definitions: BTreeMap<String, TableDefinition>,
     charsets: BTreeMap<usize, String>,
@@ -120,10 +124,11 @@ impl BinlogCapture {
             catalog: BTreeMap::new(),
             ignored: BTreeSet::new(),
             is_catalog_stale: true,
+            unconfirmed_ddl: None,
             foreign_keys: None,
             are_dependencies_stale: false,
             row_counts: BTreeMap::new(),
-            indirect_writers: BTreeSet::new(),
+            indirect_writers: IndirectWriters::default(),
             definitions: BTreeMap::new(),
             charsets,
             server,
@@ -159,6 +164,7 @@ impl BinlogCapture {
     pub fn reset(&mut self, executed: GtidSet, reason: &str) {
         self.position = BinlogPosition::after(executed);
         self.tables.request_all(reason);
+        self.unconfirmed_ddl = None;
         self.open = None;
         self.expects_last = false;
         self.held.clear();
@@ -447,6 +453,9 @@ impl BinlogCapture {
             // Such a server may log the name in another case than the statement has.
             let own = self.envelope.database.as_str();
             let database = if self.is_same_name(database, own) { own } else { database };
+            if !open.has_begun {
+                self.indirect_writers.follow(text, database, own);
+            }
             let effect = statements::effect(text, database, own);
             self.apply(effect, open, event, now_ms);
         }

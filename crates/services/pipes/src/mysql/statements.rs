@@ -69,7 +69,7 @@ pub(super) fn effect(text: &str, default: &str, database: &str) -> Effect {
 }
 
 /// Splits `tokens` after their first table, which may have its database.
-fn split_target(tokens: &[Token]) -> (&[Token], &[Token]) {
+pub(super) fn split_target(tokens: &[Token]) -> (&[Token], &[Token]) {
     let length = if tokens.get(1) == Some(&Token::Symbol('.')) { 3 } else { 1 };
     tokens.split_at(length.min(tokens.len()))
 }
@@ -79,7 +79,7 @@ fn names_second_table(clause: &[Token]) -> bool {
 }
 
 /// Every name in `tokens` that could be a table of `database`.
-fn tables(tokens: &[Token], default: &str, database: &str) -> BTreeSet<String> {
+pub(super) fn tables(tokens: &[Token], default: &str, database: &str) -> BTreeSet<String> {
     let mut tables = BTreeSet::new();
     let mut rest = tokens;
     while let [first, others @ ..] = rest {

@@ -55,6 +55,8 @@ fn repair_or_report(
 impl Session<'_> {
     /// Reads the objects through which a change can reach other tables.
     pub(super) async fn read_dependencies(&mut self) -> Result<(), MySqlError> {
+        self.await_ddl().await?;
+
         let database = literal(&self.scope.database);
         let mut writers = Vec::new();
         for query in [
@@ -64,15 +66,13 @@ impl Session<'_> {
         ] {
             writers.extend(self.control.rows::<1>(&format!("{query} = {database}")).await?);
         }
-        // The names from the binlog stay, because the server may not show those objects yet.
-        let names = writers.iter().map(|[name]| name.to_lowercase());
-        self.checkpoint.capture.indirect_writers.extend(names);
+        let executed = self.control.executed().await?;
+        let capture = &mut self.checkpoint.capture;
+        capture.indirect_writers.set_listing(writers.as_flattened(), executed, &capture.position);
 
         if self.sees_triggers {
-            let capture = &mut self.checkpoint.capture;
             let changed = std::mem::take(&mut capture.tables.unseen_triggers);
-            if changed.iter().any(|table| capture.indirect_writers.contains(&table.to_lowercase()))
-            {
+            if changed.iter().any(|it| capture.indirect_writers.contains(it, &capture.position)) {
                 capture.tables.request_all("a trigger may have changed it without row events");
             }
         }

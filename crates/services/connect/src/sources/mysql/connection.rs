@@ -1,6 +1,7 @@
 //! A minimal MySQL client: text queries and the binlog.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use keld_env::Env;
@@ -14,6 +15,9 @@ use crate::postgres::PgConfig;
 const COM_QUERY: u8 = 0x03;
 const COM_BINLOG_DUMP: u8 = 0x12;
 const COM_BINLOG_DUMP_GTID: u8 = 0x1e;
+
+/// The server's time limit for awaiting a commit, below the connection's timeout.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Overrides the server's defaults that would change values, cut a result short, or end a session
 /// that waits for the cluster or for the snapshot of a large table.
@@ -160,6 +164,24 @@ impl MySqlConnection {
             MySqlFlavor::MariaDb => "SELECT @@global.gtid_binlog_pos",
         };
         GtidSet::parse(&self.value(query).await?).ok_or(MySqlError::Malformed)
+    }
+
+    /// Waits until the server has committed DDL `transactions`. MySQL sends a transaction to its
+    /// replicas before it commits it. MariaDB logs DDL only after it has changed the definitions.
+    pub(super) async fn await_commit(&mut self, transactions: &GtidSet) -> Result<(), MySqlError> {
+        if self.flavor == MySqlFlavor::MariaDb {
+            return Ok(());
+        }
+
+        let set = literal(&transactions.to_string());
+        let timeout_s = COMMIT_TIMEOUT.as_secs();
+        let query = format!("SELECT WAIT_FOR_EXECUTED_GTID_SET({set}, {timeout_s})");
+        if self.value(&query).await? == "0" {
+            return Ok(());
+        }
+        Err(MySqlError::Connection(format!(
+            "the server has not committed {transactions} within {timeout_s} s of logging it"
+        )))
     }
 
     /// The character set of each collation ID.

@@ -9,45 +9,26 @@ use crate::mysql::foreign_keys::{RowEffect, TableName, table_name};
 use crate::mysql::progress::Cascade;
 use crate::mysql::rows::RowDecoder;
 use crate::mysql::table_map;
-use crate::mysql::tokens::{Token, has, skip, tokens};
+use crate::mysql::tokens::{Token, has};
 
 const BY_STATEMENT: &str = "a statement changed it without row events";
-
-/// The view that the `CREATE` statement `text` defines, or the table of its trigger, in lower case.
-fn created_writer(text: &str) -> Option<String> {
-    let tokens = tokens(text);
-    let mut rest = tokens.iter();
-    let kind = rest.find(|token| token.is("VIEW TRIGGER TABLE PROCEDURE FUNCTION EVENT INDEX"))?;
-    if kind.is("TRIGGER") {
-        rest.find(|token| token.is("ON"))?;
-    } else if !kind.is("VIEW") {
-        return None;
-    }
-
-    match skip(rest.as_slice(), "IF NOT EXISTS") {
-        [_, Token::Symbol('.'), name, ..] | [name, ..] => name.name().map(str::to_lowercase),
-        [] => None,
-    }
-}
 
 impl BinlogCapture {
     /// Notes that the statement `text` may have changed the catalog.
     pub(super) fn note_definition_change(&mut self, open: &OpenTransaction, text: &str) {
-        let statement = text;
         let text = text.to_ascii_uppercase();
         // The only DDL within a transaction is `CREATE TABLE … SELECT`.
         let creates = text.trim_start().starts_with("CREATE");
-        self.is_catalog_stale |= creates || !open.has_begun;
+        if creates || !open.has_begun {
+            self.is_catalog_stale = true;
+            self.unconfirmed_ddl.get_or_insert_default().add(&open.identity.gtid);
+        }
+
         // A new table gets its snapshot after the next read of the catalog.
         let changes_keys = ["REFERENCES", "RENAME", "CHANGE"].iter().any(|it| text.contains(it));
         let adds_writer = text.split_whitespace().any(|word| word == "TRIGGER" || word == "VIEW");
         self.are_dependencies_stale |=
             !open.has_begun && if creates { adds_writer } else { changes_keys };
-
-        // The binlog can have the statement before `information_schema` shows its result.
-        if creates && adds_writer {
-            self.indirect_writers.extend(created_writer(statement));
-        }
     }
 
     pub(super) fn alter(&mut self, table: &str, clauses: &[Token]) {
@@ -78,7 +59,7 @@ impl BinlogCapture {
                 self.tables.request_snapshot(&table, BY_STATEMENT);
                 self.tables.unseen_triggers.extend(is_dml.then_some(table));
             }
-            if is_dml && self.indirect_writers.contains(&table.to_lowercase()) {
+            if is_dml && self.indirect_writers.contains(table, &self.position) {
                 self.tables
                     .request_all("a view or a trigger may have changed it without row events");
             }
@@ -172,23 +153,6 @@ impl BinlogCapture {
             let first = || Cascade { cause: cause.to_owned(), only_deletes };
             self.tables.cascades.entry(table.clone()).or_insert_with(first).only_deletes &=
                 only_deletes;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::created_writer;
-
-    #[test]
-    fn a_create_statement_names_its_view_or_the_table_of_its_trigger() {
-        for (text, expected) in [
-            ("CREATE DEFINER=`a`@`b` SQL SECURITY DEFINER VIEW `Some` AS SELECT 1", Some("some")),
-            ("CREATE VIEW IF NOT EXISTS shop.recent AS SELECT 1", Some("recent")),
-            ("CREATE TRIGGER audit AFTER UPDATE ON orders FOR EACH ROW SET @a = 1", Some("orders")),
-            ("CREATE TABLE pages ( view int )", None),
-        ] {
-            assert_eq!(created_writer(text).as_deref(), expected, "{text}");
         }
     }
 }

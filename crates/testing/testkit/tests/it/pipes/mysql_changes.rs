@@ -1,6 +1,7 @@
 //! Tests MySQL and MariaDB CDC. After each change, a topic must equal its table, or the pipe's
 //! status must name the table and the reason.
 
+use super::await_table;
 use super::mysql_fixture::{Fixture, Flavor, GRANTS};
 use super::mysql_types::check_types;
 
@@ -140,26 +141,47 @@ fn topics_equal_their_tables(flavor: Flavor, own: &[Case]) {
 
     test.server.sql(
         "CREATE TABLE child (id int PRIMARY KEY, n int, FOREIGN KEY (n) REFERENCES plain (id) \
-         ON DELETE CASCADE); INSERT INTO child VALUES (1, 4)",
+         ON DELETE CASCADE)",
     );
+    await_table(&test.node, ("db", "shop.child"), "current", "");
+    test.server.sql("INSERT INTO child VALUES (1, 4)");
     test.await_equal("child");
     test.server.sql("DELETE FROM plain");
     match flavor {
         // MySQL logs cascades from 9.6 on.
-        Flavor::MySql => assert_eq!(test.await_equal("child"), "rd"),
-        Flavor::MariaDb => assert_eq!(test.await_equal("child"), "r|t"),
+        Flavor::MySql => assert_eq!(test.await_equal("child"), "cd"),
+        Flavor::MariaDb => assert_eq!(test.await_equal("child"), "c|t"),
     }
 
-    test.server.sql(
-        "CREATE VIEW through AS SELECT id, n FROM checked; SET binlog_format = STATEMENT; \
-         UPDATE through SET n = 6",
-    );
-    test.await_equal("checked");
+    check_indirect_writes(&test);
+}
 
+/// Statement-logged writes through a view and through a trigger.
+fn check_indirect_writes(test: &Fixture) {
+    let update_through = |ddl: &str, view: &str| {
+        let records = test.await_equal("minimal").replace('|', "").len();
+        test.server
+            .sql(&format!("{ddl}; SET binlog_format = STATEMENT; UPDATE {view} SET n = n + 1"));
+        test.await_equal("checked");
+        // All tables are read again. A late read of this one would hide a missed trigger.
+        test.await_changes("minimal", records + 2);
+    };
+    update_through("CREATE VIEW through AS SELECT id, n FROM checked", "through");
+    if test.server.flavor == Flavor::MySql {
+        // The binlog has the new name one second before `information_schema`.
+        let rename = "SET GLOBAL binlog_group_commit_sync_delay = 1000000; \
+                      RENAME TABLE through TO renamed; SET GLOBAL binlog_group_commit_sync_delay = 0";
+        update_through(rename, "renamed");
+    }
+
+    // Neither the binlog nor `information_schema` shows this trigger to the pipe.
     test.server.sql(
-        "CREATE TRIGGER audit AFTER UPDATE ON checked FOR EACH ROW UPDATE minimal SET n = 9; \
-         SET binlog_format = STATEMENT; UPDATE checked SET n = 7; GRANT TRIGGER ON shop.* TO keld",
+        "SET sql_log_bin = 0; \
+         CREATE TRIGGER audit AFTER UPDATE ON checked FOR EACH ROW UPDATE minimal SET n = 9",
     );
+    test.server.sql("SET binlog_format = STATEMENT; UPDATE checked SET n = 0");
+    test.await_status("shop.checked was changed with statement logging");
+    test.server.sql("GRANT TRIGGER ON shop.* TO keld");
     test.follow(&["--replace"]);
     test.await_equal("minimal");
 }

@@ -363,7 +363,8 @@ impl Fixture {
             let mut rows = BTreeMap::new();
             let mut operations = String::new();
             let mut snapshot = None;
-            for change in self.changes(&format!("db.shop.{table}")).unwrap_or_default() {
+            let changes = self.changes(&format!("db.shop.{table}"));
+            for change in changes.map_err(|error| error + &self.status())? {
                 if change.snapshot != snapshot {
                     snapshot = change.snapshot;
                     operations.push('|');

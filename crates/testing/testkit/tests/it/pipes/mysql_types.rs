@@ -110,7 +110,12 @@ pub(super) fn insert(samples: &[Sample], id: u32) -> String {
 pub(super) fn check_types(test: &Fixture) {
     let own = if test.server.flavor == Flavor::MySql { OF_MYSQL } else { OF_MARIADB };
     let samples = [LIKE_DEBEZIUM, OTHERS, own].concat();
-    test.server.sql(&(create_table(&samples) + &insert(&samples, 1)));
+    // The table appears together with its row, or the snapshot could come between the two.
+    test.server.sql(&format!(
+        "CREATE DATABASE staging CHARSET utf8mb4; USE staging; {} {} RENAME TABLE typed TO shop.typed",
+        create_table(&samples),
+        insert(&samples, 1)
+    ));
     test.await_changes("typed", 1);
     test.server.sql(&insert(&samples, 2));
 
