@@ -108,6 +108,7 @@ fn produce_and_the_file_source_read_csv_and_json_arrays() {
     await_records(&node, "array", "%S\n", &["30", "1", "2"]);
     let rows = [first, r#"2 {"id":"2","note":"half\r\nway"}"#, r#"4 {"id":"4","note":"last"}"#];
     await_records(&node, "rows", "%k %s\n", &rows);
+    await_records(&node, "rows-errors", "%s\n", &["3\tx\ty"]);
     let errors = read(&node, "rows-errors", "%s %h\n").concat();
     assert!(
         errors.starts_with("3\tx\ty ") && errors.contains("line 5: the row has 3 fields"),

@@ -1,7 +1,7 @@
 //! Sinks whose receivers fail, reject records, redirect or are killed, and pipes managed as Connect
 //! connectors.
 
-use super::{certify, node, protect, read};
+use super::{certify, node, protect, read, try_read};
 use crate::registry::call;
 use crate::support::unique;
 use crate::transactions::commands::keld;
@@ -155,8 +155,8 @@ fn check(node: &TestNode, at: &str, certs: &Path, taken: &Mutex<Vec<i64>>) -> St
         }
     });
     let letters = eventually("with the reason", || {
-        let letters = read(node, &errors, "%s %h\n");
-        if letters.is_empty() { Err("not yet") } else { Ok(letters) }
+        let letters = try_read(node, &errors, "%s %h\n")?;
+        if letters.is_empty() { Err("not yet".to_owned()) } else { Ok(letters) }
     });
     assert_eq!(letters.len(), 1, "{letters:?}");
     for part in

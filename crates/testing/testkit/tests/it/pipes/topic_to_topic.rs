@@ -64,6 +64,8 @@ fn records_are_copied_unchanged_or_transformed() {
         r#"{"id":12345678901234567890,"price":19.99,"count":3,"total":12345678901234567949.97}"#;
     let total = format!("a {} {total}", total.len());
     await_records(&node, "totals", "%k %S %s\n", &[&total, "a -1 "]);
+    // A transaction's markers reach its partitions one by one.
+    await_records(&node, "totals-errors", "%S\n", &["6", "0"]);
     let errors = read(&node, "totals-errors", "%S %h\n");
     let [binary, empty] = &errors[..] else { panic!("{errors:?}") };
     assert!(binary.starts_with("6 h=1,h=2,__connect.errors.topic=in,"), "{binary}");
