@@ -4,6 +4,7 @@
 use super::{History, STEPS};
 use crate::differential::comparison_runner::Side;
 use crate::differential::groups::{generation, heartbeat, join, keep_member, leave, sync};
+use keld_testkit::Broker;
 use keld_types::ErrorCode;
 use keld_wire::messages::{DescribeGroupsRequest, HeartbeatRequest, SyncGroupRequest};
 use keld_wire::{Response, Str};
@@ -18,6 +19,22 @@ fn forget(side: &mut Side, response: &Response) {
         let former = side.text("member");
         side.keep_text("former member", &former);
         side.keep_text("member", &Str::default());
+    }
+}
+
+fn describe(group: &str) -> DescribeGroupsRequest {
+    DescribeGroupsRequest { groups: vec![Str::from(group)], ..DescribeGroupsRequest::default() }
+}
+
+/// Kafka hands out a new group's first member ID before the group's record is committed, and
+/// DescribeGroups reads only committed state.
+fn await_new_group(side: &mut Side, response: &Response, group: &str) {
+    if side.node.broker() == Broker::Kafka
+        && let Response::JoinGroup(joined) = response
+        && joined.error_code == ErrorCode::MEMBER_ID_REQUIRED
+    {
+        let exists = |_: &mut Side, response: &Response| matches!(response, Response::DescribeGroups(it) if it.groups[0].error_code.is_none());
+        side.until("the group is committed", 6, |_| describe(group), exists);
     }
 }
 
@@ -37,7 +54,10 @@ pub(super) fn tell(history: &mut History<'_>) {
         match history.dice.below(14) {
             0..=3 => {
                 let build = |side: &Side| join(5, &group, side.text("member"));
-                history.pair.ask_then(&name("joins"), 5, build, keep_member);
+                history.pair.ask_then(&name("joins"), 5, build, |side, response| {
+                    keep_member(side, response);
+                    await_new_group(side, response, &group);
+                });
             }
             4..=6 => history.pair.ask(&name("syncs"), 5, |side| SyncGroupRequest {
                 generation_id: generation(side) + by,
@@ -57,10 +77,7 @@ pub(super) fn tell(history: &mut History<'_>) {
                 history.pair.ask_then(&name("leaves"), 5, build, forget);
             }
             12 => history.delete(),
-            _ => history.pair.ask(&name("described"), 6, |_| DescribeGroupsRequest {
-                groups: vec![Str::from(&*group)],
-                ..DescribeGroupsRequest::default()
-            }),
+            _ => history.pair.ask(&name("described"), 6, |_| describe(&group)),
         }
     }
 }
