@@ -33,7 +33,10 @@ fn await_new_group(side: &mut Side, response: &Response, group: &str) {
         && let Response::JoinGroup(joined) = response
         && joined.error_code == ErrorCode::MEMBER_ID_REQUIRED
     {
-        let exists = |_: &mut Side, response: &Response| matches!(response, Response::DescribeGroups(it) if it.groups[0].error_code.is_none());
+        let exists = |_: &mut Side, response: &Response| match response {
+            Response::DescribeGroups(found) => found.groups[0].error_code.is_none(),
+            _ => false,
+        };
         side.until("the group is committed", 6, |_| describe(group), exists);
     }
 }
