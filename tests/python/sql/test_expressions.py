@@ -146,6 +146,63 @@ class Expressions(unittest.TestCase):
             from sales where price > 0 order by id"""
         self.assertIsNone(self.difference(self.connect(4), query))
 
+    def test_the_first_branch_does_not_decide_the_type(self):
+        union = "(select 1 as g union all select rate from sales)"
+        case = "case when n > 5 then 1 else {} end".format
+        for edition in 4, 5:
+            keld = self.connect(edition)
+            for query in [
+                f"select round(7::numeric(3, 2) / g, 2) from {union} u",
+                f"with u as {union} select g::numeric, g::int as whole, g * 2 as twice from u",
+                f"select sum(g), round(avg(g), 2) from {union} u",
+                "select round(price / (select 1 union all select rate from sales order by 1 limit 1), 2) from sales",
+                f"select sum({case('price')}) from sales group by n",
+                f"select {case('price')} as price, count(*) from sales group by 1",
+                f"select (max(rate) * 1.0 * sum({case('x')}))::numeric(18, 6) as total from sales group by id",
+                f"select (rate * 1.0 * g)::numeric(14, 6) from (select rate, {case('x')} as g from sales) s",
+                f"select (rate * 1.0 * (select max({case('x')}) from sales))::numeric(14, 6) from sales",
+                f"select floor(price * {case('100.0')}) from sales",
+                "select round(case when n > 25 then price else price * 1.19 end, 2) from sales",
+            ]:
+                with self.subTest(query, edition=edition):
+                    self.assertIsNone(self.difference(keld, f"{query} order by 1"))
+            query = f"select sum({case('price * %s')}) from sales", ["0.195"]
+            self.assertEqual(keld.execute(*query).fetchall(), self.postgres.execute(*query).fetchall())
+
+    def test_a_view_needs_the_new_rules_only_if_a_case_changes_its_rows(self):
+        keld = self.connect(4)
+        case = "case when n > 5 then 0 else price end"
+        stored = "select _value->'view'->>'layout' from latest(_keld_sql) where _key = %s"
+        for view, version, query in [
+            ("summed", "v8", f"select n, sum({case}) as total from sales group by 1"),
+            ("listed", "v8", f"select id, {case} as due from sales"),
+            ("chosen", "v7", f"select id from sales where {case} > rate"),
+        ]:
+            keld.execute(f"create materialized view {view} as {query}; wait for {view}")
+            self.assertIsNone(self.difference(keld, f"select * from {view} order by 1", f"{query} order by 1"))
+            self.assertEqual(keld.execute(stored, [view]).fetchone()[0][:2], version, view)
+
+    def test_json_is_encoded_once(self):
+        keld = self.connect(4)
+        built = "json_build_object('n', n)"
+        for value in [
+            built,
+            "to_json(n::text)",
+            "n::text",
+            "'[1]'::json",
+            """('{"a": "b"}'::json->'a')::json""",
+            """json_extract_path('{"a": [1]}', 'a')""",
+            f"case when n > 5 then {built} end",
+            f"coalesce({built}, '[]')",
+            f"(select {built} from sales where id = 1)",
+            f"array[{built}, null]",
+            f"array_agg({built})",
+            f"array_agg({built}) filter (where n > 5)",
+        ]:
+            for call in f"to_json({value})", f"json_build_object('v', {value})":
+                with self.subTest(call):
+                    self.assertIsNone(self.difference(keld, f"select {call}::text from sales group by n order by n"))
+
     def test_a_view_has_the_days_and_amounts_of_its_query(self):
         query = f"""select date_trunc('day', at at time zone '{self.random.choice(ZONES)}') as day, n,
             sum(round(price * 1.19, 2)::numeric(12, 2)) as lines, round(sum(price * 1.19), 2) as total,

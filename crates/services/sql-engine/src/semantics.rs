@@ -2,7 +2,8 @@
 //!
 //! `syntax` runs before planning and `typed_forms` during it. `lateral`, `correlation`, `rounding` and
 //! `local_times` run after it. The other modules run in an analyzer rule, which sees the values of
-//! parameters. No rule after planning may change the type of an expression.
+//! parameters. No rule after planning may change the type of an expression, except that
+//! `branch_types` first corrects the types that DataFusion reports.
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use crate::time_zone::localized;
 use crate::types::ColumnType;
 
 pub(crate) mod array_literals;
+pub(crate) mod branch_types;
 pub(crate) mod calls;
 mod conditions;
 pub(crate) mod correlation;
@@ -123,6 +125,7 @@ pub(crate) fn add_planners(
             timestamp: timestamp.clone(),
             has_postgres_types,
         }))?;
+        state.register_relation_planner(Arc::new(branch_types::Planner::default()))?;
         state.register_udf(Arc::new(json_objects::function()))?;
     }
     if semantics >= Semantics::V2 {
@@ -166,7 +169,7 @@ pub(crate) fn correct_days_and_amounts(
     semantics: Semantics,
 ) -> Result<LogicalPlan> {
     let mut rounding = rounding::Rounding::new(semantics == Semantics::V6);
-    let corrected = plan.transform_up_with_subqueries(|node| {
+    let corrected = branch_types::widen(plan)?.transform_up_with_subqueries(|node| {
         rounding.visit(node, |rounding, node| {
             let correct = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
                 Ok(rounding.correct(expr, schema)?.or_else(|| local_times::correct(expr, schema)))

@@ -363,7 +363,11 @@ async fn resolve(
 
 impl Planned {
     /// Starts the query.
-    pub async fn run(self, context: &Arc<StatementContext>) -> Result<Rows> {
+    pub async fn run(mut self, context: &Arc<StatementContext>) -> Result<Rows> {
+        if self.semantics >= Semantics::V5 {
+            // The parameters have their values only now.
+            self.plan = semantics::branch_types::widen(self.plan)?;
+        }
         let physical = self.state.create_physical_plan(&self.plan).await?;
         Ok(Rows {
             batches: execute_stream(physical, self.state.task_ctx())?,

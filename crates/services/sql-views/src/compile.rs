@@ -77,6 +77,25 @@ pub(crate) fn newest_version(semantics: Semantics) -> &'static str {
     VERSIONS.into_iter().rfind(|(_, own)| *own == semantics).map_or("", |(name, _)| name)
 }
 
+/// Whether the `old` rules give a view the same plan as the `new` ones, some of whose casts the
+/// analyzer adds anyway.
+pub(crate) fn is_same_plan(old: &Planned, new: &Planned) -> bool {
+    let text = |plan: &LogicalPlan| plan.display_indent_schema().to_string();
+    if text(&old.plan) == text(&new.plan) {
+        return true;
+    }
+
+    // The view's columns have the types from before the analyzer, which may lack decimal places.
+    let has_same_columns = std::iter::zip(old.plan.schema().fields(), new.plan.schema().fields())
+        .all(|(old, new)| match (old.data_type(), new.data_type()) {
+            (DataType::Null, _) | (_, DataType::Decimal128(_, 0)) => true,
+            (old, new) => old == new,
+        });
+    let optimized =
+        |it: &Planned| Some(text(&prepare::optimized(it.plan.clone(), &it.state).ok()?));
+    has_same_columns && optimized(old).is_some_and(|old| Some(old) == optimized(new))
+}
+
 /// The topic that feeds a stateful operator.
 pub(crate) fn repartition_topic(application: &str, stage: &str) -> String {
     format!("{application}-{stage}-repartition")

@@ -185,7 +185,7 @@ fn needs_extraction(subject: &str) -> datafusion::error::DataFusionError {
 }
 
 /// Whether `expr` is the result of `->` or `#>`.
-fn is_extraction(expr: &Expr) -> bool {
+pub(super) fn is_extraction(expr: &Expr) -> bool {
     match expr {
         Expr::Nested(inner) => is_extraction(inner),
         Expr::Cast { expr: inner, .. } => is_json_cast(expr) && is_extraction(inner),
@@ -320,7 +320,7 @@ fn is_json(expr: &Expr) -> bool {
 }
 
 /// `expr` as JSON text. The result of `->` is an Arrow union, in which JSON's null is SQL's.
-fn json_text(expr: &Expr) -> Expr {
+pub(super) fn json_text(expr: &Expr) -> Expr {
     // A parameter takes its type from the cast.
     if matches!(expr, Expr::Cast { expr: inner, .. } if matches!(**inner, Expr::Value(_))) {
         return expr.clone();

@@ -10,42 +10,110 @@ use datafusion::logical_expr::{Expr, ScalarUDF};
 use datafusion::sql::sqlparser::ast;
 use datafusion_functions_json::functions::json_union_to_text;
 
-use super::{calls, kernel};
+use super::{calls, json, kernel};
 use crate::ErrorKind;
 use crate::json_rows::JsonRows;
 
 const BUILDERS: [&str; 2] = ["json_build_object", "jsonb_build_object"];
+const ENCODERS: [&str; 2] = ["to_json", "to_jsonb"];
+const EXTRACTORS: [&str; 4] =
+    ["json_array_elements", "jsonb_array_elements", "json_extract_path", "jsonb_extract_path"];
 
-/// Takes keys, and values that [`encode_values`] has turned into JSON.
+/// Takes keys, and values that [`rewrite`] has turned into JSON.
 pub(super) fn function() -> ScalarUDF {
     kernel::function(BUILDERS[0], build_objects, DataType::Utf8).with_aliases([BUILDERS[1]])
 }
 
-/// Applies `to_json` to the values in a call of `json_build_object` that are not JSON yet.
-pub(super) fn encode_values(expr: &mut ast::Expr) {
-    let call = calls::parts(expr).filter(|(name, _)| BUILDERS.contains(&name.as_str()));
-    let Some((_, arguments)) = call else { return };
-    let is_empty = arguments.is_empty();
-
-    for value in arguments.into_iter().skip(1).step_by(2) {
-        if !is_json(value) {
-            *value = calls::call("to_json", [calls::take(value)]);
+/// Applies `to_json` to the values of `json_build_object`, and removes it from a value that is JSON
+/// already. JSON has the type text, so only the syntax shows that, before its casts are rewritten.
+pub(super) fn rewrite(expr: &mut ast::Expr) {
+    let Some((name, mut arguments)) = calls::parts(expr) else { return };
+    if BUILDERS.contains(&name.as_str()) {
+        for value in arguments.iter_mut().skip(1).step_by(2) {
+            **value = calls::call(ENCODERS[0], [calls::take(value)]);
         }
+        if arguments.is_empty() {
+            *expr = calls::text("{}");
+        }
+    } else if ENCODERS.contains(&name.as_str())
+        && let [value] = &mut arguments[..]
+        && let Some(text) = existing_json(value)
+    {
+        // The visitor continues below the replaced node.
+        *expr = ast::Expr::Nested(Box::new(text));
     }
-    if is_empty {
-        *expr = calls::text("{}");
+}
+
+/// The JSON text of `value`, if that is JSON or an array of JSON.
+fn existing_json(value: &mut ast::Expr) -> Option<ast::Expr> {
+    if is_json(value) {
+        // A cast of the result of `->` would drop a string's quotes.
+        return Some(if json::is_extraction(value) {
+            json::json_text(value)
+        } else {
+            calls::take(value)
+        });
     }
+
+    let concat = |left, right| ast::Expr::BinaryOp {
+        left: Box::new(left),
+        op: ast::BinaryOperator::StringConcat,
+        right: Box::new(right),
+    };
+    is_json_array(value).then(|| {
+        let items = calls::call(
+            "array_to_string",
+            [calls::take(value), calls::text(","), calls::text("null")],
+        );
+        concat(concat(calls::text("["), items), calls::text("]"))
+    })
 }
 
 fn is_json(value: &mut ast::Expr) -> bool {
     match value {
-        ast::Expr::Nested(inner) => is_json(inner),
         ast::Expr::Cast { data_type, .. } => {
             matches!(data_type, ast::DataType::JSON | ast::DataType::JSONB)
         }
-        other => calls::parts(other).is_some_and(|(name, _)| {
-            BUILDERS.contains(&name.as_str()) || name.starts_with("to_json")
-        }),
+        other => {
+            let name = calls::parts(other).map(|(name, _)| name).unwrap_or_default();
+            BUILDERS.iter().chain(&ENCODERS).chain(&EXTRACTORS).any(|it| *it == name)
+                || alternatives(other).into_iter().any(is_json)
+        }
+    }
+}
+
+fn is_json_array(value: &mut ast::Expr) -> bool {
+    if let ast::Expr::Array(array) = value {
+        return array.elem.iter_mut().any(is_json);
+    }
+    calls::parts(value)
+        .is_some_and(|(name, items)| name == "array_agg" && items.into_iter().any(is_json))
+        || alternatives(value).into_iter().any(is_json_array)
+}
+
+/// The expressions of which `value` returns one unchanged.
+fn alternatives(value: &mut ast::Expr) -> Vec<&mut ast::Expr> {
+    match value {
+        ast::Expr::Nested(inner) => vec![&mut **inner],
+        ast::Expr::Case { conditions, else_result, .. } => conditions
+            .iter_mut()
+            .map(|it| &mut it.result)
+            .chain(else_result.as_deref_mut())
+            .collect(),
+        ast::Expr::Subquery(query) => {
+            let ast::SetExpr::Select(select) = &mut *query.body else { return Vec::new() };
+            match &mut select.projection[..] {
+                [
+                    ast::SelectItem::UnnamedExpr(expr)
+                    | ast::SelectItem::ExprWithAlias { expr, .. },
+                ] => vec![expr],
+                _ => Vec::new(),
+            }
+        }
+        other => match calls::parts(other) {
+            Some((name, arguments)) if name == "coalesce" || name == "nullif" => arguments,
+            _ => Vec::new(),
+        },
     }
 }
 

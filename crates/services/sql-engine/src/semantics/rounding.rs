@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Cast, Expr, LogicalPlan, Operator, TryCast, cast, lit, try_cast,
 };
 
+use super::branch_types::is_implicit;
 use super::decimals::{digits_of, scale_of};
 use super::{convert_compared, integers, kernel, type_of};
 
@@ -119,6 +120,7 @@ impl Rounding {
 
         let computed = match expr {
             Expr::Alias(alias) => return self.origin(&alias.expr, schema),
+            Expr::Cast(added) if is_implicit(added) => return self.origin(&added.expr, schema),
             Expr::Negative(operand) => return self.origin(operand, schema),
             Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.is_numerical_operators() => {
                 let origin = self.origin(left, schema)?.combine(self.origin(right, schema)?, *op);
@@ -138,7 +140,7 @@ impl Rounding {
             }
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|(_, result)| result);
-                // Its type is still that of the first result, so it must not supply the scale.
+                // With a parameter, its type can be that of the first result, which has too few places.
                 return widest(&mut results.chain(&case.else_expr).map(|result| &**result));
             }
             Expr::ScalarFunction(call) => of_call(call.name(), &call.args),
@@ -165,6 +167,12 @@ impl Rounding {
                 if matches!(call.name(), "round" | "trunc" | "floor" | "ceil") =>
             {
                 self.rounded(call, schema)
+            }
+            // Other doubles keep all their digits, as they do in the analyzer's cast.
+            Expr::Cast(added)
+                if is_implicit(added) && self.restorable(&added.expr, schema).is_none() =>
+            {
+                None
             }
             Expr::Cast(Cast { expr: operand, field }) => {
                 let wanted = field.data_type();

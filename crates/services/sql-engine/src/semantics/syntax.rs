@@ -132,7 +132,9 @@ impl VisitorMut for Rewriter {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        json_objects::encode_values(expr);
+        if self.semantics >= Semantics::V5 {
+            json_objects::rewrite(expr);
+        }
         if self.semantics >= Semantics::V4 {
             json::rewrite_column_comparison(expr);
         }

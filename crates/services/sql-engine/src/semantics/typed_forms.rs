@@ -10,14 +10,13 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
-use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_case_expression;
 use datafusion::logical_expr::{Expr, cast, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, ExactNumberInfo, Value};
 
 use super::calls::{self, call, take};
 use super::decimals::{self, AVERAGED_SCALE, scale_of};
 use super::local_times;
-use super::{constant_text, intervals, json_objects, mode, type_of};
+use super::{branch_types, constant_text, intervals, json_objects, mode, type_of};
 use crate::types::{LOCAL_TIME, PRECISION_MAX, UNSCALED_DECIMAL, UTC};
 use crate::{ErrorKind, time_zone};
 
@@ -172,10 +171,7 @@ impl Planner {
             (AVERAGED, DataType::Decimal128(_, ..AVERAGED_SCALE)) => {
                 cast(left, decimal(AVERAGED_SCALE))
             }
-            (CASE, _) => match widened_type(&left, &own, schema) {
-                Some(wider) => cast(left, wider),
-                None => left,
-            },
+            (CASE, _) => branch_types::widen_case(&left, schema, |_| true).unwrap_or(left),
             (INSTANT_OF_DATE, DataType::Date32) => cast(left, self.timestamp.clone()),
             (AVERAGED | INSTANT_OF_DATE, _) => left,
             (MODE, DataType::List(item)) => mode::most_frequent(left, right, item.data_type()),
@@ -217,19 +213,6 @@ impl Planner {
     }
 }
 
-/// The type of a `CASE` whose first result, of type `first`, may lack the places of another one.
-/// DataFusion reports `first` during planning, so a quotient or a cast would round to its scale.
-fn widened_type(expr: &Expr, first: &DataType, schema: &DFSchema) -> Option<DataType> {
-    let Expr::Case(case) = expr else { return None };
-    let scale = scale_of(first)?;
-    let results: Vec<DataType> =
-        case.when_then_expr.iter().map(|(_, result)| type_of(result, schema)).collect();
-    let otherwise = case.else_expr.as_deref().map(|result| type_of(result, schema));
-
-    let common = get_coerce_type_for_case_expression(&results, otherwise.as_ref())?;
-    (common.is_numeric() && scale_of(&common) != Some(scale)).then_some(common)
-}
-
 fn checked_zone(zone: Expr) -> Result<Expr> {
     let Some(name) = constant_text(&zone) else { return Ok(zone) };
     Ok(lit(time_zone::parse(name)?.as_deref().unwrap_or(UTC)))
@@ -238,13 +221,17 @@ fn checked_zone(zone: Expr) -> Result<Expr> {
 impl ExprPlanner for Planner {
     fn plan_binary_op(
         &self,
-        expr: RawBinaryExpr,
+        mut expr: RawBinaryExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
+        use BinaryOperator::{Custom, Divide, Multiply};
+        if self.has_postgres_types && matches!(expr.op, Custom(_) | Divide | Multiply) {
+            expr.left = branch_types::widen_subqueries(expr.left)?;
+            expr.right = branch_types::widen_subqueries(expr.right)?;
+        }
+
         let planned = match &expr.op {
-            BinaryOperator::Custom(form) => {
-                self.plan_form(form, &expr.left, &expr.right, schema)?
-            }
+            Custom(form) => self.plan_form(form, &expr.left, &expr.right, schema)?,
             BinaryOperator::Plus | BinaryOperator::Minus => self.date_sum(&expr, schema),
             _ if self.has_postgres_types => decimals::wide_operation(&expr, schema),
             _ => None,

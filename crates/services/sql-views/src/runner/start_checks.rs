@@ -12,6 +12,7 @@ use keld_sql_engine::{
 };
 
 use crate::caveat::Caveat;
+use crate::compile::is_same_plan;
 use crate::operators::gap_log::GapLog;
 use crate::statements::consumed_inputs;
 
@@ -107,7 +108,7 @@ async fn lacks_corrections(
     let mut plans = Vec::new();
     for semantics in [Semantics::V4, Semantics::V5] {
         let other = session.plan(context, &query.with_semantics(semantics), &planned.tables).await;
-        plans.extend(other.ok().map(|it| it.plan.display_indent_schema().to_string()));
+        plans.extend(other.ok());
     }
-    plans.first() != plans.last()
+    matches!(&plans[..], [old, new] if !is_same_plan(old, new))
 }

@@ -17,7 +17,9 @@ use super::topic_configs::is_topic_config;
 use super::{
     DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, output_schema, publication, scheduled_query, show_create,
 };
-use crate::compile::{Compiled, OutputRecord, compile, newest_version, repartition_topic};
+use crate::compile::{
+    Compiled, OutputRecord, compile, is_same_plan, newest_version, repartition_topic,
+};
 use crate::output_formats::{schema_text, with_schema_id};
 
 /// A view that has not been stored.
@@ -242,9 +244,8 @@ async fn with_oldest_rules(
     query: &Query,
     planned: Planned,
 ) -> Planned {
-    let text = |it: &Planned| it.plan.display_indent_schema().to_string();
     match session.plan(context, &query.with_semantics(Semantics::V4), &planned.tables).await {
-        Ok(older) if text(&older) == text(&planned) && !planned.keeps_local_times() => older,
+        Ok(older) if is_same_plan(&older, &planned) && !planned.keeps_local_times() => older,
         _ => planned,
     }
 }

@@ -1,0 +1,158 @@
+//! Gives a numeric `CASE` or `UNION` the decimal places that it has when it runs.
+//!
+//! Until its analyzer has run, DataFusion reports the type of the first branch. The rules that go by
+//! types would then take `CASE WHEN … THEN 0 ELSE price END` for an integer.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::error::Result;
+use datafusion::logical_expr::binary::type_union_coercion;
+use datafusion::logical_expr::planner::{
+    PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
+};
+use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_case_expression;
+use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Union};
+use datafusion::sql::sqlparser::ast::TableFactor;
+
+use super::{correct_expressions, type_of};
+
+/// The field name that distinguishes the casts of this module from those of the query.
+const IMPLICIT: &str = "implicit cast";
+
+/// Widens each relation in `FROM` before the expressions on its columns are planned. It serves one
+/// statement.
+#[derive(Debug, Default)]
+pub(super) struct Planner {
+    /// Set while DataFusion offers this planner the relation that it has just handed back.
+    is_delegating: AtomicBool,
+}
+
+impl RelationPlanner for Planner {
+    fn plan_relation(
+        &self,
+        relation: TableFactor,
+        context: &mut dyn RelationPlannerContext,
+    ) -> Result<RelationPlanning> {
+        if self.is_delegating.swap(false, Ordering::Relaxed) {
+            return Ok(RelationPlanning::Original(Box::new(relation)));
+        }
+
+        self.is_delegating.store(true, Ordering::Relaxed);
+        let plan = widen(context.plan(relation)?)?;
+        Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))
+    }
+}
+
+/// Widens every `CASE` and `UNION` in `plan`. A result that may depend on a parameter is left for a
+/// later call, because the parameter's value can have a wider type.
+pub(crate) fn widen(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut has_changed = false;
+    let mut has_open_columns = false;
+    let widened = plan.transform_up_with_subqueries(|node| {
+        let has_final_type = |result: &Expr| {
+            result.as_literal().is_some() || !(has_open_columns || has_parameter(result))
+        };
+        let case = |expr: &Expr, schema: &DFSchema| Ok(widen_case(expr, schema, has_final_type));
+        let node = match node {
+            LogicalPlan::Union(union) => widen_union(union)?.update_data(LogicalPlan::Union),
+            other => correct_expressions(other, &[case])?,
+        };
+
+        let only_selects_rows = matches!(
+            node.data,
+            LogicalPlan::Filter(_) | LogicalPlan::Join(_) | LogicalPlan::Limit(_)
+        );
+        has_open_columns |= !only_selects_rows && node.data.expressions().iter().any(has_parameter);
+        has_changed |= node.transformed;
+        if has_changed { node.data.recompute_schema().map(Transformed::yes) } else { Ok(node) }
+    });
+    Ok(widened?.data)
+}
+
+/// Applies [`widen`] to the scalar subqueries in `operand`.
+pub(super) fn widen_subqueries(operand: Expr) -> Result<Expr> {
+    let widened = operand.transform_up(|expr| {
+        let Expr::ScalarSubquery(mut scalar) = expr else { return Ok(Transformed::no(expr)) };
+        scalar.subquery = Arc::new(widen(Arc::unwrap_or_clone(scalar.subquery))?);
+        Ok(Transformed::yes(Expr::ScalarSubquery(scalar)))
+    });
+    Ok(widened?.data)
+}
+
+/// Adds the casts that the analyzer would add to a `CASE`, as far as other rules need them: to the
+/// first result, and to the doubles that become decimals.
+pub(super) fn widen_case(
+    expr: &Expr,
+    schema: &DFSchema,
+    may_cast: impl Fn(&Expr) -> bool,
+) -> Option<Expr> {
+    let Expr::Case(case) = expr else { return None };
+    let types: Vec<DataType> =
+        case.when_then_expr.iter().map(|(_, result)| type_of(result, schema)).collect();
+    let otherwise = case.else_expr.as_deref().map(|result| type_of(result, schema));
+    let common = get_coerce_type_for_case_expression(&types, otherwise.as_ref())?;
+    let first = types.iter().position(|it| !it.is_null())?;
+    if types[first].is_floating() {
+        return None;
+    }
+
+    let mut widened = case.clone();
+    let results = widened.when_then_expr.iter_mut().map(|(_, result)| result);
+    let results = results.chain(&mut widened.else_expr).zip(types.iter().chain(&otherwise));
+    for (index, (result, own)) in results.enumerate() {
+        let is_needed = index == first && lacks_places(own, &common)
+            || own.is_floating() && common.is_decimal();
+        if is_needed && may_cast(result) {
+            let field = Arc::new(Field::new(IMPLICIT, common.clone(), true));
+            **result = Expr::Cast(Cast::new_from_field(result.clone(), field));
+        }
+    }
+    (widened != *case).then_some(Expr::Case(widened))
+}
+
+/// Whether [`widen_case`] has added `cast`.
+pub(super) fn is_implicit(cast: &Cast) -> bool {
+    cast.field.name() == IMPLICIT
+}
+
+/// Changes only the schema, to which the analyzer casts the branches.
+fn widen_union(mut union: Union) -> Result<Transformed<Union>> {
+    let mut has_changed = false;
+    let mut fields = Vec::new();
+    for (index, (qualifier, field)) in union.schema.iter().enumerate() {
+        let common = union.inputs.iter().try_fold(field.data_type().clone(), |common, input| {
+            type_union_coercion(&common, input.schema().fields().get(index)?.data_type())
+        });
+        let mut field = Arc::clone(field);
+        if let Some(common) = common.filter(|it| lacks_places(field.data_type(), it)) {
+            Arc::make_mut(&mut field).set_data_type(common);
+            has_changed = true;
+        }
+        fields.push((qualifier.cloned(), field));
+    }
+    if !has_changed {
+        return Ok(Transformed::no(union));
+    }
+
+    union.schema = Arc::new(DFSchema::new_with_metadata(fields, union.schema.metadata().clone())?);
+    Ok(Transformed::yes(union))
+}
+
+/// Other differences lose no digits, and released views have the reported type in their columns.
+fn lacks_places(reported: &DataType, actual: &DataType) -> bool {
+    match (reported, actual) {
+        (DataType::Decimal128(_, one), DataType::Decimal128(_, other)) => one != other,
+        _ => {
+            (reported.is_integer() || reported.is_null())
+                && (actual.is_decimal() || actual.is_floating())
+        }
+    }
+}
+
+fn has_parameter(expr: &Expr) -> bool {
+    expr.exists(|it| Ok(matches!(it, Expr::Placeholder(_)))).unwrap_or(true)
+}
