@@ -190,6 +190,9 @@ class Access(unittest.TestCase):
         self.assertEqual(anna.execute("select distinct n from report").fetchall(), [(1,)])
         anna.execute("create view mine3 as select n from open")
         anna.execute("drop view mine3")
+        anna.execute("create view mine4 as select n from report")
+        with self.assertRaisesRegex(psycopg.Error, "already dropped mine4; .* a part of DROP VIEW report"):
+            anna.execute("begin; drop view report cascade; commit")
 
         # Each refused DROP leaves the definition as it was, until she has every permission.
         def definitions():
@@ -210,6 +213,15 @@ class Access(unittest.TestCase):
             self.assertEqual(definitions(), before)
             allow(operations, name, kind)
         anna.execute("drop stream salaries")
+
+        # The server would finish a rebuild that had begun, and so empty a stream that is not hers.
+        for kind in ["-g", "-t"]:
+            allow("all", "_keld-sql-mine2-*", kind)
+        service.execute("create stream behind as select n from mine2")
+        before = definitions()
+        with self.assertRaisesRegex(psycopg.errors.InsufficientPrivilege, "needs Write on topic behind"):
+            anna.execute("alter stream mine2 rebuild")
+        self.assertEqual(definitions(), before)
 
         def changes():
             lines = audit_log.read_text().splitlines(keepends=True)

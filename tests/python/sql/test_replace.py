@@ -89,6 +89,39 @@ class Replace(unittest.TestCase):
         output("drop materialized view tally")
         eventually("the topics to be deleted", lambda: not applications("tally"))
 
+    def test_the_rebuild_of_a_stream_covers_the_pending_queries_that_read_it(self):
+        def stored(view):
+            return json.loads(rows(f"select _value from latest(_keld_sql) where _key = '{view}'")[0][0])
+
+        create("coins", [{"n": 1}, {"n": 2}])
+        output("create stream minted as select n from coins")
+        replace = "create or replace materialized view {} as select sum(n) n, count(*) coins from minted".format
+        views = {"purse": "coins", "vault": "minted"}
+        for view, source in views.items():
+            output(f"create materialized view {view} as select sum(n) n from {source}; wait for {view}")
+        self.server.process.terminate()
+        self.server.process.wait()
+        self.server.process.communicate()
+        for view in views:
+            with subprocess.Popen(command(replace(view))) as statement:
+                eventually("the backfill", lambda view=view: "replacement" in stored(view)["view"])
+                statement.kill()
+
+        self.server.start()
+        for view in views:
+            staging = stored(view)["view"]["replacement"]["view"]["application"] + "-staging"
+            eventually(staging, lambda staging=staging: rows(f'select coins from latest("{staging}")') == [(2,)])
+        # The statement would have written this next.
+        publishing = stored("vault")
+        publishing["view"]["replacement"]["is_publishing"] = True
+        send("_keld_sql", publishing, "vault")
+        flush()
+
+        output(f"alter stream minted rebuild; wait for minted; {replace('purse')}")
+        for view in views:
+            self.assertEqual(rows(f"wait for {view}; select * from {view}"), [(3, 2)], view)
+        output("drop stream minted cascade")
+
     def test_a_stream_continues_at_its_offsets_with_its_open_windows(self):
         now_ms = int(time.time() * 1000)
         create("taps")

@@ -52,6 +52,12 @@ class Transactions(unittest.TestCase):
         self.fails("begin; drop view seen; drop view missing; commit", "stay in effect: DROP VIEW seen(\n|$)")
         self.assertIn("nothing was rolled back", error("begin; create view direct as select 1 as n; rollback"))
 
+    def test_cascade_spares_the_view_of_a_topic_with_a_similar_name(self):
+        create("Sales", [{"n": 1}])
+        self.execute("""create view sales as select 2 as n; create view of_topic as select n from Sales;
+            create view of_view as select n from SALES; drop view sales cascade""")
+        self.assertEqual([self.exists(it) for it in ("of_topic", "of_view")], [True, False])
+
     def test_a_model_changes_its_kind_and_its_columns(self):
         self.execute("create view model as select 0 as n")
         for kind, column in ("table", "a"), ("table", "b"), ("view", "c"):

@@ -72,6 +72,8 @@ pub struct Progress {
     pub offsets_read: AtomicU64,
     /// The size of the fetched record batches.
     pub bytes: AtomicU64,
+    /// Whether the statement has stored or deleted a definition, which a later error does not undo.
+    pub has_changed_definition: AtomicBool,
     skipped: Mutex<BTreeMap<String, (u64, String)>>,
     notices: Mutex<BTreeSet<String>>,
     defects: Mutex<BTreeSet<String>>,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -257,6 +258,7 @@ pub async fn write(
     definition: Option<&Definition>,
 ) -> Result<()> {
     let written = write_entry(context, TOPIC, name, definition).await;
+    context.progress().has_changed_definition.fetch_or(written.is_ok(), Ordering::Relaxed);
     written.map_err(|error| match error.kind {
         ErrorKind::Denied => error.with_hint(format!(
             "a definition needs Write on topic {TOPIC}. A stream or a materialized view also needs \

@@ -1,6 +1,7 @@
 //! Runs one statement, for the command line, the console and PostgreSQL clients alike.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use keld_sql_engine::statement::{Name, Query, Statement, TransactionCommand};
 use keld_sql_engine::table::Tables;
@@ -86,14 +87,24 @@ impl Executor {
         if change_of(statement).is_some() {
             self.check_writable()?;
         }
-        let response = context.within_timeout(self.dispatch(context, statement)).await?;
+        let response = context.within_timeout(self.dispatch(context, statement)).await;
+        // A statement that fails may have made a part of its change.
+        self.has_block_changed |= self.session.settings.is_in_block()
+            && context.progress().has_changed_definition.load(Ordering::Relaxed);
+        let response = response?;
 
         let has_changed = self.has_block_changed || change_of(statement).is_some();
         self.has_block_changed = has_changed && self.session.settings.is_in_block();
-        match statement {
-Statement::Transaction(TransactionCommand::Rollback) | Statement::NoEffect("ROLLBACK") if has_changed => Err(ErrorKind::Unsupported.error("nothing was rolled back: the block's CREATE and DROP statements stay in effect")),
-_ => Ok(response),
-}
+        let is_rollback = matches!(
+            statement,
+            Statement::Transaction(TransactionCommand::Rollback) | Statement::NoEffect("ROLLBACK")
+        );
+        if is_rollback && has_changed {
+            return Err(ErrorKind::Unsupported.error(
+                "nothing was rolled back: the block's CREATE and DROP statements stay in effect",
+            ));
+        }
+        Ok(response)
     }
 
     pub(crate) fn check_writable(&self) -> Result<()> {

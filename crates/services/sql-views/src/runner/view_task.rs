@@ -278,7 +278,8 @@ impl ViewTask {
         if self.topic != self.name {
             return Err(ErrorKind::Data.error(match needed {
                 Repair::LostState(cause) => cause,
-                _ => "a topic of the view was undeleted or restored".to_owned(),
+                Repair::Requested => "an input of the new query was rebuilt".to_owned(),
+                Repair::NewTopicIds => "a topic of the view was undeleted or restored".to_owned(),
             }));
         }
 

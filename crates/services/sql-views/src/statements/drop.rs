@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use keld_client::{ClientError, ErrorCode, GroupId, TopicName};
 use keld_sql_engine::definitions::{self, Definition, Definitions, View};
 use keld_sql_engine::statement::Name;
-use keld_sql_engine::{ErrorKind, Result, StatementContext, named_tables};
+use keld_sql_engine::{ErrorKind, Result, SqlError, StatementContext, named_tables};
 
 use super::{drop_permissions, find, pause, unknown};
 use crate::lineage;
@@ -45,7 +45,8 @@ pub async fn drop(
     let mut order = vec![name.as_str()];
     if cascades {
         order.clear();
-        add_after_readers(definitions, name, &mut BTreeSet::new(), &mut order);
+        let names = table_names(context, definitions).await?;
+        add_after_readers(definitions, &names, name, &mut BTreeSet::new(), &mut order);
     }
     for dropped in &order {
         if let Some(view) = &definitions[*dropped].view {
@@ -54,16 +55,22 @@ pub async fn drop(
     }
     if !cascades
         && definition.view.is_some()
-        && let Some(reader) = readers(definitions, name, false).first()
+        && let Some(reader) = readers(definitions, name, None).first()
     {
         let error = ErrorKind::Invalid
             .error(format!("{} {reader} reads {name}", definitions[*reader].kind()));
         return Err(error.with_hint(format!("drop {reader} first, or add CASCADE")));
     }
 
-    for dropped in order {
+    for (index, &dropped) in order.iter().enumerate() {
         let definition = &definitions[dropped];
-        drop_one(context, dropped, definition).await?;
+        drop_one(context, dropped, definition).await.map_err(|error| match &order[..index] {
+            [] => error,
+            gone => SqlError {
+                message: format!("{error}; CASCADE has already dropped {}", gone.join(", ")),
+                ..error
+            },
+        })?;
         if dropped != name.as_str() {
             context.progress().notice(format!("drop cascades to {} {dropped}", definition.kind()));
         }
@@ -71,12 +78,47 @@ pub async fn drop(
     Ok(())
 }
 
-/// The views that read `name` directly. `by_name` adds those that only have the name in their query.
-pub(super) fn readers<'d>(definitions: &'d Definitions, name: &str, by_name: bool) -> Vec<&'d str> {
+/// The names of the definitions, and of the topics that a query means instead of a definition whose
+/// name differs only in case.
+async fn table_names(
+    context: &StatementContext,
+    definitions: &Definitions,
+) -> Result<BTreeSet<String>> {
+    let mut names: BTreeSet<String> = definitions.keys().cloned().collect();
+    let mut spellings = BTreeSet::new();
+    for definition in definitions.values() {
+        let query =
+            definition.view.as_ref().map(|it| &it.query).or(definition.plain_query.as_ref());
+        for table in query.and_then(|it| named_tables(it).ok()).unwrap_or_default() {
+            if find(definitions, &table).is_some_and(|(found, _)| *found != table.text) {
+                spellings.extend([table.text.to_lowercase(), table.text]);
+            }
+        }
+    }
+
+    for spelling in spellings {
+        let may_exist = match context.describe(&spelling).await {
+            // The view may read a topic that is hidden from this user.
+            Err(error) if error.kind == ErrorKind::Denied => true,
+            described => described?.is_some(),
+        };
+        names.extend(may_exist.then_some(spelling));
+    }
+    Ok(names)
+}
+
+/// The views that read `name` directly. With the [`table_names`], it adds those that only have the
+/// name in their query.
+pub(super) fn readers<'d>(
+    definitions: &'d Definitions,
+    name: &str,
+    names: Option<&BTreeSet<String>>,
+) -> Vec<&'d str> {
     let is_view = definitions.get(name).is_some_and(|it| it.view.is_some());
     let names_it = |query: &str| {
+        let Some(names) = names else { return false };
         let tables = named_tables(query).unwrap_or_default();
-        tables.iter().any(|it| find(definitions, it).is_some_and(|(found, _)| found == name))
+        tables.iter().any(|it| it.find(names.iter().map(String::as_str)) == Some(name))
     };
     // A view keeps the topic that a name had at its creation, also after that topic is renamed.
     let may_read_it = |view: &View| match definitions.get(name) {
@@ -88,22 +130,23 @@ pub(super) fn readers<'d>(definitions: &'d Definitions, name: &str, by_name: boo
         Some(view) => {
             let next = view.replacement.iter().flat_map(|it| it.view.tables.values());
             is_view && view.tables.values().chain(next).any(|table| table.topic == name)
-                || by_name && may_read_it(view) && names_it(&view.query)
+                || may_read_it(view) && names_it(&view.query)
         }
-        None => by_name && other.plain_query.as_deref().is_some_and(names_it),
+        None => other.plain_query.as_deref().is_some_and(names_it),
     };
     definitions.iter().filter(|(_, it)| reads(it)).map(|(reader, _)| reader.as_str()).collect()
 }
 
 fn add_after_readers<'d>(
     definitions: &'d Definitions,
+    names: &BTreeSet<String>,
     name: &'d str,
     seen: &mut BTreeSet<&'d str>,
     order: &mut Vec<&'d str>,
 ) {
     if seen.insert(name) {
-        for reader in readers(definitions, name, true) {
-            add_after_readers(definitions, reader, seen, order);
+        for reader in readers(definitions, name, Some(names)) {
+            add_after_readers(definitions, names, reader, seen, order);
         }
         order.push(name);
     }
@@ -215,6 +258,7 @@ mod tests {
             stream("of_similar", "select * from Orders", "Orders"),
         ]);
 
-        assert_eq!(readers(&definitions, "orders", true), ["reader"]);
+        let names = definitions.keys().cloned().collect();
+        assert_eq!(readers(&definitions, "orders", Some(&names)), ["reader"]);
     }
 }

@@ -1,11 +1,11 @@
-//! Checks that the user may do every step of `DROP`, before the first one stops the view.
+//! Checks that the user may do every step of `DROP` or `REBUILD`, before the first one stops the view.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::wire::Message as _;
 use keld_client::wire::messages::metadata_request::MetadataRequestTopic;
 use keld_client::wire::messages::{DescribeGroupsRequest, MetadataRequest};
-use keld_client::{ErrorCode, GroupId};
+use keld_client::{BrokerId, ErrorCode, GroupId};
 use keld_sql_engine::definitions::View;
 use keld_sql_engine::{ErrorKind, Result, SqlError, StatementContext};
 
@@ -26,7 +26,9 @@ impl Operation {
 
     fn denied(self, resource: &str) -> SqlError {
         ErrorKind::Denied
-            .error(format!("dropping or replacing the view needs {self:?} on {resource}"))
+            .error(format!(
+                "dropping, replacing or rebuilding the view needs {self:?} on {resource}"
+            ))
             .with_hint("the view has not been changed")
     }
 }
@@ -63,6 +65,39 @@ pub(super) async fn check(context: &StatementContext, output: &str, view: &View)
         }
     }
 
+    check_topics(context, coordinator, &needed).await
+}
+
+/// Fails unless the user may have the `consumers` of `stream` rebuilt, which a server does with its own
+/// credentials.
+pub(super) async fn check_consumers(
+    context: &StatementContext,
+    stream: &View,
+    consumers: &BTreeMap<&str, &View>,
+) -> Result<()> {
+    let mut needed = Vec::new();
+    for (&name, view) in consumers {
+        let next = view.replacement.iter().flat_map(|it| it.view.tables.values());
+        needed
+            .extend(view.tables.values().chain(next).map(|it| (it.topic.clone(), Operation::Read)));
+        needed.push((name.to_owned(), Operation::Write));
+        if !view.is_materialized {
+            needed.push((name.to_owned(), Operation::Delete));
+        }
+    }
+
+    let group = GroupId::new(stream.application.as_str());
+    check_topics(context, context.admin().group_coordinator(&group).await?, &needed).await
+}
+
+async fn check_topics(
+    context: &StatementContext,
+    broker: BrokerId,
+    needed: &[(String, Operation)],
+) -> Result<()> {
+    let client = context.client();
+    let timeout = client.config().request_timeout;
+
     let names: BTreeSet<&str> = needed.iter().map(|(name, _)| name.as_str()).collect();
     let topic = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
     let request = MetadataRequest {
@@ -72,7 +107,7 @@ pub(super) async fn check(context: &StatementContext, output: &str, view: &View)
         ..Default::default()
     };
     let version = MetadataRequest::LATEST_STABLE_VERSION;
-    for found in client.call_broker(coordinator, request, version, timeout).await?.topics {
+    for found in client.call_broker(broker, request, version, timeout).await?.topics {
         let name = found.name.as_ref().map_or("", |name| name.as_str());
         for (_, operation) in needed.iter().filter(|(topic, _)| topic == name) {
             let exists = found.error_code == ErrorCode::NONE;

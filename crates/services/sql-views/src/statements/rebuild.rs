@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{ClientError, Offset, TopicPartition};
-use keld_sql_engine::definitions::{self, View};
+use keld_sql_engine::definitions::{self, Definitions, View};
 use keld_sql_engine::statement::{Name, Query};
 use keld_sql_engine::table::{RowSource, TableSpec, Tables};
 use keld_sql_engine::types::ColumnType;
@@ -43,11 +43,15 @@ pub async fn rebuild(
 ) -> Result<()> {
     let (name, view) = find_view(context, kind, name).await?;
     drop_permissions::check(context, name, view).await?;
-    let has_readers = !readers(context.definitions().await?, name, false).is_empty();
+    let definitions = context.definitions().await?;
+    if !view.is_materialized {
+        drop_permissions::check_consumers(context, view, &consumers(definitions, name)).await?;
+    }
+    let has_readers = !readers(definitions, name, None).is_empty();
 
     let work = async {
-        let current = Stored::read(context, name).await?;
-        let mut draft = draft(session, context, &current, Retyping::AllColumns).await?;
+        let mut current = Stored::read(context, name).await?;
+        let mut draft = draft(session, context, &mut current, Retyping::AllColumns).await?;
         draft.may_change_columns = !has_readers;
         current.check_readable(&draft)?;
 
@@ -172,14 +176,15 @@ async fn with_source_changes(context: &StatementContext, old: &TableSpec) -> Res
     Ok(table)
 }
 
-/// The next incarnation of `current`, with the same query, options and evaluation rules.
+/// The next incarnation of `current`, with the same query, options and evaluation rules. A replacement
+/// that may have published its rows is completed first, so that the rebuild does not undo it.
 pub(super) async fn draft(
     session: &mut Session,
     context: &Arc<StatementContext>,
-    current: &Stored,
+    current: &mut Stored,
     how: Retyping,
 ) -> Result<Draft> {
-    let Stored { name, view, columns } = current;
+    let Stored { name, view, .. } = &*current;
     if let Some(command) = &view.paused_by {
         return Err(
             ErrorKind::Invalid.error(format!("{name} is paused until `{command}` has finished"))
@@ -187,6 +192,9 @@ pub(super) async fn draft(
     }
     let output_id = lineage::output_id(context, name, view).await?;
     let output_id = output_id.ok_or_else(|| lineage::lost_topic(name, view, name))?;
+
+    Box::pin(materialized::finish_publication(session, context, current)).await?;
+    let Stored { name, view, columns } = &*current;
     await_rebuilt_inputs(context, name).await?;
 
     let mut context = Arc::clone(context);
@@ -255,25 +263,76 @@ async fn rebuild_stream(
     current.view.rebuild.get_or_insert_with(|| "ALTER STREAM has asked for it".to_owned());
     current.write(context).await?;
 
+    let emptied = empty_stream(context, &current).await;
+    emptied.map_err(|error| {
+        error.with_hint(format!("{name} has stopped, and a server will finish the rebuild"))
+    })?;
+    current.check_unchanged(context).await?;
+    Stored { name, columns: draft.columns, view: draft.view }.write(context).await
+}
+
+async fn empty_stream(context: &StatementContext, stream: &Stored) -> Result<()> {
+    stop_consumers(context, stream).await?;
+    while has_members(context, &stream.view).await? {
+        pause(context).await;
+    }
+    context.await_transactions(&stream.name).await?;
+    delete_records(context, &stream.name, |range| range.end).await?;
+
+    // A view that was created or replaced in the meantime may have read the old records too.
+    stop_consumers(context, stream).await?;
+    delete_application(context, &stream.view).await
+}
+
+/// Asks for a rebuild of each query that consumes `stream`, including pending replacements.
+async fn stop_consumers(context: &StatementContext, stream: &Stored) -> Result<()> {
+    let name = stream.name.as_str();
     // Each rebuild has its own reason, so that a reader cannot finish an earlier one in its place.
-    let reason = format!("its input {name} ({}) was rebuilt", current.view.application);
+    let reason = Some(format!("its input {name} ({}) was rebuilt", stream.view.application));
+    let mark = |query: &mut View| {
+        if consumed_inputs(query).contains(name) {
+            query.rebuild.clone_from(&reason);
+        }
+    };
+
     for (other, definition) in definitions::read(context).await?.valid {
-        let Some(view) = definition.view.filter(|it| !it.is_dropped) else { continue };
-        if consumed_inputs(&view).contains(name.as_str()) {
-            let mut reader = Stored::read(context, &other).await?;
-            reader.view.rebuild = Some(reason.clone());
+        if !definition.view.is_some_and(|it| consumes(&it, name)) {
+            continue;
+        }
+        let mut reader = Stored::read(context, &other).await?;
+        let before = reader.view.clone();
+        mark(&mut reader.view);
+        if let Some(pending) = &mut reader.view.replacement {
+            mark(&mut pending.view);
+        }
+        if reader.view != before {
             reader.write(context).await?;
         }
     }
+    Ok(())
+}
 
-    while has_members(context, &current.view).await? {
-        pause(context).await;
+/// Whether the query of `view`, or its pending replacement, consumes `topic`.
+fn consumes(view: &View, topic: &str) -> bool {
+    let mut queries = std::iter::once(view).chain(view.replacement.as_ref().map(|it| &it.view));
+    !view.is_dropped && queries.any(|it| consumed_inputs(it).contains(topic))
+}
+
+/// The views that are rebuilt after the stream `name`, at any depth.
+fn consumers<'d>(definitions: &'d Definitions, name: &'d str) -> BTreeMap<&'d str, &'d View> {
+    let mut found = BTreeMap::new();
+    let mut streams = vec![name];
+    while let Some(stream) = streams.pop() {
+        for (other, definition) in definitions {
+            if let Some(view) = definition.view.as_ref().filter(|it| consumes(it, stream))
+                && found.insert(other.as_str(), view).is_none()
+                && !view.is_materialized
+            {
+                streams.push(other);
+            }
+        }
     }
-    context.await_transactions(&name).await?;
-    delete_records(context, &name, |range| range.end).await?;
-    delete_application(context, &current.view).await?;
-    current.check_unchanged(context).await?;
-    Stored { name, columns: draft.columns, view: draft.view }.write(context).await
+    found
 }
 
 async fn delete_records(

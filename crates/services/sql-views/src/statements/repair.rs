@@ -84,7 +84,7 @@ async fn rebuild_unasked(
     if !is_requested && let Some(obstacle) = obstacle(context, &current.view).await? {
         return Err(ErrorKind::Data.error(obstacle));
     }
-    let draft = rebuild::draft(session, context, &current, Retyping::KnownColumns).await?;
+    let draft = rebuild::draft(session, context, &mut current, Retyping::KnownColumns).await?;
     let changed_columns = |_: SqlError| ErrorKind::Data.error("its own columns would change");
     current.check_readable(&draft).map_err(changed_columns)?;
 

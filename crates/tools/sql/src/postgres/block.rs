@@ -3,6 +3,8 @@
 //! They cannot be undone, so waiting is what makes `ROLLBACK` true. Once one has had to run
 //! earlier, `ROLLBACK` fails and names it.
 
+use std::sync::atomic::Ordering;
+
 use keld_sql_engine::statement::{CursorCommand, Name, Statement};
 use keld_sql_engine::table::Tables;
 use keld_sql_engine::{ErrorKind, Result, Settings, SqlError};
@@ -157,10 +159,14 @@ impl Block {
 
         // It is noted first, because a canceled statement may have had its effect.
         let count = self.applied.len();
-        self.applied.extend(change_of(step).map(|(tag, name)| format!("{tag} {name}")));
+        let change = change_of(step).map(|(tag, name)| format!("{tag} {name}"));
+        self.applied.extend(change.clone());
         if let Err(error) = Box::pin(executor.execute(&context, step)).await {
             if !matches!(error.kind, ErrorKind::Canceled | ErrorKind::Cluster) {
                 self.applied.truncate(count);
+                if context.progress().has_changed_definition.load(Ordering::Relaxed) {
+                    self.applied.extend(change.map(|it| format!("a part of {it}")));
+                }
             }
             return Err(error);
         }

@@ -31,15 +31,17 @@ pub(in crate::statements) async fn replace(
     let memory = session.memory("CREATE OR REPLACE");
 
     match current.view.replacement.as_deref().cloned() {
-        Some(pending)
+        Some(mut pending)
             if is_same_query(&pending, &draft)
                 && !is_outdated(&current.view, &pending.view, &draft.view) =>
         {
+            // A server that continues a user's statement must not become the view's only owner.
+            pending.view.owners = draft.view.owners;
             return complete(context, current, pending, &memory).await.map(|_| ());
         }
         // The view's topic may already have its rows.
         Some(pending) if pending.is_publishing => {
-            current = complete(context, current, pending, &memory).await?;
+            finish_publication(session, context, &mut current).await?;
             current.check_readable(&draft)?;
         }
         _ => {
@@ -77,6 +79,23 @@ pub(in crate::statements) async fn replace(
     complete(context, current, pending, &memory).await.map(|_| ())
 }
 
+/// Completes the replacement of `current` if it is being published. The view keeps its owners, and a
+/// request to rebuild it.
+pub(in crate::statements) async fn finish_publication(
+    session: &mut Session,
+    context: &StatementContext,
+    current: &mut Stored,
+) -> Result<()> {
+    let pending = current.view.replacement.as_deref().filter(|it| it.is_publishing);
+    let Some(mut pending) = pending.cloned() else { return Ok(()) };
+    pending.view.owners.clone_from(&current.view.owners);
+    pending.view.rebuild = current.view.rebuild.clone().or(pending.view.rebuild);
+
+    let memory = session.memory("CREATE OR REPLACE");
+    *current = complete(context, current.clone(), pending, &memory).await?;
+    Ok(())
+}
+
 fn is_same_query(pending: &Replacement, draft: &Draft) -> bool {
     let (one, other) = (&pending.view, &draft.view);
     let format = |view: &View| view.output.map(|output| output.format);
@@ -86,10 +105,11 @@ fn is_same_query(pending: &Replacement, draft: &Draft) -> bool {
         && pending.columns == draft.columns
 }
 
-/// Whether a rebuild must not continue the backfill `pending`. That may have counted the deleted
+/// Whether the backfill `pending` must not be continued. It may have counted the deleted
 /// records of a rebuilt stream, which the stream writes again.
 fn is_outdated(current: &View, pending: &View, next: &View) -> bool {
-    current.rebuild.is_some() && pending.input_starts != next.input_starts
+    pending.rebuild.is_some()
+        || current.rebuild.is_some() && pending.input_starts != next.input_starts
 }
 
 /// Makes `pending`, which `current` has stored, the view's query. Returns the new definition.
