@@ -159,6 +159,11 @@ impl ErasureRound<'_> {
                 } else if self.rewrite(other, &segment, &request.offsets, request).await?.is_some()
                 {
                     let name = &other.topic;
+                    let config = self.remote.node_context.config();
+                    if !is_live && config.topics.purged_ids.contains(&id.to_string()) {
+                        outcome.waiting.push(format!("the deleted topic {name} is being purged"));
+                        break;
+                    }
                     outcome.blocked.push(match is_live {
                         true => format!(
                             "topic {name} shares the records' remote segments after a restore; \
@@ -217,6 +222,11 @@ impl ErasureRound<'_> {
         if request.is_clean(segment.id) {
             return Ok(None);
         }
+        // A cluster that may not upload would otherwise download the segment in every round.
+        if request.is_retry(segment.id) && owner.id == self.partition.id {
+            self.remote.store.may_upload().await?;
+        }
+
         let manifest = self.get(segment.key(owner, ObjectKind::Manifest), None).await?;
         let manifest = Manifest::parse(&manifest)?;
         let file = self.scratch_file().await?;
@@ -240,7 +250,7 @@ impl ErasureRound<'_> {
             (eraser, written) =
                 env.block("erase", filter).await.ok_or(TaskError::Interrupted)??;
             read = chunk.original.end;
-            request.add_bytes(chunk.stored.end - chunk.stored.start);
+            request.note_download(segment.id, chunk.stored.end);
         }
         let Some(erased) = eraser.finish()? else {
             request.mark_clean(segment.id);

@@ -21,6 +21,8 @@ pub(crate) struct RemoteErasure {
 struct Progress {
     /// The segments that are known to have no listed record.
     clean: BTreeSet<Uuid>,
+    /// The stored bytes of each other segment that any attempt has downloaded.
+    downloaded: BTreeMap<Uuid, u64>,
     bytes: u64,
     outcome: Option<RemoteOutcome>,
 }
@@ -78,8 +80,18 @@ impl RemoteErasure {
         locked(&self.progress).outcome = Some(outcome);
     }
 
-    pub(super) fn add_bytes(&self, bytes: u64) {
-        locked(&self.progress).bytes += bytes;
+    /// Counts the download of `segment` up to the byte `end`. A repeated download is no progress,
+    /// or the command would never time out while uploads fail.
+    pub(super) fn note_download(&self, segment: Uuid, end: u64) {
+        let progress = &mut *locked(&self.progress);
+        let downloaded = progress.downloaded.entry(segment).or_default();
+        progress.bytes += end.saturating_sub(*downloaded);
+        *downloaded = end.max(*downloaded);
+    }
+
+    /// Whether an earlier attempt has failed after it began to download `segment`.
+    pub(super) fn is_retry(&self, segment: Uuid) -> bool {
+        locked(&self.progress).downloaded.contains_key(&segment)
     }
 
     pub(super) fn is_clean(&self, segment: Uuid) -> bool {
@@ -87,6 +99,27 @@ impl RemoteErasure {
     }
 
     pub(super) fn mark_clean(&self, segment: Uuid) {
-        locked(&self.progress).clean.insert(segment);
+        let mut progress = locked(&self.progress);
+        progress.downloaded.remove(&segment);
+        progress.clean.insert(segment);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_download_is_no_progress() {
+        let request = RemoteErasure {
+            offsets: Arc::default(),
+            includes_deleted: false,
+            progress: Mutex::default(),
+        };
+        let counted = [10, 20, 10, 20, 25].map(|end| {
+            request.note_download(Uuid::ZERO, end);
+            request.take_bytes()
+        });
+        assert_eq!(counted, [10, 10, 0, 0, 5]);
     }
 }
