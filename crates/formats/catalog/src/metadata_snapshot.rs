@@ -68,6 +68,9 @@ pub enum Storage {
 /// ends.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeletedTopic {
+    /// The topic's last name. Empty if an earlier release deleted it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
     /// The topic's id.
     pub id: Id,
     /// The number of partitions.

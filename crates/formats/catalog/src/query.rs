@@ -34,6 +34,8 @@ pub enum CatalogQuery {
     Versions(Vec<(String, Id)>),
     /// Asks for the directories of the deleted copies and sources of these topics.
     RelatedBackups(Vec<Id>),
+    /// Asks for this cluster's deleted topics that still have objects, and are not purged.
+    DeletedTopics,
     /// Asks the broker to write its pending restore catalog updates to the object store now.
     Flush,
     /// Asks the broker to roll and upload the tiered partitions that it leads, and to wait for that.
@@ -75,6 +77,9 @@ pub enum CatalogResponse {
     Versions(Vec<DirectoryVersions>),
     /// The locations of the directories, in response to a `RelatedBackups` query.
     RelatedBackups(Vec<String>),
+    /// The last name and the IDs of each topic, newest ID first, in response to a `DeletedTopics`
+    /// query.
+    DeletedTopics(Vec<(String, Vec<Id>)>),
     /// A restore catalog query that returns no data has succeeded.
     Done,
     /// The broker has not finished the restore catalog query yet. The client should repeat the

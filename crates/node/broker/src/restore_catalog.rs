@@ -131,6 +131,7 @@ impl Catalog {
             | CatalogQuery::Plan(_)
             | CatalogQuery::Versions(_)
             | CatalogQuery::RelatedBackups(_)
+            | CatalogQuery::DeletedTopics
             | CatalogQuery::Flush
             | CatalogQuery::Upload
             | CatalogQuery::Audit
@@ -165,6 +166,11 @@ impl Catalog {
                 return related_backups::query(parts, &topics)
                     .await
                     .map(CatalogResponse::RelatedBackups);
+            }
+            CatalogQuery::DeletedTopics => {
+                return related_backups::deleted_topics(parts)
+                    .await
+                    .map(CatalogResponse::DeletedTopics);
             }
             CatalogQuery::Versions(topics) => {
                 return version_query::count(parts, &topics).await.map(CatalogResponse::Versions);

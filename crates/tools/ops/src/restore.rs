@@ -9,7 +9,7 @@ mod catalog_queries;
 mod report;
 mod request;
 
-pub(crate) use catalog_queries::{check_owner, related_backups, versions};
+pub(crate) use catalog_queries::{check_owner, deleted_topics, related_backups, versions};
 pub use catalog_queries::{claim_store, flush, flush_catalog, sources, take_over};
 pub use report::{PartitionReport, RestoreReport, TopicReport, TopicState};
 pub use request::RestoreRequest;

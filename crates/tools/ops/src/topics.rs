@@ -13,6 +13,7 @@ mod polling;
 pub mod relations;
 pub mod rename;
 pub mod repartition;
+mod stored_topics;
 mod system_topics;
 pub mod tiering;
 mod topic_id_agreement;

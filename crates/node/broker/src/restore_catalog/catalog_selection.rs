@@ -207,6 +207,10 @@ fn not_found(parts: &CatalogParts, request: &PlanRequest, all: &[CatalogVersions
         (_, at_ms) => {
             let then = if at_ms.is_some() { " at that time" } else { "" };
             let hint = match all.iter().all(is_own) {
+                _ if at_ms.is_some() => {
+                    "use the name that the topic had then, before any rename; `keld restore --at \
+                     TIME --dry-run --skip-existing` shows the topics"
+                }
                 true => {
                     "check the name; for a topic of a lost cluster, also check that \
                      keld.remote.location has its bucket and prefix"

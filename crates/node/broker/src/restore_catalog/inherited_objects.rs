@@ -66,6 +66,11 @@ impl InheritedObjects<'_> {
                     "{location}, the backup of a deleted copy or source of this topic"
                 ));
             }
+            for location in related_backups::namesakes(self.parts, self.history, id).await? {
+                outcome.unsearched.push(format!(
+                    "{location}, the backup of a deleted topic of this name; add --purge-deleted"
+                ));
+            }
         }
 
         // The IDs do not show whether an earlier release has copied one of these.

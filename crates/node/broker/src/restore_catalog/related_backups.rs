@@ -1,19 +1,126 @@
-//! Finds the objects of deleted topics that a copy connects with a given one. They can outlast the
-//! brokers' record of the deletion (`docs/design/topic-history.md`).
+//! Finds the objects of deleted topics that a copy, a restore or a name connects with a given one.
+//! They can outlast the brokers' record of the deletion (`docs/design/topic-history.md`).
 
 use super::broker_handles::CatalogParts;
+use super::copy_objects;
 use super::object_io::store_problem;
 use super::stored_history::StoredHistory;
 use keld_catalog::{Id, Problem, object_keys};
+use keld_links::RelatedTopic;
 use keld_object_store::ObjectStore;
-use keld_types::TopicId;
-use std::collections::BTreeSet;
+use keld_types::{PartitionIndex, TopicId};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Answers the query of a purge of `topics`.
 pub(super) async fn query(parts: &CatalogParts, topics: &[Id]) -> Result<Vec<String>, Problem> {
+    if parts.catalog_id().is_none() {
+        return Ok(Vec::new());
+    }
     let history = StoredHistory::read(parts, parts.store()).await?;
     let topics: Vec<TopicId> = topics.iter().copied().map(Id::topic_id).collect();
-    locations(parts, &history, &topics).await
+    let mut found = locations(parts, &history, &topics).await?;
+    found.extend(unpurged(parts, &history, &topics).await?);
+    found.sort_unstable();
+    found.dedup();
+    Ok(found)
+}
+
+/// Answers the query for the deleted topics that a purge can still remove from the store.
+pub(super) async fn deleted_topics(
+    parts: &CatalogParts,
+) -> Result<Vec<(String, Vec<Id>)>, Problem> {
+    if parts.catalog_id().is_none() {
+        return Ok(Vec::new());
+    }
+    let history = StoredHistory::read(parts, parts.store()).await?;
+    let topics = history.deleted_topics(parts).into_iter();
+    Ok(topics.map(|(name, ids)| (name, ids.into_iter().map(Id::from).collect())).collect())
+}
+
+/// The directories of the deleted topics that had the name of the live `topic`, apart from its sources.
+pub(super) async fn namesakes(
+    parts: &CatalogParts,
+    history: &StoredHistory,
+    topic: TopicId,
+) -> Result<Vec<String>, Problem> {
+    let name = parts.node_context.image().topic_by_id(topic).map(|it| it.name.to_string());
+    let deleted = history.deleted_topics(parts).into_iter();
+    let mut ids: BTreeSet<TopicId> =
+        deleted.filter(|it| Some(&it.0) == name.as_ref()).flat_map(|it| it.1).collect();
+    for source in history.topics.ancestors(topic) {
+        ids.remove(&source.id);
+    }
+    locations_of(parts, history, &ids).await
+}
+
+/// The directories that a purge of `topics` leaves of their sources, of the deleted topics that were
+/// restored from those, and of a lost cluster's deleted topics with the same names.
+async fn unpurged(
+    parts: &CatalogParts,
+    history: &StoredHistory,
+    topics: &[TopicId],
+) -> Result<Vec<String>, Problem> {
+    let image = parts.node_context.image();
+    let mut purged = history.purged_ids(parts);
+    let mut sources: BTreeMap<TopicId, Vec<RelatedTopic>> = BTreeMap::new();
+    for topic in topics {
+        purged.insert(*topic);
+        purged.extend(history.topics.earlier_ids(*topic));
+        for source in history.topics.ancestors(*topic) {
+            sources.entry(source.id).or_default().push(source);
+        }
+    }
+
+    let mut ids = history.abandoned(parts);
+    ids.retain(|id| {
+        let mut live = topics.iter().filter_map(|topic| image.topic_by_id(*topic));
+        live.any(|topic| history.had_name(*id, &topic.name))
+    });
+    for id in sources.keys().chain(topics) {
+        ids.insert(*id);
+        ids.extend(history.descendants(*id).iter().map(|it| it.id));
+    }
+    ids.retain(|id| !purged.contains(id) && history.live_name(&image, *id).is_none());
+
+    for (id, restores) in &sources {
+        if ids.contains(id) && !has_unrestored(parts.store(), history, *id, restores).await? {
+            ids.remove(id);
+        }
+    }
+    locations_of(parts, history, &ids).await
+}
+
+/// Whether the topic `source` has a copy or a segment that none of its `restores` covers.
+async fn has_unrestored(
+    store: &dyn ObjectStore,
+    history: &StoredHistory,
+    source: TopicId,
+    restores: &[RelatedTopic],
+) -> Result<bool, Problem> {
+    for index in partitions(store, &format!("{}/{source}", object_keys::COPIES)).await? {
+        let chunks = copy_objects::list(store, (source.into(), index)).await?;
+        if !restores.iter().any(|it| history.is_restored_whole(it, index, &chunks)) {
+            return Ok(true);
+        }
+    }
+
+    let Some(name) = history.tiered.get(&source) else { return Ok(false) };
+    for index in partitions(store, &format!("{name}-{source}")).await? {
+        let end = restores.iter().map(|it| it.common_end(PartitionIndex::new(index)).get()).max();
+        let objects =
+            store.list(&format!("{name}-{source}/{index}"), "").await.map_err(store_problem)?;
+        // An object's name begins with the first offset of its segment.
+        let mut starts = objects.iter().map(|it| it.name.split_once('-')?.0.parse::<i64>().ok());
+        if starts.any(|start| start >= end) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn partitions(store: &dyn ObjectStore, topic_directory: &str) -> Result<Vec<i32>, Problem> {
+    let names = store.list_directories(topic_directory).await.map_err(store_problem)?;
+    Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
 }
 
 /// The directories of the deleted copies and sources of `topics`. Leaves out those that only renames,
@@ -34,19 +141,32 @@ pub(super) async fn locations(
     }
 
     let image = parts.node_context.image();
-    let mut directories = Vec::new();
-    directories.extend(history.tiered.iter().map(|(id, name)| (*id, format!("{name}-{id}"))));
-    directories
-        .extend(history.copied.iter().map(|id| (*id, format!("{}/{id}", object_keys::COPIES))));
-    directories.retain(|(id, _)| {
+    let mut ids: BTreeSet<TopicId> =
+        history.tiered.keys().chain(&history.copied).copied().collect();
+    ids.retain(|id| {
         let mut users = history.descendants(*id).iter().map(|it| it.id).chain([*id]);
         !own_ids.contains(id)
             && users.all(|user| image.topic_by_id(user).is_none())
             && !history.topics.families(*id).is_disjoint(&families)
     });
+    locations_of(parts, history, &ids).await
+}
+
+/// The directories in which the topics `ids` have objects.
+async fn locations_of(
+    parts: &CatalogParts,
+    history: &StoredHistory,
+    ids: &BTreeSet<TopicId>,
+) -> Result<Vec<String>, Problem> {
+    let mut directories = Vec::new();
+    for id in ids {
+        directories.extend(history.tiered.get(id).map(|name| format!("{name}-{id}")));
+        directories
+            .extend(history.copied.get(id).map(|id| format!("{}/{id}", object_keys::COPIES)));
+    }
 
     let mut locations = Vec::new();
-    for (_, directory) in directories {
+    for directory in directories {
         if has_objects(parts.store(), &directory).await? {
             locations.push(parts.store().location(&directory));
         }
@@ -55,7 +175,7 @@ pub(super) async fn locations(
 }
 
 async fn has_objects(store: &dyn ObjectStore, topic_directory: &str) -> Result<bool, Problem> {
-    for partition in store.list_directories(topic_directory).await.map_err(store_problem)? {
+    for partition in partitions(store, topic_directory).await? {
         let directory = format!("{topic_directory}/{partition}");
         if !store.list(&directory, "").await.map_err(store_problem)?.is_empty() {
             return Ok(true);

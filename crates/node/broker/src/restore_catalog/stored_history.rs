@@ -29,6 +29,10 @@ pub(crate) struct StoredHistory {
     foreign_marks: PartitionMarks,
     /// The live topics of every catalog and of this cluster, and the deleted ones of its own catalog.
     tracked: BTreeSet<TopicId>,
+    /// The names of this cluster's live and deleted topics that can have objects.
+    own_names: BTreeMap<TopicId, String>,
+    /// The names of the deleted topics of every catalog.
+    deleted_names: BTreeMap<TopicId, String>,
 }
 
 impl StoredHistory {
@@ -36,7 +40,7 @@ impl StoredHistory {
         parts: &CatalogParts,
         store: &dyn ObjectStore,
     ) -> Result<Self, Problem> {
-        let mut history = Self::default();
+        let mut history = Self { own_names: parts.remote.topic_names(), ..Self::default() };
         let directories = store.list_directories("").await.map_err(store_problem)?;
         history.tiered.extend(
             directories.iter().filter_map(|it| parse_directory(it)).map(|(name, id)| (id, name)),
@@ -52,7 +56,14 @@ impl StoredHistory {
             if let Some(metadata) = newest(store, &object_keys::metadata(catalog)).await? {
                 history.add_catalog(&metadata);
                 history.tracked.extend(metadata.topics.iter().map(|it| it.id.topic_id()));
+                let deleted =
+                    metadata.deleted_topics.iter().map(|it| (it.id.topic_id(), it.name.clone()));
+                history.deleted_names.extend(deleted.clone());
                 if Some(catalog) == parts.catalog_id() {
+                    // The catalog can be a moment behind a deletion.
+                    let copied = metadata.topics.iter().filter(|it| it.storage == Storage::Copied);
+                    history.own_names.extend(copied.map(|it| (it.id.topic_id(), it.name.clone())));
+                    history.own_names.extend(deleted.filter(|(_, name)| !name.is_empty()));
                     history
                         .tracked
                         .extend(metadata.deleted_topics.iter().map(|it| it.id.topic_id()));
@@ -104,6 +115,43 @@ impl StoredHistory {
             .filter(|id| {
                 !is_tracked(*id) && !self.descendants(*id).iter().any(|it| is_tracked(it.id))
             })
+            .collect()
+    }
+
+    /// Whether the store shows that the deleted topic `id` had this `name`.
+    pub(super) fn had_name(&self, id: TopicId, name: &TopicName) -> bool {
+        self.tiered.get(&id) == Some(name)
+            || self.deleted_names.get(&id).is_some_and(|it| it == name.as_str())
+    }
+
+    /// The purged IDs, and those that their topics had before.
+    pub(super) fn purged_ids(&self, parts: &CatalogParts) -> BTreeSet<TopicId> {
+        let config = parts.node_context.config();
+        let listed = config.topics.purged_ids.iter().filter_map(|id| id.parse().ok());
+        listed
+            .map(TopicId::new)
+            .flat_map(|id| self.topics.earlier_ids(id).into_iter().chain([id]))
+            .collect()
+    }
+
+    /// The last name and the IDs, newest first, of each topic that this cluster has deleted but not
+    /// purged. With a deletion delay, their objects outlast the brokers' record of the deletion.
+    pub(super) fn deleted_topics(&self, parts: &CatalogParts) -> Vec<(String, Vec<TopicId>)> {
+        let mut history = self.topics.clone();
+        for id in self.own_names.keys() {
+            history.add_id(*id);
+        }
+
+        // An ID that a rename or an undelete has replaced belongs to the later topic.
+        let image = parts.node_context.image();
+        let known = image.topics.values().map(|it| it.id).chain(self.own_names.keys().copied());
+        let mut excluded = self.purged_ids(parts);
+        excluded.extend(known.flat_map(|id| history.earlier_ids(id)));
+        excluded.extend(image.topics.values().map(|it| it.id));
+
+        let deleted = self.own_names.iter().filter(|(id, _)| !excluded.contains(id));
+        deleted
+            .map(|(id, name)| (name.clone(), [vec![*id], history.earlier_ids(*id)].concat()))
             .collect()
     }
 

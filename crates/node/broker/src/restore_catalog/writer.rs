@@ -382,6 +382,7 @@ impl Writer {
             let own_ms = topic.delete_grace_ms.max(node.catalog.interval_ms);
             let grace_ms = expiry.of_cluster(Limit::DeletedTopicsMs, own_ms);
             DeletedTopic {
+                name: topic.name.clone(),
                 id: topic.id,
                 origins: topic.configs.get(REMOTE_ORIGIN).cloned().unwrap_or_default(),
                 keeps_source: Origins::of(Some(&topic.configs))

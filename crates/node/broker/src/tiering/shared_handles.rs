@@ -148,6 +148,14 @@ impl RemoteStorage {
         directories
     }
 
+    /// The names of the live and the deleted topics that have segments.
+    pub(crate) fn topic_names(&self) -> BTreeMap<TopicId, String> {
+        self.metadata.with_state(|state| {
+            let entries = state.partitions().filter(|it| !it.segments.is_empty());
+            entries.map(|it| (it.partition.id.topic_id, it.partition.topic.to_string())).collect()
+        })
+    }
+
     /// Reports why `part` is not up to date in the store, or with `None` that it is.
     pub(crate) fn report_backup(&self, part: BackupPart, problem: Option<String>) {
         let slot = FaultSlot::Store(match part {

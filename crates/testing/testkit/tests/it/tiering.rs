@@ -8,5 +8,6 @@ mod fixture;
 mod history;
 mod kafka_interop;
 mod lifecycle;
+mod purge;
 mod restore;
 mod status_output;

@@ -57,6 +57,18 @@ pub(crate) async fn related_backups(
     }
 }
 
+/// Lists the last name and the IDs, newest first, of each deleted topic that is still in the store.
+pub(crate) async fn deleted_topics(
+    admin: &Admin,
+    broker: BrokerId,
+    monitor: &mut dyn Monitor,
+) -> Result<Vec<(String, Vec<Id>)>, Failure> {
+    match ask_if_known(admin, broker, &CatalogQuery::DeletedTopics, monitor).await? {
+        Some(CatalogResponse::DeletedTopics(topics)) => Ok(topics),
+        _other => Err(Failure::failed(format!("broker {broker} runs an earlier version"))),
+    }
+}
+
 /// Fails unless the cluster of `broker` owns the store's prefix.
 pub(crate) async fn check_owner(
     admin: &Admin,

@@ -32,7 +32,7 @@ pub async fn describe(
     let store = status.store?;
     let location = store.location;
 
-    // The query would claim a store that is not in use, and wait for one that is down.
+    // `check_owner` would claim a store that is not in use, and wait for one that is down.
     let is_used = store.restore_point.is_some() || !status.partitions.is_empty();
     let is_up = store.fault.is_none();
     let obstacle = match store.fault {
@@ -47,7 +47,7 @@ pub async fn describe(
     let topics: Vec<(String, Id)> =
         scope.topics.iter().map(|(name, id)| (name.clone(), Id::from(*id))).collect();
     let obstacle = match obstacle {
-        None if is_used && is_up => related_backups(admin, broker, &topics, monitor).await,
+        None if is_up => related_backups(admin, broker, &topics, monitor).await,
         other => other,
     };
     let warning = obstacle

@@ -187,11 +187,12 @@ pub async fn list(admin: &Admin) -> Result<Partial<Vec<KeptTopic>>, Failure> {
 }
 
 /// Deletes the topics `names` and erases their records at once. Also erases earlier topics of those
-/// names that are still in their grace period, and their `sources`.
+/// names that are still in their grace period or only `stored` in the bucket, and their `sources`.
 pub async fn purge(
     admin: &Admin,
     names: &[TopicName],
     sources: &[RenamedSource],
+    stored: &[(String, TopicId)],
     if_exists: bool,
 ) -> Result<Partial<Vec<DeletedTopic>>, Failure> {
     let responses = query(admin, None).await?;
@@ -201,6 +202,8 @@ pub async fn purge(
     let is_named = |name: &str| names.iter().any(|named| named.as_str() == name);
     let mut kept = responses.topics_by_successor(sources);
     kept.retain(|it| is_named(&it.topic));
+    let stored = stored.iter().map(|(name, id)| (name.clone(), id.to_string()));
+    let kept: Vec<_> = kept.into_iter().map(|it| (it.topic, it.id)).chain(stored).collect();
     let mut live = admin.list_topics(true).await?;
     live.retain(|topic| is_named(topic.name.as_str()));
     if live.len() + kept.len() > PURGE_TOPICS_MAX {
@@ -210,8 +213,8 @@ pub async fn purge(
         .with_hint("name fewer topics"));
     }
     let mut history = TopicHistory::default();
-    for topic in &kept {
-        add_kept(admin, &mut history, &topic.id).await?;
+    for (_, id) in &kept {
+        add_kept(admin, &mut history, id).await?;
     }
     let ids = live.iter().map(|it| (resource(&it.name), it.id)).collect();
     let hidden = add_live(admin, &mut history, &ids).await?;
@@ -233,7 +236,7 @@ pub async fn purge(
         update_catalog(admin, *writer).await;
     }
     let is_only_kept = |name: &&TopicName| {
-        kept.iter().any(|it| it.topic == name.as_str()) && live.iter().all(|it| it.name != **name)
+        kept.iter().any(|it| it.0 == name.as_str()) && live.iter().all(|it| it.name != **name)
     };
     let (only_kept, to_delete): (Vec<_>, Vec<_>) = names.iter().partition(is_only_kept);
     let to_delete: Vec<TopicName> = to_delete.into_iter().cloned().collect();
@@ -278,7 +281,7 @@ pub async fn purge(
         }
     }
     let ids = live.iter().map(|it| (it.name.as_str(), it.id.to_string()));
-    let ids = ids.chain(kept.iter().map(|it| (it.topic.as_str(), it.id.clone())));
+    let ids = ids.chain(kept.iter().map(|(name, id)| (name.as_str(), id.clone())));
     let ids = ids.filter(|(name, _)| deleted.report.iter().any(|it| it.topic == *name));
     let ids = with_earlier_ids(&history, ids.map(|(_, id)| id));
     if !ids.is_empty() {
@@ -361,9 +364,13 @@ async fn may_exist_unseen(admin: &Admin, name: &TopicName) -> Result<bool, Failu
     Ok(is_unknown || topics.any(|topic| !topic.partitions.is_empty()))
 }
 
-/// Purges the deleted topics named `name`, and leaves a live topic of that name alone. Returns
-/// whether there were any.
-pub(super) async fn purge_kept(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {
+/// Purges the deleted topics named `name`, with those that are only `stored` in the bucket. Leaves a
+/// live topic of that name alone. Returns whether there were any.
+pub(super) async fn purge_kept(
+    admin: &Admin,
+    name: &TopicName,
+    stored: &[(String, TopicId)],
+) -> Result<bool, Failure> {
     let kept = query(admin, None).await?.topics().into_iter();
     let kept = kept.filter(|it| it.topic == name.as_str() && !it.is_undeleted);
     let ids: Vec<String> = kept.map(|it| it.id).collect();
@@ -371,7 +378,8 @@ pub(super) async fn purge_kept(admin: &Admin, name: &TopicName) -> Result<bool, 
     for id in &ids {
         add_kept(admin, &mut history, id).await?;
     }
-    let ids = with_earlier_ids(&history, ids);
+    let stored = stored.iter().map(|(_, id)| id.to_string());
+    let ids = with_earlier_ids(&history, ids.into_iter().chain(stored));
     if ids.is_empty() {
         return Ok(false);
     }

@@ -23,11 +23,12 @@ use serde::Serialize;
 pub use self::change_events::ErasedRows;
 use self::change_events::LastOffsets;
 use self::confirmation::Brokers;
+pub use self::confirmation::mirror_links;
 use self::remaining_copies::RemainingCopies;
 use self::scan::{Matches, Scanner};
 pub use self::views::{CurrentRows, ViewCleaning, ViewErasure};
 use super::write_fence::replacement;
-use super::{deleted, is_system_topic, write_fence};
+use super::{deleted, is_system_topic, stored_topics, write_fence};
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::Monitor;
@@ -261,7 +262,9 @@ impl ErasePlan {
         // No tombstone is written for an erasure that the controller would refuse.
         alter(admin, &topic, lists.iter().take(1).map(set).collect(), true).await?;
 
-        if options.purges_deleted && deleted::purge_kept(admin, &topic).await? {
+        if options.purges_deleted
+            && Box::pin(stored_topics::purge_deleted(admin, &topic, monitor)).await?
+        {
             let objects = "the purged topics' objects in the bucket, if they have any: the \
                            brokers delete them in the background";
             report.not_covered.push(objects.to_owned());

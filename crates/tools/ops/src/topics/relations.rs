@@ -5,13 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{Admin, ConfigOperation, ConfigResource};
 use keld_config::WRITE_FENCE;
-use keld_links::{Lineage, Origins, REMOTE_ORIGIN, TopicFamily, TopicHistory};
+use keld_links::{
+    Lineage, MIRROR_SOURCE_ID, MirrorOptions, Origins, REMOTE_ORIGIN, TopicFamily, TopicHistory,
+};
 use keld_types::{TopicId, TopicName};
 
 use super::copy::{self, resource};
 use super::deleted::{self, RenamedSource};
+use super::stored_topics;
 use super::write_fence::{self, cutover_reason, replacement};
 use crate::command_error::{Failure, Outcome};
+use crate::progress_reporter::Monitor;
 
 /// The most deleted topics whose options are read, besides the sources of renames. Each takes a
 /// request per broker.
@@ -26,6 +30,8 @@ pub struct PurgeScope {
     pub warnings: Vec<String>,
     /// The names and IDs of all purged topics.
     pub(super) topics: Vec<(String, TopicId)>,
+    /// The names and IDs of the purged topics that only the object store still has.
+    pub stored: Vec<(String, TopicId)>,
 }
 
 /// The live and the deleted topics of a cluster, as far as the user may see them.
@@ -46,8 +52,21 @@ struct KnownTopic {
 
 impl PurgeScope {
     /// Call it before the purge of `names`.
-    pub async fn read(admin: &Admin, names: &[TopicName]) -> Result<Self, Failure> {
-        Ok(Box::pin(Relations::read(admin)).await?.purge_scope(names))
+    pub async fn read(
+        admin: &Admin,
+        names: &[TopicName],
+        monitor: &mut dyn Monitor,
+    ) -> Result<Self, Failure> {
+        let mut scope = Box::pin(Relations::read(admin)).await?.purge_scope(names);
+        match Box::pin(stored_topics::list(admin, names, monitor)).await {
+            Ok(stored) => scope.stored = stored,
+            Err(failure) => scope.warnings.push(format!(
+                "warning: cannot search the object store for deleted topics of the same name: {}",
+                failure.message()
+            )),
+        }
+        scope.topics.extend_from_slice(&scope.stored);
+        Ok(scope)
     }
 }
 
@@ -86,7 +105,7 @@ impl Relations {
     /// Leaves out the deleted topics if they cannot be listed, which an erasure reports by itself.
     pub(super) async fn read(admin: &Admin) -> Result<Self, Failure> {
         let mut relations = Self::default();
-        for topic in live_topics(admin, &[WRITE_FENCE, REMOTE_ORIGIN]).await? {
+        for topic in live_topics(admin, &[WRITE_FENCE, REMOTE_ORIGIN, MIRROR_SOURCE_ID]).await? {
             relations.add(topic);
         }
 
@@ -169,7 +188,7 @@ impl Relations {
                  restore, and was not purged"
             )
         });
-        PurgeScope { sources, warnings: warnings.collect(), topics }
+        PurgeScope { sources, warnings: warnings.collect(), topics, stored: Vec::new() }
     }
 
     /// The deleted topics that renames by copying have turned into `topic`, newest first.
@@ -193,8 +212,7 @@ impl Relations {
 
     /// The topics of other names that any chain of copies and restores connects with `names`.
     fn holders(&self, names: &[&str]) -> Vec<&KnownTopic> {
-        let mut others: Vec<_> =
-            self.topics.iter().map(|it| (it, self.history.families(it.id))).collect();
+        let mut others: Vec<_> = self.topics.iter().map(|it| (it, self.families(it))).collect();
         let mut pending: Vec<_> =
             others.extract_if(.., |(it, _)| names.contains(&it.name.as_str())).collect();
 
@@ -211,6 +229,14 @@ impl Relations {
         holders.retain(|it| !names.contains(&it.name.as_str()));
         holders.extend(others.into_iter().map(|it| it.0).filter(|it| self.has_unknown_target(it)));
         holders
+    }
+
+    /// A link keeps the old mirror when its source is renamed, so the source's family counts too.
+    fn families(&self, topic: &KnownTopic) -> BTreeSet<TopicFamily> {
+        let source = MirrorOptions::of(Some(&topic.configs)).source_id;
+        let mut families = self.history.families(topic.id);
+        families.extend(source.filter(|id| *id != TopicId::ZERO).map(TopicFamily::of));
+        families
     }
 
     /// Whether the deleted `topic` was copied to a topic without a lineage, which can be any.
@@ -283,6 +309,23 @@ mod tests {
         assert!(relations.deleted_partners("unrelated").is_empty());
         relations.create("old-release", None, &[RENAMED]);
         assert_eq!(Vec::from_iter(relations.deleted_partners("unrelated")), ["old-release"]);
+    }
+
+    #[test]
+    fn the_mirrors_of_a_renamed_source_are_partners() {
+        let source = TopicId::new(Uuid::from_parts(99, 99 << 48));
+        let mut relations = Relations::default();
+        for (name, id) in [
+            ("a", source),
+            ("b", source.after_rename()),
+            ("c", TopicId::ZERO),
+            ("d", TopicId::ZERO),
+        ] {
+            relations.create(name, None, &[(MIRROR_SOURCE_ID, &id.to_string())]);
+        }
+
+        assert_eq!(Vec::from_iter(relations.live_partners("b")), ["a"]);
+        assert!(relations.live_partners("c").is_empty());
     }
 
     #[test]

@@ -10,11 +10,11 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
-const TOPICS: [(&str, &str); 2] =
+pub(super) const TOPICS: [(&str, &str); 2] =
     [("orders", "remote.storage.enable=true"), ("people", "cleanup.policy=compact")];
 
 /// Produces the values `TOPIC=N;` with the keys N.
-fn write(broker: &str, topic: &str, numbers: Range<u32>) {
+pub(super) fn write(broker: &str, topic: &str, numbers: Range<u32>) {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let lines: Vec<String> = numbers.map(|number| format!("{number}:{topic}={number};")).collect();
     std::fs::write(file.path(), lines.join("\n")).expect("written");
@@ -22,17 +22,17 @@ fn write(broker: &str, topic: &str, numbers: Range<u32>) {
 }
 
 /// Stores everything, and returns the time of the catalog's update.
-fn upload(broker: &str) -> i64 {
+pub(super) fn upload(broker: &str) -> i64 {
     eventually("the store is flushed", || try_keld(broker, "restore --flush"));
     flush(broker)
 }
 
-fn count(broker: &str, topic: &str) -> usize {
+pub(super) fn count(broker: &str, topic: &str) -> usize {
     keld(broker, &format!("consume {topic} -o beginning -e")).matches(';').count()
 }
 
 #[track_caller]
-fn await_absent(store: &Path, text: &str) {
+pub(super) fn await_absent(store: &Path, text: &str) {
     eventually("the records leave the store", || {
         let files = traces(store, text);
         ensure!(files.is_empty(), "{files:?}");

@@ -69,18 +69,27 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
     let admin = connect.admin(env)?;
     let mut remainders = Vec::new();
     let mut sources = Vec::new();
-    if purge {
-        let scope = relations::PurgeScope::read(&admin, &names).await?;
+    let deleted = if purge {
         let mut monitor = TerminalMonitor::new(terminal, env);
+        let scope = relations::PurgeScope::read(&admin, &names, &mut monitor).await?;
         remainders.extend(bucket_versions::describe(&admin, &scope, &mut monitor).await);
+        for name in &names {
+            for link in Box::pin(topics::erase::mirror_links(&admin, name)).await {
+                remainders.push(format!(
+                    "warning: link {link} of another cluster has a mirror of {name}; purge it there too"
+                ));
+            }
+        }
+
+        let deleted =
+            deleted::purge(&admin, &names, &scope.sources, &scope.stored, if_exists).await?;
         remainders.extend(scope.warnings);
         sources = scope.sources;
-    }
-
-    let deleted = match purge {
-        true => deleted::purge(&admin, &names, &sources, if_exists).await?,
-        false => topics::delete(&admin, &names, if_exists).await?,
+        deleted
+    } else {
+        topics::delete(&admin, &names, if_exists).await?
     };
+
     let verb = if purge { "purged" } else { "deleted" };
     match shown.form() {
         OutputFormat::Json => terminal.report(&deleted.report),

@@ -59,6 +59,12 @@ enum NoStatus {
 
 type Responses = Vec<(BrokerId, Result<ErasureStatus, NoStatus>)>;
 
+/// The links of other clusters that mirror `topic`, as far as the brokers tell this user.
+pub async fn mirror_links(admin: &Admin, topic: &TopicName) -> BTreeSet<String> {
+    let responses = ask_all(admin, topic, ErasureQuery::Lists).await.unwrap_or_default();
+    responses.into_iter().filter_map(|(_, it)| it.ok()).flat_map(|it| it.mirror_links).collect()
+}
+
 impl Brokers {
     /// Fails if the user may not erase records, or if one of `holders` would ignore an erasure.
     pub(super) async fn ask(

@@ -303,7 +303,7 @@ impl ViewErasure<'_> {
 
         for kept in deleted::list(admin).await?.report {
             if is_internal_topic_of(&kept.topic, name) {
-                deleted::purge_kept(admin, &TopicName::new(kept.topic.as_str())).await?;
+                deleted::purge_kept(admin, &TopicName::new(kept.topic.as_str()), &[]).await?;
             }
         }
         Ok(())

@@ -170,6 +170,7 @@ fn catalog_task(query: &CatalogQuery) -> Option<String> {
         | CatalogQuery::Sources
         | CatalogQuery::Versions(_)
         | CatalogQuery::RelatedBackups(_)
+        | CatalogQuery::DeletedTopics
         | CatalogQuery::Plan(_)
         | CatalogQuery::CheckOwner => return None,
     };

@@ -1,0 +1,68 @@
+//! Tests that a purge and an erasure remove or name the topics that only the store still has.
+
+use super::backup_safety::{node_on, warnings_of};
+use super::erasure::traces;
+use super::fixture::keld;
+use super::history::{TOPICS, await_absent, count, upload, write};
+use super::restore::report;
+
+#[test]
+fn a_topic_that_only_the_deletion_delay_keeps_is_named_and_purged() {
+    let store = tempfile::tempdir().expect("a directory");
+    let node = node_on(store.path());
+    let broker = node.bootstrap();
+    keld(&broker, "config set brokers keld.topic.delete.grace.ms=0 log.segment.delete.delay.ms=0");
+    keld(&broker, "config set brokers keld.remote.delete.delay.ms=3600000");
+    for (topic, option) in TOPICS {
+        let rename = format!("topic rename {topic} other-{topic} --in-place");
+        let delete = format!("topic delete {topic}");
+        let create = |number| {
+            keld(&broker, &format!("topic create {topic} -p 1 -c {option}"));
+            write(&broker, topic, number..number + 1);
+            upload(&broker);
+        };
+        for (number, command) in [(1, &rename), (2, &delete)] {
+            create(number);
+            keld(&broker, command);
+            node.await_metadata();
+        }
+        create(3);
+
+        let erase = format!("topic erase {topic} --key 2 --execute");
+        let erased = report(&broker, &erase);
+        assert_eq!(erased["found_copies"], 1, "{erased}");
+        let erased = report(&broker, &format!("{erase} --purge-deleted"));
+        assert_eq!(erased["complete"], true, "{erased}");
+        await_absent(store.path(), &format!("{topic}=2;"));
+
+        keld(&broker, &delete);
+        node.await_metadata();
+        keld(&broker, &format!("{delete} --purge"));
+        await_absent(store.path(), &format!("{topic}=3;"));
+        assert!(!traces(store.path(), &format!("{topic}=1;")).is_empty());
+        assert_eq!(count(&broker, &format!("other-{topic}")), 1);
+    }
+}
+
+#[test]
+fn a_purge_names_the_source_of_a_restore_that_left_records_out() {
+    let store = tempfile::tempdir().expect("a directory");
+    let mut lost = node_on(store.path());
+    let broker = lost.bootstrap();
+    for (topic, option) in TOPICS {
+        keld(&broker, &format!("topic create {topic} -p 1 -c {option}"));
+        write(&broker, topic, 0..10);
+    }
+    let early_ms = upload(&broker);
+    for (topic, _) in TOPICS {
+        write(&broker, topic, 10..20);
+    }
+    upload(&broker);
+    lost.kill();
+
+    let node = node_on(store.path());
+    keld(&node.bootstrap(), &format!("restore --take-over --at {early_ms}"));
+    upload(&node.bootstrap());
+    let warnings = warnings_of(&node.bootstrap(), "topic delete orders people --purge");
+    assert!(warnings.contains("/orders-") && warnings.contains("/copies/"), "{warnings}");
+}
