@@ -12,7 +12,6 @@ use crate::rules::{self, COMMANDS, RECORDS};
 use crate::world::World;
 
 const COPY: &str = "rolled";
-const GROUP: &str = "processor";
 
 pub(super) const OPERATION: Operation = Operation {
     name: "rolling-cutover",
@@ -23,14 +22,17 @@ pub(super) const OPERATION: Operation = Operation {
     effect: |_, _| {},
 };
 
-fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
+    // librdkafka caches a group's coordinator, and can wait for it forever after that broker's
+    // restart (confluentinc/librdkafka#5511).
+    let group = format!("processor{}", model.steps);
     let bootstrap = world.cluster.bootstrap();
-    let request = json!({ "bootstrap": bootstrap, "group": GROUP });
+    let request = json!({ "bootstrap": bootstrap, "group": group });
     world.clients.write("hold_offset", request).context(RECORDS)?;
 
     let copy = format!("topic copy {NAME} {COPY} -p 3 --partitioner=murmur2 --cutover");
     let mut cutover = BackgroundCommand::start(world, &copy)?;
-    cutover.await_note(&format!("the transactions of group {GROUP}"))?;
+    cutover.await_note(&format!("the transactions of group {group}"))?;
     if step.text("commit") == "after-expiry" {
         rules::require(COMMANDS, || {
             ensure!(world.clients.read(&bootstrap, &[NAME])?.records.is_empty(), "nothing expires");
@@ -41,16 +43,16 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     ensure!(cutover.wait()?, "{}", cutover.notes());
 
     rules::require(RECORDS, || {
-        let rows = world.list(&["group", "lag", GROUP])?;
+        let rows = world.list(&["group", "lag", &group])?;
         let finished = rows.iter().filter(|row| row["topic"] == COPY && row["lag"] == 0);
-        ensure!(finished.count() == 3, "{GROUP} is not at the end of {COPY}: {rows:?}");
+        ensure!(finished.count() == 3, "{group} is not at the end of {COPY}: {rows:?}");
         Ok(())
     })?;
 
     rules::require(COMMANDS, || {
         world.keld(&["config", "unset", &format!("topic:{NAME}"), "keld.write.fence"])?;
         world.keld(&["topic", "delete", COPY, "--if-exists", "--force", "--purge"])?;
-        world.keld(&["group", "delete", GROUP])
+        world.keld(&["group", "delete", &group])
     })?;
     // Only the first word of the fence's reason is compared.
     world.await_option(NAME, "keld.write.fence=replaced", false)
