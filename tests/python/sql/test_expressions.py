@@ -163,6 +163,8 @@ class Expressions(unittest.TestCase):
                 f"select (rate * 1.0 * (select max({case('x')}) from sales))::numeric(14, 6) from sales",
                 f"select floor(price * {case('100.0')}) from sales",
                 "select round(case when n > 25 then price else price * 1.19 end, 2) from sales",
+                "select round(coalesce(price * 1.19, rate), 2) from sales",
+                "select round(greatest(rate, price * 1.19), 2) from sales",
             ]:
                 with self.subTest(query, edition=edition):
                     self.assertIsNone(self.difference(keld, f"{query} order by 1"))

@@ -168,6 +168,11 @@ impl Rounding {
             {
                 self.rounded(call, schema)
             }
+            Expr::ScalarFunction(call)
+                if matches!(call.name(), "coalesce" | "greatest" | "least") =>
+            {
+                self.with_exact_arguments(call, &type_of(expr, schema), schema)
+            }
             // Other doubles keep all their digits, as they do in the analyzer's cast.
             Expr::Cast(added)
                 if is_implicit(added) && self.restorable(&added.expr, schema).is_none() =>
@@ -205,6 +210,28 @@ impl Rounding {
             return Some(call.func.call(vec![shifted]) / power);
         }
         Some(call.func.call([&[restored(value.clone(), scale)], places].concat()))
+    }
+
+    /// The analyzer would cast a double argument to a decimal `result` with its binary error.
+    fn with_exact_arguments(
+        &self,
+        call: &ScalarFunction,
+        result: &DataType,
+        schema: &DFSchema,
+    ) -> Option<Expr> {
+        if !result.is_decimal() {
+            return None;
+        }
+
+        let mut arguments = call.args.clone();
+        for argument in &mut arguments {
+            if self.restorable(argument, schema).is_some()
+                && let Some(digits) = self.cast_operand(argument, result, schema)
+            {
+                *argument = cast(digits, result.clone());
+            }
+        }
+        (arguments != call.args).then(|| call.func.call(arguments))
     }
 
     fn cast_operand(&self, operand: &Expr, wanted: &DataType, schema: &DFSchema) -> Option<Expr> {
