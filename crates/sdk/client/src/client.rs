@@ -4,6 +4,7 @@ mod connection_pool;
 mod coordinators;
 mod diagnosis;
 mod every_broker;
+mod freshness;
 pub(crate) mod leader_hints;
 pub(crate) mod waits;
 
@@ -15,6 +16,8 @@ use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 use crate::outage_policy::OutagePolicy;
 use connection_pool::{Outage, Slot};
 pub(crate) use coordinators::CoordinatorKey;
+use freshness::Freshness;
+pub(crate) use freshness::{CachePart, Topics};
 use futures_util::future::BoxFuture;
 use keld_env::{Address, Env, Monotonic, Spawn};
 use keld_transport::{protected, protected_later, timer};
@@ -22,7 +25,7 @@ use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
 use keld_wire::messages::{ApiVersionsResponse, MetadataRequest};
 use keld_wire::{ApiKey, Rpc, Str};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -64,8 +67,7 @@ struct Inner {
 #[derive(Debug)]
 struct State {
     metadata: Arc<ClusterMetadata>,
-    refreshed: Monotonic,
-    is_stale: bool,
+    freshness: Freshness,
     coordinators: BTreeMap<CoordinatorKey, BrokerId>,
     transactions: TransactionLevel,
     /// A round-robin counter that picks the broker for requests that may go to any broker.
@@ -84,14 +86,6 @@ struct TransactionLevel {
     /// a feature level changes.
     epoch: i64,
     level: i16,
-}
-
-/// Which topics a Metadata request asks for.
-#[derive(Clone, Debug)]
-pub(crate) enum Topics {
-    None,
-    All,
-    These(BTreeSet<TopicName>),
 }
 
 impl Client {
@@ -122,7 +116,7 @@ impl Client {
     }
 
     fn new(env: Env, to_brokers: Env, config: ClientConfig) -> Self {
-        let refreshed = env.clock.monotonic();
+        let now = env.clock.monotonic();
         Self {
             inner: Arc::new(Inner {
                 env,
@@ -132,14 +126,13 @@ impl Client {
                 lanes: AtomicU32::new(1),
                 state: Mutex::new(State {
                     metadata: Arc::new(ClusterMetadata::default()),
-                    refreshed,
-                    is_stale: false,
+                    freshness: Freshness::new(now),
                     coordinators: BTreeMap::new(),
                     transactions: TransactionLevel { epoch: -1, level: 0 },
                     turn: 0,
                     outage: None,
                     waits: BTreeMap::new(),
-                    throttled_until: refreshed,
+                    throttled_until: now,
                 }),
             }),
             lane: 0,
@@ -450,7 +443,7 @@ impl Client {
         Box::pin(async move {
             let is_all = matches!(topics, Topics::All);
             let request = MetadataRequest {
-                topics: match topics {
+                topics: match &topics {
                     Topics::None => Some(Vec::new()),
                     Topics::All => None,
                     Topics::These(names) => Some(
@@ -471,24 +464,23 @@ impl Client {
             let now = self.env().clock.monotonic();
             let mut state = self.state();
             Arc::make_mut(&mut state.metadata).merge(&response, is_all);
-            state.refreshed = now;
-            state.is_stale = false;
+            state.freshness.note_refresh(topics, now);
             Ok(())
         })
     }
 
-    /// Whether the metadata is older than `metadata_max_age` or was marked stale.
-    pub(crate) fn is_stale(&self) -> bool {
+    /// Whether the broker list or one of `parts` is older than `metadata_max_age`, or was marked
+    /// stale.
+    pub(crate) fn is_stale<'a>(&self, parts: impl IntoIterator<Item = CachePart<'a>>) -> bool {
         let now = self.env().clock.monotonic();
         let state = self.state();
-        let age = now.saturating_sub(state.refreshed);
-        // The backoff prevents a tight refresh loop while a partition has no leader.
-        state.is_stale && age >= self.config().retry_backoff || age > self.config().metadata_max_age
+        let mut parts = parts.into_iter().chain([CachePart::Brokers]);
+        parts.any(|part| state.freshness.is_stale(part, now, self.config()))
     }
 
     /// Marks the metadata as needing a refresh.
     pub(crate) fn make_stale(&self) {
-        self.state().is_stale = true;
+        self.state().freshness.invalidate();
     }
 
     /// Retries `call` until it succeeds, fails with a non-retriable error or exceeds `api_timeout`.

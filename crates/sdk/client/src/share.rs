@@ -12,7 +12,7 @@ mod session;
 pub use config::{AcknowledgeType, ShareConsumerConfig, ShareRecord};
 
 use crate::admin::ApiResult;
-use crate::client::Client;
+use crate::client::{CachePart, Client};
 use crate::consumer::Buffer;
 use crate::error::{ApiError, ClientError};
 use futures_util::StreamExt as _;
@@ -225,7 +225,7 @@ impl ShareConsumer {
             client.metadata().topics.values().any(|topic| topic.id == *id)
         };
         let is_missing = assignment.iter().any(|place| !is_known(&place.topic_id, &self.client));
-        if self.client.is_stale() || is_missing {
+        if self.client.is_stale(self.topics.iter().map(CachePart::Topic)) || is_missing {
             self.client.refresh_topics(self.topics.iter().cloned(), false).await?;
             if is_missing {
                 self.schedule_retry();

@@ -3,7 +3,7 @@
 
 use super::ConsumerRecord;
 use super::fetch_buffer::{AbortedRange, Buffer};
-use crate::client::Client;
+use crate::client::{CachePart, Client};
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use bytes::Bytes;
@@ -332,7 +332,7 @@ impl SharedLog {
 
     pub(super) async fn leader(&self, client: &Client) -> Result<BrokerId, ClientError> {
         let TopicPartition { topic, partition } = &self.partition;
-        if client.is_stale() {
+        if client.is_stale([CachePart::Topic(topic)]) {
             client.refresh_topics([topic.clone()], false).await?;
         }
         client.topic(topic, false).await?;

@@ -3,6 +3,7 @@
 use super::classic_protocol::{ClassicMember, Joined};
 use super::group::Group;
 use super::{Consumer, PartitionState, RebalanceEvent, Subscription};
+use crate::client::CachePart;
 use crate::error::ClientError;
 use crate::metadata::ClusterMetadata;
 use keld_types::{ErrorCode, TopicName, TopicPartition};
@@ -12,10 +13,9 @@ use std::sync::Arc;
 impl Consumer {
     /// Refreshes the metadata if it is stale or lacks a subscribed topic.
     pub(super) async fn maintain_metadata(&mut self) -> Result<(), ClientError> {
-        let is_stale = self.client.is_stale();
         match &self.subscription {
             Subscription::Matching(filter) => {
-                if is_stale || self.matched.is_empty() {
+                if self.client.is_stale([CachePart::TopicList]) || self.matched.is_empty() {
                     let filter = Arc::clone(filter);
                     let metadata = self.client.refresh_all().await?;
                     let matched: BTreeSet<TopicName> = metadata
@@ -36,7 +36,7 @@ impl Consumer {
             Subscription::Topics(topics) => {
                 let known = self.client.metadata();
                 let is_missing = topics.iter().any(|topic| !known.topics.contains_key(topic));
-                if is_stale || is_missing {
+                if self.client.is_stale(topics.iter().map(CachePart::Topic)) || is_missing {
                     let topics = topics.clone();
                     let create = self.config.create_topics;
                     let known = self.client.refresh_topics(topics.iter().cloned(), create).await?;
@@ -49,6 +49,7 @@ impl Consumer {
             Subscription::Regex(_) | Subscription::Manual | Subscription::None => {
                 let known = self.client.metadata();
                 let mut topics = self.assigned.keys().map(|partition| &partition.topic);
+                let is_stale = self.client.is_stale(topics.clone().map(CachePart::Topic));
                 let is_missing = topics.any(|topic| !known.topics.contains_key(topic));
                 if is_stale || is_missing {
                     let topics: BTreeSet<TopicName> =

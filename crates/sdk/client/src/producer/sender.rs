@@ -344,7 +344,7 @@ impl Sender {
         let now = self.now();
         let is_due = match self.refresh_at {
             Some(at) => at <= now,
-            None => !leaderless.is_empty() || client.is_stale(),
+            None => !leaderless.is_empty() || client.is_stale([]),
         };
         if !is_due {
             return;

@@ -2,7 +2,7 @@
 
 use super::{Address, BrokerId, Cluster, Duration, ErrorCode, PartitionIndex, TopicName, host};
 use crate::tests::support::eligible_replicas_on;
-use keld_client::{Admin, Client, ClientConfig, OffsetSpec, OutagePolicy};
+use keld_client::{Admin, Client, ClientConfig, OffsetSpec, OutagePolicy, SharedLog};
 use keld_types::{GroupId, IsolationLevel, TopicPartition};
 
 /// The time within which a read-only command must print its result.
@@ -68,6 +68,31 @@ fn a_result_lacks_a_live_broker_only_if_the_policy_allows_it() {
     let admin = cluster.admin_under(Some(partial.clone()));
     assert_eq!(cluster.brokers_with_log_dirs(admin), Ok(vec![1, 3]));
     assert_eq!(partial.omitted_brokers(), [BrokerId::new(2)].into());
+}
+
+#[test]
+fn a_reader_finds_the_new_leader_although_its_client_refreshes_other_topics() {
+    let mut cluster = Cluster::new(3);
+    cluster.create(1, &[&[1, 2]]);
+    let client = cluster.admin_under(None).client().clone();
+    let reads = |cluster: &Cluster| {
+        let client = client.clone();
+        cluster.run_for(1000);
+        cluster.in_time(async move {
+            client.refresh_topics([TopicName::new("other")], false).await.unwrap();
+            let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
+            SharedLog::new(&client, partition).end().await.is_ok()
+        })
+    };
+    assert!(reads(&cluster));
+
+    let disk = cluster.stop(1);
+    cluster.start(1, disk);
+    cluster.wait("broker 1 is back", |cluster| cluster.active() == [1, 2, 3]);
+    assert_eq!(cluster.known(2, 0).leader, BrokerId::new(2));
+    // The first read may go to the former leader.
+    reads(&cluster);
+    assert!(reads(&cluster));
 }
 
 #[test]
