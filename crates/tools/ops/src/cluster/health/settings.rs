@@ -45,7 +45,12 @@ const BACKUP_OPTIONS: &[&str] = &[EXCLUDED_TOPICS];
 /// Other options whose difference clients can notice.
 const BEHAVIOR_OPTIONS: &[&str] = &[
     "auto.create.topics.enable",
+    "delete.topic.enable",
     "num.partitions",
+    "offsets.topic.num.partitions",
+    "transaction.state.log.num.partitions",
+    "share.coordinator.state.topic.num.partitions",
+    "replica.lag.time.max.ms",
     "default.replication.factor",
     "compression.type",
     "transaction.max.timeout.ms",
