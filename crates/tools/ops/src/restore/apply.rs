@@ -74,10 +74,11 @@ impl Restore<'_> {
             self.set_start_offsets(group).await?;
         }
         self.make_writable().await?;
-        match self.request.take_over && self.plan.prefix_owner.is_some() {
-            true => catalog_queries::take_over(self.admin, monitor).await,
-            false => Ok(()),
+        if self.request.take_over && self.plan.prefix_owner.is_some() {
+            catalog_queries::take_over(self.admin, monitor).await?;
         }
+        catalog_queries::record_origins(self.admin, monitor).await;
+        Ok(())
     }
 
     /// Iterates over the topics that still have to be restored: those not created yet or only

@@ -135,6 +135,13 @@ pub async fn flush_catalog(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome 
     Ok(())
 }
 
+/// Has the catalog record the origins of restored topics, which a deletion would otherwise take with
+/// it. A failure is no error: the catalog may be turned off or the prefix another cluster's, and
+/// health reports every other cause.
+pub(super) async fn record_origins(admin: &Admin, monitor: &mut dyn Monitor) {
+    drop(ask_any(admin, &CatalogQuery::Flush, monitor).await);
+}
+
 pub(super) async fn plan(
     admin: &Admin,
     request: &PlanRequest,
