@@ -16,6 +16,9 @@ use keld_types::{Offset, PartitionIndex, TopicId, TopicName};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The most older versions of one catalog that are read for the names of deleted topics.
+const NAME_READS_MAX: usize = 200;
+
 /// The topics that have directories in the store, and how they are related.
 #[derive(Debug, Default)]
 pub(crate) struct StoredHistory {
@@ -53,7 +56,12 @@ impl StoredHistory {
         }
 
         for catalog in ids_in(store, object_keys::CATALOGS).await? {
-            if let Some(metadata) = newest(store, &object_keys::metadata(catalog)).await? {
+            let directory = object_keys::metadata(catalog);
+            if let Some(mut metadata) = newest::<Metadata>(store, &directory).await? {
+                // An old version may be archived, which must not fail a restore.
+                if let Err(error) = Box::pin(name_deleted(store, &directory, &mut metadata)).await {
+                    tracing::warn!(%error, "cannot read the names of deleted topics from the catalog");
+                }
                 history.add_catalog(&metadata);
                 history.tracked.extend(metadata.topics.iter().map(|it| it.id.topic_id()));
                 let deleted =
@@ -206,6 +214,40 @@ impl StoredHistory {
     }
 }
 
+/// Fills in the names of the topics that release 0.4 deleted, from the older versions in `directory`.
+/// A topic is first absent from those, then live and then deleted, which allows a binary search.
+async fn name_deleted(
+    store: &dyn ObjectStore,
+    directory: &str,
+    metadata: &mut Metadata,
+) -> Result<(), Problem> {
+    if metadata.deleted_topics.iter().all(|it| !it.name.is_empty()) {
+        return Ok(());
+    }
+
+    let times = versions(store, directory).await?;
+    let mut names: BTreeMap<Id, String> = BTreeMap::new();
+    let mut reads = 0;
+    for topic in &mut metadata.deleted_topics {
+        if !topic.name.is_empty() {
+            continue;
+        }
+        let mut rest = times.as_slice();
+        while !rest.is_empty() && !names.contains_key(&topic.id) && reads < NAME_READS_MAX {
+            reads += 1;
+            let middle = rest.len() / 2;
+            // The writer may have pruned this version, and then also the earlier ones.
+            let version: Metadata =
+                read_version(store, directory, rest[middle]).await?.unwrap_or_default();
+            let is_deleted = version.deleted_topics.iter().any(|it| it.id == topic.id);
+            rest = if is_deleted { &rest[..middle] } else { &rest[middle + 1..] };
+            names.extend(version.topics.into_iter().map(|it| (it.id, it.name)));
+        }
+        topic.name = names.remove(&topic.id).unwrap_or_default();
+    }
+    Ok(())
+}
+
 async fn ids_in(store: &dyn ObjectStore, directory: &str) -> Result<Vec<Id>, Problem> {
     let names = store.list_directories(directory).await.map_err(store_problem)?;
     Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
@@ -222,4 +264,61 @@ async fn newest<T: DeserializeOwned>(
         }
     }
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::restore_catalog::object_io::write_version;
+    use keld_catalog::{Configs, DeletedTopic};
+    use keld_env::sim::Simulation;
+    use keld_object_store::sim::SimBucket;
+    use std::sync::Arc;
+
+    #[test]
+    fn an_older_version_names_a_topic_that_release_4_deleted() {
+        let id = Id::from(TopicId::ZERO);
+        let live = TopicEntry {
+            name: "people".to_owned(),
+            id,
+            partitions: 1,
+            replicas: 1,
+            storage: Storage::Copied,
+            configs: Configs::new(),
+            inherited: Configs::new(),
+            delete_grace_ms: 0,
+        };
+        let deleted = DeletedTopic {
+            name: String::new(),
+            id,
+            partitions: 1,
+            expires_ms: 0,
+            origins: String::new(),
+            keeps_source: false,
+        };
+
+        let mut simulation = Simulation::new(1);
+        let client = simulation.process("client");
+        let clock = Arc::clone(&client.env().clock);
+        let test = async move {
+            // The version of time 0 has been pruned.
+            for live_ms in 0..8 {
+                let store = SimBucket::new(1).client(Arc::clone(&clock));
+                let mut metadata = Metadata::default();
+                for time_ms in 1..9 {
+                    metadata.topics = Vec::from_iter((time_ms == live_ms).then(|| live.clone()));
+                    metadata.deleted_topics =
+                        Vec::from_iter((time_ms > live_ms).then(|| deleted.clone()));
+                    write_version(&*store, "m", time_ms, &metadata).await.expect("written");
+                }
+
+                name_deleted(&*store, "m", &mut metadata).await.expect("read");
+                assert_eq!(
+                    metadata.deleted_topics[0].name,
+                    if live_ms == 0 { "" } else { "people" }
+                );
+            }
+        };
+        simulation.run(&client, test).expect("done");
+    }
 }
