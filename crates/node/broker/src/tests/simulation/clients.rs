@@ -72,6 +72,11 @@ impl Clients {
         })
     }
 
+    /// Clients of the same topics, with their own connections and history.
+    pub(super) fn separate(&self) -> Arc<Self> {
+        Self::new(&self.env, i32::try_from(self.peers.len()).unwrap(), self.topics.clone())
+    }
+
     pub(super) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -173,7 +173,7 @@ impl World {
     }
 
     fn live(&mut self) -> Result<(), String> {
-        self.come_up()?;
+        self.come_up(Arc::clone)?;
         let until = self.now() + self.plan.faulty_for;
         let mut next = self.now() + self.plan.fault_every;
         while self.now() < until {
@@ -238,7 +238,9 @@ impl World {
     }
 
     /// Waits for all nodes, creates the topics and starts the clients.
-    fn come_up(&mut self) -> Result<(), String> {
+    ///
+    /// `readers` selects the connections of the transactions' consumers.
+    fn come_up(&mut self, readers: fn(&Arc<Clients>) -> Arc<Clients>) -> Result<(), String> {
         self.wait("all nodes are active", |world| {
             world.oracle.image().brokers.values().filter(|broker| broker.is_active()).count()
                 == NODES as usize
@@ -288,8 +290,12 @@ impl World {
         for (at, topic) in self.plan.topics.iter().enumerate() {
             if topic.is_transactional {
                 let partitions = topic.replicas.len() as i32;
-                self.transactional_producers =
-                    Some(TransactionalProducers::start(&clients, at, partitions));
+                self.transactional_producers = Some(TransactionalProducers::start(
+                    &clients,
+                    &readers(&clients),
+                    at,
+                    partitions,
+                ));
                 continue;
             }
             for index in 0..topic.replicas.len() {

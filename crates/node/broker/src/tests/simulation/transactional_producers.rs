@@ -80,8 +80,13 @@ struct Producer {
 struct Fenced;
 
 impl TransactionalProducers {
-    /// Starts producers, and a reader for each partition.
-    pub(super) fn start(clients: &Arc<Clients>, topic: usize, partitions: i32) -> Arc<Self> {
+    /// Starts producers, and a reader for each partition that uses the connections of `readers`.
+    pub(super) fn start(
+        clients: &Arc<Clients>,
+        readers: &Arc<Clients>,
+        topic: usize,
+        partitions: i32,
+    ) -> Arc<Self> {
         let clients = Arc::clone(clients);
         let this = Arc::new(Self { clients, topic, partitions, ledger: Mutex::default() });
         for number in 0..TRANSACTIONAL_PRODUCERS {
@@ -94,8 +99,9 @@ impl TransactionalProducers {
         }
         for index in 0..partitions {
             let reader = Arc::clone(&this);
+            let connections = Arc::clone(readers);
             this.clients.spawn("reader of transactions", async move {
-                let wrong = reader.follow(index).await;
+                let wrong = reader.follow(&connections, index).await;
                 reader.clients.history().wrong.get_or_insert(wrong);
             });
         }
@@ -294,13 +300,13 @@ impl TransactionalProducers {
 
     /// Consumes a partition with `read_committed` forever. Returns only if a guarantee is violated,
     /// with a description of the violation.
-    async fn follow(&self, index: i32) -> String {
+    async fn follow(&self, clients: &Clients, index: i32) -> String {
         let key = (self.topic, index);
         let mut position = 0;
         loop {
-            let Some(data) = self.clients.fetch(key, position, true).await else {
-                self.clients.forget_leader(key);
-                self.clients.pause(50, 200).await;
+            let Some(data) = clients.fetch(key, position, true).await else {
+                clients.forget_leader(key);
+                clients.pause(50, 200).await;
                 continue;
             };
             let mut ledger = self.ledger();

@@ -107,7 +107,9 @@ impl World {
     }
 
     fn run_network_faults(&mut self, name_fault: NameFault, cut: Cut) -> Result<(), String> {
-        self.come_up()?;
+        // On a shared connection, each request of a transaction would wait behind the long polls
+        // for its own records, which can add up to `STALL_MAX` without any fault.
+        self.come_up(|clients| clients.separate())?;
         let clients = self.clients.clone().expect("the cluster is up");
         let readers = self.start_readers(&clients);
         self.await_full_service(&readers)?;
@@ -133,8 +135,7 @@ impl World {
     /// Starts a reader of each partition that learns nothing from the errors of other clients.
     fn start_readers(&self, clients: &Clients) -> Vec<Arc<Clients>> {
         let start = |key: Key| {
-            let topics = (0..self.plan.topics.len()).map(|index| clients.topic(index).clone());
-            let reader = Clients::new(self.client.env(), NODES, topics.collect());
+            let reader = clients.separate();
             reader.start(key, 0);
             reader
         };

@@ -134,8 +134,8 @@ impl World {
         let clients = Clients::new(self.client.env(), NODES, topics.clone());
         let readers = Readers::start(Clients::new(self.client.env(), NODES, topics), &keys);
         keys.iter().filter(|key| key.0 == 0).for_each(|key| clients.start_producers(*key, 1));
-        let transactions =
-            (self.topics.len() > 1).then(|| TransactionalProducers::start(&clients, 1, 1));
+        let transactions = (self.topics.len() > 1)
+            .then(|| TransactionalProducers::start(&clients, &clients, 1, 1));
         self.clients = Some((Arc::clone(&clients), Arc::clone(&readers)));
         self.inject_faults(&clients)?;
 
