@@ -6,7 +6,6 @@ use keld_client::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpe
 use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
-use super::exclusive;
 use super::tiering::{self, TieredPartition};
 use crate::command_error::Failure;
 use crate::config_units::{unit_hint, without_unit};
@@ -194,9 +193,8 @@ pub fn internal_growth_warning(topic: &TopicName) -> Option<String> {
     })
 }
 
-/// Increases a topic's partition count to `partitions`. Fails during its rename or cutover.
+/// Increases a topic's partition count to `partitions`.
 pub async fn grow(admin: &Admin, topic: &TopicName, partitions: i32) -> Result<Done, Failure> {
-    Box::pin(exclusive::check_idle(admin, std::slice::from_ref(topic))).await?;
     let result = admin.create_partitions(topic, partitions, None, false).await?;
     result.map_err(|error| Failure::of_topic(topic, &error))?;
     Ok(Done::new(format!("topic {topic} has {}", plural(partitions, "partition"))))

@@ -12,7 +12,6 @@ use keld_types::{TopicId, TopicName};
 
 use super::copy::{self, resource};
 use super::deleted::{self, RenamedSource};
-use super::exclusive;
 use super::stored_topics;
 use super::write_fence::{self, cutover_reason, replacement};
 use crate::command_error::{Failure, Outcome};
@@ -52,15 +51,12 @@ struct KnownTopic {
 }
 
 impl PurgeScope {
-    /// Call it before the purge of `names`. Fails during a rename or a cutover of one of them.
+    /// Call it before the purge of `names`.
     pub async fn read(
         admin: &Admin,
         names: &[TopicName],
         monitor: &mut dyn Monitor,
     ) -> Result<Self, Failure> {
-        // An operation that ends during this wait changes the relations.
-        Box::pin(exclusive::check_idle(admin, names)).await?;
-
         let mut scope = Box::pin(Relations::read(admin)).await?.purge_scope(names);
         match Box::pin(stored_topics::list(admin, names, monitor)).await {
             Ok(stored) => scope.stored = stored,

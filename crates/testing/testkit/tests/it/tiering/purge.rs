@@ -5,10 +5,6 @@ use super::erasure::traces;
 use super::fixture::keld;
 use super::history::{TOPICS, await_absent, count, upload, write};
 use super::restore::report;
-use keld_testkit::ask;
-use keld_wire::messages::DescribeConfigsRequest;
-use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
-use std::time::Instant;
 
 #[test]
 fn a_topic_that_only_the_deletion_delay_keeps_is_named_and_purged() {
@@ -88,28 +84,4 @@ fn a_topic_that_is_deleted_right_after_its_restore_is_purged_with_its_source() {
     node.await_metadata();
     keld(&broker, "topic delete people --purge");
     await_absent(store.path(), "people=7;");
-}
-
-#[test]
-#[expect(clippy::disallowed_methods, reason = "a lease expires in real time")]
-fn growing_and_purging_outwait_the_lease_of_an_interrupted_cutover() {
-    let store = tempfile::tempdir().expect("a directory");
-    let node = node_on(store.path());
-    let broker = node.bootstrap();
-    keld(&broker, "topic create orders -p 1");
-    node.await_metadata();
-    let resource = DescribeConfigsResource {
-        resource_type: 2,
-        resource_name: "orders".into(),
-        configuration_keys: Some(vec!["keld.lease.acquire.cutover".into()]),
-        ..Default::default()
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-
-    for command in ["topic grow orders -p 2", "topic delete orders --purge"] {
-        let start = Instant::now();
-        ask(&broker, request.clone()).expect("a lease");
-        keld(&broker, command);
-        assert!(start.elapsed().as_secs() >= 5, "`{command}` ignored the lease");
-    }
 }
