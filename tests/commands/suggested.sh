@@ -201,6 +201,7 @@ keld restore --check
 keld restore --list
 keld restore --claim-store
 keld restore history --at "$(($(date +%s) * 1000 + 1000))" --as history-then
+prints history "keld restore --at $(($(date +%s) * 1000 + 1000)) --dry-run --skip-existing"
 prints "no catalog of an earlier cluster" "keld restore --dry-run --skip-existing"
 
 # Links
