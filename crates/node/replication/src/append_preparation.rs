@@ -65,7 +65,8 @@ impl Partition {
         headers: &mut dyn Iterator<Item = BatchHeader>,
         epoch: LeaderEpoch,
     ) -> Option<Box<AppendPreparation>> {
-        state.log.as_ref()?.prepare_append(headers, epoch, &|| self.env.clock.wall_ms())
+        let time_ms = || state.append_time_ms(self.env.clock.wall_ms());
+        state.log.as_ref()?.prepare_append(headers, epoch, &time_ms)
     }
 
     fn run_preparation(self: &Arc<Self>, preparation: Box<AppendPreparation>) -> BoxFuture<()> {
