@@ -23,6 +23,9 @@ impl<'a> LeaseQuery<'a> {
     /// How long a lease lasts unless it is renewed.
     pub const DURATION: Duration = Duration::from_secs(6);
 
+    /// The holder for all erasures, which work together.
+    pub const ERASURE: &'static str = "topic erase";
+
     /// Parses the name of a hidden config.
     pub fn parse(name: &'a str) -> Option<Self> {
         let holder = |prefix| {

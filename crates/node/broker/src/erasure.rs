@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
-use topic_leases::{ERASURE, TopicLeases};
+use topic_leases::TopicLeases;
 
 /// The range of the interval between two passes over a topic's copies. A pass repeats no work.
 const PASS_INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -207,7 +207,7 @@ impl Eraser {
             has_bucket: Some(self.parts.catalog.as_ref().is_some_and(|it| it.has_bucket())),
             lease_holder: locked(&self.leases).rival(
                 id,
-                ERASURE,
+                LeaseQuery::ERASURE,
                 node_context.env.clock.monotonic(),
             ),
             ..ErasureStatus::default()
@@ -228,7 +228,7 @@ impl Eraser {
             return Some(status);
         }
 
-        self.lease(id, LeaseQuery::Acquire(ERASURE));
+        self.lease(id, LeaseQuery::Acquire(LeaseQuery::ERASURE));
         let task = self.task(id);
         locked(&task.watched).clone_from(&status.pending);
         status.processed_bytes = task.processed_bytes.load(Ordering::Relaxed);
@@ -325,7 +325,7 @@ impl Eraser {
             }
         }
         self.withhold(id);
-        self.lease(id, LeaseQuery::Release(ERASURE));
+        self.lease(id, LeaseQuery::Release(LeaseQuery::ERASURE));
 
         let Some((_, options)) = self.topic(id) else { return };
         for partition in progress.rewritten() {

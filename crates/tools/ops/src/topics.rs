@@ -25,4 +25,5 @@ pub use self::basic_operations::{
     CreateRequest, CreatedTopic, DeletedTopic, PartitionInfo, TopicSummary, create, delete,
     describe, grow, internal_growth_warning, list, names, overrides,
 };
+pub use self::exclusive::check_idle;
 pub use self::system_topics::is_system_topic;

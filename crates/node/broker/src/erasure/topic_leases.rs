@@ -6,9 +6,6 @@ use keld_env::Monotonic;
 use keld_types::TopicId;
 use std::collections::BTreeMap;
 
-/// The holder for all erasures, which work together.
-pub(super) const ERASURE: &str = "topic erase";
-
 /// The holder of each topic's lease, and the time at which it expires.
 #[derive(Debug, Default)]
 pub(super) struct TopicLeases(BTreeMap<TopicId, (String, Monotonic)>);

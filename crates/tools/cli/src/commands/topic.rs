@@ -107,6 +107,9 @@ pub(super) enum Topic {
         /// New total number of partitions.
         #[arg(short, long)]
         partitions: i32,
+        /// Fail if a rename or a cutover of the topic is running.
+        #[arg(long)]
+        if_idle: bool,
         /// Do not ask on a terminal if the topic holds the brokers' own state.
         #[arg(long)]
         force: bool,
@@ -278,7 +281,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
         Topic::Describe { names, connect, shown } => {
             describe(terminal, &connect.admin(env)?, &names, shown.form()).await?;
         }
-        Topic::Grow { name, partitions, force, connect, shown } => {
+        Topic::Grow { name, partitions, if_idle, force, connect, shown } => {
             let topic = topic_name(&name)?;
             if let Some(warning) = topics::internal_growth_warning(&topic) {
                 terminal.error(warning);
@@ -287,6 +290,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
                 }
             }
             let admin = connect.admin(env)?;
+            if if_idle {
+                Box::pin(topics::check_idle(&admin, std::slice::from_ref(&topic))).await?;
+            }
             let warning = growth_warning(&admin, &topic).await;
             shown.done(terminal, &topics::grow(&admin, &topic, partitions).await?.done);
             if let Some(warning) = warning {

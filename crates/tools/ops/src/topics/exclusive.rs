@@ -20,6 +20,27 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Fails if a rename or a cutover keeps running on one of `topics`. Takes no lease, and ignores
+/// erasures.
+pub async fn check_idle(admin: &Admin, topics: &[TopicName]) -> Outcome {
+    let metadata = admin.client().refresh_topics(std::iter::empty(), false).await?;
+    let Some(broker) = metadata.brokers.keys().next().copied() else { return Ok(()) };
+
+    // No command has this name, so the release only reports the holder.
+    let query = LeaseQuery::Release("check");
+    for topic in topics {
+        let polling = lease_polling(admin);
+        while let Some(holder) = ask(admin, broker, topic, query).await
+            && holder != LeaseQuery::ERASURE
+        {
+            if !polling.wait().await {
+                return Err(busy(topic, &holder));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Runs `work` while `command` holds the leases of `topics`. The same command gets them again at
 /// once, so that it can finish an interrupted run.
 pub(super) async fn run<T>(

@@ -4,7 +4,11 @@ use super::backup_safety::{node_on, warnings_of};
 use super::erasure::traces;
 use super::fixture::keld;
 use super::history::{TOPICS, await_absent, count, upload, write};
-use super::restore::report;
+use super::restore::{assert_fails, report};
+use anyhow::ensure;
+use keld_testkit::{Broker, NodeOptions, TestNode, ask, eventually};
+use keld_wire::messages::DescribeConfigsRequest;
+use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 
 #[test]
 fn a_topic_that_only_the_deletion_delay_keeps_is_named_and_purged() {
@@ -84,4 +88,38 @@ fn a_topic_that_is_deleted_right_after_its_restore_is_purged_with_its_source() {
     node.await_metadata();
     keld(&broker, "topic delete people --purge");
     await_absent(store.path(), "people=7;");
+}
+
+#[test]
+fn edition_5_refuses_to_grow_or_delete_a_topic_during_its_cutover() {
+    let node = TestNode::started(Broker::Keld, NodeOptions::default()).expect("a node");
+    let broker = &node.bootstrap();
+    keld(broker, "topic create orders -p 1");
+    node.await_metadata();
+    let resource = DescribeConfigsResource {
+        resource_type: 2,
+        resource_name: "orders".into(),
+        configuration_keys: Some(vec!["keld.lease.acquire.cutover".into()]),
+        ..Default::default()
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let renew = || ask(broker, request.clone()).expect("a lease");
+
+    renew();
+    std::thread::scope(|scope| {
+        let mut commands = vec![scope.spawn(|| drop(keld(broker, "topic grow orders -p 2")))];
+        for words in ["grow orders -p 3", "delete orders", "delete orders --purge"] {
+            let line = format!("topic {words} --edition 5");
+            commands
+                .push(scope.spawn(move || assert_fails(broker, &line, &["`cutover` is running"])));
+        }
+        eventually("the commands end", || {
+            renew();
+            ensure!(commands.iter().all(std::thread::ScopedJoinHandle::is_finished), "one runs");
+            Ok(())
+        });
+    });
+
+    // The lease of a killed command expires during the wait.
+    keld(broker, "topic delete orders --purge --edition 5");
 }

@@ -24,6 +24,9 @@ pub(in crate::commands) struct Delete {
     /// Erase the records at once, also those of earlier deleted topics of these names.
     #[arg(long)]
     purge: bool,
+    /// Fail if a rename or a cutover of the topic is running.
+    #[arg(long)]
+    if_idle: bool,
     /// Do not ask on a terminal. A production cluster still needs --yes.
     #[arg(long)]
     force: bool,
@@ -53,7 +56,7 @@ pub(in crate::commands) struct Undelete {
 }
 
 pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete) -> Outcome {
-    let Delete { names, if_exists, purge, force, connect, shown } = arguments;
+    let Delete { names, if_exists, purge, if_idle, force, connect, shown } = arguments;
     let what = format!("{} {}", if purge { "purge" } else { "delete" }, names.join(", "));
     let names = topics::names(&names)?;
     if names.iter().any(|name| name.as_str() == "__remote_log_metadata") {
@@ -67,6 +70,10 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
         false => connect.confirm_on_any_cluster(terminal, &what)?,
     }
     let admin = connect.admin(env)?;
+    if if_idle {
+        Box::pin(topics::check_idle(&admin, &names)).await?;
+    }
+
     let mut remainders = Vec::new();
     let mut sources = Vec::new();
     let deleted = if purge {
