@@ -27,6 +27,24 @@ pub(super) fn upload(broker: &str) -> i64 {
     flush(broker)
 }
 
+/// Stores 20 records of each of the [`TOPICS`] from a node that is then killed. Returns a time at
+/// which they had 10.
+pub(super) fn lose_cluster(store: &Path) -> i64 {
+    let mut lost = node_on(store);
+    let broker = lost.bootstrap();
+    for (topic, option) in TOPICS {
+        keld(&broker, &format!("topic create {topic} -p 1 -c {option}"));
+        write(&broker, topic, 0..10);
+    }
+    let early_ms = upload(&broker);
+    for (topic, _) in TOPICS {
+        write(&broker, topic, 10..20);
+    }
+    upload(&broker);
+    lost.kill();
+    early_ms
+}
+
 pub(super) fn count(broker: &str, topic: &str) -> usize {
     keld(broker, &format!("consume {topic} -o beginning -e")).matches(';').count()
 }
@@ -69,18 +87,7 @@ fn a_restore_and_a_purge_follow_renames_and_an_undelete() {
 #[test]
 fn an_erasure_removes_or_names_the_objects_of_a_lost_cluster() {
     let store = tempfile::tempdir().expect("a directory");
-    let mut lost = node_on(store.path());
-    let broker = lost.bootstrap();
-    for (topic, option) in TOPICS {
-        keld(&broker, &format!("topic create {topic} -p 1 -c {option}"));
-        write(&broker, topic, 0..10);
-    }
-    let early_ms = upload(&broker);
-    for (topic, _) in TOPICS {
-        write(&broker, topic, 10..20);
-    }
-    upload(&broker);
-    lost.kill();
+    let early_ms = lose_cluster(store.path());
 
     // The first restore proves too early, and the second one must not repeat it.
     let node = node_on(store.path());

@@ -3,7 +3,7 @@
 use super::backup_safety::{node_on, warnings_of};
 use super::erasure::traces;
 use super::fixture::keld;
-use super::history::{TOPICS, await_absent, count, upload, write};
+use super::history::{TOPICS, await_absent, count, lose_cluster, upload, write};
 use super::restore::{assert_fails, report};
 use anyhow::ensure;
 use keld_testkit::{Broker, NodeOptions, TestNode, ask, eventually};
@@ -51,18 +51,7 @@ fn a_topic_that_only_the_deletion_delay_keeps_is_named_and_purged() {
 #[test]
 fn a_purge_names_the_source_of_a_restore_that_left_records_out() {
     let store = tempfile::tempdir().expect("a directory");
-    let mut lost = node_on(store.path());
-    let broker = lost.bootstrap();
-    for (topic, option) in TOPICS {
-        keld(&broker, &format!("topic create {topic} -p 1 -c {option}"));
-        write(&broker, topic, 0..10);
-    }
-    let early_ms = upload(&broker);
-    for (topic, _) in TOPICS {
-        write(&broker, topic, 10..20);
-    }
-    upload(&broker);
-    lost.kill();
+    let early_ms = lose_cluster(store.path());
 
     let node = node_on(store.path());
     keld(&node.bootstrap(), &format!("restore --take-over --at {early_ms}"));
