@@ -77,7 +77,8 @@ impl Restore<'_> {
         if self.request.take_over && self.plan.prefix_owner.is_some() {
             catalog_queries::take_over(self.admin, monitor).await?;
         }
-        catalog_queries::record_origins(self.admin, monitor).await;
+        let owns_prefix = self.request.take_over || self.plan.prefix_owner.is_none();
+        catalog_queries::record_origins(self.admin, owns_prefix, monitor).await;
         Ok(())
     }
 

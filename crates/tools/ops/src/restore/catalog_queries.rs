@@ -136,10 +136,20 @@ pub async fn flush_catalog(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome 
 }
 
 /// Has the catalog record the origins of restored topics, which a deletion would otherwise take with
-/// it. A failure is no error: the catalog may be turned off or the prefix another cluster's, and
-/// health reports every other cause.
-pub(super) async fn record_origins(admin: &Admin, monitor: &mut dyn Monitor) {
-    drop(ask_any(admin, &CatalogQuery::Flush, monitor).await);
+/// it. The topics are restored by now, so a failure is only a warning.
+pub(super) async fn record_origins(admin: &Admin, owns_prefix: bool, monitor: &mut dyn Monitor) {
+    let flushed = ask_any(admin, &CatalogQuery::Flush, monitor).await;
+
+    // The report has its own warning about another cluster's prefix.
+    if let Err(failure) = flushed
+        && owns_prefix
+    {
+        monitor.note(&format!(
+            "warning: the catalog may lack the origins of the restored topics ({}); if one is \
+             deleted before the catalog is written, a purge leaves the backup that it came from",
+            failure.message()
+        ));
+    }
 }
 
 pub(super) async fn plan(

@@ -2,7 +2,7 @@
 
 use super::backup_safety::{node_on, warnings_of};
 use super::erasure::traces;
-use super::fixture::keld;
+use super::fixture::{FAST, keld};
 use super::history::{TOPICS, await_absent, count, lose_cluster, upload, write};
 use super::restore::{assert_fails, report};
 use anyhow::ensure;
@@ -77,6 +77,20 @@ fn a_topic_that_is_deleted_right_after_its_restore_is_purged_with_its_source() {
     node.await_metadata();
     keld(&broker, "topic delete people --purge");
     await_absent(store.path(), "people=7;");
+}
+
+#[test]
+fn a_restore_warns_if_the_catalog_cannot_record_its_origins() {
+    let store = tempfile::tempdir().expect("a directory");
+    lose_cluster(store.path());
+
+    let options = NodeOptions::default()
+        .with("keld.remote.location", store.path().to_str().expect("UTF-8"))
+        .with("keld.remote.catalog.interval.ms", "0");
+    let options = FAST.iter().fold(options, |all, (name, value)| all.with(name, value));
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    let warnings = warnings_of(&node.bootstrap(), "restore people --take-over");
+    assert!(warnings.contains("restored topics (the catalog is turned off)"), "{warnings}");
 }
 
 #[test]
