@@ -279,6 +279,7 @@ impl Coordinators {
                 transactions: Arc::clone(&transactions),
                 remote,
                 reader,
+                searched_names: std::sync::Mutex::default(),
             })
         });
         let eraser = Eraser::new(EraserParts {

@@ -15,8 +15,9 @@ use keld_object_store::ObjectStore;
 use keld_replication::Partition;
 use keld_tiering::METADATA_TOPIC;
 use keld_types::TopicName;
+use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Handles to the broker components that the restore catalog uses.
@@ -29,6 +30,9 @@ pub(crate) struct CatalogParts {
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) remote: Arc<RemoteStorage>,
     pub(crate) reader: Arc<RemoteReader>,
+    /// The result of each finished search for the name of a topic that release 0.4 deleted, which is
+    /// empty if no version has it. Later releases store the names, so they add no entries.
+    pub(crate) searched_names: Mutex<BTreeMap<Id, String>>,
 }
 
 impl CatalogParts {

@@ -15,6 +15,7 @@ use keld_tiering::parse_directory;
 use keld_types::{Offset, PartitionIndex, TopicId, TopicName};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 
 /// The most older versions of one catalog that are read for the names of deleted topics.
 const NAME_READS_MAX: usize = 200;
@@ -59,7 +60,8 @@ impl StoredHistory {
             let directory = object_keys::metadata(catalog);
             if let Some(mut metadata) = newest::<Metadata>(store, &directory).await? {
                 // An old version may be archived, which must not fail a restore.
-                if let Err(error) = Box::pin(name_deleted(store, &directory, &mut metadata)).await {
+                let search = name_deleted(store, &directory, &mut metadata, &parts.searched_names);
+                if let Err(error) = Box::pin(search).await {
                     tracing::warn!(%error, "cannot read the names of deleted topics from the catalog");
                 }
                 history.add_catalog(&metadata);
@@ -220,18 +222,26 @@ async fn name_deleted(
     store: &dyn ObjectStore,
     directory: &str,
     metadata: &mut Metadata,
+    searched: &Mutex<BTreeMap<Id, String>>,
 ) -> Result<(), Problem> {
-    if metadata.deleted_topics.iter().all(|it| !it.name.is_empty()) {
+    let searched = || searched.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut unnamed = Vec::new();
+    for topic in &mut metadata.deleted_topics {
+        if topic.name.is_empty() {
+            match searched().get(&topic.id) {
+                Some(name) => topic.name.clone_from(name),
+                None => unnamed.push(topic),
+            }
+        }
+    }
+    if unnamed.is_empty() {
         return Ok(());
     }
 
     let times = versions(store, directory).await?;
     let mut names: BTreeMap<Id, String> = BTreeMap::new();
     let mut reads = 0;
-    for topic in &mut metadata.deleted_topics {
-        if !topic.name.is_empty() {
-            continue;
-        }
+    for topic in unnamed {
         let mut rest = times.as_slice();
         while !rest.is_empty() && !names.contains_key(&topic.id) && reads < NAME_READS_MAX {
             reads += 1;
@@ -244,6 +254,9 @@ async fn name_deleted(
             names.extend(version.topics.into_iter().map(|it| (it.id, it.name)));
         }
         topic.name = names.remove(&topic.id).unwrap_or_default();
+        if rest.is_empty() || !topic.name.is_empty() {
+            searched().insert(topic.id, topic.name.clone());
+        }
     }
     Ok(())
 }
@@ -312,11 +325,17 @@ mod tests {
                     write_version(&*store, "m", time_ms, &metadata).await.expect("written");
                 }
 
-                name_deleted(&*store, "m", &mut metadata).await.expect("read");
-                assert_eq!(
-                    metadata.deleted_topics[0].name,
-                    if live_ms == 0 { "" } else { "people" }
-                );
+                // The second call finds no versions, so it must remember the name.
+                let searched = Mutex::default();
+                for directory in ["m", "empty"] {
+                    let mut named = metadata.clone();
+                    name_deleted(&*store, directory, &mut named, &searched).await.expect("read");
+                    assert_eq!(
+                        named.deleted_topics[0].name,
+                        if live_ms == 0 { "" } else { "people" }
+                    );
+                    assert!(searched.lock().expect("not poisoned").contains_key(&id));
+                }
             }
         };
         simulation.run(&client, test).expect("done");
