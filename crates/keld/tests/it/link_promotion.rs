@@ -258,3 +258,17 @@ fn a_source_that_was_restored_and_written_to_again_is_not_mixed_into_the_mirror(
     });
     assert_eq!(values(&mirror, "orders"), Vec::from_iter(0..110));
 }
+
+#[test]
+fn an_erasure_names_the_promoted_mirror_of_an_earlier_name() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let (source, mirror) = mirrored(dir.path(), &[]);
+    run(&mirror, "link promote west");
+    run(&source, "topic rename orders sales --in-place");
+    run(&mirror, &format!("link create east --from {} --topics sales", source.address));
+    wait_for(&100, || values(&mirror, "sales").len());
+    run(&mirror, "link promote east");
+
+    let preview = run(&mirror, "topic erase sales --key 7 -o json");
+    assert!(preview.contains("topic orders, which has the same records"), "{preview}");
+}

@@ -4,7 +4,7 @@
 //! sightings are kept only in memory.
 
 use keld_env::Monotonic;
-use keld_links::TopicHistory;
+use keld_links::{TopicFamily, TopicHistory};
 use keld_types::TopicId;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,12 +40,14 @@ impl MirrorLinks {
     ) -> Vec<String> {
         self.expire(now);
         let mut history = TopicHistory::default();
+        let mut ids = vec![topic];
         for id in self.0.values().flat_map(BTreeMap::keys).filter(|id| is_gone(**id)) {
             history.add_id(*id);
+            // A rename by copying and a cutover keep only the family.
+            ids.extend((TopicFamily::of(*id) == TopicFamily::of(topic)).then_some(*id));
         }
 
-        let mut ids = history.earlier_ids(topic);
-        ids.push(topic);
+        ids.extend(history.earlier_ids(topic));
         let links = self.0.iter().filter(|(_, seen)| ids.iter().any(|id| seen.contains_key(id)));
         links.map(|(link, _)| link.clone()).collect()
     }
@@ -65,12 +67,14 @@ mod tests {
 
     #[test]
     fn a_link_is_remembered_for_a_day_and_across_a_rename() {
-        let [mirrored, other] = [7, 8].map(|it| TopicId::new(Uuid::from_parts(it, it)));
+        let [mirrored, other] = [7, 8].map(|it| TopicId::new(Uuid::from_parts(it, it << 48)));
         let start = Monotonic::default();
         let mut links = MirrorLinks::default();
         links.note("main", vec![mirrored], start);
 
         assert_eq!(links.of(mirrored.after_rename(), |_| true, start), ["main"]);
+        let copied = keld_links::Lineage::of_successor(mirrored).new_id(other.uuid());
+        assert_eq!(links.of(copied, |_| true, start), ["main"]);
         assert!(links.of(other, |_| true, start).is_empty());
         assert!(links.of(mirrored, |_| false, start + RETENTION).is_empty());
     }

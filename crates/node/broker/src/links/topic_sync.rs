@@ -9,11 +9,11 @@ use keld_client::{
 use keld_controller::{Command, Reply};
 use keld_env::Monotonic;
 use keld_links::{
-    LocalTopic, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, MIRRORED_PIPE_POSITIONS,
+    Lineage, LocalTopic, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, MIRRORED_PIPE_POSITIONS,
     MIRRORED_PIPES, MirrorOptions, MirrorSelection, NameFilter, ProblemKind, SourceTopic, Step,
     TopicProblem, is_cluster_internal, pipe_mirror_name, plan,
 };
-use keld_types::{ErasureOption, ErrorCode, LeaderEpoch, TopicName};
+use keld_types::{ErasureOption, ErrorCode, LeaderEpoch, TopicId, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use keld_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -161,6 +161,11 @@ impl Pass<'_> {
             configs.insert(MIRROR_LINK.to_owned(), self.link.name.to_string());
             configs.insert(MIRROR_SOURCE_ID.to_owned(), topic.id.to_string());
             configs.insert(MIRROR_EPOCH.to_owned(), epoch.to_string());
+            // A failover removes the options above, but an erasure must still relate the mirrors of
+            // a source's names.
+            if topic.id != TopicId::ZERO {
+                configs.insert(Lineage::OPTION.to_owned(), Lineage::of_copy(topic.id).to_string());
+            }
             let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
                 name: name.into(),
                 value: Some(Str::from(value)),
@@ -174,20 +179,20 @@ impl Pass<'_> {
                 ..CreatableTopic::default()
             });
         }
-        if topics.is_empty() {
-            return Ok(());
+
+        let mut results = self.request_creation(topics.clone()).await;
+
+        // The controller of an earlier release refuses a lineage.
+        let refused: Vec<TopicResult> =
+            results.extract_if(.., |(_, code, _)| *code == ErrorCode::INVALID_CONFIG).collect();
+        topics.retain(|topic| {
+            refused.iter().any(|(name, _, _)| name.as_str() == topic.name.as_str())
+        });
+        for topic in &mut topics {
+            topic.configs.retain(|it| it.name.as_str() != Lineage::OPTION);
         }
-        let names: Vec<TopicName> = topics.iter().map(|it| TopicName::new(&*it.name)).collect();
-        let timeout_ms = self.shared.node_context.config().limits.request_timeout_ms;
-        let request = CreateTopicsRequest { topics, timeout_ms, ..CreateTopicsRequest::default() };
-        let results = match self.shared.controller.decide(Command::CreateTopics(request)).await {
-            Reply::CreateTopics(response) => {
-                let each = response.topics.into_iter();
-                each.map(|it| (TopicName::new(&*it.name), it.error_code, it.error_message))
-                    .collect()
-            }
-            reply => all_refused(names, &reply),
-        };
+        results.extend(self.request_creation(topics).await);
+
         for (name, code, _) in &results {
             if code.is_none() {
                 tracing::info!(link = %self.link.name, topic = %name, "mirror created");
@@ -195,6 +200,23 @@ impl Pass<'_> {
         }
         self.note("cannot create the mirror", results);
         Ok(())
+    }
+
+    async fn request_creation(&self, topics: Vec<CreatableTopic>) -> Vec<TopicResult> {
+        if topics.is_empty() {
+            return Vec::new();
+        }
+        let names: Vec<TopicName> = topics.iter().map(|it| TopicName::new(&*it.name)).collect();
+        let timeout_ms = self.shared.node_context.config().limits.request_timeout_ms;
+        let request = CreateTopicsRequest { topics, timeout_ms, ..CreateTopicsRequest::default() };
+        match self.shared.controller.decide(Command::CreateTopics(request)).await {
+            Reply::CreateTopics(response) => {
+                let each = response.topics.into_iter();
+                each.map(|it| (TopicName::new(&*it.name), it.error_code, it.error_message))
+                    .collect()
+            }
+            reply => all_refused(names, &reply),
+        }
     }
 
     async fn grow(&mut self, name: TopicName, partitions: usize) {
