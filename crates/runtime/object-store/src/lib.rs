@@ -5,6 +5,7 @@
 mod aws_identity;
 mod cloud_identities;
 mod config;
+mod directory_race;
 mod error;
 mod hedged_reads;
 mod http_client;

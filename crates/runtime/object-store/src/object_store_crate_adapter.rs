@@ -17,6 +17,7 @@ use object_store::{
     ObjectStoreExt as _, PutMode, PutOptions,
 };
 
+use crate::directory_race;
 use crate::error::{StoreError, is_missing_object};
 use crate::object_versions::VersionListing;
 use crate::open_uploads::OpenUploads;
@@ -128,8 +129,12 @@ impl Adapter {
         Some(Arc::clone(store.credentials()))
     }
 
-    fn put_options(&self, mode: PutMode) -> PutOptions {
-        PutOptions { mode, attributes: self.attributes.clone(), ..PutOptions::default() }
+    async fn write(&self, key: &str, bytes: Bytes, mode: PutMode) -> object_store::Result<()> {
+        let path = self.path(key)?;
+        let options =
+            PutOptions { mode, attributes: self.attributes.clone(), ..PutOptions::default() };
+        let put = || self.store.put_opts(&path, bytes.clone().into(), options.clone());
+        directory_race::repeat(put).await.map(drop)
     }
 
     /// Converts `key` to a store path. Parsing keeps the key as it is, whereas `Path::from` would
@@ -178,20 +183,14 @@ impl ObjectStore for Adapter {
     }
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        let options = self.put_options(PutMode::Overwrite);
-        let put =
-            async { self.store.put_opts(&self.path(key)?, bytes.into(), options).await.map(drop) };
+        let put = self.write(key, bytes, PutMode::Overwrite);
         self.deadline.run(self.location(key), put).await
     }
 
     async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<bool, StoreError> {
         let put = async {
-            match self
-                .store
-                .put_opts(&self.path(key)?, bytes.into(), self.put_options(PutMode::Create))
-                .await
-            {
-                Ok(_) => Ok(true),
+            match self.write(key, bytes, PutMode::Create).await {
+                Ok(()) => Ok(true),
                 Err(
                     object_store::Error::AlreadyExists { .. }
                     | object_store::Error::Precondition { .. },
@@ -204,7 +203,9 @@ impl ObjectStore for Adapter {
 
     async fn start_upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError> {
         let start = async {
-            self.store.put_multipart_opts(&self.path(key)?, self.attributes.clone().into()).await
+            let path = self.path(key)?;
+            let start = || self.store.put_multipart_opts(&path, self.attributes.clone().into());
+            directory_race::repeat(start).await
         };
         let upload = self.deadline.run(self.location(key), start).await?;
         let (location, deadline) = (self.location(key), self.deadline.clone());
