@@ -339,6 +339,22 @@ class Driver:
         finally:
             consumer.close()
 
+    def first_differences(self, topics, partitions):
+        """By partition, the first offset that both `topics` retain and only one has. Aborted records count."""
+        starts = [0] * partitions
+        unmatched = [set() for _ in starts]
+        for bootstrap, topic in topics:
+            consumer = open_consumer(bootstrap, {"isolation.level": "read_uncommitted"})
+            try:
+                for index in range(partitions):
+                    consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING)])
+                    unmatched[index] ^= {offset for *_, offset in read_to_end(consumer, [(topic, index)])}
+                    start, _ = consumer.get_watermark_offsets(TopicPartition(topic, index), TIMEOUT_S)
+                    starts[index] = max(starts[index], start)
+            finally:
+                consumer.close()
+        return [min((it for it in unmatched[index] if it >= start), default=None) for index, start in enumerate(starts)]
+
     def await_acks(self):
         self.traffic.await_acks(1)
 

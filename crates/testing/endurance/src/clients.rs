@@ -63,6 +63,17 @@ impl Clients {
         Ok(Snapshot { partitions, records: records(response["records"].take())? })
     }
 
+    /// Compares two topics, each given as a bootstrap address and a name. Returns the first offset of
+    /// each partition at which only one has a record.
+    pub(crate) fn first_differences(
+        &mut self,
+        topics: [[&str; 2]; 2],
+        partitions: usize,
+    ) -> Result<Vec<Option<u64>>> {
+        let request = json!({ "topics": topics, "partitions": partitions });
+        Ok(serde_json::from_value(self.0.try_call("first_differences", request)?)?)
+    }
+
     /// Calls a method of the driver that writes records. They count as sent in the current traffic.
     pub(crate) fn write(&mut self, method: &str, arguments: Value) -> Result<()> {
         self.0.try_call(method, arguments)?;

@@ -47,6 +47,8 @@ pub(crate) struct Model {
 pub(crate) struct Topic {
     pub(crate) partitions: Vec<Log>,
     pub(crate) is_compacted: bool,
+    /// Whether compaction was ever on, so that replicas and mirrors may lack different records.
+    pub(crate) was_ever_compacted: bool,
     pub(crate) is_tiered: bool,
     /// Whether conditional append is on, so that the topic refuses transactions.
     pub(crate) is_conditional: bool,
@@ -136,6 +138,7 @@ impl Model {
         for (name, topic) in &mut self.topics {
             let was_compacted = before.topics.get(name).is_some_and(|old| old.is_compacted);
             let may_compact = was_compacted || topic.is_compacted;
+            topic.was_ever_compacted |= may_compact;
             let following = topic.copies.iter_mut().filter(|copy| copy.is_following);
 
             for logs in following.map(|copy| &mut copy.partitions).chain([&mut topic.partitions]) {
