@@ -268,7 +268,8 @@ impl LogReader {
             return (event, layout);
         }
 
-        let (priority, rest) = syslog_priority(text);
+        let text = with_plain_spaces(text);
+        let (priority, rest) = syslog_priority(&text);
         let scan = LineScan::of(rest);
         if learns && let LineScan::Columns(columns) = &scan {
             self.layout.learn(columns, !is_basic);
@@ -345,4 +346,12 @@ impl LogReader {
         fields::complete(&mut event);
         event
     }
+}
+
+/// Restores the spaces of a line that has only no-break ones, as after a copy from a web page.
+fn with_plain_spaces(text: &str) -> Cow<'_, str> {
+    if text.bytes().any(|byte| matches!(byte, b' ' | b'\t')) || !text.contains('\u{a0}') {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(text.replace('\u{a0}', " "))
 }

@@ -64,7 +64,7 @@ pub(super) fn split(line: &str, time: Range<usize>) -> Vec<Column<'_>> {
             rest = after_column(rest);
             let end = part.end - rest.len();
             if end == start {
-                rest = after_delimiter;
+                rest = after_no_break_space(rest).unwrap_or(after_delimiter);
                 continue;
             }
 
@@ -82,12 +82,21 @@ pub(super) fn split(line: &str, time: Range<usize>) -> Vec<Column<'_>> {
     columns
 }
 
+/// The text after a leading U+00A0 or U+202F.
+fn after_no_break_space(text: &[u8]) -> Option<&[u8]> {
+    match text {
+        [0xc2, 0xa0, rest @ ..] | [0xe2, 0x80, 0xaf, rest @ ..] => Some(rest),
+        _ => None,
+    }
+}
+
 /// The text after the column at the start of `text`. A delimiter or an unmatched bracket starts none.
 fn after_column(text: &[u8]) -> &[u8] {
     let mut rest = text;
     while let [byte, after @ ..] = rest {
         let close = match byte {
             b' ' | b'\t' | b'|' | b',' | b';' | b']' => break,
+            0x80.. if after_no_break_space(rest).is_some() => break,
             b'[' => b']',
             b'(' => b')',
             b'{' => b'}',

@@ -134,7 +134,13 @@ impl FileLayout {
                 let word = pair.map(|(_, value)| value.trim_matches('"'));
                 word.and_then(|word| Some((levels::of_field(word)?, word)))
             }
-            LineScan::Columns(scan) => self.level_column(scan).map(|it| (it.level, it.word)),
+            LineScan::Columns(scan) => match self.level_column(scan) {
+                Some(it) if !self.is_in_message(scan, &it) => Some((it.level, it.word)),
+                Some(LevelColumn { level, word, .. }) if level > Level::Info => {
+                    return Some(LineLevel { level, word, is_guessed: true });
+                }
+                _ => None,
+            },
         };
 
         let (level, word) = stated.or_else(|| {
@@ -142,7 +148,18 @@ impl FileLayout {
                 timestamps::leading(ascii_runs::split(line, |it| matches!(it, b'[' | b' ')).1);
             levels::keyword(timed.map_or(line, |(_, rest)| rest))
         })?;
-        Some(LineLevel { level, word, is_guessed: stated.is_none() })
+        let is_guessed = stated.is_none() && !levels::starts_fatal_label(line, word);
+        Some(LineLevel { level, word, is_guessed })
+    }
+
+    /// Whether `level` is only a word of the message, in a file where most events have no level.
+    fn is_in_message(&self, scan: &ColumnScan<'_>, level: &LevelColumn<'_>) -> bool {
+        // `info` changes no class, while a later keyword in its place could.
+        level.level != Level::Info
+            && levels::continues_phrase(&scan.columns, level)
+            && self.has_time(scan)
+            && self.headers >= LINES_MIN
+            && self.levels.iter().map(|votes| votes.lines).sum::<u32>() * 2 < self.headers
     }
 
     /// The line's possible level in the column where most lines have one, and whether that varies.
@@ -190,7 +207,9 @@ impl FileLayout {
     fn header_level<'a>(&self, scan: &ColumnScan<'a>) -> Option<LevelColumn<'a>> {
         let is_usual =
             |index| self.usual_level(scan).is_some_and(|(usual, _)| usual.index == index);
-        self.level_column(scan).filter(|it| it.evidence > Evidence::Weak || is_usual(it.index))
+        self.level_column(scan)
+            .filter(|it| !self.is_in_message(scan, it))
+            .filter(|it| it.evidence > Evidence::Weak || is_usual(it.index))
     }
 
     pub(crate) fn has_time(&self, scan: &ColumnScan<'_>) -> bool {

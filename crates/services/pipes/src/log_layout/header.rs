@@ -91,7 +91,7 @@ impl<'a> Header<'a> {
         }
         let rest =
             scan.line.get(end..).unwrap_or_default().trim_start_matches([']', ':', ',', ';']);
-        header.message = rest.trim_start_matches([' ', '\t', '\n', '|', ']']);
+        header.message = rest.trim_start_matches([' ', '\u{a0}', '\u{202f}', '\t', '\n', '|', ']']);
         header
     }
 

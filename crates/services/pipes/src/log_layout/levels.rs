@@ -127,6 +127,24 @@ pub(super) fn certain<'a>(candidates: &[LevelColumn<'a>]) -> Option<LevelColumn<
     Some(*candidates.iter().filter(|it| it.level > first.level).find(is_rival).unwrap_or(first))
 }
 
+/// Whether `level` continues a phrase, as in `disk 2 I/O error: retrying`. A label opens the
+/// message, or is set off by capitals or brackets. A single word before it may be a program.
+pub(super) fn continues_phrase(columns: &[Column<'_>], level: &LevelColumn<'_>) -> bool {
+    let Some([_, .., previous, column]) = columns.get(..=level.index) else { return false };
+    level.evidence == Evidence::Marked
+        && column.text.trim_end_matches(':') == level.word
+        && !is_capitals(level.word)
+        && !previous.is_delimited
+        && !previous.is_number()
+        && previous.text.ends_with(char::is_alphanumeric)
+}
+
+/// Whether the keyword `word` of `line` starts a label such as PHP's `Fatal error:`.
+pub(super) fn starts_fatal_label(line: &str, word: &str) -> bool {
+    word.eq_ignore_ascii_case("fatal")
+        && line.split_once(word).is_some_and(|(_, rest)| rest.starts_with(" error:"))
+}
+
 fn is_capitals(word: &str) -> bool {
     ascii_runs::all(word, |it| !it.is_ascii_lowercase())
 }

@@ -254,3 +254,37 @@ fn invalid_json_keeps_its_text_time_and_level() {
         assert_eq!(LogReader::new(full()).read(line, NOON).1.syntax, LineSyntax::Unparsed);
     }
 }
+
+#[test]
+fn in_a_log_without_levels_only_a_label_is_a_level() {
+    let other = "Jun 24 11:00:00 web shop[3]: paid";
+    for (message, level, basic) in [
+        ("error: no key", "error", "error"),
+        ("cart: error: no key", "error", "error"),
+        ("ALERT no key", "fatal", "fatal"),
+        ("db-1 [error] no key", "error", "error"),
+        ("PHP Fatal error: no key", "fatal", "fatal"),
+        ("db-1 I/O error: retrying", "warn", "error"),
+        ("db-1:5432 error : retrying", "warn", "error"),
+        ("db-1 trace: 4bf9", "info", "info"),
+    ] {
+        let line = format!("Jun 24 11:00:00 web shop[3]: {message}");
+        let lines = [line.as_str(), other, other, other, other];
+        assert_eq!(field("level", &lines)[0], level, "{line}");
+        assert_eq!(read_with(LogOptions::default(), &lines)[0]["level"], basic, "{line}");
+    }
+
+    let levelled = ["11:00:00 a1 b1 error: x", "11:00:00 a1 info: x", "11:00:00 info: x"];
+    assert_eq!(field("level", &levelled), ["error", "info", "info"]);
+}
+
+#[test]
+fn no_break_spaces_separate_columns() {
+    for [.., line] in layouts().filter(|[.., line]| !line.contains(['{', '\t'])) {
+        assert_eq!(read_with(full(), &[&line.replace(' ', "\u{a0}")]), read_with(full(), &[line]));
+    }
+
+    let mixed = ["2025-06-24 11:00:00\u{a0}DEBUG\u{202f}paid 5\u{a0}€"];
+    assert_eq!(field("level", &mixed), ["debug"]);
+    assert_eq!(field("msg", &mixed), ["paid 5\u{a0}€"]);
+}
