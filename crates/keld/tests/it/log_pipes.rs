@@ -147,6 +147,76 @@ fn overwritten_and_compressed_files_give_only_their_own_records() {
 }
 
 #[test]
+fn the_copy_of_a_truncated_log_gives_only_its_unread_lines() {
+    let root = tempfile::tempdir().expect("a directory");
+    let dev = start(root.path());
+    let log = root.path().join("a.log");
+    let rotate = |suffix: &str, copy: &str| {
+        fs::write(log.with_extension(suffix), copy).expect("written");
+        fs::write(&log, "").expect("truncated");
+    };
+    let mut expected = Vec::new();
+    let mut await_lines = |lines: &[&str]| {
+        expected.extend(lines.iter().map(|line| json!(line)));
+        wait_for(&expected, || fields(&dev, "lines", "/msg"));
+    };
+    // It fills the fingerprint, so only the checksum tells the files apart.
+    let banner = "x".repeat(300);
+
+    append(&log, "a");
+    follow(&dev, "lines", &root.path().join("a.log*"), &["to=lines"]);
+    await_lines(&["a"]);
+    rotate("log.1", "a\nunread\n");
+    await_lines(&["unread"]);
+
+    append(&log, "b");
+    await_lines(&["b"]);
+    pause(&dev, "lines");
+    rotate("log.2", "b\npaused\n");
+    ok(&dev, "pipe resume lines", "");
+    await_lines(&["paused"]);
+
+    append(&log, &banner);
+    await_lines(&[&banner]);
+    append(&log, "after the copy");
+    await_lines(&["after the copy"]);
+    rotate("log.3", &format!("{banner}\nshort\n"));
+    await_lines(&["short"]);
+
+    append(&log, &format!("{banner}\nc"));
+    await_lines(&[&banner, "c"]);
+    rotate("log.4", &format!("{banner}\nno copy\n"));
+    await_lines(&[&banner, "no copy"]);
+}
+
+#[test]
+fn csv_rows_that_are_not_data_give_a_warning() {
+    let root = tempfile::tempdir().expect("a directory");
+    let dev = start(root.path());
+    let pipe = root.path().join("p.properties");
+    fs::write(&pipe, "source=file\nsource.paths=/a.csv\nsource.format=csv\nto=a").expect("written");
+    let notes = |table: &str| {
+        text(&run(&dev, &["pipe", "test", pipe.to_str().expect("text")], table.as_bytes()).stderr)
+    };
+    let two_headers = "Item,Stock\nname,count\nlamp,2\n";
+
+    for (table, warning) in [
+        (two_headers, "source.skip.lines=1"),
+        ("Item,,Shop\nname,colour,city\nlamp,red,Rome\n", "line 2 looks like a second header"),
+        ("name,weight\n,kg\nlamp,2\n", "line 2 looks like a row of units"),
+        ("name,count\nlamp,2\ndesk,3\nTotal,5\n", "line 4 looks like a row of totals"),
+    ] {
+        assert!(notes(table).contains(warning), "{table}");
+    }
+    assert!(!notes("name,count\nlamp,n/a\ndesk,3\n").contains("looks like"));
+
+    let table = root.path().join("stock.csv");
+    fs::write(&table, two_headers).expect("written");
+    follow(&dev, "stock", &table, &["to=stock", "source.format=csv"]);
+    wait_for(&true, || ok(&dev, "pipe list", "").contains("stock.csv: line 2 looks like"));
+}
+
+#[test]
 fn a_pipe_reports_why_it_does_nothing_and_can_be_reset() {
     let root = tempfile::tempdir().expect("a directory");
     let dev = start(root.path());

@@ -68,7 +68,7 @@ pub use config_store::{PipeStore, StoreError};
 pub use connector_types::KINDS;
 pub use pipe_error::{ErrorReason, PipeError};
 pub use pipe_owner_acls::PipeAuthorizer;
-pub use preview::{PreviewError, decode_sample, latest, sample, sample_layouts};
+pub use preview::{PreviewError, decode_sample, latest, sample, sample_layouts, sample_odd_row};
 pub use record_types::RecordTypes;
 pub use rest::{ConnectServerInfo, SecretError, keep_secrets, route_table, routes};
 pub use sinks::iceberg::rename_column::{

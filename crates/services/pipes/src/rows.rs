@@ -7,6 +7,7 @@
 mod csv;
 mod input;
 mod json;
+pub mod odd_rows;
 #[cfg(test)]
 mod tests;
 

@@ -10,6 +10,7 @@
 //! | the file is shorter than the position | it was truncated, and is read from the start |
 //! | the bytes before the position change | it was overwritten, and is read from the start |
 //! | a gzip file starts like a rotated file | it continues at that file's position |
+//! | a new file may be a copy of a log | it waits for the log's truncation, and continues at its position |
 //! | the last CSV row has no line break | it is read once it has all columns and the file is idle |
 //! | another file reuses the inode | its first bytes differ, so it is read from the start |
 
@@ -24,7 +25,7 @@ mod tailer;
 use keld_pipes::{Kind, Options, Pipe, PipeDirection, Setting, SettingType};
 
 pub(crate) use self::row_format::with_topic_schema;
-pub(crate) use self::sample::{layouts, read_sample};
+pub(crate) use self::sample::{layouts, odd_row, read_sample};
 use crate::connector_traits::{LEVEL_SCALE, Source};
 
 pub(crate) const SOURCE: Source = Source {

@@ -1,7 +1,6 @@
 //! `keld produce`: records from standard input or a file.
 
 mod destination;
-mod odd_rows;
 mod records;
 mod rows;
 

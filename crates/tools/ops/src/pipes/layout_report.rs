@@ -8,8 +8,13 @@ use crate::shared_reports::Note;
 use crate::text_formatting::plural;
 
 /// The layout that a `file` source detects in `sample`, unless a `parse` step reads its lines.
+/// For CSV, it is a warning about a row that does not look like data.
 pub fn layout_note(pipe: &Pipe, sample: &[u8], now_ns: i64) -> Option<Note> {
     let PipeDirection::In { options, .. } = &pipe.way else { return None };
+    if let Some(warning) = keld_connect::sample_odd_row(pipe, sample) {
+        return Some(Note::Warning(warning));
+    }
+
     let lines = keld_connect::sample_layouts(pipe, sample, now_ns);
     if lines.is_empty() || pipe.steps.iter().any(Transform::parses_line) {
         return None;

@@ -81,6 +81,10 @@ impl Content {
         self.gzip.is_some()
     }
 
+    pub(super) fn length_on_disk(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
     /// Reads `length` bytes, or fewer at the end. An incomplete gzip file gives an error there.
     pub(super) fn read(&self, position: u64, length: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(usize::try_from(length.min(READ_BYTES)).unwrap_or(0));
@@ -105,6 +109,11 @@ impl Content {
 }
 
 impl TailSum {
+    /// The position after the bytes that the checksum covers.
+    pub(super) fn end(self) -> u64 {
+        self.from.saturating_add(self.length)
+    }
+
     fn of(from: u64, bytes: &[u8]) -> Self {
         // A writer may overwrite the closing bracket of an array, and space that it has reserved.
         let last = bytes.iter().rposition(|byte| !b"] \t\r\n\0".contains(byte));

@@ -183,12 +183,14 @@ impl FileSearch {
     }
 
     /// Scans for files. `lost` lists the last paths of files from the previous run, whose
-    /// directories are searched in case the files were renamed.
+    /// directories are searched in case the files were renamed. `waiting` has the new files of the
+    /// last scan that are not tailed yet, which are found again even if they have been deleted.
     pub(super) fn scan(
         &self,
         disk: &dyn Disk,
         open: &OpenFiles,
         lost: &[(FileId, String)],
+        waiting: Vec<NewFile>,
     ) -> ScanResult {
         let mut found = ScanResult::default();
         let mut unmatched = Vec::new();
@@ -218,6 +220,11 @@ impl FileSearch {
         });
         for path in renamed {
             self.visit(disk, &path, None, open, &mut found);
+        }
+        for file in waiting {
+            if found.new.iter().all(|it| it.id != file.id) {
+                found.new.extend(file.without_name().ok());
+            }
         }
 
         // A copy waits until its original is gone, and then continues at that one's last position.
@@ -316,6 +323,14 @@ impl FileSearch {
 }
 
 impl NewFile {
+    /// The current state of a file that no pattern matches any more.
+    fn without_name(self) -> io::Result<Self> {
+        let length = self.content.length_on_disk()?;
+        let start = self.content.read(0, START_BYTES)?;
+        let head = start.iter().copied().take(HEAD_BYTES).collect();
+        Ok(Self { length, head, start, is_named: false, ..self })
+    }
+
     /// Whether this may be the gzip copy of `original`, which started with `head` at its last read.
     fn may_copy(&self, original: &Content, head: &[u8]) -> bool {
         let is_alike = self.content.is_gzip()
@@ -388,7 +403,7 @@ mod tests {
         let glob = Glob::parse(&format!("{}/*/*.log", root.path().display())).expect("valid");
         let folders = AllowedDirectories::Below(vec![root.path().join("b")]);
         let search = FileSearch { globs: vec![glob], folders, reads_all_gzip: false };
-        let found = search.scan(&OsDisk, &BTreeMap::new(), &[]);
+        let found = search.scan(&OsDisk, &BTreeMap::new(), &[], Vec::new());
         let names: Vec<&str> = found.new.iter().map(|new| &*new.path).collect();
         assert_eq!(names, [root.path().join("b/x.log").to_str().expect("text")]);
         assert!(found.problems[0].contains("keld.pipes.folders"), "{:?}", found.problems);

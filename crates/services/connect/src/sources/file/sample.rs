@@ -5,7 +5,8 @@ use std::io::Read as _;
 
 use flate2::read::MultiGzDecoder;
 use keld_pipes::line_framing::{Encoding, LineFramer, MultilineAggregator, TextSegment};
-use keld_pipes::rows::{InputState, RowCheckpoint, RowReader};
+use keld_pipes::rows::odd_rows::OddRowDetector;
+use keld_pipes::rows::{InputState, Row, RowCheckpoint, RowOptions, RowReader};
 use keld_pipes::{Extraction, Item, LineLayout, LogOptions, LogReader, Options, Transform};
 
 use super::discovery::GZIP_MARK;
@@ -36,14 +37,25 @@ pub(crate) fn read_sample(
             .collect());
     };
 
-    let (encoding, mark) = Encoding::of_head(&body);
-    let mut reader = RowReader::new(rows.clone(), encoding, RowCheckpoint::start(mark as u64));
-    reader.push(body.get(mark..).unwrap_or_default());
-    let rows = std::iter::from_fn(|| reader.next_row(InputState::Closed));
-    let items = rows.map(|row| format.row_item(row, PATH, now_ns));
+    let items = read_rows(rows.clone(), &body).map(|row| format.row_item(row, PATH, now_ns));
     items
         .map(|mut item| item.parse_error.take().map_or(Ok(item), |it| Err(PipeError::data(it))))
         .collect()
+}
+
+/// A warning about the first CSV row of `body` that does not look like data.
+pub(crate) fn odd_row(options: &Options, body: &[u8]) -> Option<String> {
+    let rows = RecordFormat::new(options, &[]).ok()?.rows?;
+    let body = inflated(body).ok()?;
+    let mut detector = OddRowDetector::new(&RowCheckpoint::default());
+    read_rows(rows, &body).find_map(|row| detector.check(&row))
+}
+
+fn read_rows(options: RowOptions, body: &[u8]) -> impl Iterator<Item = Row> + use<> {
+    let (encoding, mark) = Encoding::of_head(body);
+    let mut reader = RowReader::new(options, encoding, RowCheckpoint::start(mark as u64));
+    reader.push(body.get(mark..).unwrap_or_default());
+    std::iter::from_fn(move || reader.next_row(InputState::Closed))
 }
 
 /// The layout that `source.layout=auto` finds in each line of `body`.

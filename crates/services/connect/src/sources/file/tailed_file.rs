@@ -1,5 +1,6 @@
 //! The read state of one tailed file, and its stored position.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use keld_env::Monotonic;
 use keld_pipes::LogReader;
 use keld_pipes::line_framing::{Encoding, LineFramer, MultilineAggregator, TextSegment};
+use keld_pipes::rows::odd_rows::OddRowDetector;
 use keld_pipes::rows::{InputState, Row, RowCheckpoint, RowOptions, RowReader};
 use serde::{Deserialize, Serialize};
 
@@ -31,8 +33,11 @@ const LAST_ROW_TIMEOUT: Duration = Duration::from_secs(5);
 /// have it open.
 const ROTATION_GRACE: Duration = Duration::from_secs(10);
 
+/// How many of a log's last positions are remembered, for a copy that ends before the last one.
+const RECENT_POSITIONS_MAX: usize = 128;
+
 /// The stored record of how far the `file` source has read one file, with the file's fingerprint.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct FilePosition {
     pub(super) path: String,
     /// The byte position in the file just after the last event that was written to a topic.
@@ -50,6 +55,12 @@ pub(super) struct FilePosition {
     /// The length on disk of a gzip file that has been read to its end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     finished: Option<u64>,
+    /// Whether the log was truncated at this position, and no copy has continued there yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) awaits_copy: bool,
+    /// The last values of `end` and `tail` before a truncation, newest first.
+    #[serde(skip)]
+    recent: VecDeque<(u64, TailSum)>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -63,6 +74,7 @@ struct RowPosition {
 struct TailedRows {
     options: RowOptions,
     reader: RowReader,
+    detector: OddRowDetector,
     /// CSV or JSON rows that end before this byte position are dropped. With `source.from=end`, the
     /// existing rows are still parsed, to find the header and the start of the first new row.
     skip_until: u64,
@@ -73,8 +85,9 @@ struct TailedRows {
 
 impl TailedRows {
     fn new(options: RowOptions, encoding: Encoding, checkpoint: RowCheckpoint) -> Self {
+        let detector = OddRowDetector::new(&checkpoint);
         let reader = RowReader::new(options.clone(), encoding, checkpoint);
-        Self { options, reader, skip_until: 0, idle_length: None }
+        Self { options, reader, detector, skip_until: 0, idle_length: None }
     }
 }
 
@@ -99,6 +112,10 @@ pub(super) struct TailedFile {
     is_at_end: bool,
     /// Why the last read failed.
     pub(super) problem: Option<String>,
+    /// A warning about a row that does not look like data, until it is reported.
+    pub(super) odd_row: Option<String>,
+    /// The values of `end` and `tail` in the last stored positions, newest first.
+    recent: VecDeque<(u64, TailSum)>,
     /// The values of `end` and `finished` in the stored position.
     saved: Option<(u64, Option<u64>)>,
     /// The byte position in the file after the last emitted event.
@@ -121,7 +138,32 @@ fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
+/// Whether `path` is `log` with a suffix, as logrotate names a copy.
+fn has_suffix(path: &str, log: &str) -> bool {
+    path.strip_prefix(log).is_some_and(|suffix| !suffix.is_empty())
+}
+
 impl FilePosition {
+    /// Marks this as the position at which its file was truncated or overwritten.
+    pub(super) fn truncated(self) -> Self {
+        Self { awaits_copy: self.rows.is_none(), ..self }
+    }
+
+    /// Where `new` continues, if it seems to be the copy of this truncated log. Its first read
+    /// verifies the checksum there, and starts from the beginning if that differs.
+    pub(super) fn pass_to_copy(&mut self, new: &NewFile) -> Option<Self> {
+        if !(self.awaits_copy && has_suffix(&new.path, &self.path) && self.is_of(&new.head)) {
+            return None;
+        }
+
+        // The copy lacks the lines that were written just before the truncation.
+        let last = self.tail.map(|tail| (self.end, tail));
+        let mut positions = last.iter().chain(&self.recent).copied();
+        let (end, tail) = positions.find(|(end, tail)| tail.end().max(*end) <= new.length)?;
+        self.awaits_copy = false;
+        Some(Self { end, tail: Some(tail), ..Self::default() })
+    }
+
     /// Whether a gzip file that appears later can be a copy of this file.
     pub(super) fn can_be_compressed(&self) -> bool {
         self.head > 0 && self.finished.is_none()
@@ -129,8 +171,10 @@ impl FilePosition {
 
     /// Whether the file at `path` has the name and the first bytes of a rotated copy of this log.
     pub(super) fn resembles_copy(&self, path: &str, head: &[u8]) -> bool {
-        let has_suffix = path.strip_prefix(self.path.as_str()).is_some_and(|it| !it.is_empty());
-        has_suffix && self.rows.is_none() && self.head == HEAD_BYTES && self.is_of(head)
+        has_suffix(path, &self.path)
+            && self.rows.is_none()
+            && self.head == HEAD_BYTES
+            && self.is_of(head)
     }
 
     pub(super) fn is_of(&self, head: &[u8]) -> bool {
@@ -180,6 +224,8 @@ impl TailedFile {
             is_modified: !is_finished,
             is_at_end: is_finished,
             problem: None,
+            odd_row: None,
+            recent: VecDeque::new(),
             saved: None,
             end,
             head: new.head,
@@ -211,6 +257,14 @@ impl TailedFile {
         (self.content.clone(), self.head.clone())
     }
 
+    /// Whether `new` may be a copy of this log, complete or not.
+    pub(super) fn may_be_original_of(&self, new: &NewFile) -> bool {
+        has_suffix(&new.path, &self.path)
+            && self.rows.is_none()
+            && !self.head.is_empty()
+            && (self.head.starts_with(&new.head) || new.head.starts_with(&self.head))
+    }
+
     /// Notes where a scan has found the file, if it has.
     pub(super) fn found_at(&mut self, found: Option<&(String, Modified)>) {
         self.is_named = found.is_some();
@@ -232,7 +286,15 @@ impl TailedFile {
     /// The position, if it has changed since the last call. The first call always returns it.
     pub(super) fn unsaved_position(&mut self) -> Option<FilePosition> {
         let current = (self.end, self.finished());
-        (self.saved.replace(current) != Some(current)).then(|| self.position())
+        if self.saved.replace(current) == Some(current) {
+            return None;
+        }
+
+        if let Some(tail) = self.tail {
+            self.recent.truncate(RECENT_POSITIONS_MAX - 1);
+            self.recent.push_front((self.end, tail));
+        }
+        Some(self.position())
     }
 
     /// How far the file has been read, with its path and its fingerprint.
@@ -254,6 +316,7 @@ impl TailedFile {
             rows,
             tail: self.tail,
             finished,
+            ..FilePosition::default()
         }
     }
 
@@ -305,7 +368,8 @@ impl TailedFile {
                 path = self.path,
                 "file was truncated or overwritten: reading it from the start"
             );
-            let former = self.position();
+            let recent = std::mem::take(&mut self.recent);
+            let former = FilePosition { recent, ..self.position().truncated() };
             self.head.clear();
             self.tail = None;
             self.is_at_end = false;
@@ -356,6 +420,9 @@ impl TailedFile {
         };
         loop {
             let row = rows.reader.next_row(state);
+            if let Some(warning) = row.as_ref().and_then(|row| rows.detector.check(row)) {
+                self.odd_row.get_or_insert(warning);
+            }
             self.end = rows.reader.end();
             let read_position = rows.reader.read_position();
             if row.is_none()
@@ -431,9 +498,7 @@ mod tests {
             end: 1000,
             head: HEAD_BYTES,
             sum: checksum(&head),
-            rows: None,
-            tail: None,
-            finished: None,
+            ..FilePosition::default()
         };
 
         assert!(log.resembles_copy("/shop.log.1", &head));

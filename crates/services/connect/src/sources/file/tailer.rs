@@ -25,6 +25,9 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The poll interval while no file has new data.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// For how many scans a possible copy of a log waits, unchanged, for that log's truncation.
+const COPY_SCANS_MAX: u32 = 10;
+
 /// The key under which the last positions of rotated files are stored.
 const ROTATED: &str = "rotated";
 
@@ -45,9 +48,11 @@ struct Tailer<'a> {
     files: BTreeMap<FileId, TailedFile>,
     /// The positions of the previous run, until the first scan.
     stored: BTreeMap<FileId, FilePosition>,
-    /// The last positions of files that are gone, newest first. A gzip copy continues there.
+    /// The last positions of files that are gone or truncated, newest first. A copy continues there.
     rotated: VecDeque<FilePosition>,
     has_rotated: bool,
+    /// The possible copies of logs, each with the number of scans since it last grew.
+    waiting: BTreeMap<FileId, (NewFile, u32)>,
     is_first_run: bool,
     /// The positions that the next transaction stores.
     changes: Vec<Position>,
@@ -82,6 +87,7 @@ pub(super) async fn run(ctx: SourceContext) -> Result<Infallible, PipeError> {
         stored,
         rotated: rotated.unwrap_or_default(),
         has_rotated: false,
+        waiting: BTreeMap::new(),
         is_first_run,
         changes: Vec::new(),
         turn: 0,
@@ -125,23 +131,30 @@ impl Tailer<'_> {
         let open = self.files.iter().map(|(id, file)| (*id, file.identity())).collect();
         let disk = Arc::clone(&self.ctx.worker.env.disk);
         let search = Arc::clone(&self.search);
-        let ScanResult { paths, new, problems } =
-            self.blocking(move || search.scan(&*disk, &open, &lost)).await?;
+        let waited = std::mem::take(&mut self.waiting);
+        let copies = waited.values().map(|(file, _)| file.clone()).collect();
+        let ScanResult { paths, mut new, problems } =
+            self.blocking(move || search.scan(&*disk, &open, &lost, copies)).await?;
         for (id, file) in &mut self.files {
             file.found_at(paths.get(id));
         }
 
-        // First, because one of the new files may be the gzip copy of a file that is gone.
+        // First, because one of the new files may be the copy of a file that is gone.
         let is_gone = |id: &FileId, at: &mut FilePosition| {
             !new.iter().any(|file| file.id == *id && at.is_of(&file.head))
         };
         let gone: BTreeMap<_, _> = self.stored.extract_if(.., is_gone).collect();
         for (id, position) in gone {
             self.changes.push((id.to_string(), None));
-            self.keep_rotated(position);
+            let is_truncated = new.iter().any(|file| file.id == id && file.path == position.path);
+            self.keep_rotated(if is_truncated { position.truncated() } else { position });
         }
+
+        // This puts a log before its copies.
+        new.sort_by(|left, right| left.path.cmp(&right.path));
         for file in new {
-            self.follow(file);
+            let unchanged = waited.get(&file.id).filter(|(former, _)| former.length == file.length);
+            self.follow(file, unchanged.map_or(0, |(_, scans)| scans + 1));
         }
         if std::mem::take(&mut self.is_first_run) {
             self.changes.push((BEGUN.to_owned(), Some(true.into())));
@@ -151,15 +164,25 @@ impl Tailer<'_> {
         Ok(())
     }
 
-    fn follow(&mut self, new: NewFile) {
+    fn follow(&mut self, new: NewFile, idle_scans: u32) {
         let has_format = self.ctx.pipe.settings.contains_key("source.format");
         if let Some(hint) = format_hint(&new.path, &new.head).filter(|_| !has_format) {
             self.ctx.report.warn(&hint);
         }
 
-        let stored = self.stored.remove(&new.id);
+        let mut stored = self.stored.remove(&new.id);
         if stored.is_none() && !self.is_first_run && !new.content.is_gzip() {
-            self.warn_of_copy(&new);
+            stored = self.rotated.iter_mut().find_map(|it| it.pass_to_copy(&new));
+            if stored.is_some() {
+                self.has_rotated = true;
+            } else if idle_scans < COPY_SCANS_MAX
+                && self.files.values().any(|it| it.may_be_original_of(&new))
+            {
+                self.waiting.insert(new.id, (new, idle_scans));
+                return;
+            } else {
+                self.warn_of_copy(&new);
+            }
         }
 
         let is_original = |it: &&FilePosition| new.content.is_gzip() && it.is_of(&new.head);
@@ -174,15 +197,21 @@ impl Tailer<'_> {
         let mut open = self.files.values().filter(|it| new.path.starts_with(it.path.as_str()));
         if open.any(|it| is_original(&it.position())) || self.rotated.iter().any(is_original) {
             self.ctx.report.warn(&format!(
-                "{} starts like a log that was already read, so its lines may be repeated: with \
-                 copytruncate, source.paths must not match the uncompressed copies",
+                "{} starts like a log that was already read, so its lines may be repeated: \
+                 source.paths should not match backups of a log",
                 new.path
             ));
         }
     }
 
     fn keep_rotated(&mut self, position: FilePosition) {
-        if self.search.reads_gzip() && position.can_be_compressed() {
+        let reads_gzip = self.search.reads_gzip();
+        if (reads_gzip || position.awaits_copy) && position.can_be_compressed() {
+            // Only a log's last truncation can still get a plain copy.
+            self.rotated.retain_mut(|older| {
+                older.awaits_copy &= older.path != position.path;
+                reads_gzip || older.awaits_copy
+            });
             self.rotated.push_front(position);
             self.rotated.truncate(ROTATED_MAX);
             self.has_rotated = true;
@@ -238,6 +267,9 @@ impl Tailer<'_> {
                 && let Some(row) = file.next_row(now)
             {
                 items.push(self.format.row_item(row, &file.path, now_ns));
+            }
+            if let Some(warning) = file.odd_row.take() {
+                self.ctx.report.warn(&format!("{}: {warning}", file.path));
             }
             file.is_behind = items.len() + pieces.len() >= EVENTS_MAX;
             if !file.is_behind {

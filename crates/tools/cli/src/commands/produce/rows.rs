@@ -14,6 +14,9 @@ use keld_ops::shutdown_signal::Stop;
 use keld_ops::text_formatting::{plural, shell_quote};
 use keld_pipes::csv_conversion::{DateColumn, infer_types};
 use keld_pipes::line_framing::Encoding;
+use keld_pipes::rows::odd_rows::{
+    ColumnSums, ROW_OF_TOTALS, cells, has_only_words, is_second_header, resemblance,
+};
 use keld_pipes::rows::{
     InputState, Row, RowCheckpoint, RowError, RowFormat, RowOptions, RowReader,
 };
@@ -22,9 +25,6 @@ use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::stdio::Terminal;
 
 use super::destination::Destination;
-use super::odd_rows::{
-    ColumnSums, ROW_OF_TOTALS, cells, has_only_words, is_second_header, resemblance,
-};
 
 /// The maximum size of a row in bytes. It exceeds any broker's default limit and bounds memory use.
 const ROW_BYTES_MAX: usize = 16 << 20;

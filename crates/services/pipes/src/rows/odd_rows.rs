@@ -1,8 +1,9 @@
 //! Recognizes the rows of a spreadsheet that are not data.
 
-use keld_pipes::Payload;
-use keld_pipes::rows::Row;
 use serde_json::{Map, Value};
+
+use super::{Row, RowCheckpoint};
+use crate::pipe_record::Payload;
 
 /// The labels of a row of totals, in lower case.
 const TOTALS: [&str; 6] = ["total", "totals", "subtotal", "grand total", "sum", "summe"];
@@ -16,12 +17,59 @@ const UNITS: [&str; 18] = [
 /// Words that stand for a missing number, in lower case.
 const PLACEHOLDERS: [&str; 6] = ["n/a", "na", "nan", "none", "null", "unknown"];
 
-pub(super) const ROW_OF_TOTALS: &str = "a row of totals";
+/// The result of [`resemblance`] for a row with the label of totals.
+pub const ROW_OF_TOTALS: &str = "a row of totals";
+
+/// Finds the rows that the `file` source writes although they do not look like data.
+#[derive(Debug)]
+pub struct OddRowDetector {
+    is_first_row: bool,
+    /// The first row, while it may be a second header row.
+    undecided: Option<Row>,
+    sums: ColumnSums,
+}
+
+impl OddRowDetector {
+    /// A detector for the rows after `checkpoint`.
+    pub fn new(checkpoint: &RowCheckpoint) -> Self {
+        let is_first_row = checkpoint.header.cells.is_empty();
+        Self { is_first_row, undecided: None, sums: ColumnSums::default() }
+    }
+
+    /// Takes the next row, and returns a warning about it or the row above it.
+    pub fn check(&mut self, row: &Row) -> Option<String> {
+        let values = cells(row)?;
+        let is_first = std::mem::take(&mut self.is_first_row);
+        let kind = resemblance(values, is_first)
+            .filter(|kind| *kind != ROW_OF_TOTALS || !self.sums.rules_out_totals(values))
+            .or_else(|| self.sums.add(values));
+
+        // A heading that spans several columns leaves all but the first without a name.
+        if let Some(first) = self.undecided.take()
+            && (first.has_unnamed || cells(&first).is_some_and(|it| is_second_header(it, values)))
+        {
+            return Some(format!(
+                "line {} looks like a second header row, but is read as data: if it has the \
+                 column names, set source.skip.lines={}",
+                first.line,
+                first.line.saturating_sub(1)
+            ));
+        }
+
+        if is_first && kind.is_none() && has_only_words(values) {
+            self.undecided = Some(row.clone());
+        }
+        Some(format!(
+            "line {} looks like {}, but is read as data: a `filter` step can drop it",
+            row.line, kind?
+        ))
+    }
+}
 
 /// The sums of the columns so far. They show a row of totals that has no label, and a row of data
 /// that has such a label.
-#[derive(Default)]
-pub(super) struct ColumnSums {
+#[derive(Debug, Default)]
+pub struct ColumnSums {
     sums: Vec<f64>,
     /// Whether each column has had only numbers whose value is certain.
     are_plain: Vec<bool>,
@@ -38,7 +86,7 @@ fn plain_number(text: &str) -> Option<f64> {
 impl ColumnSums {
     /// Whether a row with the label of totals is data, because each of its numbers is more than 1 %
     /// from its column's sum. After one row of totals, others may be sums of parts.
-    pub(super) fn rules_out_totals(&mut self, row: &Map<String, Value>) -> bool {
+    pub fn rules_out_totals(&mut self, row: &Map<String, Value>) -> bool {
         let texts = row.values().map(|cell| cell.as_str().unwrap_or_default().trim());
         let columns = texts.zip(self.sums.iter().zip(&self.are_plain));
         let figures = columns.filter(|(text, _)| has_digit(text));
@@ -56,7 +104,7 @@ impl ColumnSums {
 
     /// Adds a row of data. Instead names it as totals if its first cell is empty, and the others
     /// are empty or the sums of two or more rows.
-    pub(super) fn add(&mut self, row: &Map<String, Value>) -> Option<&'static str> {
+    pub fn add(&mut self, row: &Map<String, Value>) -> Option<&'static str> {
         let texts = || row.values().map(|cell| cell.as_str().unwrap_or_default().trim());
         let number = |text: &str| text.replace(',', ".").parse::<f64>().ok();
         self.sums.resize(self.sums.len().max(row.len()), 0.0);
@@ -87,7 +135,7 @@ impl ColumnSums {
 }
 
 /// The cells of `row` by column, if it is a valid CSV row.
-pub(super) fn cells(row: &Row) -> Option<&Map<String, Value>> {
+pub fn cells(row: &Row) -> Option<&Map<String, Value>> {
     match (row.item.untyped, &row.item.value) {
         (Some(_), Payload::Json(Value::Object(cells))) => Some(cells),
         _ => None,
@@ -99,12 +147,12 @@ fn has_digit(text: &str) -> bool {
 }
 
 /// Whether `row` has no digits, so that the next row may show it to be a second header row.
-pub(super) fn has_only_words(row: &Map<String, Value>) -> bool {
+pub fn has_only_words(row: &Map<String, Value>) -> bool {
     !row.values().filter_map(Value::as_str).any(has_digit)
 }
 
 /// Whether `first` has a label above a number of `second`.
-pub(super) fn is_second_header(first: &Map<String, Value>, second: &Map<String, Value>) -> bool {
+pub fn is_second_header(first: &Map<String, Value>, second: &Map<String, Value>) -> bool {
     let is_number = |text: &str| has_digit(text) && !text.contains(char::is_alphabetic);
     let is_label = |text: &str| {
         text.contains(char::is_alphabetic)
@@ -117,7 +165,7 @@ pub(super) fn is_second_header(first: &Map<String, Value>, second: &Map<String, 
 }
 
 /// What a CSV row looks like, if not like data. `is_first` is for the row below the header.
-pub(super) fn resemblance(row: &Map<String, Value>, is_first: bool) -> Option<&'static str> {
+pub fn resemblance(row: &Map<String, Value>, is_first: bool) -> Option<&'static str> {
     let cells = || {
         let texts = row.values().filter_map(Value::as_str).map(str::trim);
         texts.filter(|text| !text.is_empty())
