@@ -529,6 +529,33 @@ pub fn application_databases() -> Result<PathBuf> {
     })
 }
 
+/// The root of Debian's web servers and logging libraries, extracted like [`kerberos`].
+pub fn debian_loggers() -> Result<PathBuf> {
+    const PACKAGES: [&str; 7] = [
+        "nginx",
+        "apache2-bin",
+        "php-cli",
+        "php-monolog",
+        "ruby",
+        "ruby-activesupport",
+        "python3-loguru",
+    ];
+    extracted_debian("debian-loggers", &PACKAGES)
+}
+
+/// The program that logs with Go's `slog`, zap and klog.
+pub fn go_loggers() -> Result<PathBuf> {
+    require_extended_tier("Go")?;
+    let source = tests_directory().join("loggers");
+    let inputs = ["go.mod", "go.sum", "main.go"].map(|file| source.join(file));
+    let directory = installed("go-loggers", &inputs.each_ref().map(PathBuf::as_path), |target| {
+        let mut command = Command::new("go");
+        command.current_dir(&source).env("GOFLAGS", "-mod=readonly -buildvcs=false");
+        run(command.args(["build", GO_COMPILER_FLAGS, "-o"]).arg(target.join("loggers")))
+    })?;
+    Ok(directory.join("loggers"))
+}
+
 fn extract_packages<'a>(target: &Path, packages: impl IntoIterator<Item = &'a str>) -> Result<()> {
     run(Command::new("apt-get").current_dir(target).args(["download", "-qq"]).args(packages))?;
     for package in fs::read_dir(target)?.collect::<Result<Vec<_>, _>>()? {

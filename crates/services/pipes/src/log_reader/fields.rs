@@ -150,6 +150,11 @@ pub(super) fn complete(event: &mut Event) {
         *field = paths.iter().find_map(|path| take(attrs, path, text)).unwrap_or_default();
     }
 
+    // Only in Monolog's records is a `channel` the logger.
+    if event.logger.is_empty() && attrs.contains_key("level_name") {
+        event.logger = take(attrs, "channel", text).unwrap_or_default();
+    }
+
     if level.is_empty() {
         // One of several may be a setting that the line reports, so the highest wins.
         let stated =

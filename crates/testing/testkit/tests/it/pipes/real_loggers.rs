@@ -1,4 +1,4 @@
-//! Layout detection and the `parse` step read what Log4j, Logback and Python's `logging` write.
+//! Layout detection and the `parse` step read what real loggers and servers write.
 
 use std::fs;
 use std::process::Command;
@@ -78,4 +78,19 @@ fn python_formats_are_detected() {
         let (log, _) = output(Command::new("python3").arg(script).arg(format));
         assert!(check(&log, "source.layout=auto").contains("4 of 4 lines understood"));
     }
+}
+
+#[test]
+fn servers_and_the_loggers_of_other_languages_are_detected() {
+    let programs = [
+        setup::keld_binary(),
+        setup::debian_loggers(),
+        setup::go_loggers(),
+        setup::postgres(),
+        setup::rsyslog(),
+    ];
+    let mut python = Command::new("python3");
+    python.arg(setup::tests_directory().join("loggers/check.py"));
+    python.args(programs.map(|program| program.expect("installed")));
+    output(python.arg(keld_testkit::free_port().expect("a port").to_string()));
 }

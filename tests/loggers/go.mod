@@ -1,0 +1,13 @@
+module keld.invalid/loggers
+
+go 1.26.0
+
+require (
+	go.uber.org/zap v1.28.0
+	k8s.io/klog/v2 v2.140.0
+)
+
+require (
+	github.com/go-logr/logr v1.4.1 // indirect
+	go.uber.org/multierr v1.10.0 // indirect
+)
