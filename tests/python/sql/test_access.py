@@ -223,6 +223,8 @@ class Access(unittest.TestCase):
             anna.execute("alter stream mine2 rebuild")
         self.assertEqual(definitions(), before)
 
+        self.check_requested_rebuilds(service)
+
         def changes():
             lines = audit_log.read_text().splitlines(keepends=True)
             own = [it for it in lines if it.endswith("\n") and "SQL_DEFINITION" in it and '"salaries"' in it]
@@ -283,6 +285,25 @@ class Access(unittest.TestCase):
             return {it["host"] for it in events if it["operation"] == "READ" and it["principal"] == "User:bob"}
 
         self.assertEqual(eventually("the audit event of the denial", denied_hosts), {ELSEWHERE})
+
+    def check_requested_rebuilds(self, service):
+        def request(name, **fields):
+            query = "select _value from latest(_keld_sql) where _key = %s"
+            stored = json.loads(service.execute(query, [name]).fetchone()[0])
+            if fields.get("is_materialized"):
+                fields["replacement"] = {"columns": [], "view": stored["view"], "is_publishing": True}
+            return store_as_anna(name, stored | {"view": stored["view"] | fields})
+
+        allow("write", "behind")
+        self.assertIsNone(request("behind"))
+        self.assertEqual(request("behind", rebuild="asked"), "TOPIC_AUTHORIZATION_FAILED")
+        self.assertEqual(request("behind", rebuild="asked", is_materialized=True), "TOPIC_AUTHORIZATION_FAILED")
+
+        # Only the server knows which streams consume hers.
+        self.assertIsNone(request("mine2", rebuild="asked"))
+        refusal = "User:anna lacks Delete on topic behind"
+        eventually("the refusal", lambda: refusal in str(service.execute("show views").fetchall()))
+        self.assertEqual(service.execute("select min(_offset) from mine2").fetchall(), [(0,)])
 
     def check_owners(self, service):
         def view(name):

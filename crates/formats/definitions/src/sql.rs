@@ -32,6 +32,11 @@ pub struct ViewResources {
     pub application: String,
     /// Whether `DROP` has started.
     pub is_dropped: bool,
+    /// Whether this is a materialized view, and not a stream.
+    #[serde(default)]
+    pub is_materialized: bool,
+    /// The reason for which a server must rebuild the view.
+    pub rebuild: Option<String>,
     /// The next query, which servers run too while `CREATE OR REPLACE` prepares it.
     pub replacement: Option<Box<ReplacementResources>>,
 }
@@ -47,6 +52,13 @@ impl ViewResources {
     /// The current query, and the next one if there is one.
     pub fn queries(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.replacement.as_ref().map(|next| &next.view))
+    }
+
+    /// Whether a server may delete the records of the view's topic, as it does to rebuild a stream.
+    /// A replacement inherits the request, so the two fields need not be in the same query.
+    pub fn may_empty_topic(&self) -> bool {
+        self.queries().any(|it| it.rebuild.is_some())
+            && self.queries().any(|it| !it.is_materialized)
     }
 }
 

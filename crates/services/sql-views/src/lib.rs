@@ -11,6 +11,7 @@ mod compile;
 mod lineage;
 mod operators;
 mod output_formats;
+mod owner_acls;
 mod runner;
 mod statements;
 mod status;

@@ -13,14 +13,13 @@ use keld_transport::timer;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::owner_acls::OwnerAcls;
 use crate::statements::APPLICATION_PREFIX;
-use owner_acls::OwnerAcls;
 use repairs::Repairs;
 use source_pipes::SourceWatcher;
 use suspension::InputWatcher;
 use view_task::{Job, StopReason, ViewTask, application_error};
 
-mod owner_acls;
 mod repairs;
 mod resumption;
 mod source_pipes;

@@ -16,13 +16,14 @@ use tokio::sync::{Mutex, watch};
 
 use super::suspension::{Activity, IdleCheck, InputEnds, SUSPENSION_MAX, skip_watermarks};
 use super::upstream::Upstream;
-use super::{Runner, owner_acls, repairs, resumption, start_checks};
+use super::{Runner, repairs, resumption, start_checks};
 use crate::caveat::Caveat;
 use crate::compile::{Compiled, compile, version};
 use crate::lineage;
 use crate::operators::gap_log::GapLog;
 use crate::operators::input_guard::{InputGuard, Interruption};
 use crate::operators::lookup::{Lookups, Spill};
+use crate::owner_acls;
 use crate::statements::Repair;
 use crate::status::{self, HEARTBEAT_INTERVAL, Status};
 

@@ -29,7 +29,7 @@ use super::{
     scheduled_query,
 };
 use crate::compile::version;
-use crate::{claim, lineage};
+use crate::{claim, lineage, owner_acls};
 
 /// How often a rebuild checks whether those of its inputs have ended.
 const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -65,6 +65,23 @@ pub async fn rebuild(
     claim::exclusively(context, name, Box::pin(work)).await?;
     await_report(context, name).await;
     Ok(())
+}
+
+/// Fails unless the user who has set `View::rebuild` may empty the streams that are rebuilt after
+/// `current`. The broker has checked only its own topic. This must precede the server's first write
+/// of the definition, which makes the server its writer.
+pub(super) async fn check_requester(context: &StatementContext, current: &Stored) -> Result<()> {
+    let Stored { name, view, .. } = current;
+    if view.is_materialized && view.replacement.as_ref().is_none_or(|it| it.view.is_materialized) {
+        return Ok(());
+    }
+
+    let entries = definitions::read(context).await?;
+    let Some(requester) = entries.owners.get(name) else { return Ok(()) };
+    let mut streams = consumers(&entries.valid, name);
+    streams.retain(|_, it| !it.is_materialized);
+    let streams: Vec<&str> = streams.into_keys().collect();
+    owner_acls::check_deletion(context, requester, &streams).await
 }
 
 /// Describes an input that no longer has all the records that `view` may have counted.

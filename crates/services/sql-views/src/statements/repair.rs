@@ -81,7 +81,9 @@ async fn rebuild_unasked(
     cause: &str,
 ) -> Result<()> {
     let is_requested = current.view.rebuild.is_some();
-    if !is_requested && let Some(obstacle) = obstacle(context, &current.view).await? {
+    if is_requested {
+        rebuild::check_requester(context, &current).await?;
+    } else if let Some(obstacle) = obstacle(context, &current.view).await? {
         return Err(ErrorKind::Data.error(obstacle));
     }
     let draft = rebuild::draft(session, context, &mut current, Retyping::KnownColumns).await?;

@@ -36,6 +36,9 @@ pub(super) fn authorize(
             return require(AclOperation::Delete, &name);
         }
         require(AclOperation::Write, &name)?;
+        if view.may_empty_topic() {
+            require(AclOperation::Delete, &name)?;
+        }
         let mut inputs = view.queries().flat_map(|it| it.tables.values());
         return inputs.try_for_each(|it| require(AclOperation::Read, &it.topic));
     }

@@ -24,7 +24,7 @@ type Acls = Option<Arc<CompiledAcls>>;
 
 /// A recent copy of the ACLs, with the time of its request in Unix milliseconds.
 #[derive(Default)]
-pub(super) struct OwnerAcls(Mutex<Option<(i64, Acls)>>);
+pub(crate) struct OwnerAcls(Mutex<Option<(i64, Acls)>>);
 
 impl std::fmt::Debug for OwnerAcls {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -34,7 +34,7 @@ impl std::fmt::Debug for OwnerAcls {
 
 impl OwnerAcls {
     /// Fails with [`ErrorKind::Denied`] if `owner` may not read an input or write the topic `name`.
-    pub(super) async fn check(
+    pub(crate) async fn check(
         &self,
         context: &StatementContext,
         owner: &Owner,
@@ -82,9 +82,34 @@ fn check(acls: Option<&CompiledAcls>, owner: &Owner, name: &str, view: &View) ->
     Ok(())
 }
 
+/// Fails with [`ErrorKind::Denied`] unless `requester` may delete the records of all `streams`.
+pub(crate) async fn check_deletion(
+    context: &StatementContext,
+    requester: &Owner,
+    streams: &[&str],
+) -> Result<()> {
+    if requester.is_admin || streams.is_empty() {
+        return Ok(());
+    }
+    let Some(acls) = read(context).await? else { return Ok(()) };
+    let principal = acls.asker(&requester.principal, requester.host);
+
+    for &name in streams {
+        let action =
+            Action { operation: AclOperation::Delete, resource_type: ResourceType::Topic, name };
+        if !acls.allow(&principal, requester.host, action) {
+            return Err(ErrorKind::Denied.error(format!(
+                "{} lacks Delete on topic {name}, which the rebuild would empty",
+                requester.principal
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// The client ID with which the requests of `owner`'s view count against that user's quotas. `None`
 /// if the brokers charge the server instead.
-pub(super) async fn client_id(context: &StatementContext, owner: &Owner) -> Result<Option<String>> {
+pub(crate) async fn client_id(context: &StatementContext, owner: &Owner) -> Result<Option<String>> {
     let broker = one_broker(context).await?;
     let entries = context.admin().describe_config(&broker, OWNER_QUOTAS_OPTION).await?;
     let mut values = entries.values().filter_map(|entry| entry.value.as_deref());
