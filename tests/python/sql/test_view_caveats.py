@@ -165,3 +165,14 @@ class ViewCaveats(ViewTest):
                 self.await_state(view, "incomplete", "earlier release")
                 self.sql(statement)
             self.await_state(view, "running")
+
+    def test_a_released_view_that_later_rules_refuse_says_that_it_is_unchecked(self):
+        create("flags", [{"n": 1}])
+        self.sql("create stream unchecked as select n from flags", "wait for unchecked")
+        [(text,)] = self.sql("select _value from latest(_keld_sql) where _key = 'unchecked'")
+        stored = json.loads(text)
+        query = "select n from (select n, _value->'a' as a from flags) where a = 'null'::jsonb"
+        stored["view"].update(layout="v3", built_ms=0, query=query)
+        send("_keld_sql", stored, "unchecked")
+        flush()
+        self.await_state("unchecked", "incomplete", "it is unknown whether")

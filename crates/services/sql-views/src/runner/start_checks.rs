@@ -55,10 +55,19 @@ pub(super) async fn plan_caveats(
     planned: &Planned,
 ) -> Result<Vec<Caveat>> {
     let mut reasons = context.progress().defects();
-    if lacks_zones(context, name, view, planned).await?
-        || lacks_corrections(session, context, query, planned).await
-    {
+    if lacks_zones(context, name, view, planned).await? {
         reasons.push(OLD_RULES.to_owned());
+    } else {
+        match lacks_corrections(session, context, query, planned).await {
+            Ok(false) => {}
+            Ok(true) => reasons.push(OLD_RULES.to_owned()),
+            Err(error) => reasons.push(format!(
+                "it keeps the rules of an earlier release, and it is unknown whether its days and \
+                 amounts are right, because later rules refuse its query ({}): change the query \
+                 with CREATE OR REPLACE",
+                error.message.lines().next().unwrap_or_default()
+            )),
+        }
     }
     Ok(reasons.into_iter().map(Caveat::incomplete).collect())
 }
@@ -100,15 +109,12 @@ async fn lacks_corrections(
     context: &Arc<StatementContext>,
     query: &Query,
     planned: &Planned,
-) -> bool {
+) -> Result<bool> {
     if planned.semantics >= Semantics::V5 {
-        return false;
+        return Ok(false);
     }
 
-    let mut plans = Vec::new();
-    for semantics in [Semantics::V4, Semantics::V5] {
-        let other = session.plan(context, &query.with_semantics(semantics), &planned.tables).await;
-        plans.extend(other.ok());
-    }
-    matches!(&plans[..], [old, new] if !is_same_plan(old, new))
+    let old = session.plan(context, &query.with_semantics(Semantics::V4), &planned.tables).await?;
+    let new = session.plan(context, &query.with_semantics(Semantics::V5), &planned.tables).await?;
+    Ok(!is_same_plan(&old, &new))
 }
