@@ -29,6 +29,7 @@ SOURCE_TABLE = r"""create type mood as enum ('sad', 'ok', 'happy');
     insert into kinds values (1, 'PL', 'sad', '9 days', 0.1, '10:00', '\x00ff'),
     (2, 'PL', 'happy', '241:00:00.5', 0.5, '09:00:00.25', '\xc3a9'), (3, 'USA', 'ok', '-1 days +02:00', 3, '00:00', '\x'),
     (4, null, null, '1 mon -00:05:06', null, null, null);
+    alter table kinds add ts timestamp default '2026-06-30 23:30';
     alter table kinds add j jsonb default '{"a": 1.10}', add u uuid default 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11';"""
 SOURCE_QUERIES = [
     "select c = 'PL', c in ('PL ', 'x'), c <= 'PL', length(c), c || '!', case c when 'PL' then c end from kinds order by id",
@@ -39,6 +40,8 @@ SOURCE_QUERIES = [
     "select id from kinds k where exists (select 1 from kinds x where x.c = k.c and k.c = 'PL') order by id",
     "select (select count(*) from kinds x where x.c = k.c) from kinds k order by id",
     """select count(*) from kinds where j = '{"a":1.1}' and u = 'A0EEBC999C0B4EF8BB6D6BB9BD380A11' and id > 1""",
+    "select ts, ts at time zone 'UTC' at time zone 'Europe/Warsaw' as local from kinds",
+    "select json_build_object('j', j)::text from kinds",
     "with renamed as (select c as m, m::text as c from kinds) select max(c) from renamed where m = 'PL'",
 ]
 
@@ -161,6 +164,9 @@ class Expressions(unittest.TestCase):
                 f"select (max(rate) * 1.0 * sum({case('x')}))::numeric(18, 6) as total from sales group by id",
                 f"select (rate * 1.0 * g)::numeric(14, 6) from (select rate, {case('x')} as g from sales) s",
                 f"select (rate * 1.0 * (select max({case('x')}) from sales))::numeric(14, 6) from sales",
+                "select case when n > 5 then n::int else m * 100000 end * n::int from sales",
+                "select -g + g * g from (select 2::smallint as g union all select m from sales) u",
+                "select lag(n, 1, 0.5) over (order by id) * 3, lead(price, 1, 0.125) over (order by id) from sales where id < 3",
                 f"select floor(price * {case('100.0')}) from sales",
                 "select round(case when n > 25 then price else price * 1.19 end, 2) from sales",
                 "select round(coalesce(price * 1.19, rate), 2) from sales",
@@ -204,6 +210,46 @@ class Expressions(unittest.TestCase):
             for call in f"to_json({value})", f"json_build_object('v', {value})":
                 with self.subTest(call):
                     self.assertIsNone(self.difference(keld, f"select {call}::text from sales group by n order by n"))
+            query = f"select json_build_object('v', v)::text from (select n, {value} as v from sales group by n) s order by n"
+            with self.subTest(query):
+                self.assertIsNone(self.difference(keld, query))
+
+    def test_a_column_stays_json(self):
+        keld = self.connect(4)
+        view = "create materialized view built as select id, json_build_object('n', n) as j from sales where id < 3"
+        keld.execute(f"{view}; wait for built")
+        self.postgres.execute(view)
+        for rows in [
+            "select j from built",
+            "select j::text from built",
+            "select array_agg(j order by id) from built",
+            "select distinct on (id) j from built",
+            "select null union all select j from built",
+            "select case when id = 1 then null else j end from built",
+            "select json_array_elements('[[1], 2]')",
+            "values ('[1]'::json)",
+        ]:
+            with self.subTest(rows):
+                query = f"with s (v) as ({rows}) select to_json(v)::text from s order by 1"
+                self.assertIsNone(self.difference(keld, query))
+
+    def test_order_by_finds_an_item_without_an_alias(self):
+        keld = self.connect(4)
+        for query in [
+            "select count(*)::int from sales order by 1",
+            "select n, round(avg(price), 2) from sales group by n order by 2, 1",
+            "select n::text, count(*) + 1 from sales group by n order by 1",
+            "select sum(m)::text from sales group by n order by SUM(sales.m)",
+            "select avg(rate)::int, n from sales group by n order by avg(rate), n",
+            "select (rank() over (order by id))::text from sales order by rank() over (order by id)",
+            "select id::text from sales order by id",
+            "select id::text from sales order by sales.id",
+            "select at::date, count(*) from sales group by 1 order by at",
+        ]:
+            with self.subTest(query):
+                self.assertIsNone(self.difference(keld, query))
+                unordered = query.partition(" order by")[0]
+                self.assertEqual(keld.execute(query).description, keld.execute(unordered).description)
 
     def test_a_view_has_the_days_and_amounts_of_its_query(self):
         query = f"""select date_trunc('day', at at time zone '{self.random.choice(ZONES)}') as day, n,
@@ -230,8 +276,8 @@ class Expressions(unittest.TestCase):
         send("__keld_pipe_positions", {"columns": columns, "since_ms": 0}, "shop/*/table/kinds")
 
         create("kinds")
-        encoded = """select id, c, m, iv, r, (extract(epoch from t) * 1e6)::bigint as t, encode(b, 'base64') as b, j::text, u
-            from kinds"""
+        encoded = """select id, c, m, iv, r, (extract(epoch from t) * 1e6)::bigint as t, encode(b, 'base64') as b, j::text, u,
+            (extract(epoch from ts) * 1e6)::bigint as ts from kinds"""
         for (row,) in self.postgres.execute(f"select to_json(e) from ({encoded}) e"):
             send("kinds", {"after": row, "source": {"version": "keld-1"}, "op": "c"}, str(row["id"]))
         flush()
@@ -250,7 +296,12 @@ class Expressions(unittest.TestCase):
             found = keld.execute(query.replace("kinds", "latest(kinds)")).fetchall()
             self.assertEqual((found, notices), (self.postgres.execute(query).fetchall(), []), query)
 
+        days = "select (ts at time zone 'UTC' at time zone 'Europe/Warsaw')::date as day from latest(kinds) group by 1"
+        keld.execute(f"create materialized view local_days as {days}; wait for local_days")
+        self.assertEqual(keld.execute("select * from local_days").fetchall(), [(datetime.date(2026, 7, 1),)])
+
         keld.execute("set edition = 4")
+        self.assertIsNotNone(keld.execute("select ts from latest(kinds)").fetchone()[0].tzinfo)
         query = "select max(m), max(iv), max(t), max(length(c)), count(*) filter (where c = 'PL') from latest(kinds)"
         self.assertEqual(keld.execute(query).fetchone(), ("sad", "9 days", 36_000_000_000, 3, 2))
         for cause in "m is an enum", "iv is an interval", "is a time", "c is a char(3)":

@@ -12,7 +12,7 @@ use crate::Result;
 use crate::statement::Query;
 
 /// The expression inside any casts and parentheses, which DataFusion leaves out of a name.
-fn uncast(mut expr: &ast::Expr) -> &ast::Expr {
+pub(crate) fn uncast(mut expr: &ast::Expr) -> &ast::Expr {
     while let ast::Expr::Cast { expr: inner, .. } | ast::Expr::Nested(inner) = expr {
         expr = inner;
     }

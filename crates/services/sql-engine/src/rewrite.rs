@@ -28,6 +28,7 @@ mod planner_gaps;
 mod relation;
 mod scopes;
 mod select;
+mod sort_keys;
 mod spelling;
 mod temporal;
 mod using;
@@ -141,6 +142,9 @@ impl VisitorMut for Rewriter<'_> {
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
         self.merged.pop().unwrap_or_default().resolve_order(query);
+        if self.semantics >= Semantics::V5 {
+            sort_keys::alias_sorted_items(query);
+        }
         flow(self.scopes.leave())
     }
 

@@ -33,7 +33,7 @@ mod filtered_aggregates;
 mod integers;
 pub(crate) mod intervals;
 pub(crate) mod json;
-mod json_objects;
+pub(crate) mod json_objects;
 mod json_order;
 pub(crate) mod kernel;
 pub(crate) mod lateral;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{MemorySchemaProvider, SchemaProvider as _, TableProvider};
+use datafusion::common::ParamValues;
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
@@ -237,7 +238,7 @@ impl Session {
             let mut table: Arc<dyn TableProvider> =
                 Arc::new(TopicTable::new(Arc::clone(spec), reader, zone));
             if rules >= Semantics::V5 {
-                table = time_zone::with_column_zones(name, table, &spec.columns)?;
+                table = time_zone::with_column_zones(name, table, spec, rules)?;
             }
             schema.register_table(name.clone(), table)?;
         }
@@ -362,12 +363,17 @@ async fn resolve(
 }
 
 impl Planned {
-    /// Starts the query.
-    pub async fn run(mut self, context: &Arc<StatementContext>) -> Result<Rows> {
+    /// Gives the parameters their values, whose types can widen a `CASE` or a `UNION`.
+    pub fn bind(mut self, values: impl Into<ParamValues>) -> Result<Self> {
+        self.plan = self.plan.with_param_values(values)?;
         if self.semantics >= Semantics::V5 {
-            // The parameters have their values only now.
             self.plan = semantics::branch_types::widen(self.plan)?;
         }
+        Ok(self)
+    }
+
+    /// Starts the query.
+    pub async fn run(self, context: &Arc<StatementContext>) -> Result<Rows> {
         let physical = self.state.create_physical_plan(&self.plan).await?;
         Ok(Rows {
             batches: execute_stream(physical, self.state.task_ctx())?,

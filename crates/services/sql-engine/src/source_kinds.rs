@@ -5,14 +5,16 @@
 
 mod corrections;
 mod interval_text;
+mod json_columns;
 mod warnings;
 
 use std::collections::BTreeMap;
 
 use datafusion::common::Column;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use serde::{Deserialize, Serialize};
 
+use crate::semantics::json_objects;
 use crate::table::Tables;
 use crate::types::ColumnType;
 use crate::{Planned, Result, Semantics, StatementContext};
@@ -54,6 +56,10 @@ pub enum SourceKind {
     Bytes,
     /// `jsonb`, as text.
     Json,
+    /// `json`, or JSON that a query has built, as text.
+    JsonText,
+    /// A list of JSON texts.
+    JsonList,
     /// `uuid`, as text in lower case with hyphens.
     Uuid,
 }
@@ -62,13 +68,31 @@ impl SourceKind {
     /// Whether a column of `column_type` has the values as the source wrote them.
     pub(crate) fn fits(self, column_type: &ColumnType) -> bool {
         match self {
-            Self::Padded(_) | Self::OwnOrder | Self::Interval | Self::Json | Self::Uuid => {
-                *column_type == ColumnType::Text
-            }
+            Self::Padded(_)
+            | Self::OwnOrder
+            | Self::Interval
+            | Self::Json
+            | Self::JsonText
+            | Self::Uuid => *column_type == ColumnType::Text,
             Self::Time(_) | Self::Duration => *column_type == ColumnType::BigInt,
+            Self::JsonList => matches!(column_type, ColumnType::List(_)),
             Self::Real => *column_type == ColumnType::Double,
             Self::Bytes => *column_type == ColumnType::Bytes,
         }
+    }
+
+    /// This kind without the comparisons of `jsonb`, if it has JSON.
+    fn as_json(self) -> Option<Self> {
+        match self {
+            Self::Json | Self::JsonText => Some(Self::JsonText),
+            Self::JsonList => Some(self),
+            _ => None,
+        }
+    }
+
+    /// The kind of an item of this list.
+    fn item(self) -> Option<Self> {
+        (self == Self::JsonList).then_some(Self::JsonText)
     }
 
     /// Whether the column has a time as a number.
@@ -87,13 +111,17 @@ struct KindLookup<'a> {
 impl KindLookup<'_> {
     fn of_expression(self, expr: &Expr) -> Option<SourceKind> {
         let (name, arguments) = match expr {
+            _ if json_objects::returns_json(expr) => return Some(SourceKind::JsonText),
             Expr::Alias(alias) => return self.of_expression(&alias.expr),
             Expr::Column(column) => return self.of_input(column),
             Expr::OuterReferenceColumn(field, column) => {
                 let column_type = ColumnType::of_arrow(field.data_type())?;
                 return self.of_name(&column.name).filter(|it| it.fits(&column_type));
             }
-            Expr::Case(case) => return self.of_expression(&case.when_then_expr.first()?.1),
+            Expr::Case(case) => {
+                let results = case.when_then_expr.iter().map(|(_, result)| &**result);
+                return self.of_alternatives(results.chain(case.else_expr.as_deref()));
+            }
             Expr::ScalarSubquery(it) => {
                 return KindLookup { node: &it.subquery, tables: self.tables }.of_output(0);
             }
@@ -102,7 +130,21 @@ impl KindLookup<'_> {
             Expr::WindowFunction(call) => (call.fun.name(), &call.params.args),
             _ => return None,
         };
-        self.of_expression(arguments.first().filter(|_| TYPE_PRESERVING.contains(&name))?)
+        match name {
+            "array_agg" | "make_array" => {
+                self.of_alternatives(arguments.iter())?.as_json().and(Some(SourceKind::JsonList))
+            }
+            "array_element" => self.of_expression(arguments.first()?)?.item(),
+            "jsonb_array_elements_list" => Some(SourceKind::JsonList),
+            _ => self.of_expression(arguments.first().filter(|_| TYPE_PRESERVING.contains(&name))?),
+        }
+    }
+
+    /// The kind of the first of `values`. Constants before JSON, such as `NULL`, are JSON too.
+    fn of_alternatives<'e>(self, values: impl Iterator<Item = &'e Expr>) -> Option<SourceKind> {
+        let (index, value) = values.enumerate().find(|(_, it)| it.as_literal().is_none())?;
+        let kind = self.of_expression(value)?;
+        if index == 0 { Some(kind) } else { kind.as_json() }
     }
 
     /// The kind of an outer query's column, if all tables that have its name agree.
@@ -126,9 +168,22 @@ impl KindLookup<'_> {
                 self.tables.get(scan.table_name.table())?.source_kinds.get(&column.name).copied()
             }
             LogicalPlan::Projection(projection) => self.of_expression(projection.expr.get(index)?),
+            LogicalPlan::Distinct(Distinct::On(on)) => {
+                self.of_expression(on.select_expr.get(index)?)
+            }
+            LogicalPlan::Values(rows) => {
+                self.of_alternatives(rows.values.iter().filter_map(|row| row.get(index)))
+            }
             LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
-                let node = self.node.inputs().into_iter().next()?;
-                Self { node, ..self }.of_output(index)
+                let inputs = self.node.inputs().into_iter();
+                let mut kinds = inputs.map(|node| Self { node, ..self }.of_output(index));
+                kinds.next()?.or_else(|| kinds.flatten().find_map(SourceKind::as_json))
+            }
+            LogicalPlan::Unnest(unnest) => {
+                let source = *unnest.dependency_indices.get(index)?;
+                let kind = Self { node: &unnest.input, ..self }.of_output(source)?;
+                let is_item = unnest.list_type_columns.iter().any(|(list, _)| *list == source);
+                if is_item { kind.item() } else { Some(kind) }
             }
             LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => {
                 let mut computed = self.node.expressions().into_iter();
@@ -165,6 +220,7 @@ pub(crate) fn apply(
     tables: &Tables,
     semantics: Semantics,
 ) -> Result<LogicalPlan> {
+    let plan = json_columns::embed(plan, tables)?;
     if tables.values().all(|it| it.source_kinds.is_empty()) {
         return Ok(plan);
     }

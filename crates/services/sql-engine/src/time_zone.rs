@@ -10,6 +10,7 @@ use datafusion::common::TableReference;
 use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, cast};
 
+use crate::table::TableSpec;
 use crate::types::{Column, ColumnType, LOCAL_TIME, UTC};
 use crate::{ErrorKind, Planned, Result, Semantics};
 
@@ -75,13 +76,22 @@ pub fn keep_zones(columns: &mut [Column], query: &Planned) {
     }
 }
 
-/// Gives the columns of a view's `table` the zones that [`keep_zones`] has noted.
+/// Gives the columns of a view's `table` the zones that [`keep_zones`] has noted. With
+/// `postgres_types`, a source's timestamps without a time zone are local times.
 pub(crate) fn with_column_zones(
     name: &str,
     table: Arc<dyn TableProvider>,
-    columns: &[Column],
+    spec: &TableSpec,
+    semantics: Semantics,
 ) -> Result<Arc<dyn TableProvider>> {
-    if columns.iter().all(|column| column.zone.is_none()) {
+    let zones = spec.columns.iter().map(|column| {
+        let is_local = semantics == Semantics::V6
+            && column.column_type == ColumnType::Timestamp
+            && spec.local_times.contains(&column.name);
+        if is_local { Some(NO_ZONE) } else { column.zone.as_deref() }
+    });
+    let zones: Vec<Option<&str>> = zones.collect();
+    if zones.iter().all(Option::is_none) {
         return Ok(table);
     }
 
@@ -90,7 +100,7 @@ pub(crate) fn with_column_zones(
     let utc = ColumnType::Timestamp.arrow();
     let fields = rows.schema().iter().enumerate().map(|(index, (qualifier, field))| {
         let stored = Expr::from((qualifier, field));
-        match columns.get(index).and_then(|column| column.zone.as_deref()) {
+        match zones.get(index).copied().flatten() {
             None => stored,
             Some(NO_ZONE) => cast(cast(stored, utc.clone()), LOCAL_TIME).alias(field.name()),
             Some(zone) => cast(stored, localized(&utc, zone)).alias(field.name()),

@@ -181,6 +181,7 @@ pub(crate) fn compile(
             context: Arc::clone(context),
             runtime: tokio::runtime::Handle::current(),
             guard: Arc::default(),
+            semantics: planned.semantics,
         },
         application: view.application.clone(),
         is_materialized: view.is_materialized,

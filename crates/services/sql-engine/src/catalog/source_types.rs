@@ -18,7 +18,7 @@ use crate::decode::source_table::{SourceTable, SourceType};
 use crate::decode::{RecordDecoder, envelope};
 use crate::table::TableSpec;
 use crate::types::{ColumnType, PATH_SEPARATOR, set_type_at, type_at};
-use crate::{ErrorKind, Result, StatementContext, definitions};
+use crate::{ErrorKind, Result, Semantics, StatementContext, definitions};
 
 /// The topic in which a `postgres` pipe stores each table under `<pipe>/*/table/<topic>`.
 const POSITIONS_TOPIC: &str = keld_definitions::PIPE_POSITIONS_TOPIC;
@@ -92,6 +92,7 @@ pub async fn changed_source_column(
     context: &StatementContext,
     table: &TableSpec,
     projection: &[usize],
+    semantics: Semantics,
 ) -> Result<Option<String>> {
     // The source commits its types with the records, but each topic sees a commit at its own time.
     let clock = &*context.client().env().clock;
@@ -102,6 +103,7 @@ pub async fn changed_source_column(
         Err(error) if error.kind == ErrorKind::Denied => None,
         stored => stored?,
     };
+    let local_times = stored.as_ref().map(SourceTable::local_times).unwrap_or_default();
     let Some(current) = stored.map(|it| it.columns()).filter(|it| !it.is_empty()) else {
         return Ok(None);
     };
@@ -131,6 +133,13 @@ pub async fn changed_source_column(
         };
         if !fits {
             return Ok(Some(format!("{subject} has changed from {before} to {now}")));
+        }
+        if semantics == Semantics::V6
+            && !table.is_declared
+            && !table.source_columns.is_empty()
+            && local_times.contains(&column.name) != table.local_times.contains(&column.name)
+        {
+            return Ok(Some(format!("{subject} has gained or lost its time zone")));
         }
     }
     Ok(None)
@@ -210,6 +219,9 @@ async fn of_pipe(context: &StatementContext, table: &mut TableSpec) -> Result<So
         Ok(Some(stored)) if table.is_debezium => {
             table.source_columns = stored.columns();
             table.source_kinds = stored.kinds(table);
+            if !table.is_declared {
+                table.local_times = stored.local_times();
+            }
             return Ok(stored.types().collect());
         }
         Ok(Some(stored)) => return Ok(decimals_of_events(&stored)),

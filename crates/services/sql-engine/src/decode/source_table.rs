@@ -57,6 +57,14 @@ impl SourceTable {
         self.columns.iter().map(|it| (it.name.clone(), source_type(it.of).map(|it| it.0))).collect()
     }
 
+    /// The columns that are timestamps without a time zone.
+    pub(crate) fn local_times(&self) -> Vec<String> {
+        let is_local = |it: &&SourceColumn| {
+            matches!(it.of.temporal_type(), Some(LogicalType::LocalTimestamp(_)))
+        };
+        self.columns.iter().filter(is_local).map(|it| it.name.clone()).collect()
+    }
+
     /// The columns whose type SQL lacks. `table` has the types of their JSON.
     pub(crate) fn kinds(&self, table: &TableSpec) -> SourceKinds {
         let kind = |SourceColumn { name, of }: &SourceColumn| {
@@ -69,6 +77,7 @@ impl SourceTable {
             let is_enum = || self.definition["columns"][name.to_lowercase()]["kind"] == "enum";
             let kind = match of.id {
                 17 => SourceKind::Bytes,
+                114 => SourceKind::JsonText,
                 700 => SourceKind::Real,
                 // The modifier is 4 more than the length.
                 1042 if of.modifier > 4 => SourceKind::Padded(of.modifier - 4),

@@ -1,4 +1,4 @@
-//! Gives a numeric `CASE` or `UNION` the decimal places that it has when it runs.
+//! Gives a numeric `CASE`, `UNION`, `lag` or `lead` the decimal places that it has when it runs.
 //!
 //! Until its analyzer has run, DataFusion reports the type of the first branch. The rules that go by
 //! types would then take `CASE WHEN … THEN 0 ELSE price END` for an integer.
@@ -56,7 +56,9 @@ pub(crate) fn widen(plan: LogicalPlan) -> Result<LogicalPlan> {
         let has_final_type = |result: &Expr| {
             result.as_literal().is_some() || !(has_open_columns || has_parameter(result))
         };
-        let case = |expr: &Expr, schema: &DFSchema| Ok(widen_case(expr, schema, has_final_type));
+        let case = |expr: &Expr, schema: &DFSchema| {
+            Ok(widen_case(expr, schema, has_final_type).or_else(|| widen_shift(expr, schema)))
+        };
         let node = match node {
             LogicalPlan::Union(union) => widen_union(union)?.update_data(LogicalPlan::Union),
             other => correct_expressions(other, &[case])?,
@@ -114,7 +116,30 @@ pub(super) fn widen_case(
     (widened != *case).then_some(Expr::Case(widened))
 }
 
-/// Whether [`widen_case`] has added `cast`.
+/// Widens the value of `lag` or `lead` if its type would cut off the default, as in `lag(n, 1, 0.5)`.
+fn widen_shift(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
+    let Expr::WindowFunction(call) = expr else { return None };
+    let ("lag" | "lead", [value, _, default]) = (call.fun.name(), &call.params.args[..]) else {
+        return None;
+    };
+    let own = type_of(value, schema);
+    let common = type_union_coercion(&own, &type_of(default, schema))?;
+    let constant = if let Expr::Cast(it) = default { &*it.expr } else { default };
+    let fits = constant.as_literal().is_some_and(|exact| {
+        let stored = exact.cast_to(&own).and_then(|it| it.cast_to(&exact.data_type()));
+        stored.is_ok_and(|it| it == *exact)
+    });
+    if fits || !lacks_places(&own, &common) {
+        return None;
+    }
+
+    let field = Arc::new(Field::new(IMPLICIT, common, true));
+    let mut widened = call.clone();
+    widened.params.args[0] = Expr::Cast(Cast::new_from_field(Box::new(value.clone()), field));
+    Some(Expr::WindowFunction(widened))
+}
+
+/// Whether this module has added `cast`.
 pub(super) fn is_implicit(cast: &Cast) -> bool {
     cast.field.name() == IMPLICIT
 }

@@ -87,7 +87,15 @@ fn checked(left: &Expr, operator: Operator, right: &Expr, schema: &DFSchema) -> 
     operands.push(right.clone());
     let name =
         format!("checked[{}]", operators.iter().map(Operator::to_string).collect::<String>());
-    let signature = Signature::uniform(operands.len(), vec![result], Volatility::Immutable);
+
+    // A `CASE` or a `UNION` still reports the type of its first branch, which may be too narrow.
+    let types = match result {
+        DataType::Int8 => vec![result, DataType::Int16, DataType::Int32, DataType::Int64],
+        DataType::Int16 => vec![result, DataType::Int32, DataType::Int64],
+        DataType::Int32 => vec![result, DataType::Int64],
+        _ => vec![result],
+    };
+    let signature = Signature::uniform(operands.len(), types, Volatility::Immutable);
     Some(ScalarUDF::from(Checked { name, operators, signature }).call(operands))
 }
 

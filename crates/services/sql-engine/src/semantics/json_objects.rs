@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, RecordBatch, StringArray};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 use datafusion::sql::sqlparser::ast;
 use datafusion_functions_json::functions::json_union_to_text;
+use serde::de::IgnoredAny;
 
 use super::{calls, json, kernel};
 use crate::ErrorKind;
@@ -19,13 +20,19 @@ const ENCODERS: [&str; 2] = ["to_json", "to_jsonb"];
 const EXTRACTORS: [&str; 4] =
     ["json_array_elements", "jsonb_array_elements", "json_extract_path", "jsonb_extract_path"];
 
+/// The field name that distinguishes a cast to JSON from one to text.
+const JSON_CAST: &str = "json cast";
+
+/// The function that replaces `to_json` of a column that has JSON.
+const EMBED: &str = "embed_json";
+
 /// Takes keys, and values that [`rewrite`] has turned into JSON.
 pub(super) fn function() -> ScalarUDF {
     kernel::function(BUILDERS[0], build_objects, DataType::Utf8).with_aliases([BUILDERS[1]])
 }
 
 /// Applies `to_json` to the values of `json_build_object`, and removes it from a value that is JSON
-/// already. JSON has the type text, so only the syntax shows that, before its casts are rewritten.
+/// already. JSON has the type text, so this goes by the syntax. `source_kinds` finds JSON in columns.
 pub(super) fn rewrite(expr: &mut ast::Expr) {
     let Some((name, mut arguments)) = calls::parts(expr) else { return };
     if BUILDERS.contains(&name.as_str()) {
@@ -33,7 +40,7 @@ pub(super) fn rewrite(expr: &mut ast::Expr) {
             **value = calls::call(ENCODERS[0], [calls::take(value)]);
         }
         if arguments.is_empty() {
-            *expr = calls::text("{}");
+            *expr = calls::cast(calls::text("{}"), ast::DataType::JSON);
         }
     } else if ENCODERS.contains(&name.as_str())
         && let [value] = &mut arguments[..]
@@ -65,7 +72,7 @@ fn existing_json(value: &mut ast::Expr) -> Option<ast::Expr> {
             "array_to_string",
             [calls::take(value), calls::text(","), calls::text("null")],
         );
-        concat(concat(calls::text("["), items), calls::text("]"))
+        calls::cast(concat(concat(calls::text("["), items), calls::text("]")), ast::DataType::JSON)
     })
 }
 
@@ -120,8 +127,56 @@ fn alternatives(value: &mut ast::Expr) -> Vec<&mut ast::Expr> {
 pub(super) fn to_json(value: Expr, data_type: &DataType) -> Expr {
     match data_type {
         DataType::Union(..) => json_union_to_text(value),
-        _ => kernel::call("to_json", encode, vec![value], DataType::Utf8),
+        _ => kernel::call(ENCODERS[0], encode, vec![value], DataType::Utf8),
     }
+}
+
+/// Notes in a cast to text that the statement has a cast to JSON.
+pub(super) fn mark_cast(mut expr: Expr) -> Expr {
+    if let Expr::Cast(it) = &mut expr {
+        it.field = Arc::new(Field::new(JSON_CAST, DataType::Utf8, true));
+    }
+    expr
+}
+
+/// Whether `expr` is JSON text, whatever its operands are.
+pub(crate) fn returns_json(expr: &Expr) -> bool {
+    let functions = [BUILDERS[0], ENCODERS[0], EMBED, "json_get_json", "json_union_to_text"];
+    match expr {
+        Expr::Cast(it) => it.field.name() == JSON_CAST,
+        Expr::ScalarFunction(call) => functions.contains(&call.name()),
+        _ => false,
+    }
+}
+
+/// The argument of `expr`, if that is a call of `to_json`.
+pub(crate) fn encoded_value(expr: &Expr) -> Option<&Expr> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    call.args.first().filter(|_| call.name() == ENCODERS[0])
+}
+
+/// `to_json` of a `value` that is JSON text, or a list of it.
+pub(crate) fn embedded(value: Expr) -> Expr {
+    kernel::call(EMBED, |arrays| Ok(Arc::new(embed(&arrays[0])?)), vec![value], DataType::Utf8)
+}
+
+/// Other text becomes a string: a transform may have masked a column, and a `UNION` can mix both.
+fn embed(values: &ArrayRef) -> Result<StringArray> {
+    if let Some(lists) = values.as_list_opt::<i32>() {
+        let join = |list: ArrayRef| -> Result<String> {
+            let items = embed(&list)?;
+            let items: Vec<&str> = items.iter().map(|it| it.unwrap_or("null")).collect();
+            Ok(format!("[{}]", items.join(",")))
+        };
+        return lists.iter().map(|list| list.map(join).transpose()).collect();
+    }
+
+    let json = |text: &str| match serde_json::from_str::<IgnoredAny>(text) {
+        Ok(_) => text.to_owned(),
+        Err(_) => serde_json::Value::from(text).to_string(),
+    };
+    let texts = cast(values, &DataType::Utf8)?;
+    Ok(texts.as_string::<i32>().iter().map(|text| text.map(json)).collect())
 }
 
 fn encode(arrays: &[ArrayRef]) -> Result<ArrayRef> {

@@ -159,6 +159,9 @@ impl VisitorMut for Rewriter {
             _ => {}
         }
         match expr {
+            // `typed_forms` plans these.
+            Expr::Cast { data_type: DataType::JSON | DataType::JSONB, .. }
+                if self.semantics >= Semantics::V5 => {}
             Expr::Cast {
                 data_type: it @ (DataType::JSON | DataType::JSONB | DataType::Uuid),
                 ..

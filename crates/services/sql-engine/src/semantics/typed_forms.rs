@@ -25,6 +25,7 @@ const AT_ZONE: &str = "at time zone";
 const AVERAGED: &str = "averaged";
 const CASE: &str = "case";
 const INSTANT_OF_DATE: &str = "instant of date";
+const JSON: &str = "json";
 const MODE: &str = "mode";
 const NUMERIC: &str = "numeric";
 const TO_JSON: &str = "to json";
@@ -39,7 +40,14 @@ pub(super) struct Planner {
 /// Must be the last change of the syntax, because the result cannot be printed and parsed again.
 pub(crate) fn mark(statement: &mut ast::Statement, has_postgres_types: bool) {
     let ControlFlow::<Infallible>::Continue(()) = ast::visit_expressions_mut(statement, |expr| {
-        if let Some(marked) = added_function(expr) {
+        if let ast::Expr::Cast {
+            data_type: it @ (ast::DataType::JSON | ast::DataType::JSONB),
+            ..
+        } = expr
+        {
+            *it = ast::DataType::Text;
+            *expr = unary(JSON, expr);
+        } else if let Some(marked) = added_function(expr) {
             *expr = marked;
         } else if has_postgres_types {
             mark_postgres_type(expr);
@@ -174,6 +182,7 @@ impl Planner {
             (CASE, _) => branch_types::widen_case(&left, schema, |_| true).unwrap_or(left),
             (INSTANT_OF_DATE, DataType::Date32) => cast(left, self.timestamp.clone()),
             (AVERAGED | INSTANT_OF_DATE, _) => left,
+            (JSON, _) => json_objects::mark_cast(left),
             (MODE, DataType::List(item)) => mode::most_frequent(left, right, item.data_type()),
             (NUMERIC, _) => {
                 cast(left, scale_of(&own).map_or_else(|| UNSCALED_DECIMAL.arrow(), decimal))

@@ -127,7 +127,8 @@ impl Corrector<'_> {
 
     fn correct_comparison(&self, expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
         let operands = compared(expr);
-        let Some(kind) = operands.iter().find_map(|it| self.kinds.of_expression(it)) else {
+        let mut kinds = operands.iter().filter_map(|it| self.kinds.of_expression(it));
+        let Some(kind) = kinds.find(|it| *it != SourceKind::JsonText) else {
             return Ok(None);
         };
 

@@ -88,8 +88,14 @@ impl TopicSource {
             if mark.id > self.passed.types.load(Ordering::Relaxed) {
                 let source = self.clone();
                 let change = self.client.wait(async move {
-                    changed_source_column(&source.client.context, &source.table, &source.projection)
-                        .await
+                    let client = &source.client;
+                    changed_source_column(
+                        &client.context,
+                        &source.table,
+                        &source.projection,
+                        client.semantics,
+                    )
+                    .await
                 })?;
                 if change.is_some() {
                     return Ok(change);

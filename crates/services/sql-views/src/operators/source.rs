@@ -29,6 +29,8 @@ pub(crate) struct BlockingClient {
     pub(crate) context: Arc<StatementContext>,
     pub(crate) runtime: Handle,
     pub(crate) guard: Arc<InputGuard>,
+    /// The rules of the view, which decide whether a migration changes the type of a column.
+    pub(crate) semantics: keld_sql_engine::Semantics,
 }
 
 /// The selected columns of an input table.

@@ -6,7 +6,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use keld_sql_engine::statement::{CursorCommand, Query, Statement};
 use keld_sql_engine::table::Tables;
-use keld_sql_engine::{Planned, Rows, SqlError, StatementContext};
+use keld_sql_engine::{Planned, Rows, StatementContext};
 use pgwire::api::results::FieldInfo;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::extendedquery::{Bind, PortalSuspended};
@@ -124,15 +124,13 @@ impl Portal {
             let context = executor.session.begin();
             let rows = match statement {
                 Statement::Query(query) => {
-                    let (planned, parameters) =
+                    let (mut planned, parameters) =
                         self.prepared.plan(executor, &context, query).await?;
-                    let mut plan = planned.plan;
                     if !(parameters.is_empty() && self.bind.parameters.is_empty()) {
-                        plan = plan
-                            .with_param_values(encoding::parameter_values(&parameters, &self.bind)?)
-                            .map_err(SqlError::from)?;
+                        planned =
+                            planned.bind(encoding::parameter_values(&parameters, &self.bind)?)?;
                     }
-                    let running = run_query(&context, query, Planned { plan, ..planned });
+                    let running = run_query(&context, query, planned);
                     context.within_timeout(running).await?
                 }
                 other => match executor.execute(&context, other).await? {
