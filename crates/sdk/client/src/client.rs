@@ -412,8 +412,9 @@ impl Client {
             Some(id) => self.broker(id).await?.0,
             None => self.any().await?.0,
         };
+        let expiry = self.connect_expiry(&address);
         let (_, versions) =
-            Connection::open(&self.inner.to_brokers, None, self.config(), &address).await?;
+            Connection::open(&self.inner.to_brokers, None, self.config(), &address, expiry).await?;
         Ok(versions)
     }
 

@@ -27,16 +27,22 @@ impl Connection {
     /// Connects to the broker at `address` and negotiates API versions. If the broker closes the
     /// connection during the handshake, a second connection checks whether the listener uses TLS at
     /// all. That connection is opened through `plaintext`, an environment without TLS.
+    ///
+    /// The attempt to connect times out when `expiry` completes.
     pub(crate) async fn open(
         env: &Env,
         plaintext: Option<&Env>,
         config: &ClientConfig,
         address: &Address,
+        expiry: impl Future<Output = ()>,
     ) -> Result<(Self, ApiVersionsResponse), ClientError> {
-        let deadline = env.clock.monotonic() + config.connect_timeout;
-        let connecting = env.network.connect(address.clone());
+        let connected = tokio::select! {
+            biased;
+            connected = env.network.connect(address.clone()) => Ok(connected),
+            () = expiry => Err(Elapsed),
+        };
         let failed = |reason: String| ClientError::Connect { address: address.clone(), reason };
-        let stream = match until(&*env.clock, deadline, connecting).await {
+        let stream = match connected {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
                 if let (Some(plaintext), ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset) =

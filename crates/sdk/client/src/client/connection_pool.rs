@@ -190,19 +190,9 @@ impl Client {
 
             let failed = |error| self.note_outcome(id, Some(&error)).unwrap_or(error);
             let address = self.address(id).await.map_err(failed)?;
-            let opening = async {
-                match pool.open(&address).await {
-                    // `connect_timeout` can end just before the policy's timeout, and only that one
-                    // makes callers turn to a new leader or report a partial result.
-                    Err(ClientError::Connect { .. }) if self.is_timing_out(id) => {
-                        pool.open(&address).await
-                    }
-                    opened => opened,
-                }
-            };
             let connection = tokio::select! {
                 biased;
-                opened = opening => opened.map_err(failed)?,
+                opened = pool.open(&address) => opened.map_err(failed)?,
                 error = self.watch(Some(Awaited::Broker(id)), &address) => return Err(error),
             };
 
@@ -258,8 +248,15 @@ impl Client {
         Box::pin(async move {
             let may_probe = self.config().protection.protocol.has_tls() && self.is_bootstrapping();
             let plaintext = may_probe.then(|| self.env());
-            let opened =
-                Connection::open(&self.inner.to_brokers, plaintext, self.config(), &address).await;
+            let expiry = self.connect_expiry(&address);
+            let opened = Connection::open(
+                &self.inner.to_brokers,
+                plaintext,
+                self.config(),
+                &address,
+                expiry,
+            )
+            .await;
             let opened = opened.map(|(connection, versions)| {
                 self.note_features(&versions);
                 connection

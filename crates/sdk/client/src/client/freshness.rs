@@ -10,7 +10,7 @@ use keld_types::TopicName;
 
 use crate::config::ClientConfig;
 
-/// Which topics a Metadata request asks for.
+/// The topics that a Metadata request asks for.
 #[derive(Clone, Debug)]
 pub(crate) enum Topics {
     None,

@@ -109,10 +109,26 @@ impl Client {
         subjects.into_iter().any(|subject| self.abandoned(subject).is_some())
     }
 
-    /// Whether `broker` has been waited for long enough to log it, under a policy with a timeout.
-    pub(super) fn is_timing_out(&self, broker: BrokerId) -> bool {
-        self.outage_policy.as_ref().is_some_and(|policy| policy.timeout.is_some())
-            && self.state().waits.get(&Awaited::Broker(broker)).is_some_and(|wait| wait.is_logged)
+    /// Completes when an attempt to connect to `address` times out. That is after `connect_timeout`,
+    /// or after the policy's timeout for that broker if it ends before another attempt would. Only
+    /// the latter makes callers turn to a new leader or report a partial result.
+    pub(super) async fn connect_expiry(&self, address: &Address) {
+        let clock = &*self.env().clock;
+        let timeout = self.config().connect_timeout;
+        timer::sleep(clock, timeout).await;
+
+        let receiver = self.receiver_of(ApiKey::Metadata, address);
+        let deadline = receiver.and_then(|subject| self.deadline_of(subject));
+        if let Some(deadline) = deadline.filter(|at| *at <= clock.monotonic() + timeout) {
+            // The wait's next check comes first, because its error names the broker.
+            clock.sleep_until(deadline + 2 * CHECK_INTERVAL).await;
+        }
+    }
+
+    /// The time at which the wait for `subject` reaches the policy's timeout.
+    fn deadline_of(&self, subject: Awaited) -> Option<Monotonic> {
+        let timeout = self.outage_policy.as_ref()?.timeout?;
+        Some(self.state().waits.get(&subject)?.since.saturating_add(timeout))
     }
 
     /// Reports that `partition` has no leader. Returns the error if the wait is abandoned.

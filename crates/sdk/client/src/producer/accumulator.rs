@@ -336,6 +336,13 @@ impl Accumulator {
         self.is_closed && self.incomplete.is_empty()
     }
 
+    /// The topics that the producer has written to, each once.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &TopicName> {
+        let mut previous = None;
+        let topics = self.queues.keys().map(|partition| &partition.topic);
+        topics.filter(move |topic| previous.replace(*topic) != Some(*topic))
+    }
+
     /// Whether the producer must request a producer ID with InitProducerId before it can send. A
     /// transactional producer gets its ID from the transaction coordinator instead.
     pub(super) fn needs_identity(&self) -> bool {

@@ -3,8 +3,8 @@
 use super::Shared;
 use super::accumulator::{MetadataAction, Outcome, PartitionRegistration};
 use super::batch::{Batch, ProducerIdentity};
-use crate::client::Topics;
 use crate::client::leader_hints::LeaderHint;
+use crate::client::{CachePart, Topics};
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use futures_util::StreamExt;
@@ -336,6 +336,14 @@ impl Sender {
         hints
     }
 
+    fn has_stale_metadata(&self) -> bool {
+        let metadata = self.shared.client.metadata();
+        let accumulator = self.shared.accumulator();
+        // A refresh leaves out deleted topics, so they would stay stale.
+        let topics = accumulator.topics().filter(|topic| metadata.topics.contains_key(*topic));
+        self.shared.client.is_stale(topics.map(CachePart::Topic))
+    }
+
     /// Refreshes the cluster metadata if needed: when a refresh that was scheduled after a failure
     /// is due, when the cache is stale, or when `leaderless` lists topics with a partition that has
     /// no leader.
@@ -344,7 +352,7 @@ impl Sender {
         let now = self.now();
         let is_due = match self.refresh_at {
             Some(at) => at <= now,
-            None => !leaderless.is_empty() || client.is_stale([]),
+            None => !leaderless.is_empty() || self.has_stale_metadata(),
         };
         if !is_due {
             return;

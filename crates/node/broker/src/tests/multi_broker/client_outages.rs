@@ -2,7 +2,10 @@
 
 use super::{Address, BrokerId, Cluster, Duration, ErrorCode, PartitionIndex, TopicName, host};
 use crate::tests::support::eligible_replicas_on;
-use keld_client::{Admin, Client, ClientConfig, OffsetSpec, OutagePolicy, SharedLog};
+use keld_client::{
+    Admin, Client, ClientConfig, OffsetSpec, OutagePolicy, Producer, ProducerConfig,
+    ProducerRecord, SharedLog,
+};
 use keld_types::{GroupId, IsolationLevel, TopicPartition};
 
 /// The time within which a read-only command must print its result.
@@ -93,6 +96,30 @@ fn a_reader_finds_the_new_leader_although_its_client_refreshes_other_topics() {
     // The first read may go to the former leader.
     reads(&cluster);
     assert!(reads(&cluster));
+}
+
+#[test]
+fn a_producer_refreshes_its_topics_although_its_client_refreshes_others() {
+    let mut cluster = Cluster::new(3);
+    cluster.create(1, &[&[1, 2]]);
+    let mut config = ClientConfig::new(vec![Address { host: host(1), port: 9092 }]);
+    config.metadata_max_age = Duration::from_secs(5);
+    let client = Client::lazy(cluster.client.env().clone(), config);
+    let isr_after_write = |cluster: &Cluster| {
+        let writer = client.clone();
+        cluster.in_time(async move {
+            writer.refresh_topics([TopicName::new("other")], false).await.unwrap();
+            let producer = Producer::new(&writer, ProducerConfig::default()).unwrap();
+            let record = ProducerRecord::new(TopicName::new("t"), "a".to_owned());
+            producer.send(record).await.unwrap().await.unwrap();
+        });
+        client.partition(&TopicName::new("t"), PartitionIndex::new(0)).unwrap().isr.len()
+    };
+    assert_eq!(isr_after_write(&cluster), 2);
+
+    cluster.stop(2);
+    cluster.run_for(6000);
+    assert_eq!(isr_after_write(&cluster), 1);
 }
 
 #[test]
