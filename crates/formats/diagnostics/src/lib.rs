@@ -7,6 +7,7 @@
 
 mod clock;
 mod consumer_lag;
+mod controller_settings;
 mod deleted_topics;
 mod describe_configs_query;
 mod erasure;
@@ -23,6 +24,7 @@ pub use consumer_lag::{
     FirstUnread, GroupBacklog, LagReport, LagTotals, LagTrend, UnreadQuery, UnreadRecords,
     unread_requests,
 };
+pub use controller_settings::{CONTROLLER_OPTIONS, CONTROLLER_SETTINGS_QUERY};
 pub use deleted_topics::{
     DELETED_TOPICS_QUERY, DeletedPartition, DeletedTopic, DeletedTopicSummary, DeletedTopics,
     GraceStatus, KeptOffset, KeptReplica,

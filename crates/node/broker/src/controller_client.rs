@@ -5,6 +5,7 @@ mod forwarding;
 mod internal_topic_replicas;
 mod internal_topics;
 mod producer_ids;
+pub(crate) mod settings;
 
 pub(crate) use client::ControllerClient;
 pub(crate) use forwarding::is_forwarded;

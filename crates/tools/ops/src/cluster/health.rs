@@ -102,9 +102,10 @@ pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure>
     let symptoms = gather(admin, free_min).boxed().await?;
     let mut report = report(&symptoms);
     let snapshot = &symptoms.snapshot;
+    let voters = symptoms.quorum.as_ref().map(settings::voters).unwrap_or_default();
     let hidden = HiddenTopics::find(admin, snapshot).await?;
     let (findings, (of_workloads, lag), (of_storage, scrubs)) = join3(
-        active_checks::check(admin, snapshot),
+        active_checks::check(admin, snapshot, &voters),
         pipes_and_lag::check(admin, snapshot).boxed(),
         storage::check(admin, snapshot).boxed(),
     )

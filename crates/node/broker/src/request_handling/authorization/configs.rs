@@ -3,6 +3,7 @@
 use super::erasure::{may_erase, query_of};
 use super::schema_query::SchemaQuery;
 use super::{Authorize, Decision, Permissions, amend, error_text, links, remove_denied, repeated};
+use crate::controller_client::settings;
 use crate::data_plane::replicas::peer_survey::is_survey;
 use crate::security::authorizer::RequiredAcl;
 use keld_diagnostics::DiagnosticsQuery;
@@ -78,7 +79,9 @@ impl Authorize for DescribeConfigsRequest {
                     let is_node = permissions.cluster(AclOperation::ClusterAction);
                     (!is_node).then_some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
                 }
-                _ if is_survey(resource) && permissions.cluster(AclOperation::ClusterAction) => {
+                _ if (is_survey(resource) || settings::is_query(resource))
+                    && permissions.cluster(AclOperation::ClusterAction) =>
+                {
                     None
                 }
                 _ if query_of(resource).is_some() => {

@@ -208,3 +208,20 @@ fn share_group_offsets_do_not_wait_for_a_frozen_broker_behind_the_coordinator() 
     });
     assert!(error.to_string().contains(&format!("broker {frozen}")), "{error}");
 }
+
+#[test]
+fn a_broker_passes_on_the_settings_of_a_controller_or_its_silence() {
+    let cluster =
+        Cluster::with_controller(1, |_| Vec::new(), |_| vec![("num.partitions", "7".to_owned())]);
+    let read = |id: i32| {
+        let admin = cluster.admin_under(None);
+        let query = format!("{}{id}", keld_diagnostics::CONTROLLER_SETTINGS_QUERY);
+        cluster.in_time(async move { admin.describe_lines(BrokerId::new(1), &query).await })
+    };
+    let lines = read(super::CONTROLLER).unwrap();
+    assert!(lines.contains(&"num.partitions=7".to_owned()), "{lines:?}");
+    assert_eq!(read(9).unwrap_err().code(), Some(ErrorCode::INVALID_REQUEST));
+
+    cluster.controller.0.stop();
+    assert_eq!(read(super::CONTROLLER).unwrap_err().code(), Some(ErrorCode::NETWORK_EXCEPTION));
+}

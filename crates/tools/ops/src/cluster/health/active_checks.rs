@@ -6,6 +6,7 @@
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use keld_client::Admin;
+use keld_types::BrokerId;
 
 use super::check_timeout::in_time;
 use super::finding::{Area, Finding};
@@ -22,7 +23,11 @@ fn source<'a>(area: Area, check: impl Future<Output = Vec<Finding>> + Send + 'a)
 
 /// Runs the health checks that send their own requests to the cluster. Labels each finding with its
 /// check's area, such as certificates or cluster links.
-pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
+pub(super) async fn check(
+    admin: &Admin,
+    snapshot: &ClusterSnapshot,
+    voters: &[BrokerId],
+) -> Vec<Finding> {
     let sources = vec![
         source(Area::Balance, balance::check(admin, snapshot)),
         source(Area::Certificates, certificates::check(admin, snapshot)),
@@ -31,7 +36,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
         source(Area::Links, links::check(admin)),
         source(Area::Registry, registry::check(admin, snapshot)),
         source(Area::Settings, clocks::check(admin, snapshot)),
-        source(Area::Settings, settings::check(admin, snapshot)),
+        source(Area::Settings, settings::check(admin, snapshot, voters)),
         source(Area::Tiering, tiering::check(admin, snapshot)),
     ];
     let mut checks = Vec::new();

@@ -1,5 +1,7 @@
-//! The health check of settings that differ between brokers, and of settings in a broker's file that
+//! The health check of settings that differ between nodes, and of settings in a broker's file that
 //! a value in the cluster metadata overrides.
+
+mod controllers;
 
 use std::collections::BTreeMap;
 
@@ -10,6 +12,7 @@ use keld_config::edition::{NODE_OPTION, UserSettings};
 use keld_config::{broker_synonyms, topic_synonyms};
 use keld_types::BrokerId;
 
+pub(super) use self::controllers::voters;
 use super::finding::{Finding, Level, is_unauthorized};
 use crate::cluster::state_snapshot::ClusterSnapshot;
 use crate::node_settings;
@@ -61,7 +64,11 @@ const BEHAVIOR_OPTIONS: &[&str] = &[
 type Described = BTreeMap<BrokerId, Vec<ConfigEntry>>;
 type EditionDefaults = BTreeMap<&'static str, &'static str>;
 
-pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
+pub(super) async fn check(
+    admin: &Admin,
+    snapshot: &ClusterSnapshot,
+    voters: &[BrokerId],
+) -> Vec<Finding> {
     let brokers = snapshot.responsive_brokers();
     let responses = join_all(brokers.iter().map(|id| describe(admin, *id))).await;
 
@@ -77,6 +84,14 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
     }
     findings.dedup();
 
+    findings.extend(differences(&described));
+    findings.extend(overridden(&described));
+    findings.extend(controllers::check(admin, snapshot, voters, &described).await);
+    findings
+}
+
+fn differences(described: &Described) -> Vec<Finding> {
+    let mut findings = Vec::new();
     let depends = "the result of a request depends on the broker that handles it";
     for (names, level, effect) in [
         (EXPIRY_OPTIONS, Level::Warning, "the value that keeps the most data applies"),
@@ -85,10 +100,9 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
         (BEHAVIOR_OPTIONS, Level::Note, depends),
     ] {
         let remedy = format!("give every broker the same value; until then, {effect}");
-        let differences = names.iter().filter_map(|name| difference(name, &described));
+        let differences = names.iter().filter_map(|name| difference(name, described));
         findings.extend(differences.map(|what| Finding::new(level, what, &remedy)));
     }
-    findings.extend(overridden(&described));
     findings
 }
 
@@ -229,7 +243,7 @@ fn listed(ids: &[BrokerId]) -> String {
 mod tests {
     use super::*;
 
-    fn entry(name: &str, sources: &[(ConfigSource, &str)]) -> ConfigEntry {
+    pub(super) fn entry(name: &str, sources: &[(ConfigSource, &str)]) -> ConfigEntry {
         let synonym = |(source, value): &(ConfigSource, &str)| ConfigSynonym {
             name: name.to_owned(),
             value: Some((*value).to_owned()),
@@ -245,6 +259,26 @@ mod tests {
             config_type: 0,
             documentation: None,
             synonyms,
+        }
+    }
+
+    #[test]
+    fn options_of_internal_topics_deletion_and_replication_are_compared() {
+        for name in [
+            "delete.topic.enable",
+            "offsets.topic.num.partitions",
+            "transaction.state.log.num.partitions",
+            "share.coordinator.state.topic.num.partitions",
+            "replica.lag.time.max.ms",
+        ] {
+            assert!(keld_config::definition(keld_config::Scope::Broker, name).is_some(), "{name}");
+            let described = [(1, "a"), (2, "b")].map(|(id, value)| {
+                (BrokerId::new(id), vec![entry(name, &[(ConfigSource::StaticBroker, value)])])
+            });
+            let findings = differences(&described.into());
+            let found: Vec<_> = findings.into_iter().map(|it| (it.level, it.what)).collect();
+            let what = format!("{name} differs between brokers: a on broker 1; b on broker 2");
+            assert_eq!(found, [(Level::Note, what)]);
         }
     }
 

@@ -3,6 +3,7 @@
 use super::AdminApi;
 use super::{group_count, mirror_sightings, schema_query, topic_lease};
 use crate::common::error_codes::INVALID_REQUEST;
+use crate::controller_client::settings;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::authorization::erasure;
@@ -11,14 +12,14 @@ use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use keld_config::GROUP_COUNT_QUERY;
 use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{
-    CLOCK_QUERY, DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse,
-    ErasureStatus, StorageQuery, StorageTask,
+    CLOCK_QUERY, CONTROLLER_SETTINGS_QUERY, DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery,
+    DiagnosticsResponse, ErasureStatus, StorageQuery, StorageTask,
 };
 use keld_links::{LinkQuery, LinkResponse};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_security::acl::AclOperation;
 use keld_security::certificate_expiry::{EXPIRY_QUERY, StoreEntry};
-use keld_types::{ErasureOption, ErrorCode, TopicName};
+use keld_types::{BrokerId, ErasureOption, ErrorCode, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use keld_wire::messages::describe_configs_response::{
@@ -98,6 +99,9 @@ pub(crate) fn handle(
                 let lines = response.await.lines();
                 respond(&request, entries(&name, lines.into_iter()))
             });
+        }
+        if let Some(Ok(id)) = name.strip_prefix(CONTROLLER_SETTINGS_QUERY).map(str::parse) {
+            return controller_query(Arc::clone(api), BrokerId::new(id), name.to_owned(), request);
         }
         if name == EXPIRY_QUERY {
             return certificates_query(Arc::clone(api), request);
@@ -240,6 +244,21 @@ fn catalog_query(
             )),
         };
         respond(&request, entries(&name, response.lines().into_iter()))
+    })
+}
+
+/// Passes on the settings of controller `id`, as the values of the config `name`.
+fn controller_query(
+    api: Arc<AdminApi>,
+    id: BrokerId,
+    name: String,
+    request: DescribeConfigsRequest,
+) -> Reply {
+    Reply::later(async move {
+        let lines = settings::read(&api.node_context, id).await;
+        let found = lines.map(|lines| entries(&name, lines.into_iter()));
+        let results = request.resources.iter().map(|it| result(it, found.clone(), false, false));
+        DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() }
     })
 }
 
