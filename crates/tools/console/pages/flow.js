@@ -16,6 +16,8 @@ const LISTED_MAX = 500;
 /** More topics than this with the same neighbours are drawn as one box. */
 const SIBLINGS_MAX = 5;
 
+const OFFSETS_NOTE = "A pipe's rate counts records. Offsets and lag also count transaction markers.";
+
 /** The IDs of each object's neighbours.
  * @param {Map<string, FlowNode>} nodes */
 const neighboursOf = (nodes) => {
@@ -117,6 +119,7 @@ export const flow = (visit) => {
       ),
       flows.length === 0 && h("p.empty", "Found no pipe, view or consumer group."),
       h("div.flows", flows.slice(visit.skip, visit.skip + FLOWS_PER_PAGE).map(section)),
+      flows.length > 0 && h("p.quiet", OFFSETS_NOTE),
       pager({ total: flows.length, skip: visit.skip, limit: FLOWS_PER_PAGE }, visit.turnPage),
       single.length > 0 && [h("h2", "Not connected"), list(single, graph.address)],
     ];

@@ -35,12 +35,16 @@ export const address = (node) => {
   return to(`${node.kind}s`, node.name);
 };
 
+/** @param {number} perSecond */
+const offsetRate = (perSecond) => `${counted(perSecond, "offset")}/s`;
+
 /** @param {FlowNode} node */
 const figures = (node) => {
   const hasLag = Object.keys(node.inputs).some((id) => id.startsWith("topic:"));
+  const speed = node.kind === "topic" ? offsetRate : rate;
   const parts = [
     node.errors && counted(node.errors, "error"),
-    node.per_second !== null && rate(Math.ceil(node.per_second)),
+    node.per_second !== null && speed(Math.ceil(node.per_second)),
     hasLag && `lag ${node.lag === null ? "unknown" : count(node.lag)}`,
   ];
   return parts.filter(Boolean).join(" · ");

@@ -23,7 +23,7 @@ fn the_flow_page_draws_pipes_groups_and_their_problems() {
 
     let mut visitor = Visitor::at(&console(&node));
     visitor.go("flow");
-    for text in [MARKUP, "lag 2", "1 error", "keyed-errors", "and 199 more", "0/s"] {
+    for text in [MARKUP, "lag 2", "1 error", "keyed-errors", "and 199 more", "0 offsets/s"] {
         visitor.act("see", json!({ "text": text, "within": ".flows" }));
     }
     visitor.see(&format!("no file matches /{MARKUP}"));
