@@ -129,6 +129,7 @@ impl LogDirectory {
             shared.sync_dir(&shared.path)?;
         }
         shared.cleaned.load(read_offsets(&shared, file_names::CLEANER_OFFSETS)?);
+        shared.load_txn_lengths();
         load_checkpoints(&shared)?;
         let replayed = replay::replay(&shared)?;
         let shared = Arc::new(shared);

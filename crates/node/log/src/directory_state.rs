@@ -7,6 +7,7 @@ use crate::error::LogError;
 use crate::file_names;
 use crate::free_space::{FreeSpace, SpaceShortage};
 use crate::open_files::OpenFiles;
+use crate::txn_index_checkpoint::{self, TxnIndexCheckpoint};
 use keld_env::{Disk, File, OpenMode, Volume, is_out_of_descriptors};
 use keld_types::{Offset, TopicPartition};
 use std::collections::{BTreeSet, VecDeque};
@@ -43,6 +44,7 @@ pub(crate) struct DirectoryState {
     pub(crate) space: FreeSpace,
     /// The offset up to which each partition has been compacted.
     pub(crate) cleaned: CleanerOffsets,
+    pub(crate) txn_lengths: TxnIndexCheckpoint,
 }
 
 /// In-memory copy of a log directory's offset checkpoints.
@@ -77,6 +79,7 @@ impl DirectoryState {
             logged_files: Mutex::default(),
             space: FreeSpace::default(),
             cleaned: CleanerOffsets::default(),
+            txn_lengths: TxnIndexCheckpoint::default(),
         }
     }
 
@@ -134,6 +137,7 @@ impl DirectoryState {
     /// Removes a partition's entries from the log directory's offset checkpoints.
     pub(crate) fn forget_offsets(&self, partition: &TopicPartition) {
         self.cleaned.forget(partition);
+        self.txn_lengths.set(partition, Vec::new());
         let mut held = self.checkpoints();
         let changed = [
             held.recovery_points.remove(partition).is_some(),
@@ -178,6 +182,8 @@ impl DirectoryState {
     /// the write, so that an older state never overwrites a newer one.
     pub(crate) fn write_checkpoints(&self) -> Result<(), LogError> {
         let mut held = self.checkpoints();
+        self.write_txn_lengths()?;
+
         let files =
             [file_names::RECOVERY_POINTS, file_names::LOG_STARTS, file_names::HIGH_WATERMARKS];
         for (index, name) in files.into_iter().enumerate() {
@@ -196,6 +202,27 @@ impl DirectoryState {
             }
         }
         Ok(())
+    }
+
+    /// The lengths are redundant, so an unreadable file does not stop a start.
+    pub(crate) fn load_txn_lengths(&self) {
+        let path = self.path.join(txn_index_checkpoint::FILE_NAME);
+        match self.disk.read_file(&path, checkpoint::BYTES_MAX) {
+            Ok(content) => self.txn_lengths.load(&content),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "cannot read a recovery hint");
+            }
+        }
+    }
+
+    fn write_txn_lengths(&self) -> Result<(), LogError> {
+        let path = self.path.join(txn_index_checkpoint::FILE_NAME);
+        match self.txn_lengths.write(|text| self.replace_file(&path, text.as_bytes())) {
+            // The deletion that frees space writes the checkpoints first. The next write retries.
+            Err(LogError::NoSpace { .. }) => Ok(()),
+            result => result,
+        }
     }
 
     /// Writes `cleaner-offset-checkpoint` if it changed.

@@ -30,6 +30,7 @@ mod segment;
 mod segment_scan;
 mod shutdown_manifest;
 mod txn_index;
+mod txn_index_checkpoint;
 
 pub use compact::{
     CompactError, CompactOptions, CompactStats, Compaction, EraseError, ErasedSegment,

@@ -507,9 +507,7 @@ impl PartitionLog {
                 None => self.shared.open(&path, OpenMode::Create)?,
             };
             let length = file.len().map_err(|error| self.shared.failure("stat", &path, error))?;
-            if length == 0 {
-                self.note_missing_txn_index(base);
-            }
+            self.check_txn_index_length(base, length);
             // Overwrite a trailing partial entry.
             let position = length / crate::txn_index::ENTRY_BYTES * crate::txn_index::ENTRY_BYTES;
             file.write_all_at(&mut [IoSlice::new(&entry.encode())], position)
@@ -518,7 +516,7 @@ impl PartitionLog {
             if let Some(segment) = self.segments.get_mut(&base) {
                 segment.has_no_txn_index = false;
             }
-            self.list_txn_index(base, true);
+            self.list_txn_index(base, position + crate::txn_index::ENTRY_BYTES);
         }
         self.producers.complete(completed);
         Ok(())
@@ -531,13 +529,16 @@ impl PartitionLog {
         let kind = SegmentFile::TxnIndex;
         let Some(file) = self.cached_file_if_there(kind, base)? else { return Ok(()) };
         let path = kind.path(&self.dir, base);
-        let failure = |error| self.shared.failure("truncate", &path, error);
-        // An index that cannot be read is rebuilt from nothing.
-        let length = crate::txn_index::length_below(file.as_ref(), end).unwrap_or(0);
-        if length < file.len().map_err(failure)? {
+        let bytes = self.txn_index_file_bytes(base, Some(file.as_ref()))?;
+        let kept = crate::txn_index::length_below(file.as_ref(), end);
+        // An index that cannot be read is lost, and is rebuilt from nothing.
+        self.check_txn_index_length(base, if kept.is_ok() { bytes } else { 0 });
+
+        let length = kept.unwrap_or(0);
+        if length < bytes {
             let file = self.shared.open(&path, OpenMode::Write)?;
-            file.truncate(length).map_err(failure)?;
-            self.list_txn_index(base, length > 0);
+            file.truncate(length).map_err(|error| self.shared.failure("truncate", &path, error))?;
+            self.list_txn_index(base, length);
         }
         Ok(())
     }

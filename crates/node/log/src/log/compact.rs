@@ -420,6 +420,10 @@ impl PartitionLog {
     fn replace_segments(&mut self, cleaned: &CleanedSegment, now_ms: i64) -> Result<(), LogError> {
         let base = cleaned.segment.base_offset;
         let due_ms = now_ms.saturating_add(self.config.file_delete_delay_ms);
+        // The new index is an empty file if compaction has removed every aborted transaction.
+        let index = cleaned.files.iter().find(|(kind, _)| *kind == SegmentFile::TxnIndex);
+        let index_bytes = self.txn_index_file_bytes(base, index.map(|(_, file)| file.as_ref()))?;
+
         for old in &cleaned.replaced {
             self.forget_segment(*old);
             for kind in SegmentFile::OF_SEGMENT {
@@ -431,7 +435,7 @@ impl PartitionLog {
         }
         self.revision += 1;
         self.segments.insert(base, cleaned.segment.clone());
-        self.list_txn_index(base, cleaned.kinds.contains(&SegmentFile::TxnIndex));
+        self.list_txn_index(base, index_bytes);
         if let Some(swap) = &mut self.compacting.swap {
             swap.files.clone_from(&cleaned.files);
         }

@@ -44,6 +44,7 @@ impl PartitionLog {
             return Ok(());
         }
         self.replay_batches(from, self.log_end + 1)?;
+        self.note_replayed_txn_indexes(from..)?;
         self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
         Ok(())
     }
@@ -70,8 +71,7 @@ impl PartitionLog {
         for (base, _) in self.segments.range(first..end.max(first)) {
             self.shared.sync_file(&SegmentFile::TxnIndex.path(&self.dir, *base))?;
         }
-        self.note_restored_txn_index(base, !self.lacks_txn_index(base));
-        Ok(())
+        self.note_replayed_txn_indexes(from.min(base)..=base)
     }
 
     /// Applies the batches from `from` up to `end` to the producer state, and rebuilds the

@@ -24,6 +24,7 @@ impl PartitionLog {
         let moved = locked(&self.removed).moved_to(&path);
         self.removed = Arc::new(Mutex::new(moved));
         self.dir = path.into();
+        self.stage_txn_lengths();
         self.noted.set((Offset::NONE, Offset::NONE, Offset::NONE));
         self.names.is_own_unsynced = true;
         Ok(())

@@ -412,7 +412,7 @@ impl PartitionLog {
             } else {
                 self.cached_file_if_there(SegmentFile::TxnIndex, base)?
             };
-            self.check_txn_index(base, file.is_some())?;
+            self.check_txn_index(base, file.as_deref())?;
             let Some(file) = file else {
                 if let Some(segment) = self.segments.get_mut(&base) {
                     segment.has_no_txn_index = true;

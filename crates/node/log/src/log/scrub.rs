@@ -313,7 +313,7 @@ impl PartitionLog {
         if let Some(segment) = self.segments.get_mut(&base) {
             segment.has_no_txn_index = false;
         }
-        self.note_restored_txn_index(base, !txns.is_empty());
+        self.note_restored_txn_index(base, txns.len() as u64);
         Ok(())
     }
 

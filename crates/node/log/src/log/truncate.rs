@@ -183,6 +183,7 @@ impl PartitionLog {
         self.shared.sync_dir(&self.dir)?;
         self.names.inside.note_synced();
         self.replay_producers(end, now_ms)?;
+        self.stage_txn_lengths();
         self.set_high_watermark(self.high_watermark);
         Ok(())
     }

@@ -2,14 +2,17 @@
 //! A missing file otherwise means that no transaction was aborted.
 //!
 //! `.keld-aborts` has one line per such segment: its base offset, followed by ` lost` until a rebuild
-//! is durable. A stale line costs one needless rebuild, and a missing one leaves the loss to the scrub.
+//! is durable. The log directory's `txn_index_checkpoint` lists them again, with their lengths. A stale
+//! line costs one needless rebuild, and the loss of an index that neither lists is left to the scrub.
 
 use super::{DamagedRange, PartitionLog};
 use crate::checkpoint;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use crate::nonblocking_read::NonBlockingFile;
-use keld_env::{File as _, OpenMode};
+use crate::txn_index::ENTRY_BYTES;
+use crate::txn_index_checkpoint::TxnIndexLength;
+use keld_env::{File, OpenMode};
 use keld_types::Offset;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -20,7 +23,8 @@ const LOST_SUFFIX: &str = " lost";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TxnIndexState {
-    Present,
+    /// The file is complete if it has at least this many bytes.
+    Present(u64),
     Lost,
 }
 
@@ -30,7 +34,8 @@ pub(super) type TxnIndexList = BTreeMap<Offset, TxnIndexState>;
 impl PartitionLog {
     /// Rebuilds the transaction indexes that are known to be lost. Blocks on I/O.
     pub fn restore_txn_indexes(&mut self) -> Result<(), LogError> {
-        while let Some(base) = self.first_lost_txn_index() {
+        // Without producer snapshots, the rebuild of the last index covers the earlier ones.
+        while let Some(base) = self.last_lost_txn_index() {
             self.check_usable()?;
             self.check_undamaged()?;
             let result = self.restore_txn_index(base);
@@ -63,29 +68,39 @@ impl PartitionLog {
         for line in String::from_utf8_lossy(&content.unwrap_or_default()).lines() {
             let (base, state) = match line.strip_suffix(LOST_SUFFIX) {
                 Some(base) => (base, TxnIndexState::Lost),
-                None => (line, TxnIndexState::Present),
+                None => (line, TxnIndexState::Present(ENTRY_BYTES)),
             };
             let base =
                 base.parse().ok().map(Offset::new).filter(|base| self.segments.contains_key(base));
             self.txn_indexes.extend(base.map(|base| (base, state)));
         }
-        self.find_lost_txn_indexes(..);
-
         let listed = self.txn_indexes.len();
-        for (base, segment) in &self.segments {
-            if !segment.has_no_txn_index
-                && !self.txn_indexes.contains_key(base)
-                && !self.lacks_txn_index(*base)
+
+        for length in self.shared.txn_lengths.get(&self.partition) {
+            let segment = self.segments.get(&length.base);
+            if self.is_current_replica()
+                && segment.is_some_and(|it| it.size >= length.segment_bytes)
             {
-                self.txn_indexes.insert(*base, TxnIndexState::Present);
+                expect_bytes(&mut self.txn_indexes, length.base, length.index_bytes);
             }
         }
+        for (base, segment) in &self.segments {
+            if !segment.has_no_txn_index
+                && let Some(bytes @ 1..) = self.txn_index_bytes(*base)
+            {
+                // A partial entry shows that the file was longer.
+                expect_bytes(&mut self.txn_indexes, *base, bytes.next_multiple_of(ENTRY_BYTES));
+            }
+        }
+
+        self.find_lost_txn_indexes(..);
+        self.stage_txn_lengths();
         if self.txn_indexes.len() > listed {
             self.store_txn_index_list();
         }
     }
 
-    /// Checks that the listed segments in `bases` have their files. Blocks on I/O.
+    /// Checks that the listed segments in `bases` have complete files. Blocks on I/O.
     pub(super) fn find_lost_txn_indexes(&mut self, bases: impl RangeBounds<Offset>) {
         self.load_txn_index_list();
         // File names are unreliable during a compaction swap.
@@ -93,23 +108,25 @@ impl PartitionLog {
             return;
         }
         let listed = self.txn_indexes.range(bases).map(|(base, _)| *base);
-        let lost: Vec<Offset> = listed
-            .filter(|base| self.segments.contains_key(base) && self.lacks_txn_index(*base))
-            .collect();
-        for base in lost {
-            self.note_missing_txn_index(base);
+        let listed: Vec<Offset> = listed.filter(|base| self.segments.contains_key(base)).collect();
+        for base in listed {
+            if let Some(bytes) = self.txn_index_bytes(base) {
+                self.check_txn_index_length(base, bytes);
+            }
         }
     }
 
     /// Fails if the aborted transactions of the segment at `base` are unknown.
-    pub(super) fn check_txn_index(&mut self, base: Offset, has_file: bool) -> Result<(), LogError> {
+    pub(super) fn check_txn_index(
+        &mut self,
+        base: Offset,
+        file: Option<&dyn File>,
+    ) -> Result<(), LogError> {
         if self.no_wait && !self.has_txn_index_list {
             self.check_list_cached()?;
         }
-        self.load_txn_index_list();
-        if !has_file {
-            self.note_missing_txn_index(base);
-        }
+        let bytes = self.txn_index_file_bytes(base, file)?;
+        self.check_txn_index_length(base, bytes);
         if self.txn_indexes.get(&base) != Some(&TxnIndexState::Lost) {
             return Ok(());
         }
@@ -129,47 +146,110 @@ impl PartitionLog {
         }
     }
 
-    /// Notes that the index at `base` is absent or empty, which is a loss if it is listed.
-    pub(super) fn note_missing_txn_index(&mut self, base: Offset) {
+    /// Marks the index at `base` as lost if it should be longer than the `bytes` that it has.
+    pub(super) fn check_txn_index_length(&mut self, base: Offset, bytes: u64) {
         self.load_txn_index_list();
-        if let Some(state) = self.txn_indexes.get_mut(&base) {
+        if let Some(state) = self.txn_indexes.get_mut(&base)
+            && matches!(*state, TxnIndexState::Present(expected) if bytes < expected)
+        {
             *state = TxnIndexState::Lost;
+            self.stage_txn_lengths();
         }
     }
 
-    /// Records whether the index at `base` has entries after a change. A lost one stays lost.
-    pub(super) fn list_txn_index(&mut self, base: Offset, has_entries: bool) {
+    /// Records the length of the index at `base` after a change. A lost one stays lost.
+    pub(super) fn list_txn_index(&mut self, base: Offset, bytes: u64) {
         self.load_txn_index_list();
         if self.txn_indexes.get(&base) != Some(&TxnIndexState::Lost) {
-            self.note_restored_txn_index(base, has_entries);
+            self.note_restored_txn_index(base, bytes);
         }
     }
 
-    /// Records that the index at `base` is complete.
-    pub(super) fn note_restored_txn_index(&mut self, base: Offset, has_entries: bool) {
+    /// Records that the index at `base` is complete with a length of `bytes`.
+    pub(super) fn note_restored_txn_index(&mut self, base: Offset, bytes: u64) {
         self.load_txn_index_list();
-        let state = has_entries.then_some(TxnIndexState::Present);
-        let previous = match state {
-            Some(state) => self.txn_indexes.insert(base, state),
-            None => self.txn_indexes.remove(&base),
+        let is_list_changed = if bytes > 0 {
+            let previous = self.txn_indexes.insert(base, TxnIndexState::Present(bytes));
+            !matches!(previous, Some(TxnIndexState::Present(_)))
+        } else {
+            self.txn_indexes.remove(&base).is_some()
         };
-        if previous != state {
+
+        self.stage_txn_lengths();
+        if is_list_changed {
             self.store_txn_index_list();
         }
     }
 
+    /// Syncs the lost indexes in `bases`, whose segments were replayed, and lists them as complete.
+    pub(super) fn note_replayed_txn_indexes(
+        &mut self,
+        bases: impl RangeBounds<Offset>,
+    ) -> Result<(), LogError> {
+        let lost =
+            self.txn_indexes.range(bases).filter(|(_, state)| **state == TxnIndexState::Lost);
+        let lost: Vec<Offset> = lost.map(|(base, _)| *base).collect();
+        for base in lost {
+            let path = SegmentFile::TxnIndex.path(&self.dir, base);
+            self.shared.sync_file(&path)?;
+            self.shared.forget(self.number, |name| name == SegmentFile::TxnIndex.name(base));
+
+            let found = self.shared.disk.stat(&path);
+            let found = found.map_err(|error| self.shared.failure("stat", &path, error))?;
+            self.note_restored_txn_index(base, found.map_or(0, |(_, bytes)| bytes));
+        }
+        Ok(())
+    }
+
+    /// Stages the lengths for the log directory's next checkpoint. Does no I/O.
+    pub(super) fn stage_txn_lengths(&self) {
+        if !self.has_txn_index_list || !self.is_current_replica() {
+            return;
+        }
+        let lengths = self.txn_indexes.iter().filter_map(|(&base, state)| {
+            let index_bytes = match state {
+                TxnIndexState::Present(bytes) => *bytes,
+                // Later aborts must not make up for the missing bytes.
+                TxnIndexState::Lost => u64::MAX,
+            };
+            Some(TxnIndexLength {
+                base,
+                segment_bytes: self.segments.get(&base)?.size,
+                index_bytes,
+            })
+        });
+        self.shared.txn_lengths.set(&self.partition, lengths.collect());
+    }
+
+    /// Future and deleted replicas have no checkpoints.
+    fn is_current_replica(&self) -> bool {
+        self.dir.ends_with(self.partition.to_string())
+    }
+
     pub(super) fn has_lost_txn_index(&self) -> bool {
-        self.first_lost_txn_index().is_some()
+        self.last_lost_txn_index().is_some()
     }
 
-    fn first_lost_txn_index(&self) -> Option<Offset> {
+    fn last_lost_txn_index(&self) -> Option<Offset> {
         let lost = self.txn_indexes.iter().filter(|(_, state)| **state == TxnIndexState::Lost);
-        lost.map(|(base, _)| *base).find(|base| self.segments.contains_key(base))
+        lost.map(|(base, _)| *base).rfind(|base| self.segments.contains_key(base))
     }
 
-    pub(super) fn lacks_txn_index(&self, base: Offset) -> bool {
-        let path = SegmentFile::TxnIndex.path(&self.dir, base);
-        matches!(self.shared.disk.stat(&path), Ok(None | Some((_, 0))))
+    /// The length of the index at `base`: 0 without a file, and `None` if it is unknown.
+    pub(super) fn txn_index_bytes(&self, base: Offset) -> Option<u64> {
+        let found = self.shared.disk.stat(&SegmentFile::TxnIndex.path(&self.dir, base)).ok()?;
+        Some(found.map_or(0, |(_, bytes)| bytes))
+    }
+
+    /// The length of `file`, which is the index at `base`. 0 without a file.
+    pub(super) fn txn_index_file_bytes(
+        &self,
+        base: Offset,
+        file: Option<&dyn File>,
+    ) -> Result<u64, LogError> {
+        file.map_or(Ok(0), File::len).map_err(|error| {
+            self.shared.failure("stat", &SegmentFile::TxnIndex.path(&self.dir, base), error)
+        })
     }
 
     fn store_txn_index_list(&mut self) {
@@ -187,5 +267,13 @@ impl PartitionLog {
             writeln!(text, "{base}{suffix}").ok();
         }
         text
+    }
+}
+
+/// Raises the length that the index at `base` must have to `bytes`.
+fn expect_bytes(list: &mut TxnIndexList, base: Offset, bytes: u64) {
+    if let TxnIndexState::Present(expected) = list.entry(base).or_insert(TxnIndexState::Present(0))
+    {
+        *expected = bytes.max(*expected);
     }
 }

@@ -33,4 +33,5 @@ mod shutdown_manifest;
 mod support;
 mod tiering;
 mod truncating;
+mod txn_index_loss;
 mod txn_index_scrub;
