@@ -50,8 +50,8 @@ pub use log::{
     ExportedSegment, FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend,
     LocalSegment, LocalTrim, LogStartCheckpoint, PartitionLog, Patch, PeerBatches, PreparedAppend,
     PrependedSegment, ReadBounds, RemoteState, ReplicaExtent, Retention, ScrubStep, SegmentExport,
-    SegmentRemoval, SegmentRewrite, SegmentScrub, Shutdown, Supply, Suspicion, TimestampOffset,
-    TruncatedRecords,
+    SegmentRemoval, SegmentRewrite, SegmentScrub, ServedRange, Shutdown, Supply, Suspicion,
+    TimestampOffset, TruncatedRecords,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

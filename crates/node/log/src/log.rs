@@ -64,7 +64,7 @@ use retention::PendingDeletions;
 pub use retention::{Retention, SegmentRemoval};
 pub use scrub::{ScrubStep, SegmentScrub};
 pub use segment_export::{ExportedSegment, SegmentExport};
-pub use suspicions::Suspicion;
+pub use suspicions::{ServedRange, Suspicion};
 pub use tiering::{LocalSegment, LocalTrim, RemoteState};
 pub use timestamps::TimestampOffset;
 pub use truncated_records::TruncatedRecords;

@@ -7,7 +7,7 @@ use crate::partition::Partition;
 use crate::partition_state::{Role, State};
 use crate::tail_cache::TailRead;
 use crate::throttle::Throttled;
-use keld_log::{EpochEndOffset, FetchData, LogError, PartitionLog, ReadBounds};
+use keld_log::{EpochEndOffset, FetchData, LogError, PartitionLog, ReadBounds, ServedRange};
 use keld_types::{InjectedBug, IsolationLevel, LeaderEpoch, Offset};
 use std::sync::{Arc, MutexGuard};
 
@@ -182,6 +182,9 @@ impl State {
             && let Some((base_offset, position)) = end
         {
             data.aborted_transactions = Some(log.aborted_in(base_offset, offset, position)?);
+        }
+        if let (Some(range), Some((base, end))) = (data.ranges.first(), end) {
+            log.note_served(ServedRange { base, offset, bytes: range.position..end }, 1);
         }
         Ok(data)
     }

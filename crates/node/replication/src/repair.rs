@@ -12,10 +12,11 @@ impl Partition {
         self.with_log(|log| log.report_damage(offset));
     }
 
-    /// The parts of the log that await verification. Never waits: a partition that is locked has none.
-    pub fn suspicions(&self) -> Vec<Suspicion> {
-        let found = self.try_peek(|state| state.log.as_ref().map(PartitionLog::suspicions));
-        found.flatten().unwrap_or_default()
+    /// See [`PartitionLog::poll_suspicions`]. Never waits, and returns `None` if the partition is locked.
+    pub fn poll_suspicions(&self) -> Option<Vec<Suspicion>> {
+        self.try_peek(|state| {
+            state.log.as_ref().map_or_else(Vec::new, PartitionLog::poll_suspicions)
+        })
     }
 
     /// Whether the log has damage that makes it reject appends. A scrub's findings do not count.

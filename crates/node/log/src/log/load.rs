@@ -2,6 +2,7 @@
 //! offset, leader epochs and producer state.
 
 use super::recovery_state::SavedProducers;
+use super::suspicions::Suspicions;
 use super::{DamagedRange, PartitionLog};
 use crate::checkpoint;
 use crate::config::LogConfig;
@@ -119,6 +120,7 @@ impl PartitionLog {
         if log.log_end > log.durable {
             log.unsynced.since_ms = Some(now_ms);
         }
+        log.suspicions.track_reads_below(log.log_end);
         log.load_findings()?;
         match log.restore_txn_indexes() {
             Err(error) if error.is_fatal() => return Err(error),
@@ -173,7 +175,7 @@ impl PartitionLog {
             recovery_state: Default::default(),
             is_patch_refused: false,
             scrub_findings: Vec::new(),
-            suspicions: Default::default(),
+            suspicions: Suspicions::new(),
             txn_indexes: Default::default(),
             has_txn_index_list: false,
             protected_after_ms: None,

@@ -1,6 +1,6 @@
 //! The read path: maps a fetch offset to a byte range of a segment file.
 
-use super::{DamageLocation, PartitionLog};
+use super::{DamageLocation, PartitionLog, ServedRange};
 use crate::error::LogError;
 use crate::error_reporting_file::{ErrorReportingFile, FileLocation};
 use crate::file_names::SegmentFile;
@@ -211,7 +211,6 @@ impl PartitionLog {
             if offset >= offset_max {
                 return Ok(FetchData::empty(offset, bounds));
             }
-            log.suspicions.note_read(offset);
             log.read_segments(offset, offset_max, bounds)
         })
     }
@@ -256,6 +255,9 @@ impl PartitionLog {
                     data.aborted_transactions =
                         Some(self.aborted_in(segment, offset, position + length as u64)?);
                 }
+                let bytes = position..position + length as u64;
+                let served = ServedRange { base: segment, offset: offset.max(segment), bytes };
+                self.note_served(served, first as u64);
                 return Ok(data);
             }
             base = self.segments.range(segment.next()..).next().map(|(base, _)| *base);

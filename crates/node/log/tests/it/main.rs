@@ -17,6 +17,7 @@ mod file_descriptors;
 mod index_spill;
 mod journal;
 mod kafka_fixture;
+mod last_reads;
 mod late_retries;
 mod maintenance_deadlines;
 mod manifest_crash;

@@ -7,7 +7,7 @@ use crate::data_plane::replicas::scrubber;
 use keld_env::Monotonic;
 use keld_log::{PartitionLog, Suspicion};
 use keld_replication::Partition;
-use keld_types::{Offset, TopicIdPartition};
+use keld_types::TopicIdPartition;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,51 +15,66 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_secs(1);
 /// The least time between two verifications of one place, because readers retry without end.
 const BACKOFF: Duration = Duration::from_secs(30);
-/// The most verifications per tick. Healthy consumers also read an offset repeatedly.
-const VERIFICATIONS_MAX: usize = 2;
+/// The bytes after which a tick starts no more verifications. Healthy readers also stop or pause.
+const TICK_BYTES: u64 = 4 << 20;
+/// The least bytes that a verification counts as, because it opens files and may seek.
+const COST_BYTES_MIN: u64 = 128 << 10;
 
 /// Verifies reported damage until the node stops.
 pub(crate) async fn run(node_context: Arc<NodeContext>, partitions: Arc<PartitionTable>) {
     let env = &node_context.env;
     let mut verified = BTreeMap::<(TopicIdPartition, Suspicion), Monotonic>::new();
+    let mut first_seen = BTreeMap::<TopicIdPartition, BTreeMap<Suspicion, Monotonic>>::new();
     while node_context.sleep_unless_stopped(TICK).await {
         let now = env.clock.monotonic();
         verified.retain(|_, at| now < *at + BACKOFF);
 
+        let mut earlier = std::mem::take(&mut first_seen);
         let mut due = Vec::new();
         for partition in partitions.partitions() {
-            for suspicion in partition.suspicions() {
-                if !verified.contains_key(&(partition.id(), place_of(suspicion))) {
-                    due.push((Arc::clone(&partition), suspicion));
+            let id = partition.id();
+            let known = earlier.remove(&id).unwrap_or_default();
+            let Some(suspicions) = partition.poll_suspicions() else {
+                first_seen.insert(id, known);
+                continue;
+            };
+            for suspicion in suspicions.into_iter().filter(|it| !verified.contains_key(&(id, *it)))
+            {
+                let since = known.get(&suspicion).copied().unwrap_or(now);
+                first_seen.entry(id).or_default().insert(suspicion, since);
+                // A healthy reader usually continues within a tick.
+                let is_read = matches!(suspicion, Suspicion::LastRead(_));
+                if !is_read || since < now {
+                    due.push(((is_read, since, suspicion, id), Arc::clone(&partition)));
                 }
             }
         }
-        // A random order among equals keeps busy partitions from starving the others.
-        due.sort_by_cached_key(|(_, suspicion)| (place_of(*suspicion), env.random.next_u64()));
-        due.truncate(VERIFICATIONS_MAX);
+        // Certain damage comes first. Among the reads, a stuck one soon is the oldest.
+        due.sort_unstable_by_key(|(order, _)| *order);
 
-        for (partition, suspicion) in due {
-            let place = (partition.id(), place_of(suspicion));
-            env.block("scrub", move || verify(&partition, suspicion)).await;
-            verified.insert(place, env.clock.monotonic());
+        let mut spent_bytes = 0;
+        for ((_, _, suspicion, id), partition) in due {
+            let cost = env.block("scrub", move || verify(&partition, suspicion)).await;
+            verified.insert((id, suspicion), env.clock.monotonic());
+            spent_bytes += cost.unwrap_or(0).max(COST_BYTES_MIN);
+            if spent_bytes >= TICK_BYTES {
+                break;
+            }
         }
     }
 }
 
-/// All repeated reads of a partition share one backoff.
-fn place_of(suspicion: Suspicion) -> Suspicion {
+/// Returns the cost in bytes. A whole segment counts as half a tick. Blocks on I/O.
+fn verify(partition: &Partition, suspicion: Suspicion) -> u64 {
     match suspicion {
-        Suspicion::Reread(_) => Suspicion::Reread(Offset::ZERO),
-        Suspicion::TxnIndex | Suspicion::Segment(_) => suspicion,
-    }
-}
-
-/// Blocks on I/O.
-fn verify(partition: &Partition, suspicion: Suspicion) {
-    partition.with_log(|log| log.dismiss(suspicion));
-    match suspicion {
-        Suspicion::Segment(base) => scrubber::verify_segment(partition, base),
-        Suspicion::Reread(offset) => scrubber::verify_at(partition, offset),
+        Suspicion::LastRead(offset) => {
+            let ranges = partition.with_log(|log| log.take_last_read(offset)).unwrap_or_default();
+            return ranges.iter().map(|range| scrubber::verify_served(partition, range)).sum();
+        }
+        Suspicion::Segment(base) => {
+            partition.with_log(|log| log.dismiss_damage(base));
+            scrubber::verify_segment(partition, base);
+        }
         Suspicion::TxnIndex => {
             if let Some(Err(error)) = partition.with_log(PartitionLog::restore_txn_indexes) {
                 let partition = partition.topic_partition();
@@ -67,4 +82,5 @@ fn verify(partition: &Partition, suspicion: Suspicion) {
             }
         }
     }
+    TICK_BYTES / 2
 }

@@ -62,6 +62,23 @@ fn a_consumer_that_retries_has_the_batch_repaired() {
 }
 
 #[test]
+fn one_fetch_has_the_batch_repaired_while_other_consumers_read() {
+    let cluster = Cluster::new(2);
+    cluster.create(1, &[&[1, 2]]);
+    (0..3).for_each(|_| write(&cluster, "key", Some("value")));
+    cluster.run_for(5000);
+    let intact = cluster.disk(1).content(Path::new(SEGMENT)).unwrap();
+    cluster.disk(1).flip_bits(Path::new(SEGMENT), RECORD_BYTE, 1).unwrap();
+
+    // The Java consumer keeps the response, and throws at each poll without another fetch.
+    cluster.ask(1, fetch("t", vec![partition(0, 0)]), 11);
+    cluster.wait("the batch is repaired", |cluster| {
+        cluster.ask(1, fetch("t", vec![partition(0, 3)]), 11);
+        cluster.disk(1).content(Path::new(SEGMENT)).unwrap() == intact
+    });
+}
+
+#[test]
 fn one_failed_read_of_kelds_client_has_the_batch_repaired() {
     for reader in ["records", "batches", "consumer"] {
         let cluster = Cluster::new(3);
