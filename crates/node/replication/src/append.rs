@@ -325,7 +325,8 @@ impl AppendContext<'_> {
 
 impl State {
     pub(crate) fn append_time_ms(&self, own_ms: i64) -> i64 {
-        self.brokers.as_ref().map_or(own_ms, |brokers| brokers.append_time_ms(own_ms))
+        let kind = self.settings.log.append.timestamp_type;
+        self.brokers.as_ref().map_or(own_ms, |brokers| brokers.append_time_ms(own_ms, kind))
     }
 
     /// Returns the partition's log for an append. Fails unless this node is the leader in `epoch`

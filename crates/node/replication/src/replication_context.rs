@@ -1,6 +1,7 @@
 //! The interface through which a partition queries broker metadata and proposes ISR changes.
 
 use crate::isr::{IsrChange, IsrProposer};
+use keld_record::TimestampType;
 use keld_types::{BrokerEpoch, BrokerId, DirectoryId};
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub trait ReplicationContext: Send + Sync + Debug {
     fn now_ms(&self) -> i64;
 
     /// The time by which a leader stamps and validates records while its wall clock shows `own_ms`.
-    fn append_time_ms(&self, own_ms: i64) -> i64 {
+    fn append_time_ms(&self, own_ms: i64, _kind: TimestampType) -> i64 {
         own_ms
     }
 

@@ -1,12 +1,15 @@
 //! Decides the time and the limits by which data expires, so that one broker's wrong clock or
 //! setting deletes nothing (`docs/design/expiry.md`). No I/O happens here.
 
+mod append_clock;
 mod limit;
 mod peer_reports;
 
+pub(crate) use self::append_clock::AppendClock;
 pub(crate) use self::limit::{FOREVER, Limit};
 pub(crate) use self::peer_reports::{PeerClock, PeerReport, PeerReports};
 
+use self::append_clock::ReferenceClock;
 use self::peer_reports::corrected_ms;
 use keld_env::Monotonic;
 use keld_metadata::{ClusterImage, ConfigResource};
@@ -42,10 +45,33 @@ impl Expiry {
             return time_ms.min(self.own_ms);
         }
 
-        let is_waiting = self.uptime < CLOCK_WAIT
-            && self.reports.by_broker.values().all(|report| report.epoch.is_none())
-            && self.other_brokers().next().is_some();
-        if is_waiting { 0 } else { self.own_ms }
+        // A running broker has a clock that may disagree, even while it cannot be reached.
+        let has_running_peer =
+            self.image.brokers.values().any(|it| it.id != self.local && !it.fenced);
+        let wait = if has_running_peer { SETTINGS_WAIT } else { CLOCK_WAIT };
+        if self.uptime < wait && self.awaits_first_report() { 0 } else { self.own_ms }
+    }
+
+    /// The clock that corrects a late leader. The controller's counts while the brokers' are too few.
+    pub(super) fn reference_clock(&self) -> ReferenceClock {
+        match (self.reports.clocks.as_slice(), self.controller_clock) {
+            ([], Some(controller)) if self.awaits_first_report() => {
+                ReferenceClock::Sole(controller)
+            }
+            ([], _) => ReferenceClock::Unknown,
+            // The controller may run on that broker, so it can refute its clock but not confirm it.
+            ([peer], controller) => ReferenceClock::Sole(controller.unwrap_or(*peer).min(*peer)),
+            (clocks, _) => {
+                let reached = clocks.get(clocks.len() / 2 - 1).copied();
+                reached.map_or(ReferenceClock::Unknown, ReferenceClock::Majority)
+            }
+        }
+    }
+
+    /// Whether there are other brokers, and none of them has reported to this process.
+    fn awaits_first_report(&self) -> bool {
+        self.reports.by_broker.values().all(|report| report.epoch.is_none())
+            && self.other_brokers().next().is_some()
     }
 
     /// The largest value of `limit` among the replicas of `partition`, of which `own` is the local one.

@@ -7,12 +7,13 @@
 mod peer_network;
 
 use self::peer_network::PeerNetwork;
-use crate::common::expiry::{Expiry, PeerClock, PeerReports};
+use crate::common::expiry::{AppendClock, Expiry, PeerClock, PeerReports};
 use crate::common::topic_metrics::Traffic;
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use keld_config::{BrokerLayers, ConnectionProtection, NodeConfig};
 use keld_env::{Address, Env, Monotonic};
 use keld_metadata::ClusterImage;
+use keld_record::TimestampType;
 use keld_transport::tls::InvalidSecurityConfig;
 use keld_transport::{NodeIdentity, Peer};
 use keld_types::{BrokerEpoch, BrokerId, ClusterId, Offset, Uuid};
@@ -62,10 +63,11 @@ pub(crate) struct NodeContext {
     broker_epoch: AtomicI64,
     /// See [`Self::image_as_of_ms`].
     image_as_of_ms: AtomicI64,
-    /// Written only by the survey of the other brokers.
+    /// Written only by the survey of the other brokers, through [`Self::set_peer_reports`].
     pub(crate) peer_reports: ArcSwap<PeerReports>,
     /// The clock that stamped the latest metadata change, unless this node is the active controller.
     controller_clock: ArcSwapOption<PeerClock>,
+    append_clock: AppendClock,
     /// A metadata offset at which another broker has seen this one fenced, or -1.
     fenced_at_offset: AtomicI64,
     stopping: CancellationToken,
@@ -129,7 +131,23 @@ impl NodeContext {
     /// The wall-clock time for a timestamp from which data ages. It is the local time, unless the other
     /// brokers disagree.
     pub(crate) fn stamp_ms(&self) -> i64 {
-        self.peer_reports.load().stamp_ms(self.env.clock.wall_ms(), self.env.clock.monotonic())
+        let own_ms = self.env.clock.wall_ms();
+        let median_ms = self.peer_reports.load().stamp_ms(own_ms, self.env.clock.monotonic());
+        median_ms.unwrap_or_else(|| self.append_time_ms(own_ms, TimestampType::LogAppendTime))
+    }
+
+    /// The time by which a leader stamps and validates records while its wall clock shows `own_ms`.
+    pub(crate) fn append_time_ms(&self, own_ms: i64, kind: TimestampType) -> i64 {
+        self.append_clock.time_ms(own_ms, kind, &*self.env.clock)
+    }
+
+    pub(crate) fn set_peer_reports(&self, reports: PeerReports) {
+        self.peer_reports.store(Arc::new(reports));
+        self.update_append_clock();
+    }
+
+    fn update_append_clock(&self) {
+        self.append_clock.update(|| self.expiry().reference_clock());
     }
 
     /// Returns a receiver for the metadata log offset of each metadata image, sent once all of the
@@ -298,6 +316,7 @@ impl NodeContextWriter {
             image_as_of_ms: AtomicI64::new(i64::MIN),
             peer_reports: ArcSwap::default(),
             controller_clock: ArcSwapOption::empty(),
+            append_clock: AppendClock::new(),
             fenced_at_offset: AtomicI64::new(-1),
             stopping: CancellationToken::new(),
             certificates: keld_transport::tls::CertificateMonitor::default(),
@@ -333,6 +352,7 @@ impl NodeContextWriter {
             let stamped = PeerClock::new(latest.after.provenance.timestamp_ms, clock.monotonic());
             self.0.controller_clock.store(Some(Arc::new(stamped)));
         }
+        self.0.update_append_clock();
     }
 
     /// Announces that all of the node's components have applied the current metadata image.

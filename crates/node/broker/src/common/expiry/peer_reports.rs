@@ -1,7 +1,7 @@
 //! The settings and clocks that the other brokers have last reported.
 
 use keld_diagnostics::CLOCK_TOLERANCE_MS;
-use keld_env::{Clock, Monotonic};
+use keld_env::Monotonic;
 use keld_metadata::ConfigMap;
 use keld_types::{BrokerEpoch, BrokerId, InjectedBug};
 use std::collections::BTreeMap;
@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 /// clock shows at once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct PeerClock {
-    origin_ms: i64,
+    /// The time that it showed when the local monotonic clock was zero.
+    pub(super) origin_ms: i64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -28,7 +29,7 @@ pub(crate) struct PeerReport {
 pub(crate) struct PeerReports {
     pub(crate) by_broker: BTreeMap<BrokerId, PeerReport>,
     /// In ascending order.
-    clocks: Vec<PeerClock>,
+    pub(super) clocks: Vec<PeerClock>,
 }
 
 impl PeerClock {
@@ -50,17 +51,10 @@ impl PeerReports {
     }
 
     /// The time for a timestamp from which data ages: the median clock, or the later of the middle two.
-    pub(crate) fn stamp_ms(&self, own_ms: i64, now: Monotonic) -> i64 {
-        self.ranked_ms(self.clocks.len().div_ceil(2), own_ms, now)
-    }
-
-    /// The local time, unless most clocks are ahead of it. It is never set back, because after a
-    /// suspension of all nodes the reports are late, and current records would be rejected.
-    pub(crate) fn append_time_ms(&self, own_ms: i64, clock: &dyn Clock) -> i64 {
-        if self.clocks.is_empty() {
-            return own_ms;
-        }
-        self.reached_ms(own_ms, clock.monotonic()).map_or(own_ms, |time_ms| time_ms.max(own_ms))
+    /// `None` if only the local one is known.
+    pub(crate) fn stamp_ms(&self, own_ms: i64, now: Monotonic) -> Option<i64> {
+        (!self.clocks.is_empty())
+            .then(|| self.ranked_ms(self.clocks.len().div_ceil(2), own_ms, now))
     }
 
     /// The latest time that most clocks have reached. `None` if only the local one is known.

@@ -60,7 +60,7 @@ pub(crate) async fn run(node_context: Arc<NodeContext>) {
         if is_current && known.by_broker.keys().any(|id| image.broker(*id).is_none()) {
             let mut reports = node_context.peer_reports.load().by_broker.clone();
             reports.retain(|id, _| image.broker(*id).is_some());
-            node_context.peer_reports.store(Arc::new(PeerReports::new(reports)));
+            node_context.set_peer_reports(PeerReports::new(reports));
         }
 
         let has_changed = !Arc::ptr_eq(&known, &node_context.peer_reports.load_full());
@@ -122,7 +122,7 @@ async fn survey(node_context: &NodeContext, client: &BrokerClient, broker: &Brok
 
     let mut reports = node_context.peer_reports.load().by_broker.clone();
     reports.insert(broker.id, report);
-    node_context.peer_reports.store(Arc::new(PeerReports::new(reports)));
+    node_context.set_peer_reports(PeerReports::new(reports));
 }
 
 fn request(broker: BrokerId) -> DescribeConfigsRequest {

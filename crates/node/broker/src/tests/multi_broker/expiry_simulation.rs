@@ -204,6 +204,73 @@ fn a_leader_with_a_late_clock_accepts_records_and_they_do_not_expire() {
     }
 }
 
+/// Two brokers, of which the first has the odd clock, with a `LogAppendTime` topic on `replicas`.
+fn two_brokers(shift_ms: i64, replicas: &[i32]) -> World {
+    let mut world = World {
+        cluster: Cluster::new(0),
+        odd_broker: 1,
+        odd_machine: Arc::default(),
+        odd_settings: &[],
+        transactional_id: String::new(),
+    };
+    world.odd_machine.shift_wall(shift_ms);
+    for id in 1..=2 {
+        world.start(id, formatted(id));
+    }
+    world.cluster.wait("both are active", |cluster| cluster.active().len() == 2);
+
+    let mut request = topic_on([replicas].into_iter());
+    request.topics[0].configs = vec![wire::create_topics_request::CreatableTopicConfig {
+        name: "message.timestamp.type".into(),
+        value: Some("LogAppendTime".into()),
+        ..Default::default()
+    }];
+    assert_eq!(world.cluster.ask(1, request, 7).topics[0].error_code, ErrorCode::NONE);
+    world.cluster.run_for(2000);
+    world
+}
+
+#[test]
+fn a_late_leader_of_two_brokers_loses_no_records_before_or_after_its_first_survey() {
+    for is_surveyed in [true, false] {
+        let mut world = two_brokers(-30 * DAY_MS, &[1]);
+        if !is_surveyed {
+            world.cluster.stop(2);
+            let disk = world.cluster.stop(1);
+            world.start(1, disk);
+            world.cluster.wait("it is back", |cluster| cluster.active() == [1]);
+            world.cluster.run_for(1000);
+        }
+
+        write(&world.cluster, "key", Some("value"));
+        world.odd_machine.shift_wall(0);
+        world.cluster.run_for(5000);
+        assert_eq!(world.cluster.log_start(1), 0, "surveyed: {is_surveyed}");
+    }
+}
+
+#[test]
+fn a_leader_ignores_the_other_brokers_clock_if_the_controller_refutes_it() {
+    let world = two_brokers(30 * DAY_MS, &[2, 1]);
+    write(&world.cluster, "key", Some("value"));
+    world.cluster.store_retention_ms("1000");
+    world.cluster.wait("the record expires", |cluster| cluster.log_start(2) == 1);
+}
+
+#[test]
+fn without_a_second_clock_nothing_expires_while_another_broker_runs() {
+    let mut world = two_brokers(0, &[1]);
+    // The dedicated controller surveys no broker, like one that cannot reach the others.
+    let now_ms = |world: &World| world.cluster.controller.1.node_context.expiry().now_ms();
+    world.cluster.run_for(40_000);
+    assert_eq!(now_ms(&world), 0);
+
+    for id in 1..=2 {
+        world.cluster.stop(id);
+    }
+    world.cluster.wait("the local clock applies", |_| now_ms(&world) > 0);
+}
+
 #[cfg(debug_assertions)]
 #[test]
 fn injected_expiry_bugs_are_detected() {

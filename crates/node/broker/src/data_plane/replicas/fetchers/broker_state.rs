@@ -3,6 +3,7 @@
 use super::isr_changes::IsrChanges;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ControllerClient;
+use keld_record::TimestampType;
 use keld_replication::{BrokerStatus, IsrChange, IsrProposer, Lease, ReplicationContext};
 use keld_types::{BrokerEpoch, BrokerId, DirectoryId};
 use std::sync::Arc;
@@ -54,8 +55,8 @@ impl ReplicationContext for NodeReplicationContext {
         i64::try_from(now).unwrap_or(i64::MAX / 2)
     }
 
-    fn append_time_ms(&self, own_ms: i64) -> i64 {
-        self.node_context.peer_reports.load().append_time_ms(own_ms, &*self.node_context.env.clock)
+    fn append_time_ms(&self, own_ms: i64, kind: TimestampType) -> i64 {
+        self.node_context.append_time_ms(own_ms, kind)
     }
 
     fn lag_max_ms(&self) -> i64 {

@@ -43,7 +43,7 @@ impl StoredReports {
         for broker in reports.keys() {
             tracing::warn!(%broker, "keeping data by this broker's last known retention settings");
         }
-        node_context.peer_reports.store(Arc::new(PeerReports::new(reports)));
+        node_context.set_peer_reports(PeerReports::new(reports));
 
         Self { path, own: own_options(node_context), text }
     }
