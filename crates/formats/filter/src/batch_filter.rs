@@ -78,7 +78,7 @@ impl BatchFilter {
                 let length: usize = record.key.iter().chain(&record.value).map(Bytes::len).sum();
                 if length > RECORD_BYTES_MAX
                     || self.search.finds(&self.partition, &record)
-                    || self.search.unknown_unit().is_some()
+                    || self.search.undecided().is_some()
                 {
                     return None;
                 }

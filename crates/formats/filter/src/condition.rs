@@ -16,7 +16,7 @@
 
 mod parser;
 
-use std::cell::{Cell, OnceCell};
+use std::cell::OnceCell;
 use std::cmp::Ordering;
 
 use keld_schemas::{Node, TimeValue, TypeTree, decimal};
@@ -34,10 +34,21 @@ const DOUBLE_DIGITS_MAX: usize = 17;
 #[error("{0}")]
 pub struct InvalidCondition(String);
 
-/// A condition compares this field, a number without a matching time type, with a date or a time.
+/// A comparison of the named field that cannot be decided without guessing.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0} is a number whose time unit is unknown: compare it with a number, not a date or time")]
-pub struct UnknownUnit(pub String);
+pub enum Undecided {
+    /// A number without a time type is compared with a date or a time.
+    #[error(
+        "{0} is a number whose time unit is unknown: compare it with a number, not a date or time"
+    )]
+    NoUnit(String),
+    /// The literal does not have the field's type, of which this has an example.
+    #[error("{0} must be compared with a value such as {1}")]
+    Literal(String, &'static str),
+    /// A message such as `google.type.Date` or `Int64Value` is compared as if it were one value.
+    #[error("{0} is an object: compare one of its fields")]
+    Object(String),
+}
 
 /// A borrowed view of a record, against which conditions are evaluated.
 pub struct RecordView<'a> {
@@ -128,6 +139,37 @@ enum Literal {
     /// A number literal, and its original text for comparisons with record parts that are not
     /// numeric.
     Number(Number, String),
+}
+
+impl Literal {
+    /// Fails if comparing this literal with the JSON text of `node`, the `field`, has no meaning.
+    fn check(&self, operator: Operator, field: &str, node: Node<'_>) -> Result<(), Undecided> {
+        let is_message = node.value.is_object() && *node.types != TypeTree::Unknown;
+        let Self::Text(text) = self else {
+            // Protobuf's wrappers, decimals, amounts and times have their number in one of these.
+            let has_number = is_message
+                && ["value", "units", "seconds"].iter().any(|it| node.field(it).is_some());
+            return if has_number { Err(Undecided::Object(field.to_owned())) } else { Ok(()) };
+        };
+
+        // A test for equality with a word, or with a decimal's stored bytes, has a valid result.
+        let needs_type = || match operator {
+            Operator::Equal => node.time().is_some() && text.starts_with(char::is_numeric),
+            _ => !text.is_empty(),
+        };
+        match node.example_literal() {
+            Some(example) if needs_type() && Number::parse(text).is_none() => {
+                Err(Undecided::Literal(field.to_owned(), example))
+            }
+            _ if node.value.is_number() && TimeValue::parse(text).is_some() => {
+                Err(Undecided::NoUnit(field.to_owned()))
+            }
+            _ if is_message && TimeValue::parse(text).is_some() => {
+                Err(Undecided::Object(field.to_owned()))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -222,26 +264,25 @@ impl LazyRecord<'_, '_> {
         part: &Part,
         operator: Operator,
         wanted: &Literal,
-    ) -> Result<bool, UnknownUnit> {
-        let lacks_unit = Cell::new(false);
+    ) -> Result<bool, Undecided> {
+        let undecided = OnceCell::new();
         let holds = self.any(part, |found, node| {
             let typed = |literal: &str| node?.compare(literal);
+            let check = || match (part, node) {
+                (Part::Json { text, .. }, Some(node)) => wanted
+                    .check(operator, text, node)
+                    .map_err(|it| undecided.get_or_init(|| it))
+                    .ok(),
+                _ => Some(()),
+            };
             let order = match wanted {
                 Literal::Null => matches!(found, PartValue::Nothing).then_some(Ordering::Equal),
-                Literal::Number(number, digits) => {
-                    typed(digits).or_else(|| found.with_number(*number, digits))
-                }
+                Literal::Number(number, digits) => typed(digits)
+                    .or_else(|| check().and_then(|()| found.with_number(*number, digits))),
                 Literal::Text(text) => typed(text).or_else(|| {
-                    if let Some(order) =
-                        node.and_then(|it| order_of_seconds(it.value.as_str()?, text))
-                    {
-                        return Some(order);
-                    }
-
-                    let is_count = node.is_some_and(|it| it.value.is_number())
-                        && TimeValue::parse(text).is_some();
-                    lacks_unit.set(lacks_unit.get() || is_count);
-                    found.with_text(text).filter(|_| !is_count)
+                    check()?;
+                    node.and_then(|it| order_of_seconds(it.value.as_str()?, text))
+                        .or_else(|| found.with_text(text))
                 }),
             };
             order.is_some_and(match operator {
@@ -253,10 +294,7 @@ impl LazyRecord<'_, '_> {
             })
         });
 
-        match part {
-            Part::Json { text, .. } if lacks_unit.get() && !holds => Err(UnknownUnit(text.clone())),
-            _ => Ok(holds),
-        }
+        undecided.into_inner().filter(|_| !holds).map_or(Ok(holds), Err)
     }
 
     /// Whether `test` holds for `part`, or for any of the array items that it selects. It also gets
@@ -422,8 +460,8 @@ impl Condition {
         self.expression.has_times()
     }
 
-    /// Whether the record satisfies the condition. Fails if that depends on an unknown unit.
-    pub fn holds(&self, parts: &RecordView<'_>) -> Result<bool, UnknownUnit> {
+    /// Whether the record satisfies the condition. Fails if that depends on an undecided comparison.
+    pub fn holds(&self, parts: &RecordView<'_>) -> Result<bool, Undecided> {
         let subject = LazyRecord {
             parts,
             selection: &self.selection,
@@ -458,13 +496,15 @@ impl Expression {
         match self {
             Self::Any(all) | Self::All(all) => all.iter().any(Self::has_times),
             Self::Not(inner) => inner.has_times(),
-            Self::Compared(_, _, Literal::Text(text)) => TimeValue::parse(text).is_some(),
+            Self::Compared(_, _, Literal::Text(text)) => {
+                TimeValue::parse(text).is_some() || may_be_time(text)
+            }
             Self::Matches(Part::Json { .. }, it) => it.as_str().contains(char::is_numeric),
             _ => false,
         }
     }
 
-    fn is_true(&self, subject: &LazyRecord<'_, '_>) -> Result<bool, UnknownUnit> {
+    fn is_true(&self, subject: &LazyRecord<'_, '_>) -> Result<bool, Undecided> {
         match self {
             Self::Any(conditions) | Self::All(conditions) => {
                 // As in SQL, one decisive operand outweighs those that are unknown.
@@ -495,6 +535,15 @@ impl Expression {
             Self::Compared(part, operator, wanted) => subject.compare(part, *operator, wanted),
         }
     }
+}
+
+/// Whether `text` has the separator of a date or a time between two digits, in a word without a
+/// letter that ISO 8601 lacks. So a UUID is not a time.
+pub(crate) fn may_be_time(text: &str) -> bool {
+    let is_separator = |it: &[u8]| matches!(it, [b'0'..=b'9', b'-' | b':' | b'/', b'0'..=b'9']);
+    text.split(|it: char| !it.is_alphanumeric() && !"-:/".contains(it))
+        .filter(|word| !word.contains(|it: char| it.is_alphabetic() && !"TZ".contains(it)))
+        .any(|word| word.as_bytes().windows(3).any(is_separator))
 }
 
 /// Orders two different durations such as `9s` and `100s`, which `typed` writes, by their length.

@@ -11,7 +11,7 @@ mod path_pattern;
 mod record_search;
 
 pub use batch_filter::BatchFilter;
-pub use condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions, UnknownUnit};
+pub use condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions, Undecided};
 pub use json_path::{JsonPath, JsonPathError};
 pub use json_reader::read_json;
 pub use path_pattern::PathPattern;

@@ -12,7 +12,7 @@ use keld_types::TopicPartition;
 use regex::bytes::Regex;
 
 use crate::condition::{
-    Condition, Content, InvalidCondition, RecordView, RegexOptions, UnknownUnit,
+    Condition, Content, InvalidCondition, RecordView, RegexOptions, Undecided, may_be_time,
 };
 use crate::path_pattern::PathPattern;
 
@@ -31,7 +31,7 @@ pub struct Search {
     conditions: Vec<Condition>,
     value_fields: Vec<(String, PathPattern)>,
     key_fields: Vec<(String, PathPattern)>,
-    unknown_unit: OnceLock<UnknownUnit>,
+    undecided: OnceLock<Undecided>,
 }
 
 /// The result of testing a search's regular expressions against the raw bytes of a whole record
@@ -66,7 +66,7 @@ impl Search {
         Ok(Self {
             value_fields: fields(false),
             key_fields: fields(true),
-            unknown_unit: OnceLock::new(),
+            undecided: OnceLock::new(),
             plain: plain.len(),
             patterns: [plain, others]
                 .concat()
@@ -124,14 +124,20 @@ impl Search {
         self.matches_patterns(record) && self.holds(partition, record, [&TypeTree::Unknown; 2])
     }
 
-    /// Whether a condition compares anything with a date or a time.
+    /// Whether a condition or a pattern has a date or a time.
     pub fn has_times(&self) -> bool {
         self.conditions.iter().any(Condition::has_times)
+            || self.patterns.iter().any(|it| may_be_time(it.as_str()))
+    }
+
+    /// Whether a pattern has a digit, so that it may match a decimal that is stored as bytes.
+    pub fn has_digits(&self) -> bool {
+        self.patterns.iter().any(|it| it.as_str().contains(char::is_numeric))
     }
 
     /// The first comparison that could not be decided. Such a record does not match.
-    pub fn unknown_unit(&self) -> Option<&UnknownUnit> {
-        self.unknown_unit.get()
+    pub fn undecided(&self) -> Option<&Undecided> {
+        self.undecided.get()
     }
 
     /// Whether the record matches all regular expressions.
@@ -162,7 +168,7 @@ impl Search {
         };
         self.conditions.iter().all(|condition| {
             condition.holds(&parts).unwrap_or_else(|error| {
-                self.unknown_unit.get_or_init(|| error);
+                self.undecided.get_or_init(|| error);
                 false
             })
         })

@@ -155,6 +155,32 @@ impl<'a> Node<'a> {
         time?.compare(literal)
     }
 
+    /// A literal that [`Self::compare`] accepts, if this is a decimal, a duration or a time.
+    pub fn example_literal(self) -> Option<&'static str> {
+        match self.types.leaf()? {
+            Leaf::Duration => self.seconds_and_nanos().map(|_| "1.5s"),
+            _ if self.decimal().is_some() => Some("19.99"),
+            _ if self.time()?.of.is_time_of_day() => Some("12:30"),
+            _ => Some("2026-01-02 or 2026-01-02T12:30:00Z"),
+        }
+    }
+
+    /// Whether [`Readable::Declared`] takes an object without a type for a timestamp. The JSON
+    /// parser's depth limit bounds the recursion.
+    pub fn has_untyped_timestamp(self) -> bool {
+        match self.value {
+            _ if self.types.ordinary() != TypeTree::Unknown => false,
+            Value::Object(fields) => {
+                self.time().is_some()
+                    || fields
+                        .keys()
+                        .filter_map(|it| self.field(it))
+                        .any(Self::has_untyped_timestamp)
+            }
+            _ => self.items().any(Self::has_untyped_timestamp),
+        }
+    }
+
     /// The readable form of this value itself, and the type that it then has.
     fn readable(self, scope: Readable) -> Option<(Value, TypeTree)> {
         let text = match self.types.leaf() {

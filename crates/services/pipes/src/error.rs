@@ -206,7 +206,7 @@ pub enum RecordError {
     Path(keld_filter::JsonPathError),
     /// A condition cannot be decided.
     #[error("{0}")]
-    UnknownUnit(keld_filter::UnknownUnit),
+    Undecided(keld_filter::Undecided),
     /// The expression of `compute` fails on the record's values.
     #[error("cannot compute the field: {0}")]
     Compute(String),

@@ -241,7 +241,42 @@ impl Scalar {
             (Self::Number(_) | Self::Time(..), ..) | (_, Self::Number(_) | Self::Time(..), ..) => {
                 None
             }
-            _ => Some(self.text().cmp(&other.text())),
+            _ => {
+                let own = Value::from(self.text());
+                let other = other.text();
+                Node::untyped(&own)
+                    .compare(&other)
+                    .or(own.as_str().map(|it| it.cmp(other.as_str())))
+            }
+        }
+    }
+
+    /// Fails if this is a count that cannot be compared with `other` without guessing.
+    fn check_comparison(&self, other: &Self, is_equality: bool) -> Result<(), String> {
+        let is_time_of_day = |value: &Self| match value {
+            Self::Time(_, unit) if unit.is_time() => Some(unit.of.is_time_of_day()),
+            Self::Text(text) if value.number().is_err() => {
+                Some(TimeValue::parse(text)?.of.is_time_of_day())
+            }
+            _ => None,
+        };
+        if !matches!(self, Self::Number(_) | Self::Time(..)) {
+            return Ok(());
+        }
+
+        match (is_time_of_day(self), is_time_of_day(other), other) {
+            (None, Some(_), Self::Text(text)) => Err(format!(
+                "a number whose time unit is unknown is compared with {text}: write a number"
+            )),
+            (Some(one), Some(two), _) if one != two => {
+                Err("a time of day is compared with a date: compare values of one kind".to_owned())
+            }
+            (Some(_), None, Self::Text(text))
+                if !is_equality && !text.is_empty() && other.number().is_err() =>
+            {
+                Err(format!("a date or time is compared with `{text:.40}`: write it in ISO 8601"))
+            }
+            _ => Ok(()),
         }
     }
 }
@@ -429,13 +464,10 @@ impl Operator {
         left: &Scalar,
         right: impl FnOnce() -> Result<Scalar, String>,
     ) -> Result<Scalar, String> {
-        let order = |right: Scalar| match (left, &right) {
-            (Scalar::Number(_), Scalar::Text(text)) if TimeValue::parse(text).is_some() => {
-                Err(format!(
-                    "a number whose time unit is unknown is compared with {text}: write a number"
-                ))
-            }
-            _ => Ok(left.compare(&right, matches!(self, Self::Equal | Self::NotEqual))),
+        let order = |right: Scalar| {
+            let is_equality = matches!(self, Self::Equal | Self::NotEqual);
+            left.check_comparison(&right, is_equality)?;
+            right.check_comparison(left, is_equality).map(|()| left.compare(&right, is_equality))
         };
         Ok(Scalar::Bool(match self {
             Self::Or => left.is_true()? || right()?.is_true()?,

@@ -229,6 +229,6 @@ impl Item {
             types: [&self.key_types, &self.types],
             header: &header,
         };
-        condition.holds(&view).map_err(RecordError::UnknownUnit)
+        condition.holds(&view).map_err(RecordError::Undecided)
     }
 }

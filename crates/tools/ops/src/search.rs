@@ -15,6 +15,7 @@ use keld_wire::{FetchFilter, Str};
 pub use self::batch_filtering::ScanResult;
 pub use self::scan::{ScannedFetch, scan_range};
 use crate::command_error::Failure;
+use crate::schema_serde::WRAPPER_START;
 
 /// A record filter. A record must match every pattern and condition.
 #[derive(Debug, Default)]
@@ -79,12 +80,16 @@ impl Search {
             return true;
         }
 
+        let mut is_typed = false;
         for (data, types) in [&mut record.key, &mut record.value].into_iter().zip(types) {
-            if let Some(data) = data.as_mut().filter(|_| types.has_leaves()) {
+            if let Some(data) =
+                data.as_mut().filter(|it| types.has_leaves() || it.starts_with(WRAPPER_START))
+            {
+                is_typed = true;
                 make_readable(data, types, Readable::All);
             }
         }
-        types.iter().any(TypeTree::has_leaves) && self.tests.matches_patterns(&record)
+        is_typed && self.tests.matches_patterns(&record)
     }
 
     /// Like [`Self::finds`], for a record that was decoded to JSON with `types`.
@@ -92,16 +97,21 @@ impl Search {
         self.holds(record, types) && self.matches(record, types)
     }
 
-    /// Whether a condition compares anything with a date or a time.
+    /// Whether a condition or a pattern has a date or a time.
     pub fn has_times(&self) -> bool {
         self.tests.has_times()
+    }
+
+    /// Whether a pattern may match a decimal that is stored as bytes.
+    pub(crate) fn has_digits(&self) -> bool {
+        self.tests.has_digits()
     }
 
     /// Fails if a record was left out, because a comparison with it could not be decided.
     pub fn check_decided(&self) -> Result<(), Failure> {
         let undecided =
             |error| Err(Failure::failed(format!("some records could not be tested: {error}")));
-        self.tests.unknown_unit().map_or(Ok(()), undecided)
+        self.tests.undecided().map_or(Ok(()), undecided)
     }
 }
 

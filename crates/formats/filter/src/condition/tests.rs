@@ -3,6 +3,10 @@
 use super::*;
 
 fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
+    decide(condition, key, value).expect("decided")
+}
+
+fn decide(condition: &Condition, key: Option<&str>, value: &str) -> Result<bool, Undecided> {
     let header = |name: &[u8]| (name == b"source").then_some(&b"web"[..]);
     let parts = |value| RecordView {
         topic: "orders",
@@ -19,7 +23,7 @@ fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
         let by_json = condition.holds(&parts(Content::Json(&json)));
         assert_eq!(holds, by_json, "{condition:?}");
     }
-    holds.expect("decided")
+    holds
 }
 
 const ORDER: &str =
@@ -133,4 +137,38 @@ fn durations_in_text_are_ordered_by_their_length() {
     assert_eq!(order_of_seconds("100s", "20s"), Some(Ordering::Greater));
     assert_eq!(order_of_seconds("1.0s", "1s"), None);
     assert_eq!(order_of_seconds("cats", "dogs"), None);
+}
+
+#[test]
+fn a_typed_field_is_never_ordered_as_its_stored_text() {
+    let wrapped = r#"{"schema":{"type":"struct","fields":[
+        {"field":"total","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}},
+        {"field":"day","name":"io.debezium.time.Date"},
+        {"field":"none","name":"io.debezium.time.Date"}]},
+        "payload":{"total":"MTI=","day":20454,"none":null,"born":{"year":1999},"n":{"value":7}}}"#;
+    let result = |text: &str| decide(&Condition::parse(text, false).expect(text), None, wrapped);
+
+    for (condition, remedy) in [
+        (".day >= 2026-02", "such as 2026-01-02"),
+        (".day = 01/01/2026", "such as 2026-01-02"),
+        (".day < yesterday", "such as 2026-01-02"),
+        (".day > 12:30", "such as 2026-01-02"),
+        (".total > '999,99'", "such as 19.99"),
+        (".born >= 2026-01-01", "one of its fields"),
+        (".n > 5", "one of its fields"),
+    ] {
+        let error = result(condition).expect_err(condition).to_string();
+        assert!(error.contains(remedy), "{condition}: {error}");
+    }
+    for condition in
+        [".day != never", ".day = '20454'", "not .none > x", ".n != null", ".born != 5"]
+    {
+        assert_eq!(result(condition), Ok(true), "{condition}");
+    }
+}
+
+#[test]
+fn a_part_of_a_date_needs_types_but_an_id_does_not() {
+    assert!(["2026-02", "01/02/2026", r#""paid":"2026-01-01T12"#].into_iter().all(may_be_time));
+    assert!(!["90210", "123e4567-1234-12d3", "order-1-2"].into_iter().any(may_be_time));
 }

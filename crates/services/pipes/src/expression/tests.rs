@@ -48,6 +48,8 @@ fn string_functions_and_conditions_are_evaluated() {
     for (expression, expected) in [
         ("concat(upper(trim(.name)), ':', .count, .missing, key, .tags[0])", r#""ŁUKASZ:3ka""#),
         ("length(.name)", "7"),
+        ("'2026-01-01T00:00:00Z' < '2026-01-01T00:00:00.123Z'", "true"),
+        ("'2026-01-01T00:30:00+01:00' < '2026-01-01T00:00:00Z'", "true"),
         ("text(.price)", r#""19.99""#),
         ("number(.zip)", "7"),
         ("coalesce(.missing, null, lower('A'))", r#""a""#),
@@ -69,6 +71,9 @@ fn invalid_operands_are_evaluation_errors() {
         ("number('1_000')", "is not a number"),
         ("number('1e999999999')", "is not a number"),
         (".huge * .huge", "more than 1000 digits"),
+        ("'2026-01-01' < .count", "time unit is unknown"),
+        ("timestamp > '12:30'", "a time of day is compared with a date"),
+        ("timestamp > '01/02/2026'", "ISO 8601"),
         (".tags", "an object or an array"),
         ("if(.count, 1, 2)", "`3` is not true or false"),
         ("round(1, 1000000)", "whole number of places"),

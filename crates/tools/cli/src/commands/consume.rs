@@ -331,7 +331,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     }
     let greps_decoded = !verb.grep.is_empty()
         && verb.value_format.is_none()
-        && has_encoded_text(terminal, &client, &topics).await;
+        && has_encoded_text(terminal, &client, &topics, search.as_ref()).await;
     let mut consumer = new_consumer(&client, config, &settings)?;
     let mut patterns = patterns.filter(|_| !range.is_ending);
     if let Some(patterns) = patterns.take_if(|_| verb.group.is_some()) {
@@ -405,8 +405,8 @@ async fn has_schemas(
     for topic in topics {
         match sample_encoding(client, topic.as_str()).await? {
             Encoding::Schema => return Ok(true),
-            Encoding::ChangeEvents if needs_times => return Ok(true),
-            Encoding::Plain | Encoding::ChangeEvents => {}
+            Encoding::ChangeEvents | Encoding::WrappedDecimals if needs_times => return Ok(true),
+            Encoding::Plain | Encoding::ChangeEvents | Encoding::WrappedDecimals => {}
             Encoding::Undecodable(reason) => terminal.error(format!(
                 "warning: --where cannot read the fields of some records in {topic}: {reason}"
             )),
@@ -417,7 +417,12 @@ async fn has_schemas(
 
 /// Whether `--grep` must also search the decoded records of `topics`. It needs no access to schemas
 /// for other topics, so a failed sample is not an error.
-async fn has_encoded_text(terminal: &mut Terminal, client: &Client, topics: &[TopicName]) -> bool {
+async fn has_encoded_text(
+    terminal: &mut Terminal,
+    client: &Client,
+    topics: &[TopicName],
+    search: Option<&Search>,
+) -> bool {
     /// After this the search decodes to be safe, and its reader explains any further wait.
     const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -428,9 +433,10 @@ async fn has_encoded_text(terminal: &mut Terminal, client: &Client, topics: &[To
         let Ok(encoding) = keld_transport::timer::until(clock, deadline, sample).await else {
             return true;
         };
-        if matches!(encoding, Ok(Encoding::Schema)) {
+        if encoding.ok().zip(search).is_some_and(|(it, search)| it.hides_types(search)) {
             terminal.error(
-                "note: matches are printed as they are stored; --value-format typed decodes them",
+                "note: matches are printed as they are stored; --value-format typed --readable \
+                 decodes them",
             );
             return true;
         }

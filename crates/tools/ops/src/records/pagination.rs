@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use keld_client::{Admin, Client, ConsumerRecord, SharedLog};
+use keld_schemas::{Leaf, TypeTree};
 use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
@@ -183,7 +184,9 @@ impl Source {
                     return Ok(Encoding::Schema);
                 }
                 let value = record.value.as_deref().unwrap_or_default();
-                if value.starts_with(WRAPPER_START)
+                if has_wrapped_decimals(value) {
+                    encoding = Encoding::WrappedDecimals;
+                } else if value.starts_with(WRAPPER_START)
                     || keld_pipes::postgres::event_field_names(value).is_some()
                 {
                     encoding = Encoding::ChangeEvents;
@@ -200,6 +203,11 @@ impl Source {
         }
         Ok(encoding)
     }
+}
+
+fn has_wrapped_decimals(value: &[u8]) -> bool {
+    let types = || TypeTree::of_wrapper(&serde_json::from_slice(value).ok()?);
+    value.starts_with(WRAPPER_START) && types().is_some_and(|it| it.has(Leaf::is_binary_decimal))
 }
 
 /// Returns how many offsets to scan next, given that the range `window` held `bytes` bytes.
@@ -276,8 +284,7 @@ impl Records {
         if let Some(search) = search.map(Arc::new) {
             // The raw bytes of a schema-encoded value do not contain its numbers as text.
             let is_encoded = query.formats.iter().any(Option::is_some)
-                || (!query.is_raw
-                    && source.sample_encoding(&parts).await?.hides_types(search.has_times()));
+                || (!query.is_raw && source.sample_encoding(&parts).await?.hides_types(&search));
             match is_encoded {
                 true => source.in_text = Some(search),
                 false => source.search = search,
@@ -404,6 +411,8 @@ pub enum Encoding {
     /// The values are change events of Keld's sources or have Kafka Connect's wrapper, so their
     /// times are counts.
     ChangeEvents,
+    /// Like `ChangeEvents`, with a wrapper that also declares a binary decimal.
+    WrappedDecimals,
     /// Some sampled keys or values start with a schema ID, but could not be decoded, for the given
     /// reason.
     Undecodable(String),
@@ -411,8 +420,13 @@ pub enum Encoding {
 
 impl Encoding {
     /// Whether a search must decode each record, instead of scanning the stored bytes.
-    pub fn hides_types(&self, needs_times: bool) -> bool {
-        *self == Self::Schema || (*self == Self::ChangeEvents && needs_times)
+    pub fn hides_types(&self, search: &Search) -> bool {
+        match self {
+            Self::Schema => true,
+            Self::ChangeEvents => search.has_times(),
+            Self::WrappedDecimals => search.has_times() || search.has_digits(),
+            Self::Plain | Self::Undecodable(_) => false,
+        }
     }
 }
 
