@@ -5,6 +5,7 @@ mod avro_units;
 mod json_decimals;
 mod protobuf_bytes;
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -23,6 +24,10 @@ use crate::csv_cell_types::{self, CellType};
 use crate::error::RecordError;
 use crate::pipe_record::{DecimalMark, Item, Payload};
 
+/// JSON without a schema is encoded without conversion, so only the first of this many records is
+/// checked for times in another unit.
+const UNIT_CHECK_RECORDS: u32 = 1024;
+
 /// A schema with its Schema Registry id.
 #[derive(Clone, Debug)]
 pub struct RegisteredSchema {
@@ -36,6 +41,7 @@ pub struct RegisteredSchema {
     has_decimals: bool,
     strings: StringInput,
     warning: OnceLock<String>,
+    serialized_count: Arc<AtomicU32>,
 }
 
 impl RegisteredSchema {
@@ -50,6 +56,7 @@ impl RegisteredSchema {
             has_decimals,
             strings: StringInput::Unstated,
             warning: OnceLock::new(),
+            serialized_count: Arc::default(),
         }
     }
 
@@ -59,7 +66,8 @@ impl RegisteredSchema {
         Self { strings, ..self }
     }
 
-    /// A warning about the first text that was read as the bytes of a decimal.
+    /// A warning about the first text that was read as the bytes of a decimal, or the first number
+    /// that seems to have another unit than its field.
     pub fn warning(&self) -> Option<&str> {
         self.warning.get().map(String::as_str)
     }
@@ -72,6 +80,12 @@ impl RegisteredSchema {
     /// Serializes the JSON value of `item`. The cells of a CSV row first get the types of their
     /// fields. Fails if the value does not match the schema.
     pub fn serialize(&self, item: &Item) -> Result<Bytes, RecordError> {
+        let count = self.serialized_count.fetch_add(1, Ordering::Relaxed);
+        if count.is_multiple_of(UNIT_CHECK_RECORDS) && self.is_avro() && !item.types.has_leaves() {
+            // This only sets the warning. The encoder reports an error.
+            self.prepared(item, true).ok();
+        }
+
         // A time in another representation is always refused, so other records need no search for one.
         self.encode(item, false).or_else(|error| match *self.schema {
             Schema::Avro(_) | Schema::Protobuf(_) => self.encode(item, true),

@@ -39,7 +39,10 @@ use crate::expression::{Assignment, parse_assignment};
 use crate::lookup_tables::LookupTables;
 use crate::pipe_record::{Item, Payload, within_row};
 use keld_filter::{Condition, JsonPath, PathPattern};
-use keld_schemas::{Node, NodeMut, TypeTree};
+use keld_schemas::{Node, NodeMut, Readable, TypeTree};
+
+const UNTYPED_TIMESTAMP: &str = "`typed` writes `seconds` and `nanos` without a schema as a \
+    timestamp, but they can be a duration: set logical.types=true to leave them unchanged";
 
 /// A parsed transform of a pipe.
 #[derive(Clone, Debug)]
@@ -319,7 +322,10 @@ impl Transform {
             Action::Typed => {
                 let mut root = item.node_mut()?;
                 root.remove_wrapper();
+                let is_guess = latest.readable() == Readable::Declared
+                    && root.as_node().has_untyped_timestamp();
                 root.make_readable(latest.readable());
+                item.warning = item.warning.or(is_guess.then_some(UNTYPED_TIMESTAMP));
             }
             Action::Parse(parse) => item.has_missed = !parse.apply(item),
             Action::Filter(condition) => return item.is(condition),

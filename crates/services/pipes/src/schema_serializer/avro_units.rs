@@ -8,6 +8,14 @@ use keld_schemas::{Leaf, LogicalType, Node, TimeValue, TypeTree};
 use keld_types::base64;
 use serde_json::{Map, Value};
 
+const DAY_NS: i128 = 86_400_000_000_000;
+
+/// 9999-12-31, in days since the epoch.
+const LAST_DAY: i128 = 2_932_896;
+
+/// September 2001 in Unix seconds. A larger count that gives a time in 1970 likely has a coarser unit.
+const RECENT_SECONDS_MIN: i64 = 1_000_000_000;
+
 /// The meaning of a string without a type in an Avro decimal or in bytes. `"19.99"` is a numeral, and
 /// also the five bytes of 2114127281.21.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -147,6 +155,10 @@ impl UnitConverter<'_> {
             return in_unit(branches, time, value);
         }
 
+        if let Some((to, count)) = to_number.zip(value.as_i64()) {
+            self.check_count(to, name, count);
+        }
+
         let is_untyped = *types == TypeTree::Unknown;
         let is_readable = is_untyped && self.strings == StringInput::Readable;
         match (node.bytes(), value, to_decimal) {
@@ -182,6 +194,25 @@ impl UnitConverter<'_> {
                 Ok(Some((to, characters(&bytes))))
             }
             _ => Ok(None),
+        }
+    }
+
+    /// Reports a `count` without a unit that `convert` writes to a time, if it seems to have another.
+    fn check_count(&self, to: &Type, name: &str, count: i64) {
+        let Some((of, unit_ns)) = to.leaf().and_then(Leaf::unit) else { return };
+        let days = i128::from(count) * i128::from(unit_ns) / DAY_NS;
+        let is_unlikely = match of {
+            LogicalType::Time(_) => days > 0,
+            _ => days > LAST_DAY || (days < 365 && count >= RECENT_SECONDS_MIN),
+        };
+
+        if is_unlikely && matches!(self.strings, StringInput::Unstated | StringInput::Numerals) {
+            self.warning.get_or_init(|| {
+                format!(
+                    "field {name}: {count} has no unit, and is an unlikely time in the schema's \
+                     unit: multiply or divide it with `compute`"
+                )
+            });
         }
     }
 

@@ -228,3 +228,15 @@ fn a_function_that_returns_a_field_keeps_its_type() {
         assert_eq!(converted(item, &steps, no_rows(), &timestamp("micros")), expected, "{call}");
     }
 }
+
+#[test]
+fn an_untyped_count_in_another_unit_causes_a_warning() {
+    let seconds = 1_767_225_600_i64;
+    for (count, warns) in
+        [(0, false), (seconds, true), (seconds * 1000, false), (seconds * 1_000_000, true)]
+    {
+        let writer = RegisteredSchema::new(1, timestamp("millis"));
+        writer.serialize(&Item::new(json!({ "a": count }), 0)).expect("written");
+        assert_eq!(writer.warning().is_some(), warns, "{count}");
+    }
+}

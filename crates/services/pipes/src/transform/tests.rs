@@ -367,3 +367,12 @@ fn a_number_without_a_unit_is_not_ordered_against_a_date() {
         assert_eq!(result.ok(), expected, "{text}");
     }
 }
+
+#[test]
+fn typed_warns_if_it_takes_an_untyped_object_for_a_timestamp() {
+    let mut item = Item::new(json!({ "laps": [{ "seconds": 90, "nanos": 0 }] }), 0);
+    Transform::parse("typed").expect("valid").apply(&mut item, &customers()).expect("applied");
+
+    assert_eq!(item.warning, Some(UNTYPED_TIMESTAMP));
+    assert_eq!(after(&["typed"]).warning, None);
+}

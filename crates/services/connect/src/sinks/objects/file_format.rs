@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use jiff::Timestamp;
 use keld_pipes::{Item, Options};
+use keld_schemas::change_event::leading_wrapper_parts;
 use keld_tables::{Record, TypeHint, standalone_file};
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
@@ -38,6 +39,8 @@ pub(super) enum UnfitRecord {
     NotAnObject,
     #[error("the value has none of the fields in sink.fields, which are case-sensitive")]
     NoFields,
+    #[error("the value has its fields inside Kafka Connect's wrapper: add the step `typed`")]
+    Wrapped,
     #[error("the record's timestamp {0} is not a date: correct it, or set sink.partition=none")]
     Timestamp(i64),
 }
@@ -57,7 +60,8 @@ fn csv_row(item: &Item, fields: &[String]) -> Result<String, UnfitRecord> {
     let row: Map<String, Value> =
         serde_json::from_str(&item.text()).map_err(|_| UnfitRecord::NotAnObject)?;
     if !fields.iter().any(|name| row.contains_key(name)) {
-        return Err(UnfitRecord::NoFields);
+        let is_wrapped = leading_wrapper_parts(&row.into()).is_some();
+        return Err(if is_wrapped { UnfitRecord::Wrapped } else { UnfitRecord::NoFields });
     }
     Ok(csv_line(fields.iter().map(|name| match row.get(name)? {
         Value::Null => None,
@@ -177,4 +181,16 @@ fn join_lines(header: String, records: &[Record]) -> Vec<u8> {
         content.extend_from_slice(line);
     }
     content
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrapped_csv_row_is_refused_with_its_remedy() {
+        let value = serde_json::json!({ "schema": { "type": "struct" }, "payload": { "id": 1 } });
+        let row = csv_row(&Item::new(value, 0), &["id".to_owned()]);
+        assert!(matches!(row, Err(UnfitRecord::Wrapped)), "{row:?}");
+    }
 }
