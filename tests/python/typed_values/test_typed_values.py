@@ -205,6 +205,42 @@ def parse_unions(shape, found):
     return found
 
 
+def parse_counts(shape, found, kinds=model.KINDS):
+    """Lets fastavro read the times that a reader leaves as counts: those of `kinds`, and those in a map."""
+    kinds = model.KINDS if isinstance(shape, model.Map) else kinds
+    match shape, found:
+        case dict() | list(), str():
+            return parse_counts(shape, parse(found)[0], kinds)
+        case dict(), dict():
+            return {name: parse_counts(shape.get(name), value, kinds) for name, value in found.items()}
+        case list(), list():
+            return [parse_counts(shape[0], item, kinds) for item in found]
+        case model.Union(), _:
+            kind = model.only_kind(shape) or next(it for it in shape if it and it.unit)
+            return parse_counts(kind, found, kinds)
+        case model.Kind(), int() if shape in kinds and not shape.scale:
+            schema = model.avro_schema(shape)
+            return model.decode(schema, model.encode(schema, found))
+        case model.Kind(), dict() if shape in kinds:
+            return timestamp_pb2.Timestamp(**found).ToDatetime(datetime.UTC)
+    return found
+
+
+def as_characters(value):
+    match value:
+        case dict():
+            return {name: as_characters(inner) for name, inner in value.items()}
+        case list():
+            return [as_characters(item) for item in value]
+    return value.decode("latin-1") if isinstance(value, bytes) else value
+
+
+def sql_rows(table, shape):
+    """SQL has no column type for a time of day."""
+    rows = parse(keld("sql", "--json", f"SELECT * FROM {table}").stdout)
+    return parse_counts([shape], rows, [model.TIME])
+
+
 class TypedValues(unittest.TestCase):
     maxDiff = None
 
@@ -227,10 +263,14 @@ class TypedValues(unittest.TestCase):
             time.sleep(0.2)
         self.assertEqual(like(rows, sorted(found, key=lambda row: int(row["id"])), is_text), rows, reader)
 
+    def check_plain(self, reader, read, rows, form):
+        """In plain JSON, Avro's bytes have one character each, and only a change event quotes its decimals."""
+        self.check(reader, read, as_characters(rows) if form == "avro" else rows, is_text=form == "events")
+
     def check_warning(self, name, text):
         self.check(text, lambda: [{"id": 1}] * (text in keld("pipe", "explain", name, check=False).stdout), [{"id": 1}])
 
-    def check_sinks(self, name, topic, steps, shape, rows):
+    def check_sinks(self, name, topic, steps, shape, rows, form="avro"):
         lake = LAKE / name
         files = ["sink=objects", "sink.partition=none"]
         wider = model.avro_schema(shape, model.WIDER)
@@ -238,6 +278,7 @@ class TypedValues(unittest.TestCase):
         pipe(f"{name}_out", [f"from={topic}", f"to={name}_out"], [*steps, f"convert {name}_out-value"])
         sinks = {
             "csv": [*files, "sink.format=csv", "sink.fields=" + ",".join(shape)],
+            "jsonl": [*files, "sink.format=jsonl"],
             "parquet": [*files, "sink.format=parquet"],
             "iceberg": ["sink=table"],
         }
@@ -252,7 +293,13 @@ class TypedValues(unittest.TestCase):
             files = (lake / "csv" / topic).glob("*.csv")
             return [row for file in files for row in csv.DictReader(file.read_text().splitlines())]
 
+        def json_rows():
+            files = (lake / "jsonl" / topic).glob("*.jsonl")
+            return parse_counts([shape], [row for file in files for row in parse(file.read_text(encoding="utf-8"))])
+
         self.check("convert", lambda: avro_rows(f"{name}_out", wider), rows)
+        self.check("SQL after convert", lambda: sql_rows(f"{name}_out", shape), rows, is_text=True)
+        self.check_plain("JSON Lines", json_rows, rows, form)
         self.check("CSV", csv_rows, rows, is_text=True)
         for sink in "parquet", "iceberg":
             self.check(sink, lambda sink=sink: parse_unions([shape], self.read_table(lake / sink / topic)), rows)
@@ -275,6 +322,11 @@ class TypedValues(unittest.TestCase):
             matching = [row["id"] for row in rows if model.values([row], path) >= [bound]]
             self.assertEqual(sorted(found), matching, condition)
 
+            # Keld omits the trailing zeros of a second's fraction.
+            text = model.literal(bound).strip("'").removesuffix("+00:00").removesuffix("000")
+            found = printed(topic, "--grep", text, "-f", "%o ").split()
+            self.assertGreaterEqual(len(found), model.values(rows, path).count(bound), text)
+
     def check_format(self, form, fields):
         name = f"{form}{SEED}"
         choices = random.Random(name)
@@ -292,17 +344,20 @@ class TypedValues(unittest.TestCase):
 
         self.check("consume", readable(topic), rows, is_text=True)
         self.check_search(choices, topic, ".after" if form == "events" else "", shape, rows)
+        table = f"latest('{topic}')" if form == "events" else topic
+        self.check("SQL", lambda: sql_rows(table, shape), rows, is_text=True)
         pipe(f"{name}_all", [f"from={topic}", f"to={name}_all"], ["filter value"])
         first += steps()
         print(name, schema, first, flush=True)
         pipe(f"{name}_mid", [f"from={name}_all", f"to={name}_mid", "logical.types=true"], first)
         self.check("pipe", readable(f"{name}_mid"), rows, is_text=True)
+        self.check_plain("stored JSON", lambda: parse_counts([shape], parse(printed(f"{name}_mid"))), rows, form)
         self.check_search(choices, f"{name}_mid", "", shape, rows)
 
         second = steps()
         topic, chain = choices.choice([(topic, first + second), (f"{name}_mid", second)])
         print(topic, chain, flush=True)
-        self.check_sinks(name, topic, chain, shape, rows)
+        self.check_sinks(name, topic, chain, shape, rows, form)
 
     def test_avro(self):
         self.check_format("avro", lambda choices: model.random_shape(choices, model.KINDS, has_unions=True))
@@ -353,6 +408,7 @@ class TypedValues(unittest.TestCase):
             pipe(out, [f"edition={edition}", f"from={name}", f"to={out}"], steps)
             self.check("pipe", lambda out=out: parse(printed(out)), [{"id": 1}])
             self.assertEqual((printed(out, "-f", "%k"), "__keld.types" in printed(out, "-J")), (key, edition == 5))
+        self.assertEqual(sql_rows(f"{name}_5", shape), [{"id": 1, "price": decimal.Decimal("125.94")}])
         self.check_warning(f"{name}_4", "the bytes of a decimal")
 
     def test_tables_and_files_warn_when_they_infer_a_unit(self):

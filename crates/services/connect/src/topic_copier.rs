@@ -12,7 +12,7 @@ use std::time::Duration;
 use keld_client::{Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, Schemas};
 use keld_pipes::{Counts, Item, Options, Payload, Transform, TypeHeaders};
 use keld_record::Header;
-use keld_schemas::{Leaf, TypeTree};
+use keld_schemas::{Leaf, Readable, TypeTree};
 use keld_security::acl::AclOperation;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
@@ -236,6 +236,15 @@ impl TopicCopier<'_> {
             && self.job.pipe.lookup_topics().next().is_none()
         {
             item.types = TypeTree::Unknown;
+        }
+        // SQL and applications do not read the header, and would take the bytes of 125.94 for "12".
+        if self.job.pipe.uses_logical_types
+            && item.types.has(Leaf::is_binary_decimal)
+            && steps.iter().any(Transform::changes_value)
+            && !has_wrapper(&item)
+            && let Ok(mut root) = item.node_mut()
+        {
+            root.make_readable(Readable::Decimals);
         }
         if writes_types {
             self.type_headers.write(&mut item);

@@ -190,7 +190,7 @@ fn of_connect_schemas(table: &TableSpec, sample: &[Record]) -> SourceTypes {
         values.filter_map(|value| envelope::fields(value, ["schema"])?[0]).collect();
 
     let mut types = SourceTypes::new();
-    for (name, found) in schemas.into_iter().flat_map(|it| connect_types(it, table.is_debezium)) {
+    for (name, found) in schemas.into_iter().flat_map(|it| connect_types(it, table)) {
         types.entry(name).and_modify(|known| known.0.widen(found.0.clone())).or_insert(found);
     }
     types

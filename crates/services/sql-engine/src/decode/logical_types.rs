@@ -48,7 +48,7 @@ impl FieldConverter {
             && schema != self.schema
         {
             self.schema = schema.to_vec();
-            self.types = connect_types(schema, table.is_debezium);
+            self.types = connect_types(schema, table);
         }
 
         self.convert_fields(table, "", row)
@@ -116,26 +116,38 @@ fn convert(encoding: FieldEncoding, json: &[u8]) -> Option<Vec<u8>> {
 
 /// The fields of a Connect schema whose type their JSON does not show, by their path. For a change
 /// event, these are the fields of its row.
-pub(crate) fn connect_types(schema: &[u8], is_debezium: bool) -> BTreeMap<String, SourceType> {
-    fn collect(schema: &Value, prefix: &str, found: &mut BTreeMap<String, SourceType>) {
-        for mut field in schema["fields"].as_array().into_iter().flatten() {
-            let path = format!("{prefix}{}", field["field"].as_str().unwrap_or_default());
-            while field["items"].is_object() {
-                field = &field["items"];
-            }
-            match LogicalType::of_connect(field) {
-                Some(logical) => found.extend(source_type(logical).map(|it| (path, it))),
-                None => collect(field, &format!("{path}{PATH_SEPARATOR}"), found),
-            }
-        }
+pub(crate) fn connect_types(schema: &[u8], table: &TableSpec) -> BTreeMap<String, SourceType> {
+    let schema: Value = serde_json::from_slice(schema).unwrap_or_default();
+    let row = if table.is_debezium { row_schema(&schema) } else { Some(&schema) };
+    row.into_iter().flat_map(|row| field_types(row, "", table)).collect()
+}
+
+/// The types in the fields of a Connect struct, whose paths start with `prefix`.
+fn field_types(schema: &Value, prefix: &str, table: &TableSpec) -> Vec<(String, SourceType)> {
+    let fields = schema["fields"].as_array().into_iter().flatten();
+    let path = |field: &Value| format!("{prefix}{}", field["field"].as_str().unwrap_or_default());
+    fields.flat_map(|field| value_types(field, path(field), table)).collect()
+}
+
+/// The JSON parser's depth limit bounds the recursion.
+fn value_types(schema: &Value, path: String, table: &TableSpec) -> Vec<(String, SourceType)> {
+    if schema["items"].is_object() {
+        return value_types(&schema["items"], path, table);
+    }
+    if let Some(logical) = LogicalType::of_connect(schema) {
+        return source_type(logical).map(|it| (path, it)).into_iter().collect();
     }
 
-    let schema: Value = serde_json::from_slice(schema).unwrap_or_default();
-    let mut found = BTreeMap::new();
-    if let Some(row) = if is_debezium { row_schema(&schema) } else { Some(&schema) } {
-        collect(row, "", &mut found);
+    let prefix = format!("{path}{PATH_SEPARATOR}");
+    match type_at(&table.columns, &path) {
+        // A map is a struct of its sampled keys. Its times stay counts, as in release 0.4.
+        Some(ColumnType::Struct(keys)) if schema["type"] == "map" => keys
+            .iter()
+            .flat_map(|key| value_types(&schema["values"], format!("{prefix}{}", key.name), table))
+            .filter(|(_, (of, _))| matches!(of, ColumnType::Decimal(..)))
+            .collect(),
+        _ => field_types(schema, &prefix, table),
     }
-    found
 }
 
 /// Like [`connect_types`], for the types that only `connect.name` gives in an Avro schema. Their
