@@ -6,6 +6,7 @@ mod diagnosis;
 mod every_broker;
 mod freshness;
 pub(crate) mod leader_hints;
+mod partial_reads;
 pub(crate) mod waits;
 
 use crate::config::ClientConfig;

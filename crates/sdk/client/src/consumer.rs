@@ -361,6 +361,10 @@ impl Consumer {
             if let Some(position) = self.assigned_mut(partition)?.position {
                 return Ok(position);
             }
+            if self.client.has_abandoned_partition(partition) {
+                let reason = format!("has an unavailable partition {}", partition.partition);
+                return Err(ClientError::Topic { topic: partition.topic.clone(), reason });
+            }
             if clock.monotonic() >= deadline {
                 let what = format!("finding the position of {partition}");
                 return Err(ClientError::Timeout { what, after });

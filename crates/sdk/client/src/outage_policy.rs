@@ -1,8 +1,8 @@
 //! The settings by which an interactive program limits its waits during an outage.
 
-use keld_types::BrokerId;
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use keld_types::{BrokerId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How a client treats a broker that does not respond, and a partition, coordinator or quorum
@@ -14,6 +14,18 @@ use std::time::Duration;
 pub struct OutagePolicy {
     pub(crate) timeout: Option<Duration>,
     omitted: Option<Arc<Mutex<BTreeSet<BrokerId>>>>,
+    partitions: Option<Arc<Mutex<UnavailablePartitions>>>,
+}
+
+/// Partitions, each with the brokers that should have served it.
+type PartitionBrokers = BTreeMap<TopicPartition, Vec<BrokerId>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct UnavailablePartitions {
+    /// The partitions that have reached the timeout.
+    pub(crate) abandoned: PartitionBrokers,
+    /// Those of them that the result needed, unlike one that was only sampled.
+    pub(crate) omitted: PartitionBrokers,
 }
 
 impl OutagePolicy {
@@ -41,6 +53,25 @@ impl OutagePolicy {
     pub fn omitted_brokers(&self) -> BTreeSet<BrokerId> {
         let Some(omitted) = &self.omitted else { return BTreeSet::new() };
         omitted.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Lets consumers and offset lookups abandon a partition that reaches the timeout, and continue
+    /// with the others. The caller must pass each unfinished partition to
+    /// [`Client::omit_if_abandoned`](crate::Client::omit_if_abandoned). By default consumers wait.
+    #[must_use]
+    pub fn with_partial_reads(self) -> Self {
+        Self { partitions: Some(Arc::default()), ..self }
+    }
+
+    /// The partitions that are missing from a read under this policy or a clone of it, each with
+    /// its leader, or with its replicas if it had no leader.
+    pub fn omitted_partitions(&self) -> BTreeMap<TopicPartition, Vec<BrokerId>> {
+        self.partitions().map(|partitions| partitions.omitted.clone()).unwrap_or_default()
+    }
+
+    /// `None` if reads must be complete.
+    pub(crate) fn partitions(&self) -> Option<MutexGuard<'_, UnavailablePartitions>> {
+        Some(self.partitions.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Records that a result lacks `broker`. Returns `false` if results must be complete.

@@ -25,6 +25,7 @@ pub mod kcat_format;
 pub mod links;
 pub mod load_generator;
 mod node_settings;
+pub mod partial_results;
 pub mod partitioners;
 pub mod pipes;
 mod position_resolution;

@@ -107,7 +107,7 @@ pub(crate) async fn described(
 }
 
 /// Looks up one offset, such as the earliest or the latest, in each of the given partitions. Fails
-/// if any partition is unavailable.
+/// if any partition is unavailable, but leaves out those that a partial read has abandoned.
 pub async fn offsets(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -119,6 +119,7 @@ pub async fn offsets(
         .list_offsets(&wanted, isolation)
         .await?
         .into_iter()
+        .filter(|(partition, _)| !admin.client().has_abandoned_partition(partition))
         .map(|(partition, result)| Ok((partition, result?.offset.get())))
         .collect()
 }

@@ -1,6 +1,6 @@
 //! Gives all clients of a command one [`OutagePolicy`], so that no command needs its own timeouts.
 
-use keld_client::{ClientConfig, OutagePolicy};
+use keld_client::{Client, ClientConfig, OutagePolicy};
 use keld_command::command_error::{Failure, Outcome};
 use keld_command::shared_arguments::joined;
 use keld_config::Properties;
@@ -25,12 +25,27 @@ pub async fn run_read_only(command: impl Future<Output = Outcome>) -> Outcome {
         .with_hint("`keld cluster health` shows the state of the brokers"))
 }
 
-/// The policy for a client of the running command. Longer timeouts in `settings` extend the wait.
+/// The policy for a client of the running command.
 pub(crate) fn policy(settings: &Properties, config: &ClientConfig) -> OutagePolicy {
     let Ok(policy) = READ_ONLY_POLICY.try_with(OutagePolicy::clone) else {
         return OutagePolicy::default();
     };
+    with_timeout(policy, settings, config)
+}
 
+/// Lets the reads of `client` continue without the partitions that stay unavailable.
+pub fn with_partial_reads(client: Client, settings: &Properties) -> Client {
+    let policy =
+        with_timeout(OutagePolicy::default().with_partial_reads(), settings, client.config());
+    client.with_outage_policy(Some(policy))
+}
+
+/// Longer timeouts in `settings` extend the wait.
+fn with_timeout(
+    policy: OutagePolicy,
+    settings: &Properties,
+    config: &ClientConfig,
+) -> OutagePolicy {
     let timeouts = [
         ("default.api.timeout.ms", config.api_timeout),
         ("request.timeout.ms", config.request_timeout),

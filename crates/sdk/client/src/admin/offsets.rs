@@ -229,22 +229,15 @@ impl Admin {
                 let code = match (found, metadata.refused.get(&partition.topic)) {
                     (_, Some(error)) => error.code,
                     (None, None) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                    (Some(found), None) => match found.leader {
-                        Some(leader) if self.client.abandoned_broker(leader).is_some() => {
+                    (Some(found), None) => {
+                        if self.client.stops_waiting_for(&partition, found.leader) {
                             abandoned.insert(partition.clone());
-                            ErrorCode::LEADER_NOT_AVAILABLE
-                        }
-                        Some(leader) => {
+                        } else if let Some(leader) = found.leader {
                             leaders.entry(leader).or_default().insert(partition, what);
                             continue;
                         }
-                        None => {
-                            if self.client.wait_for_leader(&partition).is_some() {
-                                abandoned.insert(partition.clone());
-                            }
-                            ErrorCode::LEADER_NOT_AVAILABLE
-                        }
-                    },
+                        ErrorCode::LEADER_NOT_AVAILABLE
+                    }
                 };
                 answers.insert(partition, Err(ApiError { code, message: None }));
             }

@@ -49,6 +49,8 @@ pub(super) enum Awaited {
     Controller,
     Coordinator,
     PartitionLeader,
+    /// Records that their leader does not serve yet.
+    Records,
 }
 
 #[derive(Debug)]
@@ -139,6 +141,28 @@ impl Client {
         let error = ApiError { code: ErrorCode::LEADER_NOT_AVAILABLE, message: None };
         let cause = ClientError::Api { what: partition.to_string(), error };
         self.report_wait(Awaited::PartitionLeader, &name, Duration::ZERO, Some(&cause))
+    }
+
+    /// Reports that a Fetch of `partition` has returned `code`, which counts as a wait if the leader
+    /// withholds the records or cannot read them. Returns the error if the wait is abandoned.
+    pub(crate) fn wait_for_records(
+        &self,
+        partition: &TopicPartition,
+        code: ErrorCode,
+    ) -> Option<ClientError> {
+        self.outage_policy.as_ref()?;
+        if !matches!(code, ErrorCode::OFFSET_NOT_AVAILABLE | ErrorCode::KAFKA_STORAGE_ERROR) {
+            return None;
+        }
+        let brokers = broker_list(&self.brokers_of(partition));
+        let name = format!("the records of {partition} ({code} on {brokers})");
+        self.report_wait(Awaited::Records, &name, Duration::ZERO, None)
+    }
+
+    /// The leader of `partition`, or its replicas if it has none.
+    pub(super) fn brokers_of(&self, partition: &TopicPartition) -> Vec<BrokerId> {
+        let known = self.partition(&partition.topic, partition.partition);
+        known.map(|it| it.leader.map_or(it.replicas, |leader| vec![leader])).unwrap_or_default()
     }
 
     /// Reports that a coordinator is not available, and returns the error for the caller.
@@ -328,10 +352,15 @@ impl Client {
             let timed_out = || ClientError::Timeout { what: format!("waiting for {name}"), after };
             wait.error = Some(cause.cloned().unwrap_or_else(timed_out));
             wait.expires_at = now + ABANDONED_FOR;
-        } else if waited >= LOG_DELAY && !std::mem::replace(&mut wait.is_logged, true) {
+            let error = wait.error.clone();
+            // Leaders may have moved during the wait.
+            state.freshness.invalidate();
+            return error;
+        }
+        if waited >= LOG_DELAY && !std::mem::replace(&mut wait.is_logged, true) {
             tracing::info!("waiting for {name}");
         }
-        wait.error.clone()
+        None
     }
 
     fn broker_name(&self, id: BrokerId) -> String {

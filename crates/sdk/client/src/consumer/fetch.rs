@@ -175,7 +175,8 @@ impl Consumer {
             let offset = assigned.buffer.as_ref().map_or(position, Buffer::end);
             let topic = metadata.topics.get(&partition.topic);
             let leader = topic.and_then(|topic| topic.partition(partition.partition)?.leader);
-            let Some((topic, leader)) = topic.zip(leader) else {
+            let is_abandoned = self.client.stops_waiting_for(partition, leader);
+            let Some((topic, leader)) = topic.zip(leader).filter(|_| !is_abandoned) else {
                 is_leaderless = true;
                 continue;
             };
@@ -323,6 +324,9 @@ impl Consumer {
             }
             code if code.is_retriable() => {
                 tracing::debug!(%partition, %code, "fetch rejected");
+                if self.client.wait_for_records(&partition, code).is_some() {
+                    self.client.abandon_partition(&partition);
+                }
                 self.schedule_metadata_refresh();
                 return Ok(());
             }

@@ -164,7 +164,12 @@ impl SharedLog {
         sought: Option<(&FetchFilter, Offset)>,
     ) -> Result<(StoredBatches, Option<SkippedRecords>), ClientError> {
         let what = format!("reading {}", self.partition);
-        self.reader.retrying(&what, || self.stored_batches_once(from, isolation, sought)).await
+        let read = || self.stored_batches_once(from, isolation, sought);
+        let result = self.reader.retrying(&what, read).await;
+        if result.as_ref().is_err_and(|error| self.reader.has_abandoned(error)) {
+            self.reader.abandon_partition(&self.partition);
+        }
+        result
     }
 
     async fn stored_batches_once(
@@ -262,7 +267,9 @@ impl SharedLog {
             };
             let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
             let data = data.ok_or_else(|| self.silent(leader))?;
-            self.checked(&self.reader, data.error_code)?;
+            self.checked(&self.reader, data.error_code).map_err(|error| {
+                self.reader.wait_for_records(&self.partition, data.error_code).unwrap_or(error)
+            })?;
             let sifted = data.sifted();
             let aborted = data.aborted_transactions.unwrap_or_default();
             let aborted = aborted.iter().map(|aborted| AbortedRange {

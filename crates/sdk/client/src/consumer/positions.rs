@@ -62,6 +62,7 @@ impl Consumer {
         let wanted: BTreeMap<TopicPartition, OffsetSpec> = self
             .assigned
             .iter()
+            .filter(|(partition, _)| !self.client.has_abandoned_partition(partition))
             .filter_map(|(partition, assigned)| Some((partition.clone(), assigned.reset?)))
             .collect();
         if wanted.is_empty() {

@@ -27,6 +27,7 @@ use keld_kafka_tools::scripts::{apply_settings, isolation_level, new_consumer};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::json_record::{self, Binary};
 use keld_ops::kcat_format::Format;
+use keld_ops::partial_results::check_complete_read;
 use keld_ops::records::{Encoding, sample_encoding};
 use keld_ops::remote_waits::RemoteWaits;
 use keld_ops::schema_serde::{Schemas, ValueFormat};
@@ -36,6 +37,7 @@ use keld_ops::start_positions::{Start, at_time, offsets, partitions, position};
 use keld_ops::text_formatting::{grouped_plural, shell_arguments, shell_quote};
 use keld_ops::time_spec::{self, TimeSpec};
 use keld_terminal::consumer_output::{self, ConsumerOutput};
+use keld_terminal::outages::with_partial_reads;
 use keld_terminal::progress::{Progress, part, rate};
 use keld_terminal::stdio::Terminal;
 
@@ -144,6 +146,10 @@ pub(super) struct Consume {
     /// Skip records of aborted and open transactions.
     #[arg(long)]
     read_committed: bool,
+    /// Skip a partition that is unavailable for 10 seconds, and fail after reading the others.
+    /// Applies only without a group, and if the command exits at the end.
+    #[arg(long)]
+    skip_unavailable: bool,
     #[command(flatten)]
     connect: Connect,
 }
@@ -281,6 +287,17 @@ impl Consume {
         Ok(config)
     }
 
+    fn client(
+        &self,
+        env: &Env,
+        settings: &Properties,
+        range: &ReadRange,
+    ) -> Result<Client, Failure> {
+        let client = self.connect.client(env, settings)?;
+        let may_skip = self.skip_unavailable && range.is_ending && self.group.is_none();
+        Ok(if may_skip { with_partial_reads(client, settings) } else { client })
+    }
+
     fn print(&self, format: &Format, record: &ConsumerRecord) -> Vec<u8> {
         if self.is_json() {
             format!("{}\n", json_record::write(record, self.binary)).into_bytes()
@@ -309,7 +326,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     }
     let config = verb.config(&settings, &range)?;
     let isolation = config.isolation;
-    let client = verb.connect.client(env, &settings)?;
+    let client = verb.client(env, &settings, &range)?;
     let admin = Admin::new(client.clone());
     let partitions = partitions(&admin, &topics, verb.partition).await?;
     let ends = if range.is_ending {
@@ -359,6 +376,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     let progress = Progress::new(&env.clock);
     let receiving = ConsumerOutput::new(env, terminal, &mut consumer);
     let mut reading = Reading {
+        client: &client,
         receiving,
         format: &format,
         verb: &verb,
@@ -376,7 +394,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     let work = async {
         match verb.last {
             Some(count) => reading.read_latest(count).await,
-            None if is_scan && verb.group.is_none() => reading.scan(&client, isolation).await,
+            None if is_scan && verb.group.is_none() => reading.scan(isolation).await,
             None => reading.read().await,
         }
     };
@@ -387,7 +405,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     let settled = reading.receiving.settle().await;
     reading.report_totals();
     let closed = consumer.close(Duration::from_secs(10)).await;
-    outcome.and(settled)?;
+    outcome.and(settled).and(check_complete_read(&client))?;
     if let Some(group) = &verb.group {
         consumer_output::check_written(terminal, group)?;
     }
@@ -453,6 +471,11 @@ async fn ends(
     isolation: IsolationLevel,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let ends = offsets(admin, partitions, OffsetSpec::Latest, isolation).await?;
+    // A partition without an end is not read.
+    for partition in partitions {
+        admin.client().omit_if_abandoned(partition);
+    }
+
     match until_ms {
         Some(ms) => at_time(admin, ends, ms, isolation).await,
         None => Ok(ends),
@@ -481,6 +504,7 @@ impl Matches {
 }
 
 struct Reading<'a> {
+    client: &'a Client,
     receiving: ConsumerOutput<'a>,
     format: &'a Format,
     verb: &'a Consume,
@@ -555,12 +579,23 @@ impl Reading<'_> {
         Ok((records, Matches(self.search.is_some().then_some(found))))
     }
 
+    /// The next offset to read in `partition`, or `end` if the rest is skipped as unavailable.
+    async fn position(&mut self, partition: &TopicPartition, end: i64) -> Result<i64, Failure> {
+        if end <= 0 {
+            return Ok(0);
+        }
+        match self.receiving.consumer.position(partition).await {
+            Ok(position) if position.get() >= end => Ok(position.get()),
+            _ if self.client.omit_if_abandoned(partition) => Ok(end),
+            position => Ok(position?.get()),
+        }
+    }
+
     async fn is_at_end(&mut self) -> Result<bool, Failure> {
         if !self.is_ending {
             return Ok(false);
         }
-        let consumer = &mut *self.receiving.consumer;
-        let assigned = consumer.assignment();
+        let assigned = self.receiving.consumer.assignment();
         if assigned.is_empty() {
             // The group has not assigned partitions yet, or there is nothing to read.
             return Ok(self.ends.is_empty());
@@ -568,7 +603,7 @@ impl Reading<'_> {
         let (mut done, count) = (Vec::new(), assigned.len());
         for partition in assigned {
             let end = self.ends.get(&partition).copied().unwrap_or(0);
-            let position = if end > 0 { consumer.position(&partition).await?.get() } else { 0 };
+            let position = self.position(&partition, end).await?;
             let left = u64::try_from(end.saturating_sub(position)).unwrap_or(0);
             self.scan.left.insert(partition.clone(), left);
             if left == 0 {
@@ -577,7 +612,7 @@ impl Reading<'_> {
         }
         self.scan.all = self.scan.all.max(self.scan.left.values().sum());
         if self.verb.group.is_none() {
-            consumer.pause(&done)?;
+            self.receiving.consumer.pause(&done)?;
         }
         Ok(done.len() == count)
     }

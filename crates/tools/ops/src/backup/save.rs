@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{FutureExt as _, join};
 use futures_util::stream::{self, StreamExt};
 use keld_client::{
     Admin, ClientError, ConfigEntry, ConfigResource, ConfigResourceType, OffsetSpec, SharedLog,
@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::backup_format::{Contents, SavedTopic, Writer};
 use crate::command_error::{Failure, Outcome};
+use crate::partial_results::check_complete_read;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::remote_waits::{Positions, RemoteWaits};
 use crate::shutdown_signal::Stop;
@@ -92,6 +93,7 @@ pub async fn save(
     let total: u64 = wanted.iter().map(|range| range.to.abs_diff(range.from)).sum();
     let is_same_topic = known.topic.as_ref() == Some(&topic);
     if total == 0 && known.is_complete && is_same_topic {
+        check_complete_read(admin.client())?;
         return Ok(SaveReport { file, added: 0, records: known.records(), bytes: 0, took: None });
     }
     if !is_same_topic {
@@ -182,6 +184,9 @@ async fn missing_ranges(
     let mut ends = admin.list_offsets(&all(OffsetSpec::Latest), level).await?;
     let mut wanted = Vec::new();
     for partition in names() {
+        if admin.client().omit_if_abandoned(&partition) {
+            continue;
+        }
         let (Some(start), Some(end)) = (starts.remove(&partition), ends.remove(&partition)) else {
             return Err(Failure::failed(format!("cannot list the offsets of {partition}"))
                 .with_hint("it may have no leader: see `keld cluster health`"));
@@ -272,8 +277,10 @@ impl Copying<'_> {
         let (admin, done) = (self.admin, &*self.done);
         let fetching = &Fetching::default();
         let mut waits = RemoteWaits::new(admin);
-        let reads =
-            stream::iter(wanted).map(|wanted| read(admin, wanted, frames.clone(), done, fetching));
+        let reads = stream::iter(wanted).map(|wanted| {
+            let partition = wanted.partition.clone();
+            read(admin, wanted, frames.clone(), done, fetching).map(|outcome| (partition, outcome))
+        });
         let mut reads = reads.buffer_unordered(READERS_MAX);
         let mut is_stopped = false;
         let mut outcome = Ok(());
@@ -286,8 +293,9 @@ impl Copying<'_> {
                     break;
                 }
                 read = reads.next() => match read {
-                    Some(Ok(())) => {}
-                    Some(Err(error)) => {
+                    Some((_, Ok(()))) => {}
+                    Some((partition, Err(_))) if admin.client().omit_if_abandoned(&partition) => {}
+                    Some((_, Err(error))) => {
                         outcome = Err(error);
                         break;
                     }
@@ -318,7 +326,8 @@ impl Copying<'_> {
             );
         };
         // A write error, such as a full disk, also stops the readers, so report it first.
-        let mut outcome = written.map_err(Failure::from).and(outcome);
+        let mut outcome =
+            written.map_err(Failure::from).and(outcome).and(check_complete_read(admin.client()));
         if outcome.is_ok() && !is_stopped {
             let ended = self.env.block("end the file", move || writer.end()).await;
             outcome = ended.ok_or_else(Failure::task_lost).and_then(|ended| Ok(ended?));

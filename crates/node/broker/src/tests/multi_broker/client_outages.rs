@@ -3,10 +3,10 @@
 use super::{Address, BrokerId, Cluster, Duration, ErrorCode, PartitionIndex, TopicName, host};
 use crate::tests::support::eligible_replicas_on;
 use keld_client::{
-    Admin, Client, ClientConfig, OffsetSpec, OutagePolicy, Producer, ProducerConfig,
-    ProducerRecord, SharedLog,
+    Admin, Client, ClientConfig, Consumer, ConsumerConfig, OffsetSpec, OutagePolicy, Producer,
+    ProducerConfig, ProducerRecord, SharedLog,
 };
-use keld_types::{GroupId, IsolationLevel, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
 
 /// The time within which a read-only command must print its result.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -58,6 +58,46 @@ fn all_calls_share_one_wait_for_a_frozen_broker_and_its_partition() {
         }
         assert!(admin.list_groups(&[], &[]).await.unwrap().is_empty());
     });
+}
+
+#[test]
+fn a_partial_read_abandons_only_the_partition_that_has_no_other_leader() {
+    for (is_frozen, is_consumer) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut cluster = Cluster::new(3);
+        cluster.create(1, &[&[1], &[1, 2], &[3]]);
+        let partitions = [0, 1, 2]
+            .map(|index| TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index)));
+        let expected = [(partitions[0].clone(), vec![BrokerId::new(1)])];
+        if is_frozen {
+            cluster.brokers[&1].0.stop();
+        } else {
+            cluster.stop(1);
+        }
+        cluster.run_for(3000);
+
+        let partial = policy().with_partial_reads();
+        let client = cluster.admin_under(Some(partial.clone())).client().clone();
+        cluster.in_time(async move {
+            if is_consumer {
+                let mut consumer = Consumer::new(&client, ConsumerConfig::default()).unwrap();
+                consumer.assign(partitions.clone()).unwrap();
+                for partition in &partitions {
+                    consumer.seek(partition, Offset::ZERO).unwrap();
+                }
+                consumer.poll(Duration::from_secs(13)).await.unwrap();
+                assert_eq!(consumer.lag(&partitions[1]), Some(0));
+            }
+            for partition in partitions {
+                if !is_consumer {
+                    let log = SharedLog::new(&client, partition.clone());
+                    let read = log.stored_batches(Offset::ZERO).await;
+                    assert_eq!(read.is_err(), client.has_abandoned_partition(&partition));
+                }
+                client.omit_if_abandoned(&partition);
+            }
+        });
+        assert_eq!(partial.omitted_partitions(), expected.into(), "{is_frozen} {is_consumer}");
+    }
 }
 
 #[test]

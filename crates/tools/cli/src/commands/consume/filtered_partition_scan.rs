@@ -1,7 +1,7 @@
 //! Scans partitions concurrently, up to their end offsets, for records that match a filter.
 
 use futures_util::stream::{self, StreamExt};
-use keld_client::{Client, SharedLog};
+use keld_client::SharedLog;
 use keld_types::IsolationLevel;
 
 use super::Reading;
@@ -15,15 +15,13 @@ const PARTITIONS_MAX: usize = 4;
 impl Reading<'_> {
     /// Prints the records that match the search filter, from the consumer's position in each
     /// partition to that partition's end.
-    pub(super) async fn scan(&mut self, client: &Client, isolation: IsolationLevel) -> Outcome {
+    pub(super) async fn scan(&mut self, isolation: IsolationLevel) -> Outcome {
         let Some(search) = self.search.clone() else { return Ok(()) };
+        let client = self.client;
         let mut ranges = Vec::new();
         for partition in self.receiving.consumer.assignment() {
             let end = self.ends.get(&partition).copied().unwrap_or_default();
-            let start = match end {
-                0 => 0,
-                _ => self.receiving.consumer.position(&partition).await?.get(),
-            };
+            let start = self.position(&partition, end).await?;
             if start < end {
                 self.scan.left.insert(partition.clone(), u64::try_from(end - start).unwrap_or(0));
                 ranges.push((partition, start..end));
@@ -32,7 +30,8 @@ impl Reading<'_> {
         self.scan.all = self.scan.left.values().sum();
         let streams = stream::iter(ranges).map(|(partition, range)| {
             let log = SharedLog::new(client, partition.clone());
-            scan_range(client.env(), log, isolation, &search, (partition, range))
+            scan_range(client.env(), log, isolation, &search, (partition.clone(), range))
+                .map(move |fetch| fetch.map_err(|failure| (partition.clone(), failure)))
         });
         let mut fetches = std::pin::pin!(streams.flatten_unordered(PARTITIONS_MAX));
         let limit = self.verb.count;
@@ -47,7 +46,14 @@ impl Reading<'_> {
                 }
             };
             let Some(fetch) = fetch else { break };
-            let ScannedFetch { partition, next, result } = fetch?;
+            let ScannedFetch { partition, next, result } = match fetch {
+                Ok(fetch) => fetch,
+                Err((partition, _)) if client.omit_if_abandoned(&partition) => {
+                    self.scan.left.remove(&partition);
+                    continue;
+                }
+                Err((_, failure)) => return Err(failure),
+            };
             self.scan.records += result.records;
             self.scan.bytes += result.bytes;
             let end = self.ends.get(&partition).copied().unwrap_or_default();

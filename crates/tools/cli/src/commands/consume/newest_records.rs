@@ -39,13 +39,14 @@ impl Reading<'_> {
         let mut open = BTreeMap::new();
         for partition in self.receiving.consumer.assignment() {
             let to = self.ends.get(&partition).copied().unwrap_or(0);
-            let from = self.receiving.consumer.position(&partition).await?.get();
+            let from = self.position(&partition, to).await?;
             open.insert(partition, Left { from, to, found: 0 });
         }
         let mut kept: Vec<ConsumerRecord> = Vec::new();
         let mut length = i64::try_from(count).unwrap_or(i64::MAX).max(1);
         loop {
             open.retain(|_, left| left.found < count && left.from < left.to);
+            open.retain(|partition, _| !self.client.omit_if_abandoned(partition));
             if open.is_empty() {
                 break;
             }
@@ -95,8 +96,8 @@ impl Reading<'_> {
             }
             let mut rest = Vec::new();
             for name in reading {
-                let position = self.receiving.consumer.position(&name).await?.get();
-                if stretches.get(&name).is_some_and(|(_, to)| position < *to) {
+                let end = stretches.get(&name).map_or(0, |(_, to)| *to);
+                if self.position(&name, end).await? < end {
                     rest.push(name);
                 } else {
                     self.receiving.consumer.pause(&[name])?;

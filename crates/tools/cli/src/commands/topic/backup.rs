@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::{HumanBytes, HumanCount};
+use keld_client::Admin;
 use keld_env::Env;
 use keld_ops::backup::load_archive::{self, LoadReport, LoadRequest};
 use keld_ops::backup::save::{self, SaveReport};
@@ -11,6 +12,7 @@ use keld_ops::backup_format::Contents;
 use keld_ops::command_error::Outcome;
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::text_formatting::{grouped_plural, plural};
+use keld_terminal::outages::with_partial_reads;
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::progress::{TerminalMonitor, rate};
 use keld_terminal::stdio::Terminal;
@@ -41,6 +43,9 @@ pub(in crate::commands) struct Save {
     topic: String,
     /// Output file (default: TOPIC.keld).
     file: Option<PathBuf>,
+    /// Skip a partition that is unavailable for 10 seconds, and fail after saving the others.
+    #[arg(long)]
+    skip_unavailable: bool,
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -80,7 +85,14 @@ pub(in crate::commands) struct Load {
 }
 
 pub(super) async fn save(terminal: &mut Terminal, env: &Env, verb: Save) -> Outcome {
-    let (admin, name) = (verb.connect.admin(env)?, topic_name(&verb.topic)?);
+    let settings = verb.connect.settings()?;
+    let mut client = verb.connect.client(env, &settings)?;
+    if verb.skip_unavailable {
+        client = with_partial_reads(client, &settings);
+    }
+    let admin = Admin::new(client);
+
+    let name = topic_name(&verb.topic)?;
     let path = verb.file.unwrap_or_else(|| PathBuf::from(format!("{name}.keld")));
     let report = save::save(&admin, &name, &path, &mut TerminalMonitor::new(terminal, env)).await?;
     if verb.shown.form() == OutputFormat::Json {
