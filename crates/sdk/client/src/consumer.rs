@@ -502,12 +502,7 @@ impl Consumer {
                 self.commit_if_due(now).await;
                 self.find_positions().await?;
                 self.check_failures()?;
-                let records = match self.drain_records(records_max) {
-                    Ok(records) => records,
-                    Err(error) => {
-                        return Err(partition_reader::report_corruption(&self.client, error).await);
-                    }
-                };
+                let records = self.drain_records(records_max)?;
                 self.start_fetches();
                 if !records.is_empty() || now >= deadline {
                     return Ok(records);

@@ -7,9 +7,8 @@ use crate::client::{CachePart, Client};
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use keld_record::RecordBatch;
-use keld_transport::timer;
 use keld_types::{BrokerId, ErrorCode, IsolationLevel, Offset, ProducerId, TopicPartition};
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -23,11 +22,6 @@ const FETCH_BY_NAME_VERSION: i16 = 12;
 /// The default size limit of one Fetch from the partition, in bytes. A single larger batch is still
 /// returned.
 const READ_BYTES_MAX: i32 = 8 << 20;
-
-/// The number of consecutive reads at one offset after which a Keld broker verifies the batch.
-const CORRUPTION_REPORT_READS: usize = 3;
-/// How long the report of a corrupt batch may delay its error.
-const CORRUPTION_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The ListOffsets timestamp that selects the high watermark.
 const LATEST: i64 = -1;
@@ -124,11 +118,8 @@ impl SharedLog {
         }
         let mut buffer = Buffer::new(self.partition.clone(), from, bytes, isolation, Vec::new());
         let mut records = Vec::new();
-        while let Some(record) = buffer.next().transpose() {
-            match record {
-                Ok(record) => records.push(record),
-                Err(error) => return Err(report_corruption(&self.reader, error).await),
-            }
+        while let Some(record) = buffer.next()? {
+            records.push(record);
         }
         Ok(LogRead { records, next: buffer.position(), high_watermark })
     }
@@ -196,11 +187,8 @@ impl SharedLog {
         let partition = self.partition.clone();
         let mut buffer = Buffer::new(partition, from, fetched.bytes, isolation, fetched.aborted);
         let mut batches = Vec::new();
-        while let Some(batch) = buffer.next_stored().transpose() {
-            match batch {
-                Ok(batch) => batches.push(batch),
-                Err(error) => return Err(report_corruption(&self.reader, error).await),
-            }
+        while let Some(batch) = buffer.next_stored()? {
+            batches.push(batch);
         }
         let next = fetched.sifted.map_or(from, |sifted| sifted.next).max(buffer.position());
         Ok((StoredBatches { batches, next }, fetched.sifted))
@@ -379,27 +367,4 @@ impl SharedLog {
             reason: format!("the response omits partition {}", self.partition),
         }
     }
-}
-
-/// Has the leader verify and repair the batch that `error` names, and returns `error`. The protocol
-/// has no request for that, so the broker takes repeated reads of one offset as the report.
-pub(super) fn report_corruption(client: &Client, error: ClientError) -> BoxFuture<'_, ClientError> {
-    Box::pin(async move {
-        if let ClientError::Records { partition, offset, .. } = &error {
-            let log = SharedLog::sharing(client, partition.clone(), 1);
-            let mut reads = Vec::new();
-            for _ in 0..CORRUPTION_REPORT_READS {
-                reads.push(log.fetch(
-                    *offset,
-                    Duration::ZERO,
-                    IsolationLevel::ReadUncommitted,
-                    None,
-                ));
-            }
-            let clock = &*client.env().clock;
-            let deadline = clock.monotonic() + CORRUPTION_REPORT_TIMEOUT;
-            timer::until(clock, deadline, join_all(reads)).await.ok();
-        }
-        error
-    })
 }
