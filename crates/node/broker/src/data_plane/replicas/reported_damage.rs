@@ -15,6 +15,8 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_secs(1);
 /// The least time between two verifications of one place, because readers retry without end.
 const BACKOFF: Duration = Duration::from_secs(30);
+/// The same for a read, which is small, and whose last verification may have followed a healthy reader.
+const READ_BACKOFF: Duration = Duration::from_secs(5);
 /// The bytes after which a tick starts no more verifications. Healthy readers also stop or pause.
 const TICK_BYTES: u64 = 4 << 20;
 /// The least bytes that a verification counts as, because it opens files and may seek.
@@ -27,7 +29,7 @@ pub(crate) async fn run(node_context: Arc<NodeContext>, partitions: Arc<Partitio
     let mut first_seen = BTreeMap::<TopicIdPartition, BTreeMap<Suspicion, Monotonic>>::new();
     while node_context.sleep_unless_stopped(TICK).await {
         let now = env.clock.monotonic();
-        verified.retain(|_, at| now < *at + BACKOFF);
+        verified.retain(|_, until| now < *until);
 
         let mut earlier = std::mem::take(&mut first_seen);
         let mut due = Vec::new();
@@ -53,9 +55,10 @@ pub(crate) async fn run(node_context: Arc<NodeContext>, partitions: Arc<Partitio
         due.sort_unstable_by_key(|(order, _)| *order);
 
         let mut spent_bytes = 0;
-        for ((_, _, suspicion, id), partition) in due {
+        for ((is_read, _, suspicion, id), partition) in due {
             let cost = env.block("scrub", move || verify(&partition, suspicion)).await;
-            verified.insert((id, suspicion), env.clock.monotonic());
+            let backoff = if is_read { READ_BACKOFF } else { BACKOFF };
+            verified.insert((id, suspicion), env.clock.monotonic() + backoff);
             spent_bytes += cost.unwrap_or(0).max(COST_BYTES_MIN);
             if spent_bytes >= TICK_BYTES {
                 break;
