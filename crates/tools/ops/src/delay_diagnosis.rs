@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-use futures_util::future::{join, join4};
+use futures_util::future::{join4, try_join};
 use futures_util::stream::{self, StreamExt as _};
-use keld_client::Admin;
+use keld_client::{Admin, OutagePolicy};
 use keld_diagnostics::Subject;
 use keld_types::{ErrorCode, GroupId, TopicName};
 use serde::Serialize;
@@ -32,6 +32,7 @@ use crate::cluster::health::view_report;
 use crate::cluster::{is_any_denied, may_miss_topics};
 use crate::command_error::Failure;
 use crate::groups::{self, LagOptions};
+use crate::partial_results::named;
 use crate::slow_requests::{self, SlowRequestReport};
 use crate::text_formatting::plural;
 
@@ -113,38 +114,59 @@ pub async fn explain(admin: &Admin, request: &WhyRequest) -> Result<Diagnosis, F
     let sampling = Duration::from_secs(request.sample_seconds.into());
     let admin = &Admin::new(admin.client().for_diagnosis(sampling));
     admin.client().refresh_topics([], false).await?;
-    diagnose_subject(admin, subject(admin, request).await?, request.sample_seconds).await
+    let subject = match (request.name.clone(), request.kind) {
+        (None, _) => Subject::Cluster,
+        (Some(name), Some(ResourceKind::Topic)) => Subject::Topic(name),
+        (Some(name), Some(ResourceKind::Group)) => Subject::Group(name),
+        (Some(name), Some(ResourceKind::Client)) => Subject::Client(name),
+        (Some(name), None) => return diagnose_name(admin, name, request.sample_seconds).await,
+    };
+    Box::pin(diagnose_subject(admin, subject, request.sample_seconds)).await
 }
 
-/// Determines whether the name in the diagnosis request is that of a topic, a group or a client.
-async fn subject(admin: &Admin, why: &WhyRequest) -> Result<Subject, Failure> {
-    let Some(name) = why.name.clone() else { return Ok(Subject::Cluster) };
-    if let Some(kind) = why.kind {
-        return Ok(match kind {
-            ResourceKind::Topic => Subject::Topic(name),
-            ResourceKind::Group => Subject::Group(name),
-            ResourceKind::Client => Subject::Client(name),
+/// Diagnoses the topic, group or client `name`. Listing the groups waits for every broker, and
+/// sampling must not add to that wait.
+async fn diagnose_name(admin: &Admin, name: String, watch: u32) -> Result<Diagnosis, Failure> {
+    if is_topic(admin, &name).await? {
+        let uniqueness = async {
+            // An unresponsive broker may be the very cause being diagnosed.
+            if is_group(&Admin::new(admin.client().separate()), &name).await.unwrap_or(false) {
+                return Err(Failure::failed(format!("both a topic and a group are named {name}"))
+                    .with_hint("add --is topic or --is group"));
+            }
+            Ok(())
+        };
+        let diagnosis = Box::pin(diagnose_subject(admin, Subject::Topic(name.clone()), watch));
+        return Ok(try_join(uniqueness, diagnosis).await?.1);
+    }
+
+    let clock = &admin.client().env().clock;
+    let deadline = clock.monotonic() + OutagePolicy::TIMEOUT;
+    let is_group = is_group(admin, &name).await?;
+    let is_late = clock.monotonic() >= deadline && watch == SAMPLE_SECONDS;
+    let subject = if is_group { Subject::Group(name) } else { Subject::Client(name) };
+
+    let seconds = if is_late { 0 } else { watch };
+    let mut diagnosis = Box::pin(diagnose_subject(admin, subject, seconds)).await?;
+    if is_late {
+        diagnosis.causes.push(Cause {
+            kind: "unresponsive",
+            what: "current activity was not sampled, because a broker did not respond".to_owned(),
+            next: format!("add --is {}", diagnosis.kind),
+            since_ms: None,
         });
     }
-    let is_topic = async {
-        let Ok(topic) = name.parse::<TopicName>() else { return Ok(false) };
-        let found = admin.describe_topics(std::slice::from_ref(&topic)).await?;
-        Ok::<_, Failure>(found.get(&topic).is_some_and(Result::is_ok))
-    };
-    let (is_topic, groups) = join(is_topic, admin.list_groups(&[], &[])).await;
-    let (is_topic, groups) = match (is_topic?, groups) {
-        // An unresponsive broker may be the very cause being diagnosed.
-        (true, Err(_)) => (true, Vec::new()),
-        (is_topic, groups) => (is_topic, groups?),
-    };
-    let is_group = groups.iter().any(|group| group.group.as_str() == name);
-    match (is_topic, is_group) {
-        (true, true) => Err(Failure::failed(format!("both a topic and a group are named {name}"))
-            .with_hint("add --is topic or --is group")),
-        (true, false) => Ok(Subject::Topic(name)),
-        (false, true) => Ok(Subject::Group(name)),
-        (false, false) => Ok(Subject::Client(name)),
-    }
+    Ok(diagnosis)
+}
+
+async fn is_topic(admin: &Admin, name: &str) -> Result<bool, Failure> {
+    let Ok(topic) = name.parse::<TopicName>() else { return Ok(false) };
+    let found = admin.describe_topics(std::slice::from_ref(&topic)).await?;
+    Ok(found.get(&topic).is_some_and(Result::is_ok))
+}
+
+async fn is_group(admin: &Admin, name: &str) -> Result<bool, Failure> {
+    Ok(admin.list_groups(&[], &[]).await?.iter().any(|group| group.group.as_str() == name))
 }
 
 async fn diagnose_subject(admin: &Admin, about: Subject, watch: u32) -> Result<Diagnosis, Failure> {
@@ -270,6 +292,13 @@ async fn of_client(
 ) -> Result<(Vec<Cause>, String), Failure> {
     let groups = groups_of(admin, name).await?;
     if samples.clients.is_empty() && groups.is_empty() && history.is_empty() {
+        let omitted = admin.client().outage_policy().map(OutagePolicy::omitted_brokers);
+        if let Some(brokers) = omitted.filter(|it| !it.is_empty()).map(named) {
+            return Err(Failure::failed(format!(
+                "cannot tell whether {name} is a group or a client: {brokers} did not respond"
+            ))
+            .with_hint("`keld cluster health` shows the state of the brokers"));
+        }
         if let Ok(topic) = name.parse::<TopicName>()
             && is_any_denied(admin, &[topic]).await?
         {

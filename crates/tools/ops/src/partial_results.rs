@@ -28,7 +28,33 @@ pub fn check_complete_read(client: &Client) -> Outcome {
         .with_hint("run the command again when `keld cluster health` finds no problem"))
 }
 
-fn named(brokers: impl IntoIterator<Item = BrokerId>) -> String {
+/// The warning for a result to which each broker adds its own part, if some are fenced.
+pub async fn fenced_warning(client: &Client) -> Option<String> {
+    let fenced = client.fenced_brokers().await;
+    let verb = if fenced.len() == 1 { "is" } else { "are" };
+    (!fenced.is_empty())
+        .then(|| format!("warning: the result is incomplete: {} {verb} fenced", named(fenced)))
+}
+
+/// The warning for a list from the coordinators that store their state in `topic`, if some of its
+/// partitions have no leader. Brokers silently omit the entries of those.
+pub async fn coordinator_warning(client: &Client, topic: &str) -> Option<String> {
+    if client.fenced_brokers().await.is_empty() {
+        return None;
+    }
+
+    // Asking for a hidden topic by name would be audited as a denied request.
+    let metadata = client.refresh_all().await.ok()?;
+    let offline = metadata.topics.get(topic)?.partitions.iter().filter(|it| it.leader.is_none());
+    let brokers = named(offline.flat_map(|partition| partition.replicas.iter().copied()));
+    (!brokers.is_empty()).then(|| {
+        format!(
+            "warning: the result is incomplete: partitions of {topic} on {brokers} have no leader"
+        )
+    })
+}
+
+pub(crate) fn named(brokers: impl IntoIterator<Item = BrokerId>) -> String {
     let brokers: BTreeSet<BrokerId> = brokers.into_iter().collect();
     joined(brokers.iter().map(|id| format!("broker {id}")), " and ")
 }

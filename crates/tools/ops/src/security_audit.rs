@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 
 use futures_util::future::join_all;
-use keld_client::{Admin, ClientError};
+use keld_client::Admin;
 use keld_config::describe_configs::is_secret;
 use keld_config::{NodeConfig, Properties, Scope, definition};
 use keld_security::acl::AclFilter;
@@ -98,19 +98,24 @@ pub async fn audit_cluster(admin: &Admin) -> Result<SecurityReport, Failure> {
         Err(error) => return Err(error.into()),
     };
 
-    let ids = cluster.brokers.iter().map(|broker| broker.broker_id).collect::<BTreeSet<_>>();
+    let mut ids = cluster.brokers.iter().map(|broker| broker.broker_id).collect::<BTreeSet<_>>();
+    let mut findings = Findings::new();
+    for id in admin.client().fenced_brokers().await {
+        ids.remove(&id.get());
+        findings.entry(unaudited("it is fenced")).or_default().push(format!("broker {id}"));
+    }
+
     let mut responses = Vec::new();
     for id in ids {
         responses.push(async move { (id, node_settings::describe(admin, &id.to_string()).await) });
     }
 
-    let mut findings = Findings::new();
     let mut audited = Vec::new();
     for (id, response) in join_all(responses).await {
         let name = format!("broker {id}");
         let entries = match response {
             Err(error) if admin.client().has_abandoned(&error) => {
-                findings.insert(unaudited(&error), vec![name]);
+                findings.insert(unaudited(&error.to_string()), vec![name]);
                 continue;
             }
             response => response?,
@@ -141,10 +146,10 @@ pub async fn audit_cluster(admin: &Admin) -> Result<SecurityReport, Failure> {
     Ok(SecurityReport::new(format!("cluster {}", cluster.cluster_id), findings))
 }
 
-fn unaudited(error: &ClientError) -> Finding {
+fn unaudited(reason: &str) -> Finding {
     Finding {
         level: Level::Warning,
-        open: format!("cannot audit a broker: {error}"),
+        open: format!("cannot audit a broker: {reason}"),
         to: String::new(),
         may: String::new(),
         remedy: "see `keld cluster health`, then run the audit again".to_owned(),

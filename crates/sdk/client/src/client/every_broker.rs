@@ -68,7 +68,7 @@ impl Client {
     }
 
     /// The brokers that are known to be fenced. Apache Kafka before 4.0 does not list them.
-    pub(super) fn fenced_brokers(&self) -> BoxFuture<'_, Vec<BrokerId>> {
+    pub fn fenced_brokers(&self) -> BoxFuture<'_, Vec<BrokerId>> {
         Box::pin(async move {
             let request = DescribeClusterRequest {
                 include_fenced_brokers: true,

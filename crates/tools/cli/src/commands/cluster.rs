@@ -21,6 +21,7 @@ use keld_kafka_tools::scripts::{of_all_brokers, usable};
 use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
 use keld_ops::cluster::{info, reassignments};
 use keld_ops::command_error::Outcome;
+use keld_ops::partial_results::fenced_warning;
 use keld_ops::storage_tasks;
 use keld_terminal::output::{OutputFormat, ReportTable, print_list};
 use keld_terminal::progress::TerminalMonitor;
@@ -178,7 +179,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
             }
         }
         Cluster::Slow { connect, shown } => {
-            return slow_requests::run(terminal, &connect.admin(env)?, shown.form()).await;
+            let admin = connect.admin(env)?;
+            slow_requests::run(terminal, &admin, shown.form()).await?;
+            warn_of_fenced(terminal, &admin).await;
         }
         Cluster::Scrub { brokers, connect, shown } => {
             let monitor = &mut TerminalMonitor::new(terminal, env);
@@ -215,7 +218,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
         }
         Cluster::Apis { connect, shown } => {
             let mut rows = ReportTable::new(&["broker", "api", "key", "min", "max", "usable"]);
-            let brokers = of_all_brokers(&connect.admin(env)?).await?;
+            let admin = connect.admin(env)?;
+            let brokers = of_all_brokers(&admin).await?;
             for (broker, apis) in &brokers {
                 for api in apis.iter().flatten() {
                     rows.push(vec![
@@ -229,14 +233,23 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
                 }
             }
             rows.print(terminal, shown.form());
+            warn_of_fenced(terminal, &admin).await;
             brokers.into_iter().try_for_each(|(_, apis)| apis.map(drop))?;
         }
         Cluster::Dirs { connect, shown } => {
-            let dirs = info::log_dirs(&connect.admin(env)?).await?;
+            let admin = connect.admin(env)?;
+            let dirs = info::log_dirs(&admin).await?;
             print_dirs(terminal, shown.form(), &dirs);
+            warn_of_fenced(terminal, &admin).await;
         }
     }
     Ok(())
+}
+
+pub(super) async fn warn_of_fenced(terminal: &mut Terminal, admin: &Admin) {
+    if let Some(warning) = fenced_warning(admin.client()).await {
+        terminal.error(warning);
+    }
 }
 
 fn print_dirs(terminal: &mut Terminal, form: OutputFormat, dirs: &[info::LogDirUsage]) {

@@ -16,6 +16,7 @@ use keld_ops::groups::{
     self, Diagnosis, GroupLag, LagOptions, OffsetLags, RESET_PREVIEW_NOTE, RedriveReport,
     ResetRequest,
 };
+use keld_ops::partial_results::coordinator_warning;
 use keld_ops::text_formatting::plural;
 use keld_ops::topics::consumer_groups::redelivery_notes;
 use keld_terminal::output::{OutputFormat, print_list};
@@ -185,6 +186,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             let options = lag.then(|| lag_args.options());
             let admin = connect.admin(env)?;
             let listings = groups::list(&admin, &groups, options.as_ref()).await?;
+            if let Some(warning) = coordinator_warning(admin.client(), "__consumer_offsets").await {
+                terminal.error(warning);
+            }
             let mut columns = vec!["group", "state", "type", "protocol"];
             if lag {
                 columns.extend(["lag", "behind_s", "trend"]);

@@ -7,6 +7,7 @@ use keld_types::{Offset, PartitionIndex, TopicPartition, TransactionalId};
 use super::{Connect, OutputArgs, Topics};
 use keld_ops::cluster::may_miss_topics;
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::partial_results::coordinator_warning;
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::transactions;
 use keld_terminal::output::print_list;
@@ -87,6 +88,10 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Transaction) -
         Transaction::List { state, connect, shown } => {
             let admin = connect.admin(env)?;
             let summaries = transactions::list(&admin, state).await?;
+            if let Some(warning) = coordinator_warning(admin.client(), "__transaction_state").await
+            {
+                terminal.error(warning);
+            }
             let columns = ["id", "state", "producer_id", "coordinator"];
             print_list(terminal, shown.form(), &columns, &summaries);
             if let Some(note) = transactions::partial_list_note(&admin).await? {

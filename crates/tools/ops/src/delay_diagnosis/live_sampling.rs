@@ -52,13 +52,18 @@ impl Samples {
                 Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
                     return Err(diagnostics::unauthorized());
                 }
-                Err(error) if error.is_retriable() => samples.unresponsive.push(Cause {
-                    kind: "unresponsive",
-                    what: format!("broker {broker} does not respond: {error}"),
-                    next: "`keld cluster health` shows the state of the brokers".to_owned(),
-                    since_ms: None,
-                }),
+                Err(error) if error.is_retriable() => {
+                    let what = format!("broker {broker} does not respond: {error}");
+                    samples.unresponsive.push(unresponsive(what));
+                }
                 _ => {}
+            }
+        }
+
+        // Other brokers have taken over a fenced one's topics and clients.
+        if matches!(about, Subject::Cluster) {
+            for broker in admin.client().fenced_brokers().await {
+                samples.unresponsive.push(unresponsive(format!("broker {broker} is fenced")));
             }
         }
         Ok(samples)
@@ -118,6 +123,11 @@ impl Samples {
         let writes = self.clients.iter().filter(|client| client.api == "Produce");
         writes.max_by_key(|client| client.took_ms)?.topic.clone()
     }
+}
+
+fn unresponsive(what: String) -> Cause {
+    let next = "`keld cluster health` shows the state of the brokers".to_owned();
+    Cause { kind: "unresponsive", what, next, since_ms: None }
 }
 
 pub(super) fn topic_partition(topic: &TopicName, profile: &PartitionProfile) -> TopicPartition {

@@ -4,8 +4,25 @@ use super::{RATE, Stage, create, ok, share};
 use keld_testkit::{
     Client, ClusterPlan, History, NameServer, Reader, TestCluster, Workload, in_own_network, setup,
 };
-use std::process::{Command, Stdio};
+use std::io::Write as _;
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+
+fn spawn(cluster: &TestCluster, line: &str) -> Child {
+    let mut command = Command::new(ok(setup::keld_binary()));
+    command.args(line.split(' ')).args(["-b", &cluster.bootstrap()]);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+/// Checks a command's exit status and a part of its output, and returns its stdout.
+#[track_caller]
+fn check_output(child: Child, code: i32, part: &str) -> String {
+    let output = child.wait_with_output().unwrap();
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    let text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.code() == Some(code) && text.contains(part), "{part}: {text}");
+    stdout
+}
 
 #[test]
 fn the_controller_restarts_while_lookups_outlast_the_request_timeout() {
@@ -40,11 +57,7 @@ fn commands_print_what_they_know_and_name_a_frozen_broker() {
     cluster.await_in_sync("orders");
     cluster.pause(2);
 
-    let start = |line: &str| {
-        let mut command = Command::new(ok(setup::keld_binary()));
-        command.args(line.split(' ')).args(["--json", "-b", &cluster.bootstrap()]);
-        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
-    };
+    let start = |line: &str| spawn(&cluster, &format!("{line} --json"));
     let children =
         ["topic describe orders", "cluster dirs", "secure", "transaction find-hanging", "why"]
             .map(|line| (line, start(line)));
@@ -78,6 +91,44 @@ fn commands_print_what_they_know_and_name_a_frozen_broker() {
         let finding = audit.1.iter().find(|row| row["places"][0] == place).unwrap().to_string();
         assert_eq!(!finding.contains("cannot audit"), is_audited, "{finding}");
     }
+}
+
+#[test]
+fn results_without_a_stopped_broker_are_marked_incomplete() {
+    let _share = share();
+    let plan =
+        ClusterPlan::keld_with_dedicated_controller(2).with("broker.session.timeout.ms", "600000");
+    let mut cluster = ok(TestCluster::start(plan));
+    create(&cluster, "orders", &[vec![2], vec![3]], &[]);
+    cluster.await_in_sync("orders");
+    for partition in 0..2 {
+        let mut child = spawn(&cluster, &format!("produce orders -p {partition}"));
+        writeln!(child.stdin.take().unwrap(), "value{partition}").unwrap();
+        check_output(child, 0, "");
+    }
+    cluster.stop(2);
+
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("orders.keld").display().to_string();
+    let waiting = spawn(&cluster, "consume orders -o beginning -e");
+    let save = spawn(&cluster, &format!("topic save orders {file} --edition 5"));
+    let reads = ["-o beginning -e", "--last 2", "--grep value"]
+        .map(|flags| spawn(&cluster, &format!("consume orders {flags} --edition 5")));
+    let error = "the result is incomplete: broker 2 did not serve orders-0";
+    for read in reads {
+        assert_eq!(check_output(read, 1, error), "value1\n");
+    }
+    check_output(save, 1, error);
+
+    for line in ["cluster dirs", "cluster apis", "cluster slow", "topic undelete", "why --watch 0"]
+    {
+        check_output(spawn(&cluster, line), 0, "broker 2 is fenced");
+    }
+    check_output(spawn(&cluster, "secure"), 1, "it is fenced (broker 2)");
+
+    cluster.restart(2);
+    check_output(waiting, 0, "value0");
+    check_output(spawn(&cluster, &format!("topic save orders {file}")), 0, "saved 1 record ");
 }
 
 /// Drops the packets of one direction of a link, with Kafka's default timeouts. `link` gets the

@@ -11,6 +11,7 @@ use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
 
+use crate::commands::cluster::warn_of_fenced;
 use crate::commands::{Connect, OutputArgs};
 
 #[derive(Debug, Args)]
@@ -122,12 +123,14 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
 pub(super) async fn undelete(terminal: &mut Terminal, env: &Env, arguments: Undelete) -> Outcome {
     let Undelete { topic, new_name, id, allow_data_loss, connect, shown } = arguments;
     let Some(topic) = topic else {
-        let kept = deleted::list(&connect.admin(env)?).await?;
+        let admin = connect.admin(env)?;
+        let kept = deleted::list(&admin).await?;
         if kept.report.is_empty() && kept.outcome.is_ok() {
             terminal.error("no deleted topic is in its grace period (keld.topic.delete.grace.ms)");
         }
         let columns = ["topic", "id", "partitions", "bytes", "deleted", "expires"];
         print_list(terminal, shown.form(), &columns, &kept.report);
+        warn_of_fenced(terminal, &admin).await;
         return kept.outcome;
     };
     let (topic, new_name) = (topic_name(&topic)?, new_name.as_deref().map(topic_name).transpose()?);
