@@ -3,7 +3,7 @@
 //! The two databases print values and sort text differently. So the rows are sent to the copy's
 //! server, in the types that hold their values, and are matched by key instead of by range.
 
-use keld_pipes::postgres::{Type, TypedColumn, replacements, typed_rows};
+use keld_pipes::postgres::{Type, TypedColumn, identifier, literal, replacements};
 use serde_json::Value;
 
 use super::checksums::{ChecksumTable, LOOKUP_KEYS, TableColumn};
@@ -11,6 +11,13 @@ use super::suspects::{Key, Rows};
 use super::verify_error::VerifyError;
 use crate::postgres::PgConnection;
 use crate::sources::mysql::table_reader::TableReader;
+
+// The OIDs of the types whose values in MySQL's events are not PostgreSQL's input.
+const BYTEA: u32 = 17;
+const DATE: u32 = 1082;
+const TIMESTAMP: u32 = 1114;
+const INTERVAL: u32 = 1186;
+const JSONB: u32 = 3802;
 
 /// The source table of a copy.
 pub(super) struct MySqlTable {
@@ -95,7 +102,42 @@ impl MySqlTable {
             }
         }
 
+        let compared = |row: &Value| -> Value {
+            self.columns.iter().map(|it| (it.name.clone(), row[&it.name].clone())).collect()
+        };
+        let (fields, values): (Vec<String>, Vec<String>) =
+            self.columns.iter().map(server_conversion).unzip();
         // MySQL does not show which transaction wrote a row, so all have the same `xmin`.
-        self.checksums.set_table(&typed_rows(&self.columns, rows.iter().map(|row| (0, row))));
+        self.checksums.set_table(&format!(
+            "(SELECT 0::bigint AS xmin, {} FROM json_to_recordset({}) AS j ({}))",
+            values.join(", "),
+            literal(&rows.iter().map(compared).collect::<Value>().to_string()),
+            fields.join(", ")
+        ));
     }
+}
+
+/// The definition of an event's field for `json_to_recordset`, and the expression for its value.
+/// PostgreSQL converts it, because the sink's own conversion would repeat the sink's mistakes.
+fn server_conversion(column: &TypedColumn) -> (String, String) {
+    let name = identifier(&column.name);
+    let sql_type = column.sql_type.as_str();
+    // An interval's factor is a double, which is exact only if the days are counted separately.
+    let timestamp = |unit: &str, per_day: i64| {
+        format!(
+            "timestamp 'epoch' + {name} / {per_day} * interval '1 day' \
+             + {name} % {per_day} * interval '1 {unit}'"
+        )
+    };
+
+    let (field_type, value) = match (column.of.id, column.of.modifier) {
+        (BYTEA, _) => ("text", format!("decode({name}, 'base64')")),
+        (DATE, _) => ("integer", format!("date 'epoch' + {name}")),
+        (TIMESTAMP, 0..=3) => ("bigint", timestamp("millisecond", 86_400_000)),
+        (TIMESTAMP, _) => ("bigint", timestamp("microsecond", 86_400_000_000)),
+        (INTERVAL, _) => ("bigint", format!("{name} * interval '1 microsecond'")),
+        (JSONB, _) => ("text", name.clone()),
+        _ => (sql_type, name.clone()),
+    };
+    (format!("{name} {field_type}"), format!("({value})::{sql_type} AS {name}"))
 }

@@ -174,7 +174,9 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
         "CREATE TABLE names (n int, name varchar(9), raw varbinary(2), PRIMARY KEY (name, raw));
          INSERT INTO names WITH RECURSIVE s (n) AS (SELECT 1 UNION SELECT n + 1 FROM s WHERE n < 600)
          SELECT n, concat(IF(n % 2, 'a', 'B'), n % 7), unhex(hex(n + 4096)) FROM s;
-         CREATE TABLE keyless AS SELECT n % 7 AS n FROM names",
+         CREATE TABLE keyless AS SELECT n % 7 AS n, DATE '1000-01-01' AS day, POINT(1, 2) AS place,
+         TIMESTAMP '1969-12-31 23:59:59.999' AS ms, TIMESTAMP '9999-12-31 23:59:59.999999' AS us
+         FROM names",
     );
     test.keld(&["topic", "create", "db.shop.orders", "--partitions", "3"]);
     test.follow(&["source.transactions=true", "source.snapshot.rows=400"]);
