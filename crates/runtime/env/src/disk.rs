@@ -210,6 +210,9 @@ pub trait File: Send + Sync + Debug {
         length == 0 || (!waits(position) && (last == position || !waits(last)))
     }
 
+    /// Starts reading a range into the page cache, so that the reads of several files overlap.
+    fn start_read(&self, _position: u64, _length: usize) {}
+
     /// Writes all the slices from `position` on; the file grows as needed. The slices are consumed.
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
 

@@ -220,6 +220,10 @@ impl File for LimitedFile {
         self.file.reserve(position, length)
     }
 
+    fn start_read(&self, position: u64, length: usize) {
+        self.file.start_read(position, length);
+    }
+
     fn start_write_back(&self) {
         self.file.start_write_back();
     }

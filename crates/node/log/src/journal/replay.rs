@@ -18,7 +18,7 @@ use crate::segment_scan::{HeaderScan, LOOKUP_WINDOW};
 use keld_env::{File, FileKind, OpenMode};
 use keld_record::{BatchHeader, crc32c};
 use keld_types::{InjectedBug, Offset, TopicPartition};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -32,6 +32,9 @@ const VOLUME_SYNC_MIN: usize = 16;
 
 /// The most bytes of a segment that are rewritten at a time.
 const REWRITE_BYTES: usize = 1 << 20;
+
+/// The number of segments whose reads are in flight ahead of their replay.
+const PREFETCHED_SEGMENTS: usize = 32;
 
 /// The result of replaying a log directory's journal.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -56,6 +59,15 @@ pub struct JournalReplay {
 /// segment file. Each comes with the journal's copy of those bytes, or `None` if that copy is not
 /// intact.
 type Entries<'a> = BTreeMap<(u64, u32), (Entry, Option<&'a [u8]>)>;
+
+/// The part of a segment's replay that its caller does.
+#[derive(Clone, Copy)]
+struct Prepared {
+    /// Whether the volume is synced before and after the replay.
+    syncs_volume: bool,
+    /// Whether the segment's pages were evicted after the first of those syncs.
+    is_evicted: bool,
+}
 
 /// The result of replaying the write-ahead journal into one segment.
 #[derive(Default)]
@@ -82,10 +94,21 @@ pub(crate) fn replay(shared: &DirectoryState) -> Result<JournalReplay, LogError>
         shared.sync_volume()?;
     }
 
-    for (partition, id) in leased {
+    let mut ahead = leased.iter().filter(|_| syncs_volume);
+    let mut evicted = BTreeSet::new();
+    for (index, (partition, id)) in leased.iter().cloned().enumerate() {
+        let count = if index == 0 { PREFETCHED_SEGMENTS } else { 1 };
+        for (later, lease) in ahead.by_ref().take(count) {
+            if by_lease.get(lease).is_some_and(|entries| prefetch(shared, later, entries)) {
+                evicted.insert((later.clone(), *lease));
+            }
+        }
+
         let Some(entries) = by_lease.get(&id) else { continue };
         let dir = shared.path.join(partition.to_string());
-        let segment = match replay_segment(shared, &dir, entries, !syncs_volume) {
+        let is_evicted = evicted.remove(&(partition.clone(), id));
+        let prepared = Prepared { syncs_volume, is_evicted };
+        let segment = match replay_segment(shared, &dir, entries, prepared) {
             Err(LogError::Unusable { path, .. }) => {
                 report.pending.insert(partition, path);
                 continue;
@@ -166,13 +189,27 @@ fn find_leases(
     Ok(leases)
 }
 
+/// Evicts a synced segment's journaled range, and starts reading it from the disk. Returns whether
+/// it did. The segment's replay reports any error.
+fn prefetch(shared: &DirectoryState, partition: &TopicPartition, entries: &Entries<'_>) -> bool {
+    let Some((first, _)) = entries.values().next() else { return false };
+    let path = SegmentFile::Log.path(&shared.path.join(partition.to_string()), first.base);
+    let Ok(file) = shared.disk.open(&path, OpenMode::Read) else { return false };
+
+    if !InjectedBug::ReplayTrustsPageCache.is_injected() {
+        file.evict(first.position);
+    }
+    file.start_read(first.position, REWRITE_BYTES);
+    true
+}
+
 /// Restores one segment in the partition directory `dir` from its `entries` in the write-ahead
 /// journal, by writing back the byte ranges that the segment file lacks.
 fn replay_segment(
     shared: &DirectoryState,
     dir: &Path,
     entries: &Entries<'_>,
-    must_sync: bool,
+    prepared: Prepared,
 ) -> Result<SegmentReplay, LogError> {
     let mut replayed = SegmentReplay::default();
     let Some((first, _)) = entries.values().next() else { return Ok(replayed) };
@@ -184,13 +221,13 @@ fn replay_segment(
         Err(error) => return Err(shared.failure("open", &path, error)),
     };
     let unreadable = |error| shared.failure("read", &path, error);
-    let sync = || match must_sync {
-        true => file.sync_data().map_err(|error| shared.failure("sync", &path, error)),
-        false => Ok(()),
+    let sync = || match prepared.syncs_volume {
+        true => Ok(()),
+        false => file.sync_data().map_err(|error| shared.failure("sync", &path, error)),
     };
     sync()?;
     let trusts_cache = InjectedBug::ReplayTrustsPageCache.is_injected();
-    if !trusts_cache {
+    if !trusts_cache && !prepared.is_evicted {
         file.evict(first.position);
     }
 

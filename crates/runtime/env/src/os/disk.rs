@@ -301,6 +301,10 @@ impl File for OsFile {
         }
     }
 
+    fn start_read(&self, position: u64, length: usize) {
+        platform::start_read(self.file.as_fd(), position, length);
+    }
+
     fn start_write_back(&self) {
         platform::start_write_back(&self.file);
     }
