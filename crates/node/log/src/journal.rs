@@ -56,6 +56,8 @@ struct Background {
     pending: Vec<Arc<Lease>>,
     /// The number of files that were spent when it began. It covers only their records.
     covered_files: usize,
+    /// The number of segments with which it began.
+    segments: usize,
 }
 
 /// The journal file that is being written, and the buffer for its next record.

@@ -3,13 +3,19 @@
 //!
 //! The progress is kept in the journal, so a close or an erasure between two steps syncs the rest.
 
-use super::file::JournalFile;
+use super::file::{GROWTH, JournalFile};
 use super::lease::{self, VOLUME_SYNC_MIN};
 use super::{Journal, locked};
 use crate::error::LogError;
 
 /// The segments of one step: the most that are synced one by one.
 const STEP_SEGMENTS: usize = VOLUME_SYNC_MIN - 1;
+
+/// Each step of growth costs a checkpoint. After one of more than `CHEAP_SEGMENTS_MAX` segments, a
+/// file that may exceed `SMALL_FILE_BYTES` therefore grows by this factor.
+const FAST_GROWTH: u64 = 64;
+const CHEAP_SEGMENTS_MAX: usize = 64;
+const SMALL_FILE_BYTES: u64 = 16 << 20;
 
 impl Journal {
     /// The number of segments that were journaled since the last checkpoint began.
@@ -30,6 +36,7 @@ impl Journal {
         // Files first: every segment of a file that is spent by now is listed by now.
         background.covered_files = locked(&self.pool).spent.len();
         self.take_unsynced(&mut background);
+        background.segments = background.pending.len();
     }
 
     /// Syncs a few of the checkpoint's segments. Returns `false` if the checkpoint should be
@@ -64,8 +71,10 @@ impl Journal {
         let mut files: Vec<_> = locked(&self.pool).spent.drain(..covered).collect();
 
         let bytes_max = file_bytes_max.min(self.file_bytes_max);
+        let is_costly = background.segments > CHEAP_SEGMENTS_MAX && bytes_max > SMALL_FILE_BYTES;
+        let growth = if is_costly { FAST_GROWTH } else { GROWTH };
         let result = self.sync_pending(&mut background).and_then(|()| {
-            files.iter_mut().try_for_each(|file| file.renew(&self.shared, bytes_max))
+            files.iter_mut().try_for_each(|file| file.renew(&self.shared, growth, bytes_max))
         });
 
         let mut pool = locked(&self.pool);

@@ -91,6 +91,15 @@ fn world_with(seed: u64, partitions: usize, uses_journal: bool) -> World {
 }
 
 fn world_with_period(seed: u64, partitions: usize, checkpoint_period: Option<Duration>) -> World {
+    world_with_journal_bytes(seed, partitions, checkpoint_period, 1)
+}
+
+fn world_with_journal_bytes(
+    seed: u64,
+    partitions: usize,
+    checkpoint_period: Option<Duration>,
+    journal_bytes: u64,
+) -> World {
     let mut simulation = Simulation::new(seed);
     let process = simulation.process("one");
     let env = process.env().clone();
@@ -105,7 +114,7 @@ fn world_with_period(seed: u64, partitions: usize, checkpoint_period: Option<Dur
     let starts = CountingSpawn::new(Arc::clone(&env.spawn));
     let committers = GroupCommitters::new(Env { spawn: Arc::clone(&starts) as _, ..env });
     if let Some(period) = checkpoint_period {
-        committers.use_journal(directory.start_journal(1, seed).unwrap(), period);
+        committers.use_journal(directory.start_journal(journal_bytes, seed).unwrap(), period);
     }
     let partitions = (0..partitions)
         .map(|index| {

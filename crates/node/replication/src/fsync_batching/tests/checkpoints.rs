@@ -56,3 +56,23 @@ fn committed_records_survive_a_power_loss_while_files_are_recycled_in_steps() {
         }
     }
 }
+
+#[test]
+fn the_journal_grows_in_larger_steps_while_many_segments_are_active() {
+    for (partitions, expected) in [(40, 512 << 10), (130, 8 << 20)] {
+        let period = Some(Duration::from_secs(30));
+        let world = world_with_journal_bytes(5, partitions, period, 256 << 20);
+        for partition in &world.partitions {
+            partition.configure(Settings { log: LogConfig::default(), ..settings() });
+        }
+
+        let grown = (0..100).find_map(|_| {
+            assert!(outcomes(&world).iter().all(Result::is_ok));
+            world.simulation.run_for(Duration::from_millis(10)).unwrap();
+            let file = world.process.disk().content(Path::new("/d/.keld-journal-0"));
+            Some(file.unwrap().len()).filter(|bytes| *bytes > 128 << 10)
+        });
+
+        assert_eq!(grown, Some(expected), "{partitions} partitions");
+    }
+}
