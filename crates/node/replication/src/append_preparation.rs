@@ -2,10 +2,10 @@
 //!
 //! A task awaits the future that a `prepare_` method returns, if any, and then appends as usual.
 
-use crate::partition::Partition;
+use crate::partition::{AckPolicy, Partition};
 use crate::partition_state::State;
 use keld_env::{BoxFuture, ThreadPool};
-use keld_log::AppendPreparation;
+use keld_log::{AppendPreparation, PartitionLog};
 use keld_record::{BatchHeader, CompressionTarget};
 use keld_types::LeaderEpoch;
 use std::sync::Arc;
@@ -41,6 +41,19 @@ impl Partition {
         if let Some(preparation) = self.leader_preparation(None) {
             self.finish_preparation(*preparation);
         }
+    }
+
+    /// Prepares the active segment's roll in the background. A writer that cannot await a preparation
+    /// calls this after its appends.
+    pub fn prepare_roll(self: &Arc<Self>) {
+        let mut state = self.locked();
+        // A group commit syncs the directories too.
+        let needs_sync = state.settings.ack_policy != AckPolicy::Durable;
+        let log = state.log.as_mut().filter(|_| needs_sync);
+        let Some(preparation) = log.and_then(PartitionLog::prepare_roll) else { return };
+        drop(state);
+
+        self.env.spawn.spawn("roll", self.run_preparation(preparation));
     }
 
     /// Prepares the append of the `records` that a follower or a mirror has fetched.

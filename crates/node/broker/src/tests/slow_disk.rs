@@ -1,6 +1,7 @@
 //! Tests that cache misses are read off the worker threads and do not delay other requests.
 
 use super::data_path::{fetch, named, partition, values};
+use super::groups::{commit, found};
 use super::support::{Client, World, batch, format};
 use keld_env::Clock;
 use keld_env::sim::{SimDisk, SlowReads, WALL_START_MS};
@@ -131,6 +132,32 @@ fn no_worker_waits_for_the_syncs_of_a_roll() {
         }
 
         assert_eq!(world.process.disk().take_worker_wait(), None, "{durability}");
+    }
+}
+
+#[test]
+fn no_worker_waits_for_the_syncs_of_a_coordinators_roll() {
+    for durability in ["fsync", "replicated", "memory"] {
+        let world = World::new(&[
+            ("offsets.topic.num.partitions", "1"),
+            ("log.roll.ms", "1000"),
+            ("keld.durability", durability),
+        ]);
+        let id = world.create("t", 1, &[]);
+        world.talk(|env| async move { found(&mut Client::connect(&env).await, "g").await });
+        world.process.disk().take_worker_wait();
+
+        for offset in 0..3 {
+            world.talk(move |env| async move {
+                Client::connect(&env).await.call(commit("g", "t", id, offset), 10).await;
+            });
+            world.run_for(Duration::from_secs(2));
+        }
+
+        let disk = world.process.disk();
+        assert_eq!(disk.take_worker_wait(), None, "{durability}");
+        let third = std::path::Path::new("/data/__consumer_offsets-0/00000000000000000002.log");
+        assert!(!disk.content(third).unwrap().is_empty());
     }
 }
 

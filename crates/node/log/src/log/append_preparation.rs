@@ -102,6 +102,33 @@ impl PartitionLog {
         }))
     }
 
+    /// Returns the directory syncs that the active segment's roll will need, once per segment.
+    pub fn prepare_roll(&mut self) -> Option<Box<AppendPreparation>> {
+        let base = self.active_base();
+        let segment = Some((base, self.truncations));
+        // An empty segment may have no file yet.
+        if self.names.prepared_segment == segment
+            || self.segment_size(base) == 0
+            || self.has_durable_entry(base)
+        {
+            return None;
+        }
+
+        self.names.prepared_segment = segment;
+        Some(Box::new(AppendPreparation {
+            shared: Arc::clone(&self.shared),
+            dir: Arc::clone(&self.dir),
+            cold_segment: None,
+            flush_end: None,
+            result: PreparedAppend {
+                dir: Arc::clone(&self.dir),
+                synced_segment: segment,
+                syncs_parent: self.names.is_own_unsynced,
+                reused_epoch: None,
+            },
+        }))
+    }
+
     /// Applies the result of a preparation. Blocks on I/O if the log lost an epoch's records.
     pub fn complete_preparation(&mut self, prepared: &PreparedAppend) {
         // The replica may have been reopened or moved meanwhile.

@@ -75,6 +75,8 @@ pub(super) struct DirEntrySync {
     /// The base offset of a segment whose entry was synced ahead of its roll, with the log's
     /// truncation count at that time.
     pub(super) synced_segment: Option<(Offset, u64)>,
+    /// Likewise, the last segment for which `prepare_roll` returned that sync.
+    pub(super) prepared_segment: Option<(Offset, u64)>,
 }
 
 /// Tracks whether `partition.metadata` and `leader-epoch-checkpoint` still need to be written or

@@ -29,7 +29,9 @@ pub(super) fn append(
         acks: RequiredAcks::AllInSync,
         leader_epoch: Some(leader_epoch),
     };
-    partition.append(&append).map_err(AppendFailure::from)
+    let appended = partition.append(&append)?;
+    partition.prepare_roll();
+    Ok(appended)
 }
 
 impl From<PartitionError> for AppendFailure {
