@@ -59,6 +59,14 @@ pub struct Fetched {
     pub log_start: Offset,
 }
 
+impl Fetched {
+    /// Whether the first batch starts before `offset`. An empty log at that offset then restarts,
+    /// so the append blocks on I/O.
+    pub fn starts_before(&self, offset: Offset) -> bool {
+        BatchHeader::parse_stored(&self.records).is_ok_and(|header| header.base_offset < offset)
+    }
+}
+
 /// The result of a follower appending the records that it fetched from the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerAppend {

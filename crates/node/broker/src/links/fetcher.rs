@@ -214,7 +214,17 @@ impl Fetcher {
             log_start: Offset::new(data.log_start_offset),
         };
         let now = self.shared.node_context.env.clock.monotonic();
-        match fetch.partition.append_mirrored(&fetch.position, &fetched) {
+        let result = if fetched.starts_before(fetch.position.log_start) {
+            let mirror = Arc::clone(&fetch.partition);
+            let position = fetch.position;
+            let response = fetched.clone();
+            let work = move || mirror.append_mirrored(&position, &response);
+            self.shared.node_context.env.block("truncate", work).await.unwrap_or(Ok(None))
+        } else {
+            fetch.partition.append_mirrored(&fetch.position, &fetched)
+        };
+
+        match result {
             Ok(Some(_)) => {
                 self.link.with(&fetch.partition, |followed| {
                     followed.fetched(&fetch.leader, Some(fetched.high_watermark), bytes, now)

@@ -190,6 +190,31 @@ fn an_isolated_leaders_unreplicated_records_are_truncated_when_it_rejoins() {
 }
 
 #[test]
+fn no_worker_waits_while_a_follower_restarts_its_log_inside_a_batch() {
+    use wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+    let mut cluster = Cluster::new(2);
+    cluster.create(1, &[&[1, 2]]);
+    let disk = cluster.stop(2);
+    let mut request = produce_request("", ALL);
+    request.topic_data[0].partition_data[0].records = Some(batch(&["a", "b", "c"]).into());
+    cluster.ask(1, request, 11);
+    let partitions = vec![DeleteRecordsPartition { offset: 2, ..Default::default() }];
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() }];
+    let request = wire::DeleteRecordsRequest { topics, timeout_ms: 5000, ..Default::default() };
+    assert_eq!(cluster.ask(1, request, 2).topics[0].partitions[0].low_watermark, 2);
+
+    // The leader answers only once the waits of the follower's start are discarded.
+    cluster.brokers[&1].0.stop();
+    cluster.start(2, disk);
+    cluster.disk(2).take_worker_wait();
+    cluster.brokers[&1].0.go_on();
+    cluster.wait_isr(1, &[1, 2]);
+
+    assert_eq!(cluster.disk(2).take_worker_wait(), None);
+    cluster.wait_equal(&[1, 2], 3);
+}
+
+#[test]
 fn delete_records_responds_after_every_replica_has_advanced_its_log_start() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);

@@ -516,7 +516,7 @@ impl Task {
                 ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => {
                     self.bootstrap(key, peer, (partition, asked), BootstrapReason::Moved);
                 }
-                ErrorCode::NONE => self.append(&key, &partition, &asked, data),
+                ErrorCode::NONE => self.append(&key, &partition, &asked, data).await,
                 ErrorCode::OFFSET_OUT_OF_RANGE => {
                     self.reset(&key, peer, partition, asked).await;
                 }
@@ -547,7 +547,7 @@ impl Task {
         preparations
     }
 
-    fn append(
+    async fn append(
         &mut self,
         key: &Key,
         partition: &Arc<Partition>,
@@ -555,7 +555,17 @@ impl Task {
         data: PartitionData,
     ) {
         let fetched = request::fetched(data);
-        match partition.append_fetched(asked, &fetched) {
+        let result = if fetched.starts_before(asked.log_start) {
+            let replica = Arc::clone(partition);
+            let position = *asked;
+            let response = fetched.clone();
+            let work = move || replica.append_fetched(&position, &response);
+            self.node_context.env.block("truncate", work).await.unwrap_or(Ok(None))
+        } else {
+            partition.append_fetched(asked, &fetched)
+        };
+
+        match result {
             Ok(Some(appended)) => {
                 if appended.is_throttled {
                     // In-sync partitions count too, because the limit covers all throttled
