@@ -2,7 +2,8 @@
 //! node proposes as a leader.
 //!
 //! A partition belongs to one fetcher at a time, chosen by [`FetcherId`]. The publisher reassigns it
-//! whenever the leader epoch increases, or its settings or log directory change.
+//! whenever the leader epoch increases, or its settings or log directory change. Its fetcher hands it
+//! over when bulk writes begin or end.
 
 mod bootstrap;
 mod broker_state;
@@ -80,7 +81,7 @@ impl Fetchers {
 
     /// Starts or stops replicating a partition from its leader, after a metadata update changed
     /// this broker's role (leader or follower) for it.
-    pub(crate) fn follow(&self, partition: &Arc<Partition>, applied: Applied) {
+    pub(crate) fn follow(self: &Arc<Self>, partition: &Arc<Partition>, applied: Applied) {
         let leader = match applied {
             Applied::Follower { leader, is_new_epoch: true } => leader,
             // The fetcher of an idle partition would not notice damage that made the replica step aside.
@@ -102,16 +103,37 @@ impl Fetchers {
             state.remove(&key);
             return;
         }
+        self.assign(&mut state, partition, place);
+    }
+
+    /// Moves `partitions` from `fetcher` to its counterpart for bulk writes, or back.
+    fn switch_bulk(self: &Arc<Self>, fetcher: &Fetcher, partitions: &[&Arc<Partition>]) {
+        let mut state = self.state();
+        // Assignments change under this lock. A pending one may have moved or replaced a partition.
+        if !fetcher.is_up_to_date() {
+            return;
+        }
+
+        for partition in partitions {
+            let Some(mut place) = state.places.get(&key_of(partition)).cloned() else { continue };
+            place.is_bulk = !place.is_bulk;
+            self.assign(&mut state, partition, place);
+        }
+    }
+
+    fn assign(self: &Arc<Self>, state: &mut State, partition: &Arc<Partition>, place: FetcherId) {
+        let key = key_of(partition);
         if state.places.get(&key).is_some_and(|held| *held != place) {
             state.remove(&key);
         }
         state.places.insert(key, place.clone());
         // Fetchers never end, so this takes the workers in turn.
         let worker = state.fetchers.len();
-        let fetcher = state.fetchers.entry(place).or_insert_with(|| {
-            let fetcher = Arc::new(Fetcher::new(leader));
+        let fetcher = state.fetchers.entry(place).or_insert_with_key(|place| {
+            let fetcher = Arc::new(Fetcher::new(place.leader, place.is_bulk));
             let bootstraps = self.bootstraps.clone();
-            let task = fetcher::run(Arc::clone(&self.shared), Arc::clone(&fetcher), bootstraps);
+            let shared = Arc::clone(&self.shared);
+            let task = fetcher::run(shared, Arc::clone(&fetcher), Arc::downgrade(self), bootstraps);
             self.shared.node_context.env.spawn.spawn_on(worker, "fetcher", Box::pin(task));
             fetcher
         });
@@ -119,8 +141,9 @@ impl Fetchers {
     }
 
     /// Moves a followed partition if it now belongs to another fetcher of the same leader.
-    pub(crate) fn reassign(&self, partition: &Arc<Partition>) {
-        let Some(place) = self.state().places.get(&key_of(partition)).cloned() else { return };
+    pub(crate) fn reassign(self: &Arc<Self>, partition: &Arc<Partition>) {
+        let Some(mut place) = self.state().places.get(&key_of(partition)).cloned() else { return };
+        place.is_bulk = false;
         let leader = place.leader;
         if partition.is_online()
             && place != FetcherId::of(&self.shared.node_context, partition, leader)

@@ -275,3 +275,37 @@ fn a_replica_moves_to_another_broker() {
     cluster.simulation.run_for(Duration::from_secs(1)).unwrap();
     cluster.wait_equal(&[1, 3], 2);
 }
+
+#[test]
+fn bulk_writes_have_their_own_fetcher_while_they_last_and_stay_durable() {
+    let mut cluster =
+        Cluster::with(3, |id| vec![("keld.replica.fetchers.auto.enable", (id == 2).to_string())]);
+    cluster.create(1, &[&[1, 2, 3], &[1, 2, 3]]);
+    let large = "x".repeat(200_000);
+    let write = |cluster: &Cluster, value: &str, fetchers: usize| {
+        let (code, offset) = cluster.produce(1, value, ALL);
+        assert_eq!(code, ErrorCode::NONE);
+        for (id, count) in [(2, fetchers), (3, 1)] {
+            let durable = cluster.replica(id).unwrap().with_log(|log| log.durable_offset());
+            assert_eq!(durable, Some(Offset::new(offset + 1)));
+            let settings = cluster.node(id).applied_settings("t", "g");
+            assert!(settings.contains(&format!("\nfetchers: {count}\n")), "{id} at {offset}");
+        }
+    };
+
+    for _ in 0..2 {
+        for fetchers in [1, 1, 1, 2, 2] {
+            write(&cluster, &large, fetchers);
+        }
+        write(&cluster, "small", 2);
+        cluster.run_for(31_000);
+        write(&cluster, "small", 1);
+    }
+
+    for fetchers in [1, 1, 1, 2] {
+        write(&cluster, &large, fetchers);
+    }
+    drop(cluster.kill(1));
+    cluster.wait("another leads", |cluster| cluster.known(2, 0).leader == BrokerId::new(2));
+    assert_eq!(cluster.produce(2, "after", ALL), (ErrorCode::NONE, 18));
+}

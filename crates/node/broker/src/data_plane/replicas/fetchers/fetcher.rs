@@ -5,12 +5,15 @@
 //! corrupt response changes nothing. Adding a partition interrupts a pending long poll, so it need
 //! not wait for other partitions. Between requests, only partitions that changed are examined.
 
+mod bulk;
 mod fetch_plan;
 mod move_pacing;
 mod repair;
 mod truncation;
 
+use self::bulk::FetchSizes;
 use self::move_pacing::{MovePacing, Progress};
+use super::Fetchers;
 use super::bootstrap::{BootstrapReason, Bootstraps};
 use super::request::{self, FetchLimits};
 use super::session::{self, Session, SessionUpdate};
@@ -26,7 +29,7 @@ use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -42,6 +45,7 @@ const INTERRUPT_INTERVAL_MIN: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub(super) struct Fetcher {
     leader: BrokerId,
+    is_bulk: bool,
     inbox: Mutex<Vec<PartitionChange>>,
     has_moves: Notify,
     /// The largest number of committed records that any of this fetcher's partitions lacked at the
@@ -67,9 +71,10 @@ enum PartitionChange {
 }
 
 impl Fetcher {
-    pub(super) fn new(leader: BrokerId) -> Self {
+    pub(super) fn new(leader: BrokerId, is_bulk: bool) -> Self {
         Self {
             leader,
+            is_bulk,
             inbox: Mutex::default(),
             has_moves: Notify::new(),
             lag_max: AtomicI64::new(0),
@@ -89,6 +94,11 @@ impl Fetcher {
     /// Whether partitions were added to this replica fetcher that it has not started fetching yet.
     fn has_new(&self) -> bool {
         self.inbox().iter().any(|moved| !matches!(moved, PartitionChange::Remove(_)))
+    }
+
+    /// Whether the task has taken every change to its partitions.
+    pub(super) fn is_up_to_date(&self) -> bool {
+        self.inbox().is_empty()
     }
 
     pub(super) fn add(&self, partition: Arc<Partition>) {
@@ -118,6 +128,7 @@ struct Tracked {
     lag: i64,
     /// The number of consecutive failed fetches of the partition.
     failures: u32,
+    sizes: FetchSizes,
 }
 
 impl Tracked {
@@ -133,6 +144,7 @@ struct Task {
     node_context: Arc<NodeContext>,
     shared: Arc<Shared>,
     fetcher: Arc<Fetcher>,
+    fetchers: Weak<Fetchers>,
     peer: Option<Peer>,
     session: Session<Key, FollowerPosition>,
     tracked: BTreeMap<Key, Tracked>,
@@ -145,6 +157,8 @@ struct Task {
     next_damage_query: Monotonic,
     /// The partitions whose log start offset has moved since the last request.
     moved_starts: Vec<Arc<Partition>>,
+    /// The partitions that should move to or from the bulk fetcher.
+    misplaced: Vec<Key>,
     tiered: TieredFollowers,
     pacing: MovePacing,
     interrupted_at: Monotonic,
@@ -166,6 +180,7 @@ enum Outcome {
 pub(super) async fn run(
     shared: Arc<Shared>,
     fetcher: Arc<Fetcher>,
+    fetchers: Weak<Fetchers>,
     bootstraps: Option<Arc<Bootstraps>>,
 ) {
     let node_context = Arc::clone(&shared.node_context);
@@ -175,6 +190,7 @@ pub(super) async fn run(
         node_context,
         shared,
         fetcher,
+        fetchers,
         peer: None,
         session: Session::default(),
         tracked: BTreeMap::new(),
@@ -182,6 +198,7 @@ pub(super) async fn run(
         refetches: BTreeSet::new(),
         next_damage_query: Monotonic::ZERO,
         moved_starts: Vec::new(),
+        misplaced: Vec::new(),
         tiered,
         pacing: MovePacing::default(),
         interrupted_at,
@@ -223,6 +240,10 @@ impl Task {
         }
         if !self.moved_starts.is_empty() {
             Box::pin(self.checkpoint_log_starts()).await;
+        }
+        if !self.misplaced.is_empty() {
+            self.hand_over_misplaced();
+            return true;
         }
         self.flush().await;
         let now = self.now();
@@ -333,6 +354,7 @@ impl Task {
                     has_caught_up,
                     lag,
                     failures,
+                    sizes: held.map_or_else(|| FetchSizes::new(self.now()), |held| held.sizes),
                 };
                 self.tracked.insert(key, tracked);
             }
@@ -585,6 +607,9 @@ impl Task {
                     };
                     let now = self.node_context.env.clock.monotonic();
                     self.pacing.note_response(*key, progress, now);
+                    if tracked.sizes.note(appended.bytes, self.fetcher.is_bulk, now) {
+                        self.misplaced.push(*key);
+                    }
 
                     tracked.position = appended.next;
                     tracked.is_in_sync = fetched.high_watermark <= appended.next.fetch_offset;

@@ -10,13 +10,14 @@ use std::path::PathBuf;
 const AUTO_SHARDS_MAX: usize = 8;
 
 /// A fetcher waits for the syncs of all its partitions before it fetches again. Partitions that need
-/// no sync, or are on another disk, therefore have their own.
+/// no sync, are on another disk or receive bulk writes therefore have their own.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct FetcherId {
     pub(super) leader: BrokerId,
     ack_policy: AckPolicy,
     log_dir: Option<PathBuf>,
     shard: usize,
+    pub(super) is_bulk: bool,
 }
 
 impl FetcherId {
@@ -35,6 +36,7 @@ impl FetcherId {
             ack_policy: partition.settings().ack_policy,
             log_dir: partition.log_dir(),
             shard: (usize::from(first_shard) + index) % shards.max(1),
+            is_bulk: false,
         }
     }
 }
