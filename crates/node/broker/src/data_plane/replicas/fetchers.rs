@@ -23,7 +23,7 @@ use crate::controller_client::ControllerClient;
 use crate::data_plane::replicas::throttles::Throttles;
 use bootstrap::Bootstraps;
 use broker_state::NodeReplicationContext;
-use fetcher::Fetcher;
+use fetcher::{Fetcher, SwitchBulk};
 use fetcher_id::FetcherId;
 use keld_metadata::ClusterImage;
 use keld_replication::{Applied, Lease, Partition, ReplicationContext};
@@ -132,8 +132,14 @@ impl Fetchers {
         let fetcher = state.fetchers.entry(place).or_insert_with_key(|place| {
             let fetcher = Arc::new(Fetcher::new(place.leader, place.is_bulk));
             let bootstraps = self.bootstraps.clone();
+            let this = Arc::downgrade(self);
+            let switch_bulk: SwitchBulk = Box::new(move |from, partitions| {
+                if let Some(this) = this.upgrade() {
+                    this.switch_bulk(from, partitions);
+                }
+            });
             let shared = Arc::clone(&self.shared);
-            let task = fetcher::run(shared, Arc::clone(&fetcher), Arc::downgrade(self), bootstraps);
+            let task = fetcher::run(shared, Arc::clone(&fetcher), switch_bulk, bootstraps);
             self.shared.node_context.env.spawn.spawn_on(worker, "fetcher", Box::pin(task));
             fetcher
         });

@@ -13,7 +13,6 @@ mod truncation;
 
 use self::bulk::FetchSizes;
 use self::move_pacing::{MovePacing, Progress};
-use super::Fetchers;
 use super::bootstrap::{BootstrapReason, Bootstraps};
 use super::request::{self, FetchLimits};
 use super::session::{self, Session, SessionUpdate};
@@ -22,14 +21,14 @@ use super::tiered_followers::TieredFollowers;
 use crate::common::node_context::NodeContext;
 use futures_util::future::join_all;
 use keld_env::{Address, BoxFuture, Monotonic};
-use keld_replication::{FollowerPosition, Partition, PartitionError};
+use keld_replication::{AckPolicy, FollowerPosition, Partition, PartitionError};
 use keld_transport::{Peer, PeerError};
 use keld_types::{Backoff, BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -40,6 +39,9 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// How long a replica fetcher waits, at least, before it again abandons a pending fetch to include
 /// newly added partitions.
 const INTERRUPT_INTERVAL_MIN: Duration = Duration::from_millis(20);
+
+/// Moves partitions from a fetcher to its counterpart for bulk writes, or back.
+pub(super) type SwitchBulk = Box<dyn Fn(&Fetcher, &[&Arc<Partition>]) + Send + Sync>;
 
 /// The node's handle to the task of one replica fetcher.
 #[derive(Debug)]
@@ -144,7 +146,7 @@ struct Task {
     node_context: Arc<NodeContext>,
     shared: Arc<Shared>,
     fetcher: Arc<Fetcher>,
-    fetchers: Weak<Fetchers>,
+    switch_bulk: SwitchBulk,
     peer: Option<Peer>,
     session: Session<Key, FollowerPosition>,
     tracked: BTreeMap<Key, Tracked>,
@@ -180,7 +182,7 @@ enum Outcome {
 pub(super) async fn run(
     shared: Arc<Shared>,
     fetcher: Arc<Fetcher>,
-    fetchers: Weak<Fetchers>,
+    switch_bulk: SwitchBulk,
     bootstraps: Option<Arc<Bootstraps>>,
 ) {
     let node_context = Arc::clone(&shared.node_context);
@@ -190,7 +192,7 @@ pub(super) async fn run(
         node_context,
         shared,
         fetcher,
-        fetchers,
+        switch_bulk,
         peer: None,
         session: Session::default(),
         tracked: BTreeMap::new(),
@@ -393,6 +395,23 @@ impl Task {
         let keys: Vec<Key> =
             self.tracked.keys().filter(|key| !but.contains(key)).copied().collect();
         keys.iter().for_each(|key| self.delay(key));
+    }
+
+    /// Hands over the partitions that the last response showed to be in the wrong fetcher. Their log
+    /// start offsets must be durable, because the other fetcher reports them at once.
+    fn hand_over_misplaced(&mut self) {
+        let keys = std::mem::take(&mut self.misplaced);
+        if !self.node_context.config().replication.scales_replica_fetchers {
+            return;
+        }
+
+        // A replica that is catching up stays, because its throttle and pacing are kept here.
+        let partitions: Vec<_> = keys
+            .iter()
+            .filter_map(|key| Some(&self.tracked.get(key)?.partition))
+            .filter(|it| it.settings().ack_policy == AckPolicy::Durable && !it.is_out_of_sync())
+            .collect();
+        (self.switch_bulk)(&self.fetcher, &partitions);
     }
 
     /// Flushes the logs of the follower partitions that must have their records on disk before they

@@ -1,11 +1,9 @@
-//! Moves partitions with large fetches to a fetcher of their own, and back.
+//! Decides when a partition with large fetches moves to a fetcher for bulk writes, and back.
 //!
 //! Such a fetch is too large for the journal, so its sync takes two or three disk writes. A small
 //! write that shares the fetcher would wait for them before it is even fetched.
 
-use super::Task;
 use keld_env::Monotonic;
-use keld_replication::AckPolicy;
 use std::time::Duration;
 
 /// The journal takes a partition's fetch of up to this size on any disk.
@@ -39,23 +37,5 @@ impl FetchSizes {
             self.large_in_a_row = 0;
         }
         is_bulk_fetcher && now >= self.last_large + RETURN_DELAY
-    }
-}
-
-impl Task {
-    /// Hands over the partitions that the last response showed to be in the wrong fetcher. Their log
-    /// start offsets must be durable, because the other fetcher reports them at once.
-    pub(super) fn hand_over_misplaced(&mut self) {
-        let keys = std::mem::take(&mut self.misplaced);
-        let is_enabled = self.node_context.config().replication.scales_replica_fetchers;
-        let Some(fetchers) = self.fetchers.upgrade().filter(|_| is_enabled) else { return };
-
-        // A replica that is catching up stays, because its throttle and pacing are kept here.
-        let partitions: Vec<_> = keys
-            .iter()
-            .filter_map(|key| Some(&self.tracked.get(key)?.partition))
-            .filter(|it| it.settings().ack_policy == AckPolicy::Durable && !it.is_out_of_sync())
-            .collect();
-        fetchers.switch_bulk(&self.fetcher, &partitions);
     }
 }
