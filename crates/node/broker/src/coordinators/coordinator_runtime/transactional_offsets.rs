@@ -67,6 +67,7 @@ impl Groups {
             });
             match appended {
                 Ok(appended) => {
+                    partition.prepare_roll();
                     machine.staged(staged, appended.info.first_offset, producer.id, token, now)
                 }
                 Err(AppendFailure { code, reason }) => {
@@ -95,6 +96,7 @@ impl Groups {
             let TransactionMarker { producer_id, committed, .. } = marker;
             match partition.append_marker(&marker) {
                 Ok(appended) => {
+                    partition.prepare_roll();
                     let offset = appended.info.first_offset;
                     machine.transaction_ended(producer_id, committed, offset, token, now)
                 }
