@@ -66,6 +66,27 @@ fn writes_do_not_wait_for_a_follower_on_a_hung_disk() {
 }
 
 #[test]
+fn a_new_leader_epoch_does_not_make_a_follower_report_unsynced_records() {
+    let (cluster, machines) = cluster("2");
+    machines[2].slow_sync(Duration::from_secs(2));
+    assert_eq!(cluster.produce(1, "unsynced", 1), (ErrorCode::NONE, 1));
+    cluster.run_for(100);
+
+    // The end of a reassignment, for example, raises the epoch and keeps the leader.
+    let mut registration = cluster.known(1, 0);
+    registration.leader_epoch = keld_types::LeaderEpoch::new(registration.leader_epoch.get() + 1);
+    for id in [1, 2, 3] {
+        let replica = cluster.replica(id).unwrap();
+        cluster.node(id).fetchers.follow(&replica, replica.apply(&registration));
+    }
+    cluster.run_for(500);
+
+    let committed = |it: &Cluster| it.replica(1).unwrap().offsets().unwrap().high_watermark.get();
+    assert_eq!(committed(&cluster), 1);
+    cluster.wait("the sync ends", |cluster| committed(cluster) == 2);
+}
+
+#[test]
 fn a_replicated_topic_does_not_wait_for_a_followers_sync_of_another_topic() {
     let (cluster, machines) = cluster("2");
     let mut create = topic_on([&[1, 2, 3][..]].into_iter());

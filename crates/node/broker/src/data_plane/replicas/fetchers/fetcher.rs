@@ -247,7 +247,9 @@ impl Task {
             self.hand_over_misplaced();
             return true;
         }
-        self.flush().await;
+        if !self.flush().await {
+            return true;
+        }
         let now = self.now();
         let peer = self.peer();
         if self.session.is_new() {
@@ -415,8 +417,9 @@ impl Task {
     }
 
     /// Flushes the logs of the follower partitions that must have their records on disk before they
-    /// report their next fetch offset to the leader.
-    async fn flush(&mut self) {
+    /// report their next fetch offset to the leader. Returns `false` if one is still not durable,
+    /// because a new leader epoch ended the wait, or records were appended meanwhile.
+    async fn flush(&mut self) -> bool {
         let waiting = self.unsettled.iter().filter_map(|key| {
             let Tracked { partition, position, .. } = self.tracked.get(key)?;
             let durable = || partition.durable(position.fetch_offset, position.leader_epoch);
@@ -424,16 +427,17 @@ impl Task {
         });
         let (keys, flushes): (Vec<Key>, Vec<_>) = waiting.unzip();
         if flushes.is_empty() {
-            return;
+            return true;
         }
         tokio::select! {
             biased;
-            () = self.node_context.stopped() => return,
+            () = self.node_context.stopped() => return false,
             _ = join_all(flushes) => {}
         }
-        for key in keys {
-            self.refresh(&key, Duration::ZERO);
+        for key in &keys {
+            self.refresh(key, Duration::ZERO);
         }
+        keys.iter().filter_map(|key| self.tracked.get(key)).all(|it| !it.position.awaits_durability)
     }
 
     /// Waits until the replica fetcher has something to fetch again: partitions are added, or a
