@@ -28,6 +28,8 @@ pub(super) struct Linger {
     /// The moving average of a group commit round's duration, from its first sync to its
     /// completion.
     of_round: Duration,
+    /// The durations of the last three rounds.
+    recent: [Duration; 3],
     /// The number of group commit rounds left before a round waits for expected appends again. It
     /// is set to `next_backoff` when such a wait times out.
     backoff: u32,
@@ -36,7 +38,7 @@ pub(super) struct Linger {
 
 impl Default for Linger {
     fn default() -> Self {
-        Self { of_round: Duration::ZERO, backoff: 0, next_backoff: 1 }
+        Self { of_round: Duration::ZERO, recent: [Duration::ZERO; 3], backoff: 0, next_backoff: 1 }
     }
 }
 
@@ -51,9 +53,10 @@ impl Linger {
         self.of_round.min(LINGER_MAX)
     }
 
-    /// The average duration of a group commit round.
+    /// The typical duration of a group commit round. The average alone needs dozens of rounds to
+    /// show that a disk has become slow.
     pub(super) fn round(&self) -> Duration {
-        self.of_round
+        self.of_round.max(self.recent.into_iter().min().unwrap_or_default())
     }
 
     /// Records whether all expected appends arrived while a group commit round waited for them.
@@ -69,6 +72,7 @@ impl Linger {
     /// Adds a group commit round's duration to the moving average, capping outliers at about twice
     /// the average.
     pub(super) fn note_round(&mut self, took: Duration) {
+        self.recent = [self.recent[1], self.recent[2], took];
         let took = took.min(self.of_round * 2 + SLACK);
         self.of_round = (self.of_round * 7 + took) / 8;
     }

@@ -28,6 +28,17 @@ fn one_slow_sync_barely_raises_the_linger_time() {
 }
 
 #[test]
+fn three_slow_syncs_in_a_row_are_reported_as_typical() {
+    let slow = Duration::from_millis(150);
+    let mut linger = used_to(ROUND);
+    (0..2).for_each(|_| linger.note_round(slow));
+    assert!(linger.round() < ROUND * 2);
+
+    linger.note_round(slow);
+    assert_eq!(linger.round(), slow);
+}
+
+#[test]
 fn useless_lingers_back_off_exponentially_and_useful_ones_reduce_the_backoff() {
     let mut linger = used_to(ROUND);
     let mut pauses = Vec::new();
