@@ -392,6 +392,19 @@ fn a_replay_does_not_trust_the_page_cache_after_a_failed_sync() {
 }
 
 #[test]
+fn a_replay_that_reads_ahead_does_not_trust_the_page_cache_either() {
+    let mut node = Node::journaled();
+    // As many leases as forty partitions have.
+    (0..40).for_each(|_| node.log.create_journal_lease(&node.journal).unwrap());
+    fail_once(&node.disk, DiskOperation::Sync, ErrorKind::Other);
+    assert!(node.journal.sync_segments().is_err());
+
+    let disk = node.disk.crashed(Crash::Killed);
+    assert!(open_directory(&disk).journal_replay().restored_bytes > 0);
+    assert_eq!(values(&disk.crashed(Crash::PowerLossAll)), "s0 s1 j2 j3 j4");
+}
+
+#[test]
 fn recovery_does_not_build_on_bytes_that_a_failed_sync_left_in_the_page_cache() {
     let mut node = Node::new(&LogConfig::default());
     append(&mut node.log, &[b"lost"]);
