@@ -32,6 +32,7 @@ pub(crate) fn broken_by(error: &anyhow::Error) -> Option<&'static str> {
 pub(crate) fn eventually<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
     let timeout = Duration::from_secs(TIMEOUT_S.load(Ordering::Relaxed).into());
     let mut waited = Duration::ZERO;
+    let mut is_reported = false;
     loop {
         interrupt::check()?;
         let start = Instant::now();
@@ -39,6 +40,14 @@ pub(crate) fn eventually<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
         if result.is_ok() || waited >= timeout {
             return result;
         }
+        if let Err(error) = result
+            && waited >= timeout / 3
+            && !is_reported
+        {
+            println!("still waiting after {} s: {error:#}", waited.as_secs());
+            is_reported = true;
+        }
+
         std::thread::sleep(POLL_INTERVAL);
         waited += start.elapsed().min(timeout / ATTEMPTS_MIN);
     }
