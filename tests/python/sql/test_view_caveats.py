@@ -176,3 +176,4 @@ class ViewCaveats(ViewTest):
         send("_keld_sql", stored, "unchecked")
         flush()
         self.await_state("unchecked", "incomplete", "it is unknown whether")
+        self.sql("drop stream unchecked")
