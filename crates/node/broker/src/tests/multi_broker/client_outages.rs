@@ -11,6 +11,13 @@ use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
 /// The time within which a read-only command must print its result.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(15);
 
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Frozen,
+    Stopped,
+    Withholding,
+}
+
 impl Cluster {
     pub(super) fn admin_under(&self, policy: Option<OutagePolicy>) -> Admin {
         let bootstrap = (1..=3).map(|id| Address { host: host(id), port: 9092 });
@@ -62,16 +69,18 @@ fn all_calls_share_one_wait_for_a_frozen_broker_and_its_partition() {
 
 #[test]
 fn a_partial_read_abandons_only_the_partition_that_has_no_other_leader() {
-    for (is_frozen, is_consumer) in [(true, true), (true, false), (false, true), (false, false)] {
+    let faults = [Fault::Frozen, Fault::Stopped, Fault::Withholding];
+    for (fault, is_consumer) in faults.into_iter().flat_map(|it| [(it, true), (it, false)]) {
         let mut cluster = Cluster::new(3);
-        cluster.create(1, &[&[1], &[1, 2], &[3]]);
+        cluster.create(1, &[&[1, 2], &[1, 3], &[3, 2]]);
+        cluster.stop(2);
         let partitions = [0, 1, 2]
             .map(|index| TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index)));
-        let expected = [(partitions[0].clone(), vec![BrokerId::new(1)])];
-        if is_frozen {
-            cluster.brokers[&1].0.stop();
-        } else {
-            cluster.stop(1);
+        let expected = [partitions[0].clone()];
+        match fault {
+            Fault::Frozen => cluster.brokers[&1].0.stop(),
+            Fault::Stopped => drop(cluster.stop(1)),
+            Fault::Withholding => cluster.replica(1).unwrap().withhold_below(Some(Offset::new(1))),
         }
         cluster.run_for(3000);
 
@@ -96,7 +105,9 @@ fn a_partial_read_abandons_only_the_partition_that_has_no_other_leader() {
                 client.omit_if_abandoned(&partition);
             }
         });
-        assert_eq!(partial.omitted_partitions(), expected.into(), "{is_frozen} {is_consumer}");
+        let omitted = partial.omitted_partitions();
+        assert!(omitted.keys().eq(&expected), "{fault:?} {is_consumer}: {omitted:?}");
+        assert!(omitted.values().all(|brokers| brokers.contains(&BrokerId::new(1))), "{omitted:?}");
     }
 }
 
