@@ -70,7 +70,7 @@ fn the_journal_grows_in_larger_steps_while_many_segments_are_active() {
             assert!(outcomes(&world).iter().all(Result::is_ok));
             world.simulation.run_for(Duration::from_millis(10)).unwrap();
             let file = world.process.disk().content(Path::new("/d/.keld-journal-0"));
-            Some(file.unwrap().len()).filter(|bytes| *bytes > 128 << 10)
+            Some(file.ok()?.len()).filter(|bytes| *bytes > 128 << 10)
         });
 
         assert_eq!(grown, Some(expected), "{partitions} partitions");
