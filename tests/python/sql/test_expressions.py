@@ -214,6 +214,15 @@ class Expressions(unittest.TestCase):
             with self.subTest(query):
                 self.assertIsNone(self.difference(keld, query))
 
+    def test_a_local_time_is_compared_in_the_zone_of_the_session(self):
+        query = "select at::timestamp > timestamptz '2026-07-01 00:00Z' as is_later from sales order by id"
+        self.assertIsNone(self.difference(self.connect(5, "Australia/Sydney"), query))
+
+    def test_a_prepared_statement_has_the_widest_integer_of_a_case(self):
+        connection = self.connect(4).pgconn
+        connection.prepare(b"wide", b"select case when n > 5 then n::int else m end * n::int from sales")
+        self.assertEqual(connection.describe_prepared(b"wide").ftype(0), psycopg.postgres.types["int8"].oid)
+
     def test_a_column_stays_json(self):
         keld = self.connect(4)
         view = "create materialized view built as select id, json_build_object('n', n) as j from sales where id < 3"
@@ -249,7 +258,7 @@ class Expressions(unittest.TestCase):
             with self.subTest(query):
                 self.assertIsNone(self.difference(keld, query))
                 unordered = query.partition(" order by")[0]
-                self.assertEqual(keld.execute(query).description, keld.execute(unordered).description)
+                self.assertEqual(str(keld.execute(query).description), str(keld.execute(unordered).description))
 
     def test_a_view_has_the_days_and_amounts_of_its_query(self):
         query = f"""select date_trunc('day', at at time zone '{self.random.choice(ZONES)}') as day, n,

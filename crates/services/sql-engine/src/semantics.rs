@@ -172,6 +172,11 @@ pub(crate) fn correct_days_and_amounts(
     let corrected = branch_types::widen(plan)?.transform_up_with_subqueries(|node| {
         rounding.visit(node, |rounding, node| {
             let correct = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
+                if semantics == Semantics::V6
+                    && let Some(compared) = local_times::correct_comparison(expr, schema)?
+                {
+                    return Ok(Some(compared));
+                }
                 Ok(rounding.correct(expr, schema)?.or_else(|| local_times::correct(expr, schema)))
             };
             correct_expressions(node, &[correct])

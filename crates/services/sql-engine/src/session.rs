@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
 use datafusion::catalog::{MemorySchemaProvider, SchemaProvider as _, TableProvider};
 use datafusion::common::ParamValues;
 use datafusion::execution::context::SQLOptions;
@@ -363,6 +363,27 @@ async fn resolve(
 }
 
 impl Planned {
+    /// The columns of the result. Only the analyzer knows the width of a `CASE` or `UNION` of integers.
+    pub fn result_schema(&self) -> SchemaRef {
+        let reported = self.plan.schema().inner();
+        let is_narrow = |it: &FieldRef| matches!(it.data_type(), DataType::Int16 | DataType::Int32);
+        let mut fields = reported.fields().to_vec();
+        let options = self.state.config_options();
+
+        // If the analyzer needs the values of parameters, the reported types are the best guess.
+        if fields.iter().any(is_narrow)
+            && let Ok(analyzed) =
+                self.state.analyzer().execute_and_check(self.plan.clone(), options, |_, _| {})
+        {
+            for (field, actual) in fields.iter_mut().zip(analyzed.schema().fields()) {
+                if is_narrow(field) {
+                    Arc::make_mut(field).set_data_type(actual.data_type().clone());
+                }
+            }
+        }
+        Arc::new(Schema::new(fields))
+    }
+
     /// Gives the parameters their values, whose types can widen a `CASE` or a `UNION`.
     pub fn bind(mut self, values: impl Into<ParamValues>) -> Result<Self> {
         self.plan = self.plan.with_param_values(values)?;

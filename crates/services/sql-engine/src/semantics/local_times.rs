@@ -17,7 +17,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, Operator, cast, lit};
 
 use super::intervals::{DAY_NANOS, INTERVAL};
-use super::{kernel, type_of};
+use super::{convert_compared, kernel, type_of};
 use crate::types::{ColumnType, LOCAL_TIME, UTC};
 
 /// The time that the clocks of `zone` show at `instant`.
@@ -99,6 +99,15 @@ pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
         _ => return None,
     };
     Some(cast(corrected, type_of(expr, schema)))
+}
+
+/// Reads a local time that is compared with an instant in that instant's zone, instead of in UTC.
+pub(super) fn correct_comparison(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+    convert_compared(expr, schema, |operand, own, all| {
+        let (zoned, zone) = all.iter().find_map(|it| Some((it, zone_of(it)?)))?;
+        matches!(own, DataType::Timestamp(_, None))
+            .then(|| cast(instant(operand.clone(), zone), zoned.clone()))
+    })
 }
 
 fn zone_of(data_type: &DataType) -> Option<Expr> {

@@ -75,7 +75,7 @@ impl Prepared {
         Ok(match self.statement.as_ref().filter(|it| returns_rows(it)) {
             Some(Statement::Query(query)) => {
                 let (planned, parameters) = self.plan(executor, &context, query).await?;
-                (parameters, Some(Arc::clone(planned.plan.schema().inner())))
+                (parameters, Some(planned.result_schema()))
             }
             Some(other) => match executor.execute(&context, other).await? {
                 Response::Rows(rows) => (Vec::new(), Some(rows.schema())),
