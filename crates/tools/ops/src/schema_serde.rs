@@ -14,9 +14,6 @@ use crate::command_error::Failure;
 use crate::search::{Search, make_readable};
 use crate::text_formatting::shell_quote;
 
-/// The first bytes that Kafka Connect's `JsonConverter` writes with `schemas.enable=true`.
-pub(crate) const WRAPPER_START: &[u8] = b"{\"schema\"";
-
 /// How record values are encoded and decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ValueFormat {

@@ -15,7 +15,9 @@ use keld_wire::{FetchFilter, Str};
 pub use self::batch_filtering::ScanResult;
 pub use self::scan::{ScannedFetch, scan_range};
 use crate::command_error::Failure;
-use crate::schema_serde::WRAPPER_START;
+
+/// The first bytes that Kafka Connect's `JsonConverter` writes with `schemas.enable=true`.
+pub(crate) const WRAPPER_START: &[u8] = b"{\"schema\"";
 
 /// A record filter. A record must match every pattern and condition.
 #[derive(Debug, Default)]

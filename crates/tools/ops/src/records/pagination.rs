@@ -17,8 +17,8 @@ use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::command_error::Failure;
-use crate::schema_serde::{WRAPPER_START, has_type_header, schema_headers};
-use crate::search::{ScannedFetch, Search, scan_range};
+use crate::schema_serde::{has_type_header, schema_headers};
+use crate::search::{ScannedFetch, Search, WRAPPER_START, scan_range};
 use crate::shared_arguments::topic_name;
 use crate::start_positions::{Bounds, Start, decode_cursor, described, encode_cursor};
 use crate::time_spec;

@@ -13,8 +13,8 @@ use tokio::sync::Mutex;
 use super::columns::{Cells, Column};
 use super::masking::mask;
 use crate::json_record::{self, Binary};
-use crate::schema_serde::{Decoded, Schemas, ValueFormat, WRAPPER_START, schema_headers};
-use crate::search::Search;
+use crate::schema_serde::{Decoded, Schemas, ValueFormat, schema_headers};
+use crate::search::{Search, WRAPPER_START};
 
 /// The maximum number of characters that the record browser shows in one column of a record.
 const CELL_CHARS_MAX: usize = 300;
