@@ -164,7 +164,7 @@ impl Literal {
             _ if node.value.is_number() && TimeValue::parse(text).is_some() => {
                 Err(Undecided::NoUnit(field.to_owned()))
             }
-            _ if is_message && TimeValue::parse(text).is_some() => {
+            _ if is_message && text.starts_with(char::is_numeric) && may_be_time(text) => {
                 Err(Undecided::Object(field.to_owned()))
             }
             _ => Ok(()),

@@ -155,6 +155,7 @@ fn a_typed_field_is_never_ordered_as_its_stored_text() {
         (".day > 12:30", "such as 2026-01-02"),
         (".total > '999,99'", "such as 19.99"),
         (".born >= 2026-01-01", "one of its fields"),
+        (".born >= 2026-02", "one of its fields"),
         (".n > 5", "one of its fields"),
     ] {
         let error = result(condition).expect_err(condition).to_string();
