@@ -71,7 +71,11 @@ impl EraserParts {
     }
 
     async fn applied_lists(&self, replica: &Partition) -> BTreeSet<String> {
-        let path = replica.with_log(|log| log.dir().join(FILE));
+        let path = replica.with_log(|log| {
+            // The shutdown manifest is outside this directory, so it would not go back with it.
+            log.omit_from_manifest();
+            log.dir().join(FILE)
+        });
         let disk = Arc::clone(&self.node_context.env.disk);
         let read = move || disk.read_file(&path?, FILE_BYTES_MAX).ok();
         let bytes = self.node_context.env.block("erase", read).await.flatten().unwrap_or_default();

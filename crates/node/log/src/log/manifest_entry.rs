@@ -25,12 +25,16 @@ pub(super) struct LoadOrigin {
     /// Whether the log was restored from the state saved at a clean shutdown (the manifest) and has
     /// not been modified since.
     pub(super) is_unchanged: bool,
-    /// Whether a segment file's length was found to differ from the length saved in the manifest at
-    /// the last clean shutdown.
+    /// Whether the next startup must read the log's files, whose lengths may differ from the saved ones.
     is_suspect: bool,
 }
 
 impl PartitionLog {
+    /// Makes the next startup read this log's files, even after a clean shutdown.
+    pub fn omit_from_manifest(&mut self) {
+        self.origin.is_suspect = true;
+    }
+
     /// Returns the state of a closed log to save in the clean shutdown manifest, or `None` if the
     /// next startup must read the log's files.
     pub(crate) fn manifest_entry(&self) -> Option<LogEntry> {

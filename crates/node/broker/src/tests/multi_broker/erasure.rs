@@ -166,6 +166,37 @@ fn a_replica_from_an_old_snapshot_serves_no_record_of_a_confirmed_list() {
     assert!(!holds(cluster.disk(3), Path::new("/data"), "personal"));
 }
 
+#[test]
+fn an_old_copy_of_one_partition_directory_loses_only_the_erased_records() {
+    let mut cluster = Cluster::new(3);
+    cluster.create(1, &[&[3]]);
+    write(&cluster, "personal", Some("value"));
+    write(&cluster, "last", Some("value"));
+    let epoch = cluster.known(1, 0).leader_epoch;
+    let snapshot = cluster.disk(3).crashed(Crash::Killed);
+
+    record_list(&cluster, format!("0@{epoch}:0"));
+    cluster.wait("all confirm", |cluster| (1..=3).all(|id| confirms(cluster, id)));
+    set_option(&cluster, "keld.erasure.a.confirmed", "true".to_owned());
+    let dir = Path::new("/data/t-0");
+    cluster.wait("the list is applied", |cluster| {
+        cluster.disk(3).stat(&dir.join(".keld-erased")).unwrap().is_some()
+    });
+
+    let disk = cluster.stop(3);
+    cluster.wait("broker 3 is fenced", |cluster| !cluster.active().contains(&3));
+    disk.remove_dir_all(dir).unwrap();
+    disk.create_dir_all(dir).unwrap();
+    for entry in snapshot.list(dir).unwrap() {
+        let path = dir.join(entry.name);
+        disk.replace_file(&path, &snapshot.content(&path).unwrap()).unwrap();
+    }
+
+    cluster.start(3, disk);
+    await_reads_without_erased(&cluster);
+    assert!(!holds(cluster.disk(3), Path::new("/data"), "personal"));
+}
+
 fn await_reads_without_erased(cluster: &Cluster) {
     cluster.wait("broker 3 serves consumers", |cluster| {
         if !cluster.active().contains(&3) {
