@@ -11,14 +11,15 @@ use std::time::{Duration, Instant};
 fn spawn(cluster: &TestCluster, line: &str) -> Child {
     let mut command = Command::new(ok(setup::keld_binary()));
     command.args(line.split(' ')).args(["-b", &cluster.bootstrap()]);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.spawn().expect("the command starts")
 }
 
 /// Checks a command's exit status and a part of its output, and returns its stdout.
 #[track_caller]
 fn check_output(child: Child, code: i32, part: &str) -> String {
-    let output = child.wait_with_output().unwrap();
-    let stdout = String::from_utf8(output.stdout).unwrap();
+    let output = child.wait_with_output().expect("the command ends");
+    let stdout = String::from_utf8(output.stdout).expect("UTF-8");
     let text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.code() == Some(code) && text.contains(part), "{part}: {text}");
     stdout
