@@ -81,6 +81,15 @@ pub(crate) async fn check_owner(
 /// Uploads all records of the tiered topics, then writes the catalog. Returns the names of the
 /// topics that have records, but neither upload nor copy them.
 pub async fn flush(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<String>, Failure> {
+    // After a coordinator's failover, a restore takes all transactions up to the next complete mark or
+    // none. That mark must precede an upload, or a partition that keeps growing never reaches it.
+    if ask_any(admin, &CatalogQuery::Flush, monitor).await.is_err() {
+        Box::pin(upload_and_mark(admin, monitor)).await?;
+    }
+    Box::pin(upload_and_mark(admin, monitor)).await
+}
+
+async fn upload_and_mark(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<String>, Failure> {
     let uploaded = upload(admin, monitor).await;
     // The catalog is worth writing even if a partition is not uploaded.
     let written = flush_catalog(admin, monitor).await;
