@@ -83,6 +83,16 @@ pub(crate) fn check_rsyslog(scratch: &Path) -> anyhow::Result<()> {
     )
 }
 
+/// A program of the newest PostgreSQL that Debian's packages have installed.
+pub(crate) fn postgres_program(name: &str) -> anyhow::Result<PathBuf> {
+    let releases = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let paths = releases.map(|release| release.path().join("bin").join(name));
+    paths.filter(|path| path.is_file()).max().context(
+        "the scenario `cdc` needs PostgreSQL's server: \
+         run `apt install postgresql`, or name only other scenarios",
+    )
+}
+
 impl Tools {
     /// Fails if a program is missing.
     pub(crate) fn check(&self) -> anyhow::Result<()> {
@@ -102,6 +112,28 @@ impl Tools {
     pub(crate) fn kafka_version(&self) -> String {
         let name = self.kafka.file_name().unwrap_or_default().to_string_lossy();
         name.strip_prefix("kafka-").unwrap_or("of unknown version").to_owned()
+    }
+
+    /// Debezium's version, from the name of a jar.
+    pub(crate) fn debezium_version(&self) -> Option<String> {
+        std::fs::read_dir(self.kafka.with_file_name("debezium")).ok()?.find_map(|jar| {
+            let name = jar.ok()?.file_name().into_string().ok()?;
+            Some(name.strip_prefix("debezium-api-")?.strip_suffix(".jar")?.to_owned())
+        })
+    }
+
+    /// The command of `connect-standalone.sh`, with Debezium on the class path.
+    pub(crate) fn debezium(&self) -> anyhow::Result<Command> {
+        let directories = ["kafka-connectors", "debezium"].map(|it| self.kafka.with_file_name(it));
+        for path in &directories {
+            ensure!(path.exists(), "{} is missing: run `cargo xtask bench cdc`", path.display());
+        }
+
+        let class_path = std::env::join_paths(directories.map(|path| path.join("*")))?;
+        let mut command = Command::new("java");
+        command.args(JVM).args(["-Xms256m", "-Xmx2g", "-cp"]).arg(class_path);
+        command.arg("org.apache.kafka.connect.cli.ConnectStandalone");
+        Ok(command)
     }
 
     pub(crate) fn baseline(&self) -> anyhow::Result<&Path> {

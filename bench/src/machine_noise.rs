@@ -55,6 +55,10 @@ pub(crate) fn fixed(tools: &Tools) -> Map<String, Value> {
     put("java", json!(java_version(tools)));
     put("kafka", json!(tools.kafka_version()));
     put("rsyslog", json!(crate::external_programs::rsyslog_version()));
+    put("debezium", json!(tools.debezium_version()));
+    if let Ok(postgres) = crate::external_programs::postgres_program("postgres") {
+        put("postgres", json!(output(postgres, &["--version"])));
+    }
     put("keld", json!(output(&tools.keld, &["--version"])));
     if let Some(baseline) = &tools.baseline {
         put("baseline", json!(output(baseline, &["--version"])));

@@ -109,7 +109,7 @@ struct RunArguments {
     /// An earlier `keld` binary, to compare with. The results are not published
     #[arg(long, value_name = "PATH")]
     baseline: Option<PathBuf>,
-    /// Directory of Apache Kafka's jars, beside the directory `aiven-plugin`
+    /// Directory of Apache Kafka's jars, beside `aiven-plugin`, `kafka-connectors` and `debezium`
     #[arg(long, default_value = "target/test-deps/kafka-4.4.0")]
     kafka: PathBuf,
     /// The librdkafka client
@@ -172,6 +172,9 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     std::fs::create_dir_all(&out)?;
     if jobs.iter().any(|job| job.subjects.contains(&Subject::Rsyslog)) {
         external_programs::check_rsyslog(&tools.scratch)?;
+    }
+    if jobs.iter().any(|job| job.scenario.id == "cdc") {
+        external_programs::postgres_program("postgres")?;
     }
 
     let earlier = match arguments.resume {

@@ -1,5 +1,6 @@
 //! All scenarios.
 
+mod cdc;
 mod cloud;
 mod defaults;
 mod failover;
@@ -24,5 +25,6 @@ pub(crate) const ALL: &[Scenario] = &[
     tiering::SCENARIO,
     pipes::SCENARIO,
     logs::SCENARIO,
+    cdc::SCENARIO,
     soak::SCENARIO,
 ];

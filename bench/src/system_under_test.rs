@@ -52,10 +52,12 @@ pub(crate) enum Subject {
     FloorUnsynced,
     /// rsyslog in place of a pipe, with Keld as its broker.
     Rsyslog,
+    /// Debezium in place of a pipe, with Keld as its broker.
+    Debezium,
 }
 
 impl Subject {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Kafka,
         Self::KafkaFsync,
         Self::BaselinePipe,
@@ -66,6 +68,7 @@ impl Subject {
         Self::Floor,
         Self::FloorUnsynced,
         Self::Rsyslog,
+        Self::Debezium,
     ];
 
     /// The column heading.
@@ -80,6 +83,7 @@ impl Subject {
             Self::Floor => "Floor",
             Self::FloorUnsynced => "Unsynced floor",
             Self::Rsyslog => "rsyslog",
+            Self::Debezium => "Debezium",
         }
     }
 
@@ -96,6 +100,7 @@ impl Subject {
             Self::Floor => "floor",
             Self::FloorUnsynced => "floor unsynced",
             Self::Rsyslog => "rsyslog",
+            Self::Debezium => "debezium",
         }
     }
 
@@ -117,9 +122,11 @@ impl Subject {
     pub(crate) fn program(self) -> Program {
         match self {
             Self::Kafka | Self::KafkaFsync => Program::Kafka,
-            Self::BaselinePipe | Self::KeldFsync | Self::KeldReplicated | Self::Rsyslog => {
-                Program::Keld
-            }
+            Self::BaselinePipe
+            | Self::KeldFsync
+            | Self::KeldReplicated
+            | Self::Rsyslog
+            | Self::Debezium => Program::Keld,
             Self::BaselineFsync | Self::BaselineReplicated => Program::Baseline,
             Self::Floor | Self::FloorUnsynced => Program::Floor,
         }
@@ -130,9 +137,11 @@ impl Subject {
         match self {
             Self::Kafka | Self::Floor => &[],
             Self::KafkaFsync => &[("flush.messages", "1")],
-            Self::BaselinePipe | Self::BaselineFsync | Self::KeldFsync | Self::Rsyslog => {
-                &[("keld.durability", "fsync")]
-            }
+            Self::BaselinePipe
+            | Self::BaselineFsync
+            | Self::KeldFsync
+            | Self::Rsyslog
+            | Self::Debezium => &[("keld.durability", "fsync")],
             Self::BaselineReplicated | Self::KeldReplicated => &[("keld.durability", "replicated")],
             Self::FloorUnsynced => &[floor::UNSYNCED],
         }

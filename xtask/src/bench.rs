@@ -32,6 +32,7 @@ Scenarios:
   tiering          a cold read from the object store
   pipes            throughput and CPU time of topic-to-topic pipes
   logs             parsing an access log into a topic, beside rsyslog
+  cdc              change data capture beside Debezium, and a large transaction to Iceberg
   soak             memory and latency during a long run
 
 Options:
@@ -53,6 +54,7 @@ In place of a scenario:
 
 Requires JDK 17 or later, Maven, and for librdkafka cc, make and OpenSSL (Debian: libssl-dev).
 `logs` also needs rsyslog with its Kafka output (Debian: rsyslog-kafka).
+`cdc` also needs PostgreSQL's server (Debian: postgresql).
 
 Example:
   cargo xtask bench defaults failover
@@ -87,6 +89,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         let client_target = target.join("bench-client");
         build_client(&client_target)?;
         setup::aiven_plugin()?;
+        setup::connector_jars()?;
+        setup::debezium_jars()?;
         harness.arg("--keld").arg(target.join("release/keld"));
         harness.arg("--client").arg(client_target.join("release/keld-bench-client"));
         harness.arg("--kafka").arg(setup::kafka_jars()?);

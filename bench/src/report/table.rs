@@ -37,22 +37,24 @@ const HEADLINE_COLUMNS: [Column; 3] = [
 ];
 
 /// A scenario's table has those of these columns whose subjects all have results.
-const COLUMNS: [Column; 19] = {
+const COLUMNS: [Column; 21] = {
     use Column::{Change, Comparison, Median, Share, Spread};
     use Subject::{
-        BaselineFsync, BaselinePipe, BaselineReplicated, Floor, FloorUnsynced, Kafka, KafkaFsync,
-        KeldFsync, KeldReplicated, Rsyslog,
+        BaselineFsync, BaselinePipe, BaselineReplicated, Debezium, Floor, FloorUnsynced, Kafka,
+        KafkaFsync, KeldFsync, KeldReplicated, Rsyslog,
     };
     [
         Spread(Kafka),
         Spread(KafkaFsync),
         Spread(Rsyslog),
+        Spread(Debezium),
         Spread(BaselinePipe),
         Spread(BaselineFsync),
         Spread(KeldFsync),
         Comparison(KeldFsync, Kafka),
         Comparison(KeldFsync, KafkaFsync),
         Comparison(KeldFsync, Rsyslog),
+        Comparison(KeldFsync, Debezium),
         Change(KeldFsync, BaselinePipe),
         Change(KeldFsync, BaselineFsync),
         Spread(BaselineReplicated),
@@ -244,6 +246,7 @@ fn version(run: &Measurement) -> Option<String> {
             format!("Baseline with version {}", number("baseline")?)
         }
         Subject::Rsyslog => format!("rsyslog {}", recorded(run, "rsyslog")),
+        Subject::Debezium => format!("Debezium {}", recorded(run, "debezium")),
         Subject::Floor | Subject::FloorUnsynced => return None,
         Subject::KeldFsync | Subject::KeldReplicated => format!("Keld {}", number("keld")?),
     })
