@@ -139,21 +139,30 @@ fn topics_equal_their_tables(flavor: Flavor, own: &[Case]) {
     test.server.sql("UPDATE emptied SET n = 8; ALTER TABLE emptied DROP old");
     test.await_equal("emptied");
 
-    test.server.sql(
-        "CREATE TABLE child (id int PRIMARY KEY, n int, FOREIGN KEY (n) REFERENCES plain (id) \
-         ON DELETE CASCADE)",
-    );
-    await_table(&test.node, ("db", "shop.child"), "current", "");
-    test.server.sql("INSERT INTO child VALUES (1, 4)");
-    test.await_equal("child");
-    test.server.sql("DELETE FROM plain");
-    match flavor {
-        // MySQL logs cascades from 9.6 on.
-        Flavor::MySql => assert_eq!(test.await_equal("child"), "cd"),
-        Flavor::MariaDb => assert_eq!(test.await_equal("child"), "c|t"),
+    check_cascades(&test);
+    check_indirect_writes(&test);
+}
+
+/// One cascade empties `child`, and leaves a row in `sibling`.
+fn check_cascades(test: &Fixture) {
+    test.server.sql("INSERT INTO plain (id) VALUES (5)");
+    for (table, rows) in [("child", "(1, 4)"), ("sibling", "(1, 4), (2, 5)")] {
+        test.server.sql(&format!(
+            "CREATE TABLE {table} (id int PRIMARY KEY, n int, \
+             FOREIGN KEY (n) REFERENCES plain (id) ON DELETE CASCADE)"
+        ));
+        await_table(&test.node, ("db", &format!("shop.{table}")), "current", "");
+        test.server.sql(&format!("INSERT INTO {table} VALUES {rows}"));
+        test.await_equal(table);
     }
 
-    check_indirect_writes(&test);
+    test.server.sql("DELETE FROM plain WHERE id = 4");
+    let expected = match test.server.flavor {
+        // MySQL logs cascades from 9.6 on.
+        Flavor::MySql => ["cd", "ccd"],
+        Flavor::MariaDb => ["c|t", "cc|r"],
+    };
+    assert_eq!(["child", "sibling"].map(|table| test.await_equal(table)), expected);
 }
 
 /// Statement-logged writes through a view and through a trigger.
