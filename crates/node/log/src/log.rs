@@ -47,6 +47,7 @@ mod truncate;
 mod truncated_records;
 mod truncated_segments;
 mod txn_index_list;
+mod unserved_bytes;
 mod unsynced_writes;
 
 pub use append::{AppendInfo, LeaderAppend};

@@ -14,7 +14,7 @@ use keld_catalog::Problem;
 use keld_diagnostics::DeletedTopic;
 use keld_env::Monotonic;
 use keld_links::{Origins, TopicHistory};
-use keld_log::{DirectoryKind, LogDirectory, LogError, TruncatedRecords};
+use keld_log::{DirectoryKind, LogDirectory, LogError, PartitionLog, TruncatedRecords};
 use keld_metadata::{ConfigResource, PartitionRegistration, TopicImage};
 use keld_replication::Partition;
 use keld_types::{
@@ -70,6 +70,8 @@ struct ReplicaProgress {
     /// Whether the replica had all listed records when its segments were rewritten.
     is_caught_up: bool,
     is_rewritten: bool,
+    /// Whether its files were found to have no bytes that the command could not search.
+    is_swept: bool,
     /// The cause of a failed rewrite, and the time of the next attempt.
     failure: Option<(String, Monotonic)>,
     remote: Option<Arc<RemoteErasure>>,
@@ -151,6 +153,9 @@ impl EraserParts {
                     };
                 }
             }
+            if outcome.is_ok() && progress.job.is_watched {
+                outcome = self.erase_unserved_bytes(&replica, progress).await;
+            }
             match outcome {
                 Ok(()) => {}
                 Err(Unfinished::Waiting(why)) => result.waiting.push(format!("{name}: {why}")),
@@ -187,6 +192,7 @@ impl EraserParts {
             epoch: known.partition_epoch,
             is_caught_up,
             is_rewritten: false,
+            is_swept: false,
             failure: None,
             remote: None,
             is_backup_replaced: false,
@@ -223,6 +229,26 @@ impl EraserParts {
         replica.withhold_below(None);
         let behind = || Unfinished::Waiting("the replica has not caught up".to_owned());
         is_caught_up.then_some(()).ok_or_else(behind)
+    }
+
+    async fn erase_unserved_bytes(
+        &self,
+        replica: &Arc<Partition>,
+        progress: &mut Progress,
+    ) -> Result<(), Unfinished> {
+        let state = progress.replicas.get_mut(&replica.id().partition);
+        let Some(state) = state.filter(|it| !it.is_swept) else { return Ok(()) };
+
+        let replica = Arc::clone(replica);
+        let sweep = move || replica.with_log(PartitionLog::erase_unserved_bytes);
+        let copies = match self.node_context.env.block("erase", sweep).await.flatten() {
+            Some(Ok(copies)) => copies,
+            Some(Err(error)) => vec![error.to_string()],
+            None => vec![LocalErasureError::Offline.to_string()],
+        };
+        state.is_swept = copies.is_empty();
+        // A repair may be running.
+        copies.into_iter().next().map_or(Ok(()), |copy| Err(Unfinished::Waiting(copy)))
     }
 
     /// Erases a leader's remote segments and backup copies. Its own segments must be rewritten,
@@ -327,6 +353,7 @@ impl EraserParts {
                 progress.is_journal_erased = is_journal_erased;
                 result.waiting.extend(found.waiting);
                 result.blocked.extend(found.blocked);
+                result.unsearched.extend(found.unsearched);
             }
             None => result.waiting.push("the broker is stopping".to_owned()),
         }
@@ -416,23 +443,25 @@ impl LeftoverSearch {
         copies
     }
 
-    /// Finds the replicas that left this broker before the topic got its name.
+    /// Finds the replicas that left this broker before the topic got its name, and those whose
+    /// directory has a shortened name.
     fn search_earlier_names(
         &self,
         directory: &LogDirectory,
         found: &mut PassResult,
     ) -> Result<(), LogError> {
         let mut history = self.history();
+        let image = self.node_context.image();
 
         for copy in directory.partitions()? {
-            if !matches!(copy.kind, DirectoryKind::Stray | DirectoryKind::Delete)
-                || copy.partition.topic.as_str() == self.topic
-            {
+            let name = &copy.partition.topic;
+            let is_live = copy.kind == DirectoryKind::Current && image.topic(name).is_some();
+            if is_live || name.as_str() == self.topic {
                 continue;
             }
             let Ok(Some(id)) = directory.topic_id(&copy) else { continue };
             history.add_id(id);
-            if !history.earlier_ids(self.id).contains(&id) {
+            if id != self.id && !history.earlier_ids(self.id).contains(&id) {
                 continue;
             }
 
@@ -473,7 +502,9 @@ impl LeftoverSearch {
                     found.waiting.push(format!("the copy {path} is not removed yet"));
                 }
                 Some("stray") => found.blocked.push(format!("{path} is a stray copy; remove it")),
-                Some(_) | None => {}
+                // Not Keld's, such as `orders-0.bak`. Another topic's name would end in `-PARTITION`.
+                None => found.unsearched.push(format!("{path}, which may be a copy of a replica")),
+                Some(_) => {}
             }
         }
         Ok(())

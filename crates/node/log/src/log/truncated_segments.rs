@@ -118,7 +118,7 @@ impl PartitionLog {
         Ok(true)
     }
 
-    fn file_length(&self, path: &Path) -> Result<Option<u64>, LogError> {
+    pub(super) fn file_length(&self, path: &Path) -> Result<Option<u64>, LogError> {
         match self.shared.disk.stat(path) {
             Ok(found) => Ok(found.map(|(_, length)| length)),
             Err(error) => Err(self.shared.failure("stat", path, error)),
@@ -185,7 +185,7 @@ impl PartitionLog {
 
     /// Scans the byte range `bytes` of `file`, and rebuilds the in-memory state of the segment at
     /// `base` from the complete batches found there. Also returns the offset after those batches.
-    fn scan_complete_batches(
+    pub(super) fn scan_complete_batches(
         &self,
         base: Offset,
         file: &dyn File,

@@ -244,6 +244,49 @@ fn a_shortened_segment_serves_its_complete_batches_and_is_reported() {
 }
 
 #[test]
+fn an_erasure_removes_the_incomplete_batch_of_a_shortened_segment() {
+    for (start, is_read) in STARTS.into_iter().flat_map(|start| [(start, false), (start, true)]) {
+        let (disk, bases) = stopped(start);
+        let (_directory, mut log) = open(&disk);
+        let path = segment(bases[1]);
+        truncate(&disk, bases[1], disk.content(&path).unwrap().len() as u64 - 1);
+        let mut expected = values_from(0);
+        let (_, torn) = expected.remove(bases[2] as usize - 1);
+        let has_torn =
+            |disk: &SimDisk| disk.content(&path).unwrap().windows(torn.len()).any(|it| it == torn);
+        if is_read {
+            log.read(offset(bases[2] - 1), &everything(&log)).unwrap();
+        }
+        assert!(has_torn(&disk));
+
+        assert!(log.erase_unserved_bytes().unwrap().is_empty());
+        assert!(!has_torn(&disk.crashed(Crash::PowerLossAll)), "{start:?}, {is_read}");
+        assert_eq!(consume(&mut log), expected, "{start:?}, {is_read}");
+    }
+}
+
+#[test]
+fn an_erasure_names_and_keeps_the_complete_batches_that_are_not_served() {
+    let (disk, bases) = stopped(Start::Manifest);
+    let (_directory, mut log) = open(&disk);
+    let saved = [1, 2].map(|it| segment(bases[it])).map(|it| (disk.content(&it).unwrap(), it));
+    truncate(&disk, bases[1], saved[0].0.len() as u64 - 1);
+    disk.remove_file(&saved[1].1).unwrap();
+    check_files(&mut log);
+    for (content, path) in &saved {
+        disk.replace_file(path, content).unwrap();
+    }
+    let scrub = log.start_scrub(offset(bases[3])).unwrap();
+    log.note_unreadable(&scrub, &std::io::Error::other("bad sector"));
+
+    let copies = log.erase_unserved_bytes().unwrap();
+    assert_eq!(copies.len(), 3, "{copies:?}");
+    for (content, path) in &saved {
+        assert_eq!(disk.content(path).unwrap(), *content);
+    }
+}
+
+#[test]
 fn records_that_were_appended_to_an_emptied_segment_are_served() {
     let config = LogConfig { segment_bytes: 1 << 20, ..config() };
     let (disk, mut directory, mut log) = fresh(&config);

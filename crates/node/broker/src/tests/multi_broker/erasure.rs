@@ -197,6 +197,30 @@ fn an_old_copy_of_one_partition_directory_loses_only_the_erased_records() {
     assert!(!holds(cluster.disk(3), Path::new("/data"), "personal"));
 }
 
+#[test]
+fn a_broker_names_the_copies_that_it_does_not_serve() {
+    let mut cluster = Cluster::new(3);
+    cluster.create(1, &[&[3]]);
+    write(&cluster, "personal", Some("value"));
+    let disk = cluster.disk(3);
+    let data = Path::new("/data");
+    let id = cluster.node(3).node_context.image().topic(&TopicName::new("t")).unwrap().id;
+    let copies = ["t-0.bak", "shortened-0.0a-stray", "earlier-0", "t-0/00000000000000000099.log"];
+    for dir in copies[..3].iter().map(|name| data.join(name)) {
+        disk.create_dir_all(&dir).unwrap();
+        let metadata = format!("version: 0\ntopic_id: {id}");
+        disk.replace_file(&dir.join("partition.metadata"), metadata.as_bytes()).unwrap();
+    }
+    disk.replace_file(&data.join(copies[3]), b"personal").unwrap();
+
+    record_list(&cluster, "none".to_owned());
+    cluster.wait("every copy is named", |cluster| {
+        let eraser = &cluster.node(3).dispatch.apis.admin.eraser;
+        let status = format!("{:?}", eraser.query(&TopicName::new("t"), ErasureQuery::Confirm));
+        copies.iter().all(|name| status.contains(name))
+    });
+}
+
 fn await_reads_without_erased(cluster: &Cluster) {
     cluster.wait("broker 3 serves consumers", |cluster| {
         if !cluster.active().contains(&3) {
