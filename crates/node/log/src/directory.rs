@@ -315,7 +315,20 @@ impl LogDirectory {
         if open.kind == DirectoryKind::Current
             && let Some(entry) = locked(&self.manifest).remove(&setup.partition)
         {
-            return PartitionLog::from_manifest(&self.shared, path, setup, entry);
+            let log =
+                PartitionLog::from_manifest(&self.shared, path.clone(), setup.clone(), entry)?;
+            if !log.has_files_from_before_compaction() {
+                return Ok(log);
+            }
+            tracing::warn!(path = %path.display(), "segment files were replaced; loading them");
+            // Otherwise a tombstone could expire while the key's old value is back. An offset above
+            // the log start still shows that the log has been compacted.
+            self.shared.cleaned.lower(&setup.partition, log.log_start_offset().next());
+            match self.shared.write_cleaned() {
+                // The next compaction writes it.
+                Ok(()) | Err(LogError::NoSpace { .. }) => {}
+                Err(error) => return Err(error),
+            }
         }
         PartitionLog::open(&self.shared, path, setup)
     }

@@ -1,11 +1,11 @@
-//! Saves a cleanly closed log to the manifest, and restores it without reading the partition
-//! directory.
+//! Saves a cleanly closed log to the manifest, and restores it without reading the partition's
+//! files.
 
 use super::{LogSetup, PartitionLog};
 use crate::directory_state::DirectoryState;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
-use crate::file_names::SegmentFile;
+use crate::file_names::{FileMark, SegmentFile};
 use crate::index::Index;
 use crate::producers::Producers;
 use crate::segment::{MaxTimestamp, Segment};
@@ -108,6 +108,21 @@ impl PartitionLog {
         log.origin.is_manifest = true;
         log.origin.is_unchanged = true;
         Ok(log)
+    }
+
+    /// Whether a compacted log has more or longer segment files than the manifest lists, as an older
+    /// copy of its directory does. Reads would take their records for the gaps of compaction.
+    /// Missing, shorter and inaccessible files are found when they are used.
+    pub(crate) fn has_files_from_before_compaction(&self) -> bool {
+        let is_longer = |(base, kind, mark): (Offset, SegmentFile, FileMark)| {
+            (kind, mark) == (SegmentFile::Log, FileMark::None)
+                && self
+                    .file_length(&kind.path(&self.dir, base))
+                    .is_ok_and(|length| length > Some(self.segment_size(base)))
+        };
+        self.segments.len() > 1
+            && self.may_have_gaps()
+            && self.list_files().is_ok_and(|files| files.into_iter().any(is_longer))
     }
 
     fn segment_of(&self, known: &SegmentEntry, now_ms: i64) -> Segment {

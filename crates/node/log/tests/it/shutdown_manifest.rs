@@ -1,6 +1,7 @@
 //! Tests that the manifest lets startup skip the partition directories, and of when it is not
 //! trusted.
 
+use crate::compacting::{Op, World, Writer, compact_all, consume};
 use crate::support::*;
 use keld_env::sim::{Crash, DiskFault, FaultEffect, SimDisk};
 use keld_env::{Disk, OpenMode};
@@ -175,6 +176,38 @@ fn a_deleted_partition_directory_opens_empty_despite_the_manifest() {
     assert_eq!(log.log_end_offset(), offset(0));
     append(&mut log, &[b"a"]);
     assert_eq!(read_values(&mut log).unwrap().len(), 1);
+}
+
+#[test]
+fn a_copy_of_the_directory_from_before_a_compaction_is_read_whole_and_compacted_again() {
+    let mut world = World::new();
+    for key in [1, 1, 2, 3] {
+        world.run(&Op::Batch { producer: Writer::Plain, records: vec![(key, true)], codec: 0 });
+        world.run(&Op::Roll);
+    }
+    let World { disk, directory, mut log, config, .. } = world;
+    log.flush(NOW).unwrap();
+    let copy = disk.crashed(Crash::Killed);
+    compact_all(&mut log, NOW).unwrap();
+    log.removal().remove_all().unwrap();
+    let dir = log.dir().to_owned();
+    stop(&directory, vec![log]);
+    drop(directory);
+    assert!(disk.stat(&Path::new(DIR).join(".keld-manifest")).unwrap().is_some());
+
+    disk.remove_dir_all(&dir).unwrap();
+    disk.create_dir_all(&dir).unwrap();
+    for entry in copy.list(&dir).unwrap() {
+        let path = dir.join(entry.name);
+        disk.replace_file(&path, &copy.content(&path).unwrap()).unwrap();
+    }
+
+    let directory = open_directory(&disk);
+    let mut log = open_log(&directory, &config).unwrap();
+    assert_eq!(consume(&mut log, offset(0), 1 << 20).len(), 4);
+    assert_eq!(log.trouble(), None);
+    compact_all(&mut log, NOW).unwrap();
+    assert_eq!(consume(&mut log, offset(0), 1 << 20).len(), 3);
 }
 
 #[test]
