@@ -13,8 +13,8 @@ use crate::topics::deleted::KeptTopic;
 const DELETED_NAMES_MAX: usize = 10;
 
 /// The copies that this cluster cannot see, and so are always named.
-const INVISIBLE: &str =
-    "any mirror, copied topic, saved file or disk snapshot that this cluster cannot see";
+const INVISIBLE: &str = "any mirror, copied topic, saved file or disk snapshot that this cluster \
+    cannot see, including the copies and promoted mirrors that release 0.4 or earlier created";
 
 /// The note for a topic that does not start at offset 0.
 pub(super) const TRIMMED_RECORDS: &str = "records that retention or a trim has deleted cannot be \
