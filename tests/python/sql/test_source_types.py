@@ -1,14 +1,23 @@
 """Values whose type their JSON does not show."""
 
+import json
 import unittest
+import zlib
 
-from support import Server, create, error, flush, output, rows, send, warnings
+from support import Server, create, error, eventually, flush, output, rows, send, warnings
 
 UNCHANGED = "__debezium_unavailable_value"
 
 
 def event(row: dict[str, object], version: str = "keld-1") -> dict[str, object]:
     return {"before": None, "after": row, "source": {"version": version}, "op": "u"}
+
+
+def send_typed(topic: str, value: object, types: object, key: str = "1") -> None:
+    """Sends a record as a pipe with `logical.types=true` does."""
+    data = json.dumps(value).encode()
+    send(topic, data, key, headers={"__keld.types": f"{zlib.crc32(data):08x}{json.dumps(types)}"})
+    flush()
 
 
 class SourceTypes(unittest.TestCase):
@@ -108,6 +117,60 @@ class SourceTypes(unittest.TestCase):
         schema = {"type": "struct", "fields": [{"field": "lines", "type": "array", "items": inner["schema"]}]}
         create("nested", [{"schema": schema, "payload": {"lines": [inner["payload"]]}}])
         self.assertEqual(rows("select lines from nested"), [([{"total": 125.94, "at": second}],)])
+
+    def test_the_decimals_of_any_connect_map_are_numbers(self):
+        decimal = {"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}}
+        number, text = {"type": "int32"}, {"type": "string"}
+        maps = {
+            "by_id": (number, decimal, [[7, "MTI="], [8, None]]),
+            "by_price": (decimal, text, [["MTI=", "MTI="]]),
+            "lines": (number, {"type": "struct", "fields": [{"field": "n", **decimal}]}, [[7, {"n": "MTI="}]]),
+            "few": (text, decimal, {"a": "MTI="}),
+            "many": (text, decimal, {f"k{it}": "MTI=" for it in range(101)}),
+        }
+        fields = [{"field": name, "type": "map", "keys": it[0], "values": it[1]} for name, it in maps.items()]
+        payload = {name: it[2] for name, it in maps.items()}
+        create("maps", [{"schema": {"type": "struct", "fields": fields}, "payload": payload}])
+        self.assertEqual(
+            rows("select by_id, by_price, lines[1][2], few, many->>'k9' from maps"),
+            [([[7, 125.94], [8, None]], [["125.94", "MTI="]], '{"n": 125.94}', {"a": 125.94}, "125.94")],
+        )
+        # The views of earlier releases have such a table.
+        self.assertEqual(rows("set source_types = off; select few from maps"), [({"a": "MTI="},)])
+
+    def test_each_record_is_read_with_its_own_types_header(self):
+        create("piped")
+        types = {"total": "decimal 2", "at": "utc-us", "raw": "bytes", "days": ["array", {}, "date"]}
+        send_typed("piped", {"total": "12", "at": 1_000_000, "raw": "\xff", "days": [1]}, types)
+        send_typed("piped", {"total": 0.1, "at": {"seconds": 90}}, {"total": "digits 3", "at": "timestamp"})
+        expected = [
+            ("125.940", "1970-01-01T00:00:01Z", "ff", ["1970-01-02"]),
+            ("0.100", "1970-01-01T00:01:30Z", None, None),
+        ]
+        report = "select total::text, at, encode(raw, 'hex'), days from {} order by at".format
+        self.assertEqual(rows(report("piped")), expected)
+
+        server = Server()
+        self.addCleanup(server.close)
+        connection = self.enterContext(server.connect())
+        for kind, view in ("stream", "piped_copy"), ("materialized view", "piped_rows"):
+            connection.execute(f"create {kind} {view} as select * from piped where total > 0; wait for {view}")
+            self.assertEqual(rows(report(view)), expected)
+        minutes = "select window_start, sum(total) as total from tumble(piped, at, interval '1 minute') group by 1"
+        connection.execute(f"create stream piped_minutes with (time = 'at', grace = '0 seconds') as {minutes}")
+        found = eventually("a window", lambda: connection.execute("select total::text from piped_minutes").fetchone())
+        self.assertEqual(found, ("125.940",))
+
+        # A header that was copied from another value does not apply.
+        send("piped", {"at": 5}, headers={"__keld.types": f"00000000{json.dumps(types)}"})
+        flush()
+        self.assertIn("column at of topic piped is read as text", warnings("select at from piped"))
+
+    def test_an_event_keeps_its_types_header_when_an_unchanged_value_is_filled(self):
+        create("piped_events")
+        for body in "long", UNCHANGED:
+            send_typed("piped_events", event({"at": 1_000_000, "body": body}), {"after": {"at": "local-us"}})
+        self.assertEqual(rows("select * from latest(piped_events)"), [("1970-01-01T00:00:01Z", "long")])
 
     def test_an_unchanged_large_value_is_taken_from_the_previous_row(self):
         create("documents")

@@ -123,6 +123,17 @@ impl Topology {
         topic: &str,
         extract: impl Fn(&K, &V) -> Option<i64> + Send + Sync + 'static,
     ) {
+        self.extract_timestamps_with_headers::<K, V>(topic, move |key, value, _| {
+            extract(key, value)
+        });
+    }
+
+    /// Like [`Self::extract_timestamps`], and `extract` also gets the record's headers.
+    pub fn extract_timestamps_with_headers<K: Field, V: Field>(
+        &self,
+        topic: &str,
+        extract: impl Fn(&K, &V, &[Header]) -> Option<i64> + Send + Sync + 'static,
+    ) {
         let extract = move |key: Option<&[u8]>,
                             value: Option<&[u8]>,
                             headers: &[Header]|
@@ -131,7 +142,7 @@ impl Topology {
             let key = key.map_err(|bad| bad.within("cannot deserialize the key"))?;
             let value = schema_headers::read_value::<V>(value, headers);
             let value = value.map_err(|bad| bad.within("cannot deserialize the value"))?;
-            match catch_panic(|| extract(&key, &value))? {
+            match catch_panic(|| extract(&key, &value, headers))? {
                 Some(time) if time < 0 => {
                     Err(Failure::Record(format!("the extracted timestamp {time} is negative")))
                 }

@@ -21,6 +21,7 @@ pub(crate) mod envelope;
 mod json_columns;
 pub(crate) mod logical_types;
 mod object_shape;
+pub(crate) mod record_types;
 mod registry;
 pub(crate) mod source_table;
 mod value_text;
@@ -29,6 +30,7 @@ use envelope::JsonText;
 pub use envelope::{fill_unchanged, has_literal_placeholder, has_unchanged};
 pub use json_columns::JsonColumns;
 use logical_types::FieldConverter;
+use record_types::{Conversion, RecordTypes};
 pub(crate) use registry::RecordPart;
 pub use registry::SchemaCache;
 use registry::WireValue;
@@ -45,6 +47,8 @@ pub struct RecordDecoder {
     schema: SchemaRef,
     /// `None` if no field of the value is selected.
     fields: Option<JsonColumns>,
+    selected: Vec<Column>,
+    record_types: RecordTypes,
     /// `None` if no selected field has to be converted.
     converter: Option<FieldConverter>,
     /// The version of the source's column types from which another table converts the fields.
@@ -109,6 +113,8 @@ impl RecordDecoder {
             schemas: Arc::clone(schemas),
             schema: Arc::new(table.schema().project(projection)?),
             fields: Some(fields).filter(|_| !selected.is_empty()),
+            selected,
+            record_types: RecordTypes::default(),
             converter: converts.then(FieldConverter::default),
             newer,
             is_newer: false,
@@ -127,7 +133,7 @@ impl RecordDecoder {
             || (is_keyed && self.table.has_connect_envelope);
         self.is_newer = self.newer.as_ref().is_some_and(|it| types_version(record) >= it.0);
         let has_row = match RecordPart::value(record) {
-            Some(value) if needs_value => self.push_value(value)?,
+            Some(value) if needs_value => self.push_value(value, &record.headers)?,
             value => value.is_some(),
         };
         if !has_row {
@@ -216,9 +222,9 @@ impl RecordDecoder {
     }
 
     /// Appends the fields of a value. Returns `false`, and appends nothing, if it has no row.
-    fn push_value(&mut self, value: RecordPart<'_>) -> Result<bool, String> {
+    fn push_value(&mut self, value: RecordPart<'_>, headers: &[Header]) -> Result<bool, String> {
         let Some(wire) = self.wire_value(value)? else {
-            return self.push_json(without_byte_order_mark(value.data));
+            return self.push_json(without_byte_order_mark(value.data), headers);
         };
 
         let is_binary = !matches!(*wire.schema, Schema::Json(_));
@@ -230,12 +236,12 @@ impl RecordDecoder {
         let wanted =
             |name: &str| is_wrapped || self.fields.as_ref().is_some_and(|it| it.wants(name));
         let Some(typed) = wire.decode(reader.as_deref(), &wanted)? else {
-            return self.push_json(wire.payload);
+            return self.push_json(wire.payload, &[]);
         };
 
         // Such a table was made for JSON records, and its conversions apply to JSON.
         if self.table.has_connect_envelope || !self.table.encodings.is_empty() {
-            return self.push_json(&json_text(&typed));
+            return self.push_json(&json_text(&typed), &[]);
         }
         self.push_typed(&typed)
     }
@@ -258,14 +264,21 @@ impl RecordDecoder {
         Ok(row.is_some())
     }
 
-    fn push_json(&mut self, value: &[u8]) -> Result<bool, String> {
-        let payload = self.table.has_connect_envelope.then(|| envelope::connect_payload(value));
-        let mut row = Some(payload.flatten().unwrap_or(value)).filter(|json| *json != b"null");
+    fn push_json(&mut self, value: &[u8], headers: &[Header]) -> Result<bool, String> {
+        let parts = self.table.has_connect_envelope.then(|| envelope::connect_parts(value));
+        let (schema, payload) = parts.flatten().unzip();
+        let mut row = Some(payload.unwrap_or(value)).filter(|json| *json != b"null");
         if let Some(event) = row.filter(|_| self.table.is_debezium) {
             row = envelope::debezium_row(JsonText(event))?.map(|row| row.0);
         }
 
         if let (Some(fields), Some(row)) = (&mut self.fields, row) {
+            // The record's own types come first. The table's encodings leave their results alone.
+            let types = self.record_types.of(value, headers, schema);
+            let types = if self.table.is_debezium { types.field("after") } else { types };
+            let typed = Conversion::of(&self.table).fields(row, types, &self.selected);
+            let row = typed.as_deref().unwrap_or(row);
+
             let newer = self.newer.as_ref().filter(|_| self.is_newer);
             let table = newer.map_or(&*self.table, |(_, table)| table);
             let converted = self.converter.as_mut().and_then(|it| it.convert(table, value, row));

@@ -22,6 +22,7 @@ pub async fn with_current_format(context: &StatementContext, old: &TableSpec) ->
     Ok(TableSpec {
         is_debezium: old.is_debezium || now.is_debezium,
         has_connect_envelope: now.has_connect_envelope,
+        has_record_types: now.has_record_types,
         encodings: now.encodings,
         source_columns: now.source_columns,
         is_unsampled: now.is_unsampled,

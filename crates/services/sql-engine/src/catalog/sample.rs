@@ -1,12 +1,14 @@
 //! Finds a topic's format and column types from its oldest and newest records.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::try_join_all;
 use keld_record::Record;
-use keld_schemas::{Schema, SchemaId};
+use keld_schemas::{Schema, SchemaId, TypeTree};
 
 use crate::change_events::{is_replaced, snapshot_mark};
+use crate::decode::record_types::RecordTypes;
 use crate::decode::{RecordPart, envelope, without_byte_order_mark};
 use crate::scan::RangeReader;
 use crate::table::TableSpec;
@@ -63,7 +65,10 @@ pub(super) async fn infer(
     let (mut described, mut seen) = (Vec::new(), BTreeSet::new());
     let (mut plain, mut beside_schema) = (Inference::default(), Inference::default());
     let (mut objects, mut others) = (0, 0);
-    for value in values() {
+    let mut record_types = RecordTypes::default();
+    let wants_types = context.wants_source_types.load(Ordering::Relaxed);
+    for record in &records {
+        let Some(value) = RecordPart::value(record) else { continue };
         if let Ok(wire) = schemas.split(value) {
             if matches!(*wire.schema, Schema::Json(_)) {
                 beside_schema.add_json(wire.payload);
@@ -74,9 +79,16 @@ pub(super) async fn infer(
             continue;
         }
         let json = without_byte_order_mark(value.data);
-        let payload = envelope::connect_payload(json);
+        let (schema, payload) = envelope::connect_parts(json).unzip();
         table.has_connect_envelope |= payload.is_some();
-        *(if plain.add_json(payload.unwrap_or(json)) { &mut objects } else { &mut others }) += 1;
+        let types = if wants_types {
+            record_types.of(json, &record.headers, schema)
+        } else {
+            &TypeTree::Unknown
+        };
+        table.has_record_types |= !types.is_uniform();
+        let is_object = plain.add_typed(payload.unwrap_or(json), types);
+        *(if is_object { &mut objects } else { &mut others }) += 1;
     }
 
     // The latest version comes first, and gives the order of the columns.

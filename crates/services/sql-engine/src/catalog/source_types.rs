@@ -1,7 +1,8 @@
 //! Gives columns the types that they have at their source, where their values do not show them.
 //!
 //! The types come from Kafka Connect's schema in each record, from the `connect.name` of Avro types,
-//! or from the list of columns that a `postgres` pipe stores beside its position.
+//! or from the list of columns that a `postgres` pipe stores beside its position. The sample
+//! has already applied the header `__keld.types`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,14 +10,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use keld_record::Record;
-use keld_schemas::Schema;
 use keld_schemas::change_event::is_keld_source;
+use keld_schemas::{Leaf, Schema, TypeTree};
 use keld_transport::timer;
 
 use crate::decode::logical_types::{avro_types, connect_types};
+use crate::decode::record_types::RecordTypes;
 use crate::decode::source_table::{SourceTable, SourceType};
 use crate::decode::{RecordDecoder, envelope};
 use crate::table::TableSpec;
+use crate::types::from_json::leaf_type;
 use crate::types::{ColumnType, PATH_SEPARATOR, set_type_at, type_at};
 use crate::{ErrorKind, Result, Semantics, StatementContext, definitions};
 
@@ -40,6 +43,79 @@ pub(super) async fn apply(
         return Ok(());
     }
 
+    apply_schema(context, table, sample).await?;
+    if table.has_record_types {
+        context.has_source_types.store(true, Ordering::Relaxed);
+        warn_of_texts(context, table, sample);
+    }
+    Ok(())
+}
+
+/// Warns of each column that cannot have the type that headers give it.
+fn warn_of_texts(context: &StatementContext, table: &TableSpec, sample: &[Record]) {
+    let row = ColumnType::Struct(table.columns.clone());
+    let mut reader = RecordTypes::default();
+    let mut texts = BTreeSet::new();
+    for record in sample {
+        let types = reader.of(record.value.as_deref().unwrap_or_default(), &record.headers, None);
+        let types = if table.is_debezium { types.field("after") } else { types };
+        visit_leaves(types, &row, &[], &mut |path, leaf, column_type| {
+            if *column_type == ColumnType::Text && leaf_type(leaf).is_some() {
+                texts.insert(path.join("."));
+            }
+        });
+    }
+
+    for name in texts.iter().filter(|_| !table.is_declared) {
+        context.progress().notice(format!(
+            "column {name} of topic {} is read as text, because its values have no common type: \
+             declare one with CREATE TABLE",
+            table.topic
+        ));
+    }
+}
+
+/// Visits the leaves of `types` that have a column. The depth of `column_type` bounds the recursion.
+fn visit_leaves(
+    types: &TypeTree,
+    column_type: &ColumnType,
+    path: &[&str],
+    visit: &mut impl FnMut(&[&str], Leaf, &ColumnType),
+) {
+    match (types, column_type) {
+        (TypeTree::Leaf(leaf), _) => visit(path, *leaf, column_type),
+        (TypeTree::Object(_), ColumnType::Struct(fields)) => {
+            for field in fields {
+                let path = [path, &[field.name.as_str()]].concat();
+                visit_leaves(types.field(&field.name), &field.column_type, &path, visit);
+            }
+        }
+        (TypeTree::Array(items), ColumnType::List(item)) => {
+            for types in items.listed.values().chain([&items.others]) {
+                visit_leaves(types, item, path, visit);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Whether a source's column of the type `stored` can still have it, if headers show it as `shown`.
+/// A transform may have replaced its values.
+fn agrees_with_headers(stored: &ColumnType, shown: &ColumnType) -> bool {
+    match (stored, shown) {
+        (_, ColumnType::Text)
+        | (ColumnType::Double, ColumnType::BigInt)
+        | (ColumnType::Text, ColumnType::Date | ColumnType::Timestamp) => true,
+        (ColumnType::Decimal(_, stored), ColumnType::Decimal(_, shown)) => stored == shown,
+        _ => stored == shown,
+    }
+}
+
+async fn apply_schema(
+    context: &StatementContext,
+    table: &mut TableSpec,
+    sample: &[Record],
+) -> Result<()> {
     let reader = table.reader_schema.and_then(|id| context.schemas().get(id));
     let types = match reader.as_deref() {
         _ if table.has_connect_envelope => of_connect_schemas(table, sample),
@@ -47,8 +123,12 @@ pub(super) async fn apply(
         _ if is_from_pipe(sample) => of_pipe(context, table).await?,
         _ => return Ok(()),
     };
+    let has_headers = table.has_record_types && !table.has_connect_envelope;
     let changes = types.iter().filter(|(path, wanted)| {
-        type_at(&table.columns, path).is_some_and(|it| *it != wanted.0 || wanted.1.is_some())
+        type_at(&table.columns, path).is_some_and(|it| {
+            (*it != wanted.0 || wanted.1.is_some())
+                && (!has_headers || agrees_with_headers(&wanted.0, it))
+        })
     });
     let changes: Vec<(&String, &SourceType)> = changes.collect();
 
@@ -233,9 +313,13 @@ async fn of_pipe(context: &StatementContext, table: &mut TableSpec) -> Result<So
     };
 
     if table.is_debezium && !table.is_declared {
+        let effect = if table.has_record_types {
+            "enums, intervals and numeric columns without a scale are read as text"
+        } else {
+            "numeric columns are read as text, and dates and timestamps as numbers"
+        };
         context.progress().notice(format!(
-            "the source types of topic {} are unknown, because {cause}: numeric columns are read \
-             as text, and dates and timestamps as numbers",
+            "the source types of topic {} are unknown, because {cause}: {effect}",
             table.topic
         ));
     }

@@ -56,7 +56,12 @@ pub(crate) fn fields<'j, const N: usize>(
 
 /// The payload of `{"schema": {"type": …}, "payload": …}`, which Connect's JSON converter writes.
 pub(crate) fn connect_payload(json: &[u8]) -> Option<&[u8]> {
-    wrapper_parts(JsonText(json)).map(|(_, payload)| payload.0)
+    connect_parts(json).map(|(_, payload)| payload)
+}
+
+/// The schema and the payload of that envelope.
+pub(crate) fn connect_parts(json: &[u8]) -> Option<(&[u8], &[u8])> {
+    wrapper_parts(JsonText(json)).map(|(schema, payload)| (schema.0, payload.0))
 }
 
 /// The columns of the source table, if `columns` are those of a Debezium change event.
@@ -106,10 +111,10 @@ pub(super) fn replace_fields<'j>(
     (copied > 0).then(|| [&replaced[..], &json[copied..]].concat())
 }
 
-/// Like [`replace_fields`], for the items of the array `json`.
+/// Like [`replace_fields`], for the items of the array `json` and their indexes.
 pub(super) fn replace_items(
     json: &[u8],
-    replace: impl Fn(&[u8]) -> Option<Vec<u8>>,
+    replace: impl Fn(usize, &[u8]) -> Option<Vec<u8>>,
 ) -> Option<Vec<u8>> {
     let mut parser = Jiter::new(json).with_allow_inf_nan();
     let mut items = Vec::new();
@@ -119,7 +124,7 @@ pub(super) fn replace_items(
         let start = parser.current_index();
         parser.known_skip(peek).ok()?;
         let item = &json[start..parser.current_index()];
-        items.push(replace(item).unwrap_or_else(|| item.to_vec()));
+        items.push(replace(items.len(), item).unwrap_or_else(|| item.to_vec()));
         next = parser.array_step().ok()?;
     }
     Some([&b"["[..], &items.join(&b',')[..], &b"]"[..]].concat())

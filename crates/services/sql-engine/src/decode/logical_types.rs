@@ -8,6 +8,7 @@ use keld_schemas::{LogicalType, TimeUnit};
 use serde_json::Value;
 
 use super::envelope;
+use super::record_types::Conversion;
 use super::source_table::SourceType;
 use super::value_text::{decimal, timestamp};
 use crate::table::{FieldEncoding, TableSpec};
@@ -75,7 +76,7 @@ impl FieldConverter {
             return None;
         }
         if json.starts_with(b"[") {
-            return envelope::replace_items(json, |item| self.convert_value(table, path, item));
+            return envelope::replace_items(json, |_, item| self.convert_value(table, path, item));
         }
         let Some(stored) = stored else {
             return self.convert_fields(table, &format!("{path}{PATH_SEPARATOR}"), json);
@@ -87,16 +88,9 @@ impl FieldConverter {
     }
 }
 
-/// Returns a value that the column at `path` rejects, if it would round the decimal `json`. Only a
-/// declaration asks for rounding.
 fn refuse_rounding(table: &TableSpec, path: &str, json: &[u8]) -> Option<Vec<u8>> {
-    let ColumnType::Decimal(_, scale) = *type_at(&table.columns, path)? else { return None };
-    let text = std::str::from_utf8(json).ok()?.trim_matches('"');
-    let (_, fraction) = text.split_once('.')?;
-
-    let is_rounded = fraction.trim_end_matches('0').len() > usize::from(scale.unsigned_abs());
-    (is_rounded && !table.is_declared)
-        .then(|| Value::from(format!("{text} (too many digits)")).to_string().into_bytes())
+    Conversion::of(table)
+        .refuse_rounding(std::str::from_utf8(json).ok()?, type_at(&table.columns, path)?)
 }
 
 fn convert(encoding: FieldEncoding, json: &[u8]) -> Option<Vec<u8>> {
@@ -119,35 +113,25 @@ fn convert(encoding: FieldEncoding, json: &[u8]) -> Option<Vec<u8>> {
 pub(crate) fn connect_types(schema: &[u8], table: &TableSpec) -> BTreeMap<String, SourceType> {
     let schema: Value = serde_json::from_slice(schema).unwrap_or_default();
     let row = if table.is_debezium { row_schema(&schema) } else { Some(&schema) };
-    row.into_iter().flat_map(|row| field_types(row, "", table)).collect()
+    row.into_iter().flat_map(|row| field_types(row, "")).collect()
 }
 
 /// The types in the fields of a Connect struct, whose paths start with `prefix`.
-fn field_types(schema: &Value, prefix: &str, table: &TableSpec) -> Vec<(String, SourceType)> {
+fn field_types(schema: &Value, prefix: &str) -> Vec<(String, SourceType)> {
     let fields = schema["fields"].as_array().into_iter().flatten();
     let path = |field: &Value| format!("{prefix}{}", field["field"].as_str().unwrap_or_default());
-    fields.flat_map(|field| value_types(field, path(field), table)).collect()
+    fields.flat_map(|field| value_types(field, path(field))).collect()
 }
 
 /// The JSON parser's depth limit bounds the recursion.
-fn value_types(schema: &Value, path: String, table: &TableSpec) -> Vec<(String, SourceType)> {
+fn value_types(schema: &Value, path: String) -> Vec<(String, SourceType)> {
     if schema["items"].is_object() {
-        return value_types(&schema["items"], path, table);
+        return value_types(&schema["items"], path);
     }
     if let Some(logical) = LogicalType::of_connect(schema) {
         return source_type(logical).map(|it| (path, it)).into_iter().collect();
     }
-
-    let prefix = format!("{path}{PATH_SEPARATOR}");
-    match type_at(&table.columns, &path) {
-        // A map is a struct of its sampled keys. Its times stay counts, as in release 0.4.
-        Some(ColumnType::Struct(keys)) if schema["type"] == "map" => keys
-            .iter()
-            .flat_map(|key| value_types(&schema["values"], format!("{prefix}{}", key.name), table))
-            .filter(|(_, (of, _))| matches!(of, ColumnType::Decimal(..)))
-            .collect(),
-        _ => field_types(schema, &prefix, table),
-    }
+    field_types(schema, &format!("{path}{PATH_SEPARATOR}"))
 }
 
 /// Like [`connect_types`], for the types that only `connect.name` gives in an Avro schema. Their

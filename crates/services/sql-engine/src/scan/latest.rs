@@ -12,6 +12,7 @@ use super::range_reader::size;
 use super::{Scan, TrackedReader};
 use crate::change_events::{is_replaced, is_truncation, lsn, snapshot_mark};
 use crate::decode::RecordDecoder;
+use crate::decode::record_types::replace_value;
 use crate::table::NO_KEY;
 use crate::{OffsetRange, Result, lost_rows};
 
@@ -70,7 +71,7 @@ pub(super) async fn newest_records(
                         && let Some(filled) =
                             scan.context.schemas().fill_unchanged(&record, previous)
                     {
-                        kept.value = Some(filled.into());
+                        replace_value(&mut kept, filled);
                     }
                     added += size(&kept) + ENTRY_BYTES;
                     let replaced = newest.insert(key.into_owned(), kept);

@@ -3,12 +3,14 @@
 use std::collections::HashMap;
 
 use jiter::{Jiter, JiterResult, Peek};
+use keld_schemas::{Leaf, LogicalType, Node, TypeTree};
+use serde_json::Value;
 
 use super::scalars;
-use super::{Column, ColumnType, DEPTH_MAX, FIELDS_MAX, PRECISION_MAX};
+use super::{Column, ColumnType, DEPTH_MAX, FIELDS_MAX, PRECISION_MAX, UNSCALED_DECIMAL};
 
 /// A nested object with more fields than this is taken for a map, and becomes JSON text.
-const NESTED_FIELDS_MAX: usize = 100;
+pub(crate) const NESTED_FIELDS_MAX: usize = 100;
 
 /// The columns of the JSON objects seen so far.
 #[derive(Debug, Default)]
@@ -20,11 +22,17 @@ pub(crate) struct Inference {
 impl Inference {
     /// Adds the fields of `json`. Returns whether it is a valid JSON object.
     pub(crate) fn add_json(&mut self, json: &[u8]) -> bool {
+        self.add_typed(json, &TypeTree::Unknown)
+    }
+
+    /// Like [`Self::add_json`], for JSON whose record gives its `types`.
+    pub(crate) fn add_typed(&mut self, json: &[u8], types: &TypeTree) -> bool {
         let mut parser = Jiter::new(json).with_allow_inf_nan();
         let Ok(fields) = parser.next_object().map(|key| key.map(str::to_owned)) else {
             return false;
         };
-        let fields = object(&mut parser, fields, 0).and_then(|it| parser.finish().map(|()| it));
+        let fields =
+            object(&mut parser, fields, types, 0).and_then(|it| parser.finish().map(|()| it));
         fields.map(|fields| self.add(fields)).is_ok()
     }
 
@@ -80,11 +88,16 @@ fn settle(column_type: &mut ColumnType, budget: &mut usize) {
     }
 }
 
-fn object(parser: &mut Jiter<'_>, first: Option<String>, depth: usize) -> JiterResult<Vec<Column>> {
+fn object(
+    parser: &mut Jiter<'_>,
+    first: Option<String>,
+    types: &TypeTree,
+    depth: usize,
+) -> JiterResult<Vec<Column>> {
     let (mut fields, mut key) = (Vec::new(), first);
     while let Some(name) = key {
         let peek = parser.peek()?;
-        let column_type = value(parser, peek, depth + 1)?;
+        let column_type = value(parser, peek, types.field(&name), depth + 1)?;
         if fields.len() < FIELDS_MAX {
             fields.push(Column::new(name, column_type));
         }
@@ -93,7 +106,18 @@ fn object(parser: &mut Jiter<'_>, first: Option<String>, depth: usize) -> JiterR
     Ok(fields)
 }
 
-fn value(parser: &mut Jiter<'_>, peek: Peek, depth: usize) -> JiterResult<ColumnType> {
+fn value(
+    parser: &mut Jiter<'_>,
+    peek: Peek,
+    types: &TypeTree,
+    depth: usize,
+) -> JiterResult<ColumnType> {
+    if let Some(leaf) = types.leaf() {
+        let start = parser.current_index();
+        let shown = value(parser, peek, &TypeTree::Unknown, depth)?;
+        return Ok(typed(parser.slice_to_current(start), leaf).unwrap_or(shown));
+    }
+
     Ok(match peek {
         Peek::Null => parser.known_null().map(|()| ColumnType::Unknown)?,
         Peek::True | Peek::False => parser.known_bool(peek).map(|_| ColumnType::Boolean)?,
@@ -103,8 +127,10 @@ fn value(parser: &mut Jiter<'_>, peek: Peek, depth: usize) -> JiterResult<Column
         }
         Peek::Array => {
             let (mut item, mut next) = (ColumnType::Unknown, parser.known_array()?);
+            let mut index = 0;
             while let Some(peek) = next {
-                item.widen(value(parser, peek, depth + 1)?);
+                item.widen(value(parser, peek, types.item(index), depth + 1)?);
+                index += 1;
                 collapse_maps(&mut item);
                 next = parser.array_step()?;
             }
@@ -112,7 +138,7 @@ fn value(parser: &mut Jiter<'_>, peek: Peek, depth: usize) -> JiterResult<Column
         }
         Peek::Object => {
             let first = parser.known_object()?.map(str::to_owned);
-            let fields = object(parser, first, depth)?;
+            let fields = object(parser, first, types, depth)?;
             if fields.len() > NESTED_FIELDS_MAX {
                 return Ok(ColumnType::Text);
             }
@@ -123,6 +149,53 @@ fn value(parser: &mut Jiter<'_>, peek: Peek, depth: usize) -> JiterResult<Column
         }
         _ => number(&String::from_utf8_lossy(parser.known_number_bytes(peek)?)),
     })
+}
+
+fn decimal(scale: i64) -> Option<ColumnType> {
+    ColumnType::decimal(PRECISION_MAX.into(), scale.max(0))
+}
+
+/// The type that SQL has for `leaf`. A time of day and a duration keep the type of their JSON.
+pub(crate) fn leaf_type(leaf: Leaf) -> Option<ColumnType> {
+    Some(match leaf {
+        Leaf::Bytes(_) => ColumnType::Bytes,
+        Leaf::Decimal { scale, .. } | Leaf::Digits(scale) => {
+            decimal(scale).unwrap_or(ColumnType::Text)
+        }
+        Leaf::VariableDecimal(_) => UNSCALED_DECIMAL,
+        Leaf::Timestamp => ColumnType::Timestamp,
+        _ => match leaf.unit()?.0 {
+            LogicalType::Date => ColumnType::Date,
+            LogicalType::Timestamp(_) | LogicalType::LocalTimestamp(_) => ColumnType::Timestamp,
+            _ => return None,
+        },
+    })
+}
+
+/// The type of the value `json`, unless SQL has none for `leaf` or the value does not fit it.
+fn typed(json: &[u8], leaf: Leaf) -> Option<ColumnType> {
+    let declared = leaf_type(leaf)?;
+    let value: Value = serde_json::from_slice(json).ok()?;
+    let node = Node { value: &value, types: &TypeTree::Leaf(leaf) };
+    match declared {
+        _ if value.is_null() => Some(declared),
+        ColumnType::Bytes => node.bytes().map(|_| ColumnType::Bytes),
+        ColumnType::Date | ColumnType::Timestamp => Some(string(&node.time()?.text()?)),
+        ColumnType::Decimal(_, scale) => {
+            let digits = match leaf {
+                // `value` has only the digits of a double.
+                Leaf::Digits(_) => std::str::from_utf8(json).ok()?.trim_matches('"').to_owned(),
+                _ => node.decimal()?,
+            };
+            let scale = scalars::places(&digits).max(scale.into());
+            let fits = |_: &ColumnType| {
+                i8::try_from(scale)
+                    .is_ok_and(|it| scalars::decimal(&digits, PRECISION_MAX, it).is_some())
+            };
+            Some(decimal(scale).filter(fits).unwrap_or(ColumnType::Text))
+        }
+        _ => Some(declared),
+    }
 }
 
 fn number(text: &str) -> ColumnType {

@@ -44,6 +44,14 @@ pub(crate) fn decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
     short_decimal(text, scale).or_else(|| rounded_decimal(text, scale)).filter(fits)
 }
 
+/// The scale that holds the number `text` without rounding.
+pub(crate) fn places(text: &str) -> i64 {
+    let (digits, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let fraction = digits.split_once('.').map_or(0, |(_, it)| it.trim_end_matches('0').len());
+    let fraction = i64::try_from(fraction).unwrap_or(i64::MAX);
+    fraction.saturating_sub(power.parse().unwrap_or(0)).max(0)
+}
+
 /// A number that needs no rounding and has up to 18 digits, without arithmetic on 128 bits.
 fn short_decimal(text: &str, scale: i8) -> Option<i128> {
     let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();

@@ -7,7 +7,7 @@ use datafusion::arrow::array::{AsArray as _, RecordBatch};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::TimestampMicrosecondType;
 use keld_client::Offset;
-use keld_record::Record;
+use keld_record::{Header, Record};
 use keld_sql_engine::table::Metadata;
 use keld_sql_engine::types::ColumnType;
 use keld_sql_engine::{ErrorKind, Result};
@@ -178,14 +178,14 @@ impl<'t> Compiler<'t, '_> {
 
         let schema = Arc::new(source.table.schema().project(&[column])?);
         let times = TopicSource { projection: vec![column], schema, ..source.clone() };
-        let extract = move |_: &Option<Bytes>, value: &Option<Bytes>| {
+        let extract = move |_: &Option<Bytes>, value: &Option<Bytes>, headers: &[Header]| {
             let value = value.clone();
             let record = Record {
                 offset: Offset::ZERO,
                 timestamp: 0,
                 key: None,
                 value,
-                headers: Vec::new(),
+                headers: headers.to_vec(),
             };
             match times
                 .decode_unchecked(&[(0, record)], false)
@@ -199,8 +199,10 @@ impl<'t> Compiler<'t, '_> {
                 Err(_) => Some(0),
             }
         };
-        self.topology
-            .extract_timestamps::<Option<Bytes>, Option<Bytes>>(&source.table.topic, extract);
+        self.topology.extract_timestamps_with_headers::<Option<Bytes>, Option<Bytes>>(
+            &source.table.topic,
+            extract,
+        );
         Ok(name.clone())
     }
 }

@@ -52,6 +52,7 @@ impl TopicSource {
         })?;
         if now.is_debezium != self.table.is_debezium
             || now.has_connect_envelope != self.table.has_connect_envelope
+            || now.has_record_types != self.table.has_record_types
             || now.encodings != self.table.encodings
         {
             let reason = format!("topic {} has shown its format", now.topic);

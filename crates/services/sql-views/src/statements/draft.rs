@@ -244,6 +244,9 @@ async fn with_oldest_rules(
     query: &Query,
     planned: Planned,
 ) -> Planned {
+    if planned.tables.values().any(|table| table.has_record_types) {
+        return planned;
+    }
     match session.plan(context, &query.with_semantics(Semantics::V4), &planned.tables).await {
         Ok(older) if is_same_plan(&older, &planned) && !planned.keeps_local_times() => older,
         _ => planned,
