@@ -9,6 +9,7 @@ mod event_rows;
 mod iceberg_pair;
 mod mysql_table;
 mod postgres_pair;
+mod postgres_values;
 mod resync;
 mod source_log;
 mod suspects;

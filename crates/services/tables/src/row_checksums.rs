@@ -5,13 +5,13 @@
 
 mod canonical_text;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use keld_pipes::postgres::Column;
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
 
-use crate::change_event::Fields;
 use crate::column_mapping::{ColumnRules, KEY, Layout, OTHER};
 use crate::datum::Datum;
 use crate::error::TableError;
@@ -23,7 +23,8 @@ use crate::table::Table;
 /// The checksums of rows under one schema of a table.
 #[derive(Debug)]
 pub struct RowChecksums {
-    layout: Layout,
+    /// The types that the pipe's settings give to columns, as they are written.
+    declared: BTreeMap<String, String>,
     /// The table's columns that are read.
     fields: Vec<Field>,
     /// Each source column, and its index in `fields` if the table has it.
@@ -52,11 +53,12 @@ fn checksum(values: impl Iterator<Item = String>) -> u64 {
 }
 
 impl RowChecksums {
-    /// Compares the `source` columns.
+    /// Compares the `source` columns. `declared` has the settings `sink.column.NAME`, by name.
     pub fn new(
         rules: &Arc<ColumnRules>,
         table: &Arc<Table>,
         source: &[Column],
+        mut declared: BTreeMap<String, String>,
     ) -> Result<Self, TableError> {
         let layout = Layout::new(rules, table)?;
         let mut fields = table.schema().fields.clone();
@@ -70,7 +72,11 @@ impl RowChecksums {
             let index = fields.iter().position(|field| field.name == *name);
             columns.push((column.clone(), index.filter(|_| !layout.is_own(name))));
         }
-        Ok(Self { layout, fields, columns })
+
+        if let Some((_, column)) = &rules.partitioning {
+            declared.entry(column.clone()).or_insert_with(|| "time".to_owned());
+        }
+        Ok(Self { declared, fields, columns })
     }
 
     fn source_text(&self, (column, index): &(Column, Option<usize>), row: &Value) -> String {
@@ -79,12 +85,9 @@ impl RowChecksums {
             index.and_then(|index| self.fields.get(index)).and_then(|Field { kind, .. }| {
                 canonical_text::of_source(value, column.of, kind).or_else(|| {
                     // Only the pipe's settings say that an integer of the source is a time.
-                    self.layout
-                        .declared_type(&column.name, None)
-                        .filter(|_| !column.of.is_temporal())?;
-                    let no_fields = Fields::default();
-                    let hint = self.layout.hint(&no_fields, &column.name);
-                    canonical_text::of_declared(value, kind, hint)
+                    let is_time = canonical_text::unit_us(column.of).is_some();
+                    let setting = self.declared.get(&column.name).filter(|_| !is_time)?;
+                    canonical_text::of_declared(value, kind, &setting.to_ascii_lowercase())
                 })
             });
         text.unwrap_or_else(|| format!("JSON {value}"))

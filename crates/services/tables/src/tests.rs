@@ -1,5 +1,6 @@
 //! Tests on a table in memory, which is written in the same steps as by the sink.
 
+mod checksums;
 mod columns;
 mod commits;
 mod upserts;

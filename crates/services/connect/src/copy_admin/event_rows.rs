@@ -1,9 +1,10 @@
-//! Reads the rows of a source table as its change events have them in `after`.
+//! Reads the rows of a source table as its change events must have them in `after`.
 
-use keld_pipes::postgres::{Column, PgOutputDecoder, Table, TypedColumn, identifier, typed_rows};
+use keld_pipes::postgres::{Column, TypedColumn, identifier, typed_rows};
 use serde_json::Value;
 
 use super::checksums::{LOOKUP_KEYS, TableColumn, tuple};
+use super::postgres_values::ValueQuery;
 use super::suspects::Key;
 use super::verify_error::VerifyError;
 use crate::postgres::{PgConnection, Row};
@@ -22,7 +23,7 @@ impl EventRows {
     pub(super) fn columns(&self) -> Vec<Column> {
         match self {
             Self::Postgres(rows) => {
-                rows.table.columns.iter().filter(|it| it.name != XMIN).cloned().collect()
+                rows.columns.iter().filter(|it| it.name != XMIN).cloned().collect()
             }
             Self::MySql(reader) => reader.columns(),
         }
@@ -51,10 +52,11 @@ impl EventRows {
 /// A PostgreSQL table. Its rows also have the field [`XMIN`].
 pub(super) struct PostgresRows {
     connection: PgConnection,
-    decoder: PgOutputDecoder,
     /// The columns, starting with the key.
-    table: Table,
-    /// The query for all rows.
+    columns: Vec<Column>,
+    /// The query for each of `columns`.
+    values: Vec<ValueQuery>,
+    /// The query for all rows, which returns the key as text, and then `values`.
     select: String,
     key: Vec<TypedColumn>,
     /// The key columns, separated by commas.
@@ -89,12 +91,15 @@ impl PostgresRows {
             key.push(TypedColumn { name: name.clone(), of: *of, sql_type });
         }
 
-        let decoder = PgOutputDecoder::new("", "");
+        let values: Vec<ValueQuery> = described.iter().map(ValueQuery::new).collect();
+        // No table has a column of this name, so `ORDER BY` cannot take a result for a key column.
+        let results = values.iter().map(|it| format!("{} AS {XMIN}", it.sql()));
+        let list: Vec<String> = names[..key_count].iter().cloned().chain(results).collect();
         Ok(Self {
             connection,
-            table: decoder.new_table(String::new(), String::new(), described),
-            decoder,
-            select,
+            columns: described,
+            values,
+            select: format!("SELECT {} FROM {from}", list.join(", ")),
             key,
             key_list: names[..key_count].join(", "),
             last_key: Key::new(),
@@ -144,12 +149,12 @@ impl PostgresRows {
                 Row::Columns(_) => {}
                 Row::Oversized(..) => return Err(VerifyError::Oversized),
                 Row::End => break,
-                Row::Values(values) => {
-                    self.last_key = values.iter().take(self.key.len()).flatten().cloned().collect();
-                    let bytes =
-                        self.decoder.row(&self.table, values, 0).bytes().unwrap_or_default();
-                    let mut event: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-                    rows.push(event["after"].take());
+                Row::Values(texts) => {
+                    let mut texts = texts.into_iter();
+                    self.last_key = texts.by_ref().take(self.key.len()).flatten().collect();
+                    let values =
+                        texts.zip(&self.values).map(|(text, query)| text.map(|it| query.value(it)));
+                    rows.push(self.columns.iter().map(|it| it.name.as_str()).zip(values).collect());
                 }
             }
         }

@@ -14,6 +14,7 @@ mod cascades;
 mod catalog;
 mod checkpoint;
 mod connection;
+mod expected_values;
 mod handshake;
 mod key_ranges;
 mod packets;

@@ -9,7 +9,11 @@ use serde_json::Value;
 
 use crate::datum::Datum;
 use crate::iceberg_schema::ColumnType;
-use crate::type_hints::{Encoding, TypeHint};
+
+// The OIDs of the types that events have as counts.
+const DATE: u32 = 1082;
+const TIME: u32 = 1083;
+const TIMESTAMP: u32 = 1114;
 
 const DAY_US: i128 = 86_400_000_000;
 
@@ -18,6 +22,16 @@ const INFERRED_US_MAX: i128 = 10_000_000_000_000_000;
 
 /// The exceptions to that rule: 0001-01-01 and 9999-12-31.
 const EXTREME_DAYS: [i128; 2] = [-719_162, 2_932_896];
+
+/// The microseconds in the unit that events have for a column of the type `of`.
+pub(super) fn unit_us(of: Type) -> Option<i128> {
+    match (of.id, of.modifier) {
+        (DATE, _) => Some(DAY_US),
+        (TIME | TIMESTAMP, 0..=3) => Some(1000),
+        (TIME | TIMESTAMP, _) => Some(1),
+        _ => None,
+    }
+}
 
 /// The text of `value`, from a source column of the type `of`, for a column of the type `kind`.
 /// `None` if such a column cannot mean the same.
@@ -49,23 +63,17 @@ pub(super) fn of_source(value: &Value, of: Type, kind: &ColumnType) -> Option<St
             ColumnType::Date | ColumnType::Time | ColumnType::Timestamp | ColumnType::Timestamptz,
             _,
         ) => {
-            let of =
-                of.event_type().filter(|it| it.is_time_of_day() == (*kind == ColumnType::Time))?;
-            (i128::from(value.as_i64()?) * of.unit_ns()? / 1000).to_string()
+            let unit = unit_us(of).filter(|_| (of.id == TIME) == (*kind == ColumnType::Time))?;
+            (i128::from(value.as_i64()?) * unit).to_string()
         }
         _ => return None,
     })
 }
 
-/// The text of a number that only the pipe's settings declare as a date or a time.
-pub(super) fn of_declared(
-    value: &Value,
-    kind: &ColumnType,
-    hint: Option<&TypeHint>,
-) -> Option<String> {
+/// The text of a number that only a `setting` such as `time(ms)` declares as a date or a time.
+pub(super) fn of_declared(value: &Value, kind: &ColumnType, setting: &str) -> Option<String> {
     if let (ColumnType::List(element), Value::Array(items)) = (kind, value) {
-        let hint = hint.and_then(|hint| hint.child(&element.name));
-        return list(items.iter().map(|item| of_declared(item, &element.kind, hint)));
+        return list(items.iter().map(|item| of_declared(item, &element.kind, setting)));
     }
     let Value::Number(count) = value else { return value.is_null().then(|| value.to_string()) };
     let (whole, fraction) = count.as_str().split_once('.').unwrap_or((count.as_str(), ""));
@@ -73,11 +81,11 @@ pub(super) fn of_declared(
     let in_us =
         |unit_ns: i64| Some(billionths.checked_mul(unit_ns.into())?.div_euclid(10_i128.pow(12)));
 
-    let us = match (kind, hint.map_or(Encoding::Plain, TypeHint::encoding)) {
-        (_, Encoding::Count { unit_ns, .. }) => in_us(unit_ns),
-        (_, Encoding::Millis) => in_us(1_000_000),
-        (_, Encoding::Nanos) => in_us(1),
-        (_, Encoding::Micros) | (ColumnType::Time, _) => in_us(1000),
+    let us = match (kind, setting.split(['(', ')']).nth(1)) {
+        (_, Some("s")) => in_us(1_000_000_000),
+        (_, Some("ms")) => in_us(1_000_000),
+        (_, Some("ns")) => in_us(1),
+        (_, Some("us")) | (ColumnType::Time, _) => in_us(1000),
         (ColumnType::Date, _) => in_us(86_400_000_000_000),
         (ColumnType::Timestamp | ColumnType::Timestamptz, _) => {
             let readings = || [1_000_000_000, 1_000_000, 1000, 1].into_iter().filter_map(in_us);

@@ -1,5 +1,6 @@
 //! Reads the keys and checksums of an upsert table's rows, for `keld pipe verify`. It writes nothing.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -33,6 +34,8 @@ pub(crate) struct IcebergReader {
     index: RowIndex,
     /// The columns of the source table.
     columns: Vec<Column>,
+    /// The settings `sink.column.NAME`, by name.
+    declared: BTreeMap<String, String>,
 }
 
 /// One version of the table.
@@ -61,7 +64,10 @@ impl IcebergReader {
 
         let settings = Arc::new(Settings::for_command(env, pipe).await?);
         let catalog = Catalog::open_to_read(&settings, topic).await?;
-        Ok(Self { catalog, index: RowIndex::default(), columns })
+        let declared = pipe.settings.iter().filter_map(|(name, kind)| {
+            Some((name.strip_prefix("sink.column.")?.to_owned(), kind.clone()))
+        });
+        Ok(Self { catalog, index: RowIndex::default(), columns, declared: declared.collect() })
     }
 
     fn loader(&mut self) -> Compactor<'_> {
@@ -74,7 +80,7 @@ impl IcebergReader {
         self.loader().load_deletes(&table).await?;
 
         let Settings { rules, .. } = &*self.catalog.settings;
-        let checksums = RowChecksums::new(rules, &table, &self.columns)?;
+        let checksums = RowChecksums::new(rules, &table, &self.columns, self.declared.clone())?;
         let files = table.data_files().cloned().collect();
         Ok(TableVersion { table, files, checksums: Arc::new(checksums) })
     }

@@ -5,8 +5,7 @@
 use keld_client::{Client, ClientError};
 use keld_pipes::Options;
 use keld_pipes::mysql::{
-    BinlogPosition, ColumnDefinition, GtidSet, MySqlEnvelope, SnapshotRows, TableStates,
-    quoted_name,
+    BinlogPosition, ColumnDefinition, GtidSet, PacketCursor, TableStates, quoted_name,
 };
 use keld_pipes::postgres::{Column, input_text};
 use serde_json::Value;
@@ -14,6 +13,7 @@ use serde_json::Value;
 use super::catalog::TableScope;
 use super::checkpoint::{POSITION_KEY, TABLES_KEY};
 use super::connection::{MySqlConnection, literal};
+use super::expected_values::CatalogColumn;
 use super::packets::MySqlError;
 use super::table_key::TableKey;
 use crate::postgres::PgConfig;
@@ -26,14 +26,17 @@ const COMPARABLE_KEYS: &str = "tinyint smallint mediumint int bigint decimal cha
 /// A table of a `mysql` source. A key has the text of its columns, in the order of [`Self::columns`].
 pub(crate) struct TableReader {
     connection: MySqlConnection,
-    envelope: MySqlEnvelope,
-    table: String,
+    /// The query for all rows, which returns the key as text, and then `values`.
+    select: String,
+    values: Vec<CatalogColumn>,
     /// The columns, starting with the key in index order.
     columns: Vec<ColumnDefinition>,
     /// It is empty unless all its types are in [`COMPARABLE_KEYS`].
     key: TableKey,
     /// The last key of the previous page.
     after: Option<Vec<String>>,
+    /// The key of the row that was received last.
+    last_key: Vec<String>,
     /// Whether the query of a table without a key has more rows.
     is_streaming: bool,
     /// The server's estimate of the number of rows, or 0.
@@ -54,12 +57,12 @@ impl TableReader {
         let found = found.ok_or(MySqlError::TableGone)?;
         let mut columns = found?;
 
-        let estimate = format!(
-            "SELECT TABLE_ROWS FROM information_schema.TABLES \
-             WHERE TABLE_SCHEMA = {} AND TABLE_NAME = {}",
+        let filter = format!(
+            "TABLE_SCHEMA = {} AND TABLE_NAME = {}",
             literal(&scope.database),
             literal(table)
         );
+        let estimate = format!("SELECT TABLE_ROWS FROM information_schema.TABLES WHERE {filter}");
         let estimate = connection.value(&estimate).await?.parse().unwrap_or(0);
 
         let names = (scope.database.as_str(), table);
@@ -71,19 +74,31 @@ impl TableReader {
             key.0.iter().position(|it| it.name == column.name).unwrap_or(usize::MAX)
         });
 
-        let envelope = MySqlEnvelope {
-            flavor: connection.flavor,
-            prefix: String::new(),
-            database: scope.database,
-        };
-        let table = table.to_owned();
+        let catalog = format!(
+            "SELECT {} FROM information_schema.COLUMNS WHERE {filter}",
+            CatalogColumn::FIELDS
+        );
+        let mut values: Vec<CatalogColumn> =
+            connection.rows::<4>(&catalog).await?.into_iter().map(CatalogColumn::new).collect();
+        values.retain(|value| columns.iter().any(|it| it.name == value.name));
+
+        let key_list = Some(key.select_list()).filter(|it| !it.is_empty());
+        let list: Vec<String> =
+            key_list.into_iter().chain(values.iter().map(CatalogColumn::sql)).collect();
+        let select = format!(
+            "SELECT {} FROM {}.{}",
+            list.join(", "),
+            quoted_name(&scope.database),
+            quoted_name(table)
+        );
         Ok(Self {
             connection,
-            envelope,
-            table,
+            select,
+            values,
             columns,
             key,
             after: None,
+            last_key: Vec::new(),
             is_streaming: false,
             estimate,
         })
@@ -99,7 +114,7 @@ impl TableReader {
         self.columns.iter().enumerate().map(column).collect()
     }
 
-    /// The key of a `row` of a change event, or of a record key.
+    /// The key whose fields a record key has in `row`.
     pub(crate) fn key_of(&self, row: &Value) -> Vec<String> {
         let columns = self.columns.iter().take(self.key.0.len());
         columns.map(|it| input_text(it.portable().of, &row[&it.name])).collect()
@@ -124,8 +139,8 @@ impl TableReader {
         let clause = format!("{condition} {} LIMIT {count}", self.key.order("ASC"));
         self.select(&clause).await?;
         let rows = self.receive(usize::MAX).await?;
-        self.after = rows.get(count - 1).map(|last| self.key_of(last));
-        // The next page would be the same, as with zero dates in the key.
+        self.after = (rows.len() == count).then(|| self.last_key.clone());
+        // The next page would be the same.
         if after.is_some() && self.after == after {
             return Err(MySqlError::Settings(
                 "the table's keys cannot be read in order".to_owned(),
@@ -142,25 +157,32 @@ impl TableReader {
     }
 
     async fn select(&mut self, clause: &str) -> Result<(), MySqlError> {
-        let list: Vec<String> =
-            self.columns.iter().map(ColumnDefinition::select_expression).collect();
-        let name = format!("{}.{}", quoted_name(&self.envelope.database), quoted_name(&self.table));
-        let query = format!("SELECT {} FROM {name} WHERE {clause}", list.join(", "));
-        self.connection.query(&query).await.map(drop)
+        self.connection.query(&format!("{} WHERE {clause}", self.select)).await.map(drop)
     }
 
-    /// Up to `count` rows of the running query, as the source's events have them.
+    /// Up to `count` rows of the running query, as the source's events must have them.
     async fn receive(&mut self, count: usize) -> Result<Vec<Value>, MySqlError> {
-        let mut records =
-            SnapshotRows::new(&self.envelope, (self.table.as_str(), ""), &self.columns, 0);
         let mut rows = Vec::new();
         while rows.len() < count {
             let Some(packet) = self.connection.next_row().await? else { break };
-            let bytes = records.row(&packet).and_then(|item| item.bytes());
-            let event = bytes.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
-            rows.push(event.ok_or(MySqlError::Malformed)?["after"].take());
+            rows.push(self.read_row(&packet).ok_or(MySqlError::Malformed)?);
         }
         Ok(rows)
+    }
+
+    fn read_row(&mut self, packet: &[u8]) -> Option<Value> {
+        let mut cursor = PacketCursor(packet);
+        self.last_key.clear();
+        for _ in &self.key.0 {
+            self.last_key.push(String::from_utf8_lossy(cursor.packed_bytes()?).into_owned());
+        }
+
+        let field = |column: &CatalogColumn| {
+            let value =
+                cursor.nullable_bytes()?.map_or(Some(Value::Null), |it| column.value(it))?;
+            Some((column.name.clone(), value))
+        };
+        self.values.iter().map(field).collect()
     }
 
     /// The transactions that the server has committed.

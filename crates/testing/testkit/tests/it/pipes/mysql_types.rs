@@ -132,6 +132,20 @@ pub(super) fn check_types(test: &Fixture) {
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     test.await_status("table shop.typed has zero or invalid dates in column");
+
+    // `verify` has its own conversion for each of these types.
+    let location = format!("sink.location={}", test.root().display());
+    let lake =
+        ["from=db.shop.typed", "sink=table", "sink.mode=upsert", "sink.interval.ms=200", &location];
+    create(&test.node, "lake", &lake);
+    eventually("the table exists", || {
+        test.root()
+            .join("db.shop.typed/metadata/version-hint.text")
+            .metadata()
+            .map_err(|it| it.to_string())
+    });
+    assert_eq!(test.keld(&["pipe", "verify", "lake"]).matches("equal").count(), 1);
+    test.keld(&["pipe", "delete", "lake"]);
 }
 
 /// `keld pipe verify` accepts equal tables, and counts each kind of difference.

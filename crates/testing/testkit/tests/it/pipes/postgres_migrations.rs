@@ -4,6 +4,7 @@
 use super::postgres_copy_fixture::Fixture;
 use super::postgres_fixture::PASSWORD;
 use super::postgres_to_iceberg::read_tables;
+use super::postgres_types::{PRELUDE, TYPES};
 use super::{create, read, try_read};
 use crate::transactions::commands::keld;
 use keld_testkit::{eventually, setup};
@@ -177,6 +178,38 @@ fn copies_do_not_depend_on_the_order_of_partitions_and_survive_a_restore() {
     test.keld(&["topic", "trim", "db.public.lines", "--to", "1", "--execute"]);
     test.database.script("copy", restore);
     test.await_copies(&["lines"]);
+}
+
+#[test]
+fn verify_accepts_an_iceberg_copy_of_every_type() {
+    let columns = TYPES.iter().enumerate().map(|(at, of)| format!(", c{at} {}", of.sql));
+    let row = |id: usize| {
+        let values =
+            TYPES.iter().map(|of| format!(", ({})::{}", of.samples[id % of.samples.len()], of.sql));
+        format!("INSERT INTO typed VALUES ({id}{});", values.collect::<String>())
+    };
+    let count = TYPES.iter().map(|of| of.samples.len()).max().expect("a type");
+    let rows: String = (0..count).map(row).collect();
+    let test = Fixture::start(
+        &format!(
+            "{PRELUDE} CREATE TABLE typed (id int PRIMARY KEY{})",
+            columns.collect::<String>()
+        ),
+        &rows
+            .replace("$n", "12345")
+            .replace("$long", "-9007199254740993")
+            .replace("$double", "1e100"),
+        &[],
+    );
+
+    test.lake(&["typed"]);
+    eventually("the table exists", || {
+        test.directory("typed")
+            .join("metadata/version-hint.text")
+            .metadata()
+            .map_err(|it| it.to_string())
+    });
+    assert_eq!(test.keld(&["pipe", "verify", "lake"]).matches("equal").count(), 1);
 }
 
 #[test]
