@@ -154,7 +154,9 @@ impl Literal {
 
         // A test for equality with a word, or with a decimal's stored bytes, has a valid result.
         let needs_type = || match operator {
-            Operator::Equal => node.time().is_some() && text.starts_with(char::is_numeric),
+            Operator::Equal => {
+                node.time().or(node.duration()).is_some() && text.starts_with(char::is_numeric)
+            }
             _ => !text.is_empty(),
         };
         match node.example_literal() {
@@ -497,7 +499,9 @@ impl Expression {
             Self::Any(all) | Self::All(all) => all.iter().any(Self::has_times),
             Self::Not(inner) => inner.has_times(),
             Self::Compared(_, _, Literal::Text(text)) => {
-                TimeValue::parse(text).is_some() || may_be_time(text)
+                let is_duration = Number::parse(text.trim_end_matches(['h', 'm', 's'])).is_some()
+                    && text.ends_with(char::is_alphabetic);
+                is_duration || TimeValue::parse(text).is_some() || may_be_time(text)
             }
             Self::Matches(Part::Json { .. }, it) => it.as_str().contains(char::is_numeric),
             _ => false,

@@ -12,6 +12,13 @@ use crate::typed_value::TIMESTAMP_SECONDS;
 use crate::{BinaryForm, Leaf, LogicalType, Segment, TimeUnit, TypeTree, decimal};
 
 const SECOND_NS: i128 = 1_000_000_000;
+const DAY_NS: i128 = 86_400 * SECOND_NS;
+
+/// 9999-12-31, in days since the epoch.
+const LAST_DAY: i128 = 2_932_896;
+
+/// September 2001 in Unix seconds. A larger count that gives a time in 1970 likely has a coarser unit.
+const RECENT_SECONDS_MIN: i64 = 1_000_000_000;
 
 /// A key, a value or a part of one, with its types.
 #[derive(Clone, Copy, Debug)]
@@ -126,6 +133,13 @@ impl<'a> Node<'a> {
         Some(TimeValue { of: LogicalType::Timestamp(TimeUnit::Nanos), nanos })
     }
 
+    /// The value of a [`Leaf::DurationCount`], as the time that long after midnight.
+    pub fn duration(self) -> Option<TimeValue> {
+        let Leaf::DurationCount(unit) = self.types.leaf()? else { return None };
+        Node { value: self.value, types: &TypeTree::Leaf(Leaf::Count(LogicalType::Time(unit))) }
+            .time()
+    }
+
     /// Protobuf may omit a field that is zero.
     fn seconds_and_nanos(self) -> Option<(i64, i64)> {
         let fields = self.value.as_object()?;
@@ -144,6 +158,12 @@ impl<'a> Node<'a> {
             let other: Duration = literal.parse().ok()?;
             return Some(self.seconds_and_nanos()?.cmp(&(other.seconds, other.nanos.into())));
         }
+        if let Some(own) = self.duration() {
+            let Ok(Duration { seconds, nanos }) = literal.parse() else {
+                return own.compare(literal);
+            };
+            return Some(own.nanos.cmp(&(i128::from(seconds) * SECOND_NS + i128::from(nanos))));
+        }
 
         // As text, two instants would be ordered by their local times and their separators.
         let has_zone = |text: &str| text.get(16..).is_some_and(|it| it.contains(['Z', '+', '-']));
@@ -159,6 +179,7 @@ impl<'a> Node<'a> {
     pub fn example_literal(self) -> Option<&'static str> {
         match self.types.leaf()? {
             Leaf::Duration => self.seconds_and_nanos().map(|_| "1.5s"),
+            Leaf::DurationCount(_) => self.value.as_number().map(|_| "1.5s"),
             _ if self.decimal().is_some() => Some("19.99"),
             _ if self.time()?.of.is_time_of_day() => Some("12:30"),
             _ => Some("2026-01-02 or 2026-01-02T12:30:00Z"),
@@ -281,6 +302,18 @@ fn rewrite(value: &mut Value, types: &TypeTree, scope: Readable) -> TypeTree {
 }
 
 impl TimeValue {
+    /// Whether `count` of the unit of `of` is so unlikely a time that it seems to have another unit.
+    pub fn is_unlikely(of: LogicalType, count: i64) -> bool {
+        let Some(unit_ns) = of.unit_ns() else { return false };
+        let nanos = i128::from(count) * unit_ns;
+        let days = nanos / DAY_NS;
+        match of {
+            // PostgreSQL has 24:00:00.
+            LogicalType::Time(_) => nanos > DAY_NS,
+            _ => days > LAST_DAY || (days < 365 && count >= RECENT_SECONDS_MIN),
+        }
+    }
+
     /// Parses a time of day, or a date with an optional time. Seconds and the zone are optional.
     pub fn parse(text: &str) -> Option<Self> {
         let (of, text) = match text.as_bytes() {

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::LogicalType;
 use crate::change_event::leading_wrapper_parts;
+use crate::{LogicalType, TimeUnit};
 
 /// The types of a JSON value and of everything in it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -52,6 +52,8 @@ pub enum Leaf {
     Timestamp,
     /// Protobuf's `Duration`, which has the same fields.
     Duration,
+    /// A length of time as a count of this unit: Debezium's duration, or MySQL's `TIME`.
+    DurationCount(TimeUnit),
     /// Binary data.
     Bytes(BinaryForm),
     /// The unscaled integer of a decimal, in two's complement.
@@ -109,6 +111,15 @@ impl Leaf {
             LogicalType::VariableScaleDecimal => Self::VariableDecimal(form),
             LogicalType::Bytes => Self::Bytes(form),
             time => Self::Count(time),
+        }
+    }
+
+    /// The leaf for the name that Debezium's schemas give a duration.
+    pub fn of_duration_name(name: &str) -> Option<Self> {
+        match name {
+            "io.debezium.time.MicroDuration" => Some(Self::DurationCount(TimeUnit::Micros)),
+            "io.debezium.time.NanoDuration" => Some(Self::DurationCount(TimeUnit::Nanos)),
+            _ => None,
         }
     }
 
@@ -184,6 +195,9 @@ impl TypeTree {
     pub fn of_connect(schema: &Value) -> Self {
         if let Some(of) = LogicalType::of_connect(schema) {
             return Self::Leaf(Leaf::declared(of, BinaryForm::Base64));
+        }
+        if let Some(leaf) = schema["name"].as_str().and_then(Leaf::of_duration_name) {
+            return Self::Leaf(leaf);
         }
 
         let inner = |name: &str| Self::of_connect(&schema[name]);

@@ -22,6 +22,9 @@ const UNKNOWN_FILE_COLUMNS: &str = "the column types of some change events are u
     times are written as counts: set logical.types=true on the pipes that have changed them, or \
     use the rows of the newest snapshot";
 
+pub(crate) const UNTYPED_DECIMALS: &str = "the output has decimals as bytes, which its readers will \
+    take for text: add the step `typed`, or set logical.types=true";
+
 const UNION_COUNTS: &str = "a time in an Avro union is written as a count, which a reader cannot \
     distinguish from the union's other values: set logical.types=true";
 
@@ -225,7 +228,8 @@ impl RecordDecoder {
             !is_changed
                 && matches!(schema.as_deref(), Some(Schema::Avro(it)) if it.shared_types() == Some(&item.types))
         };
-        let needs_digits = item.types.has(Leaf::is_binary_decimal)
+        let has_decimals = item.types.has(Leaf::is_binary_decimal);
+        let needs_digits = has_decimals
             && match self.decoding {
                 Decoding::Topic => false,
                 Decoding::Json => self.uses_logical_types && !has_wrapper(item),
@@ -251,6 +255,11 @@ impl RecordDecoder {
             && let Ok(mut root) = item.node_mut()
         {
             root.make_readable(form);
+        } else if has_decimals
+            && matches!(self.decoding, Decoding::Json | Decoding::JsonLines)
+            && !has_wrapper(item)
+        {
+            item.warning = Some(UNTYPED_DECIMALS);
         }
         schema.filter(|_| !steps.iter().any(Transform::is_typed))
     }

@@ -371,7 +371,11 @@ impl SinkRunner<'_> {
             Err(failure) => return Ok(Err(failure)),
         };
 
-        Ok(Ok((is_kept, self.decoder.after_steps(item, schema, steps))))
+        let schema = self.decoder.after_steps(item, schema, steps);
+        if is_kept {
+            self.job.report.matches.take_warning(item);
+        }
+        Ok(Ok((is_kept, schema)))
     }
 
     /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.

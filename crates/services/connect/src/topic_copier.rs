@@ -23,11 +23,10 @@ use crate::output_topics::Topics;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item};
 use crate::pipe_error::PipeError;
 use crate::pipe_transactions::{Consumed, PipeTransactions};
-use crate::schema_decoding::{Decoding, RecordDecoder, has_wrapper, is_untyped_json};
+use crate::schema_decoding::{
+    Decoding, RecordDecoder, UNTYPED_DECIMALS, has_wrapper, is_untyped_json,
+};
 use crate::time_slice::TimeSlice;
-
-const UNTYPED_DECIMALS: &str = "the output has decimals as bytes, which its readers will take for \
-    text: add the step `typed`, or set logical.types=true";
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -237,7 +236,7 @@ impl TopicCopier<'_> {
         {
             item.types = TypeTree::Unknown;
         }
-        // SQL and applications do not read the header, and would take the bytes of 125.94 for "12".
+        // Applications do not read the header, and would take the bytes of 125.94 for "12".
         if self.job.pipe.uses_logical_types
             && item.types.has(Leaf::is_binary_decimal)
             && steps.iter().any(Transform::changes_value)

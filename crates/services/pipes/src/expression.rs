@@ -149,10 +149,7 @@ impl Scalar {
             return Self::Text(digits).number().map(Self::Number);
         }
 
-        let leaf =
-            node.and_then(|it| it.types.leaf()).filter(|it| !matches!(it, Leaf::AssignedCount(_)));
-        let unit =
-            leaf.and_then(Leaf::unit).map(|(of, nanos)| CountUnit { of, nanos, is_span: false });
+        let unit = node.and_then(|it| it.types.leaf()).and_then(CountUnit::of_leaf);
         Ok(match node.map(|it| it.value) {
             None | Some(Value::Null) => Self::Null,
             Some(Value::Bool(value)) => Self::Bool(*value),
@@ -264,7 +261,21 @@ impl Scalar {
             return Ok(());
         }
 
+        // Two times compare by their value, and lengths of time by their count.
+        if let Some((one, two)) = self.unit().zip(other.unit())
+            && (one.is_duration() || two.is_duration())
+        {
+            one.check_same(two)?;
+        }
+
         match (is_time_of_day(self), is_time_of_day(other), other) {
+            (.., Self::Text(text))
+                if self.unit().is_some_and(CountUnit::is_duration)
+                    && text.starts_with(char::is_numeric)
+                    && other.number().is_err() =>
+            {
+                Err(format!("a duration is compared with `{text:.40}`: write a count of its unit"))
+            }
             (None, Some(_), Self::Text(text)) => Err(format!(
                 "a number whose time unit is unknown is compared with {text}: write a number"
             )),
@@ -338,7 +349,7 @@ impl Assignment {
 
         let result = self.expression.evaluate(scope)?;
         let all = &scope.item.types;
-        let unit = result.unit().filter(|unit| unit.is_time());
+        let unit = result.unit().filter(|unit| unit.is_time() || unit.is_duration());
         if all.is_uniform() && unit.is_none() {
             return Ok((result.into_json(), all.ordinary()));
         }
@@ -540,6 +551,7 @@ impl Function {
                 let wanted = if self == Self::Min { Ordering::Less } else { Ordering::Greater };
                 all.filter(|it| *it != Ok(Scalar::Null)).try_fold(Scalar::Null, |best, next| {
                     let next = next.and_then(|it| Ok(Scalar::counted(it.unit(), it.number()?)))?;
+                    best.check_comparison(&next, false)?;
                     // Of equal numbers, `min` returns the first and `max` the last.
                     let order = next.compare(&best, false).map(|it| it.then(Ordering::Greater));
                     Ok(if order.is_none_or(|it| it == wanted) { next } else { best })

@@ -193,7 +193,8 @@ impl LookupTables {
 
 /// The name of `key` by its meaning. `None` if no part of it is encoded.
 fn typed_name(key: Node<'_>) -> Option<String> {
-    let is_encoded = key.types.has(|leaf| !matches!(leaf, Leaf::Digits(_)));
+    let is_encoded =
+        key.types.has(|leaf| !matches!(leaf, Leaf::Digits(_) | Leaf::DurationCount(_)));
     let mut readable = is_encoded.then(|| key.to_readable(Readable::All))?;
     trim_numbers(&mut readable);
     Some(name(&readable))

@@ -442,9 +442,7 @@ impl Pipe {
             let error = RecordError::Unparsed(reason);
             return Err(StageError { stage: "source".to_owned(), error });
         }
-        if let Some(warning) = item.warning.take() {
-            matches.input_warning.get_or_init(|| warning);
-        }
+        matches.take_warning(item);
 
         let stored_types = item.types.clone();
         let is_kept = latest.run_steps(item, &self.steps, |index, step, item| {

@@ -10,8 +10,9 @@ pub mod new_table;
 mod stale_rows;
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
-use keld_schemas::{Leaf, Node, Readable, TypeTree};
+use keld_schemas::{Leaf, Node, Readable, TimeValue, TypeTree};
 use serde_json::Value;
 
 use self::envelope::{Fields, Operation};
@@ -65,6 +66,9 @@ pub struct TargetColumn {
     pub checked_type: Option<Type>,
     /// Whether U+FFFD replaces each NUL character, which PostgreSQL would reject.
     pub replaces_nul: bool,
+    /// Receives the first number without a unit that is an unlikely time in this column. `None` if
+    /// the source's column gives the unit.
+    pub unlikely_count: Option<Arc<OnceLock<i64>>>,
 }
 
 /// Whether `INSERT` and `UPDATE` statements may set a PostgreSQL column.
@@ -113,7 +117,15 @@ impl TargetColumn {
             false => self.of.convert_logical(node),
         };
         let value = converted.unwrap_or(value);
+        let count = self.unlikely_count.as_ref().and_then(|slot| Some((slot, value.as_i64()?)));
         let mut cell = self.of.cell(&value).unwrap_or(value);
+
+        if let Some((slot, count)) = count
+            && self.of.event_type().is_some_and(|of| TimeValue::is_unlikely(of, count))
+            && cell != "infinity"
+        {
+            slot.get_or_init(|| count);
+        }
         if self.replaces_nul {
             replacements::replace_nul(self.of, &mut cell);
         }

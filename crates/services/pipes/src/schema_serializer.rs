@@ -5,7 +5,6 @@ mod avro_units;
 mod json_decimals;
 mod protobuf_bytes;
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -16,17 +15,13 @@ use keld_schemas::{Leaf, Schema, TypeTree};
 use serde_json::{Map, Value};
 
 pub use self::avro_units::StringInput;
-use self::avro_units::UnitConverter;
+use self::avro_units::{UnitConverter, has_unlikely_count};
 use self::protobuf_bytes::BytesConverter;
 use crate::avro_paths::{ITEMS, child_type, fields_of};
 use crate::change_event::is_keld_source;
 use crate::csv_cell_types::{self, CellType};
 use crate::error::RecordError;
 use crate::pipe_record::{DecimalMark, Item, Payload};
-
-/// JSON without a schema is encoded without conversion, so only the first of this many records is
-/// checked for times in another unit.
-const UNIT_CHECK_RECORDS: u32 = 1024;
 
 /// A schema with its Schema Registry id.
 #[derive(Clone, Debug)]
@@ -39,9 +34,10 @@ pub struct RegisteredSchema {
     document: OnceLock<Value>,
     /// Whether this is an Avro schema with a decimal, which also takes numbers and numerals.
     has_decimals: bool,
+    /// Whether this is an Avro schema with a date or a time.
+    has_times: bool,
     strings: StringInput,
     warning: OnceLock<String>,
-    serialized_count: Arc<AtomicU32>,
 }
 
 impl RegisteredSchema {
@@ -49,14 +45,16 @@ impl RegisteredSchema {
     pub fn new(id: i32, schema: Arc<Schema>) -> Self {
         let has_decimals =
             matches!(&*schema, Schema::Avro(avro) if avro.has_leaf(Leaf::is_binary_decimal));
+        let has_times =
+            matches!(&*schema, Schema::Avro(avro) if avro.has_leaf(|it| it.unit().is_some()));
         Self {
             id,
             schema,
             document: OnceLock::new(),
             has_decimals,
+            has_times,
             strings: StringInput::Unstated,
             warning: OnceLock::new(),
-            serialized_count: Arc::default(),
         }
     }
 
@@ -80,12 +78,6 @@ impl RegisteredSchema {
     /// Serializes the JSON value of `item`. The cells of a CSV row first get the types of their
     /// fields. Fails if the value does not match the schema.
     pub fn serialize(&self, item: &Item) -> Result<Bytes, RecordError> {
-        let count = self.serialized_count.fetch_add(1, Ordering::Relaxed);
-        if count.is_multiple_of(UNIT_CHECK_RECORDS) && self.is_avro() && !item.types.has_leaves() {
-            // This only sets the warning. The encoder reports an error.
-            self.prepared(item, true).ok();
-        }
-
         // A time in another representation is always refused, so other records need no search for one.
         self.encode(item, false).or_else(|error| match *self.schema {
             Schema::Avro(_) | Schema::Protobuf(_) => self.encode(item, true),
@@ -146,8 +138,20 @@ impl RegisteredSchema {
             Some(value) => return self.write(&into_json(value).map_err(not_json)?, None),
             None => item.text(),
         };
+        let value = Json::parse(&text).map_err(not_json)?;
+
+        if let Schema::Avro(schema) = &*self.schema
+            && self.has_times
+            && self.warning().is_none()
+            && !item.types.has_leaves()
+            && has_unlikely_count(schema, schema.root(), &value)
+        {
+            // This only sets the warning. The encoder reports an error.
+            self.prepared(item, true).ok();
+        }
+
         // `write_data` would round long decimals to doubles.
-        self.write(&Json::parse(&text).map_err(not_json)?, is_json.then_some(&*text))
+        self.write(&value, is_json.then_some(&*text))
     }
 
     /// Encodes `value`, or only validates it if its `text` is to be written.
@@ -166,7 +170,8 @@ impl RegisteredSchema {
             matches!(&*self.schema, Schema::Avro(it) if it.shared_types() == Some(&item.types));
         let may_differ =
             self.has_decimals || item.types.has_leaves() || self.strings == StringInput::Readable;
-        let converts = converts_times || (may_differ && !has_same_types);
+        let has_time_cells = self.has_times && item.untyped.is_some();
+        let converts = converts_times || has_time_cells || (may_differ && !has_same_types);
         let value = match (item.untyped, &item.value) {
             (Some(mark), Payload::Json(Value::Object(cells))) => Some(self.typed(cells, mark)?),
             (_, Payload::Json(value)) if converts => Some(value.clone()),

@@ -132,8 +132,6 @@ pub struct Layout {
     /// A hash of the table's columns.
     version: [u8; 16],
     column_without_unit: OnceLock<String>,
-    /// Set once [`Self::admit`] has parsed a record.
-    has_sample: OnceLock<()>,
 }
 
 /// The evolved Iceberg schema that can store a batch of rows, and whether existing data files stay
@@ -160,6 +158,10 @@ pub(crate) fn headers_type() -> ColumnType {
 
 fn is_time(kind: &ColumnType) -> bool {
     matches!(kind, ColumnType::Date | ColumnType::Timestamp | ColumnType::Timestamptz)
+}
+
+fn has_time(kind: &ColumnType) -> bool {
+    is_time(kind) || kind.children().iter().any(|child| has_time(&child.kind))
 }
 
 impl Schema {
@@ -219,7 +221,6 @@ impl Layout {
             pinned: table.pinned_ids(),
             version: hash.as_ref().first_chunk().copied().unwrap_or_default(),
             column_without_unit: OnceLock::new(),
-            has_sample: OnceLock::new(),
             rules: Arc::clone(rules),
             table: Arc::clone(table),
         })
@@ -235,7 +236,7 @@ impl Layout {
         self.rules.declared.iter().filter(is_ignored).map(|(name, _)| name.as_str())
     }
 
-    /// The first timestamp column for which [`Self::admit`] has seen a number without a unit.
+    /// The first timestamp column that has received a number without a unit.
     pub fn column_without_unit(&self) -> Option<&str> {
         self.column_without_unit.get().map(String::as_str)
     }
@@ -288,6 +289,23 @@ impl Layout {
         self.rules.declared.get(name).map(TypeHint::column_type).or_else(of_partitioning)
     }
 
+    /// Notes if `value` is a timestamp whose unit must be inferred.
+    pub(crate) fn note_unit(&self, column: &Field, value: &Value, hint: Option<&TypeHint>) {
+        if any_primitive(value, &column.kind, hint, lacks_unit) && !self.is_own(&column.name) {
+            self.column_without_unit.get_or_init(|| column.name.clone());
+        }
+    }
+
+    /// Whether [`Self::note_unit`] can still find something.
+    fn may_infer_unit(&self) -> bool {
+        let ColumnRules { declared, partitioning, .. } = &*self.rules;
+        let mut columns = self.table.schema().fields.iter();
+        self.column_without_unit().is_none()
+            && (partitioning.iter().any(|(_, column)| column != TIME)
+                || declared.values().any(|hint| has_time(&hint.column_type()))
+                || columns.any(|it| has_time(&it.kind) && it.name != TIME))
+    }
+
     /// Accepts a record if the table can store it exactly.
     pub fn admit(&self, record: Record) -> Result<Row, RecordError> {
         let columns = &self.table.schema().fields;
@@ -296,9 +314,11 @@ impl Layout {
             Mode::Upsert => Row::of_change(record)?,
             Mode::Append => {
                 let row = Row { record, change: None, fitted: None };
-                // No record can be refused here, so only the first is checked, for its units.
-                let is_first = self.has_sample.set(()).is_ok();
-                if is_lenient && !is_first && !columns.iter().any(|column| column.is_required) {
+                // Such a record is not parsed, because it can neither be refused nor cause a warning.
+                if is_lenient
+                    && !self.may_infer_unit()
+                    && !columns.iter().any(|column| column.is_required)
+                {
                     return Ok(row);
                 }
                 let fields = row.fields(self.value_format());
@@ -310,31 +330,13 @@ impl Layout {
             return Ok(row);
         }
 
-        let note_unit = |name: &String, kind: &ColumnType, value: &Value, hint| {
-            if any_primitive(value, kind, hint, lacks_unit) && !self.is_own(name) {
-                self.column_without_unit.get_or_init(|| name.clone());
-            }
-        };
-        let declared = self
-            .rules
-            .declared
-            .keys()
-            .chain(self.rules.partitioning.iter().map(|(_, column)| column));
-        for name in declared.filter(|name| !self.table.schema().has_column(name)) {
-            let hint = self.hint(&fields, name);
-            if let Some((value, kind)) = fields.values.get(name).zip(self.declared_type(name, hint))
-            {
-                note_unit(name, &kind, value, hint);
-            }
-        }
-
         let mut exact_fields = 0;
         let mut check = |column: &Field| {
             let mut is_partial = false;
             let present = fields.values.get(&column.name);
             let value = present.unwrap_or(&Value::Null);
             let hint = self.hint(&fields, &column.name);
-            note_unit(&column.name, &column.kind, value, hint);
+            self.note_unit(column, value, hint);
             let is_inherited = || row.change.iter().any(|it| it.unchanged.contains(&column.name));
             let outcome = match Datum::of_json(value, &column.kind, hint, &mut is_partial) {
                 _ if self.is_own(&column.name) => return Ok(()),

@@ -84,6 +84,7 @@ impl RowEncoder<'_> {
             {
                 is_partial = false;
                 let hint = self.layout.hint(&fields, name);
+                self.layout.note_unit(column, value, hint);
                 let datum = Datum::of_json(value, &column.kind, hint, &mut is_partial);
                 is_partial |= datum.is_none()
                     || !self.layout.is_legacy()

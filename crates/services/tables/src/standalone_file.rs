@@ -14,7 +14,7 @@ use crate::upsert::StoredValues;
 /// Encodes `records`, which are from one partition, with the columns of a new table in append mode.
 /// A value that does not fit its `declared` type goes to the column `_other`.
 ///
-/// Also returns a column in which the first record has a time without a unit.
+/// Also returns a column that has a time without a unit.
 pub fn standalone_file(
     declared: BTreeMap<String, TypeHint>,
     records: Vec<Record>,
@@ -22,10 +22,6 @@ pub fn standalone_file(
     let rules =
         ColumnRules { declared, is_nested: true, keeps_mismatches: true, ..ColumnRules::default() };
     let layout = Layout::new(&Arc::new(rules), &Arc::new(Table::new("/standalone")))?;
-    if let Some(first) = records.first() {
-        // These rules refuse no record.
-        layout.admit(first.clone()).ok();
-    }
 
     let row = |record| PendingRow::from(Arc::new(Row { record, change: None, fitted: None }));
     let rows: Vec<PendingRow> = records.into_iter().map(row).collect();

@@ -13,10 +13,10 @@ const SHARED_TYPES_MAX: usize = 5000;
 impl Type {
     /// The logical type of this type's values.
     pub fn leaf(&self) -> Option<Leaf> {
-        let mut leaf = Leaf::declared(
-            self.logical_type().or_else(|| self.connect_type())?,
-            BinaryForm::Latin1,
-        );
+        let Some(of) = self.logical_type().or_else(|| self.connect_type()) else {
+            return Leaf::of_duration_name(self.connect_name()?);
+        };
+        let mut leaf = Leaf::declared(of, BinaryForm::Latin1);
         if let (Leaf::Decimal { precision, size, .. }, Some(of)) = (&mut leaf, self.decimal()) {
             *precision = of.precision.and_then(|it| it.try_into().ok());
             *size = of.size.and_then(|it| it.try_into().ok());

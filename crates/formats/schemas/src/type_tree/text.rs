@@ -18,7 +18,7 @@ use crate::LogicalType::{self, Date, LocalTimestamp, Time, Timestamp};
 use crate::TimeUnit::{Micros, Millis, Nanos};
 
 /// The leaves by name, with a scale of 0.
-const NAMES: [(&str, Leaf); 19] = [
+const NAMES: [(&str, Leaf); 21] = [
     ("date", Leaf::Count(Date)),
     ("time-ms", Leaf::Count(Time(Millis))),
     ("time-us", Leaf::Count(Time(Micros))),
@@ -31,6 +31,8 @@ const NAMES: [(&str, Leaf); 19] = [
     ("local-ns", Leaf::Count(LocalTimestamp(Nanos))),
     ("timestamp", Leaf::Timestamp),
     ("duration", Leaf::Duration),
+    ("duration-us", Leaf::DurationCount(Micros)),
+    ("duration-ns", Leaf::DurationCount(Nanos)),
     ("bytes", Leaf::Bytes(Latin1)),
     ("bytes-base64", Leaf::Bytes(Base64)),
     ("decimal", Leaf::Decimal { scale: 0, form: Latin1, precision: None, size: None }),

@@ -141,7 +141,7 @@ impl CapturedTable {
     /// The value of `earlier` for a description that replaces this one at `until_ms`.
     fn history(&self, until_ms: i64) -> Vec<EarlierColumns> {
         let mut columns = self.columns.clone();
-        columns.retain(|it| it.of.event_type().is_some());
+        columns.retain(|it| it.of.event_type().is_some() || it.of.is_interval());
         let mut earlier = self.earlier.clone();
         if !columns.is_empty() {
             earlier.push(EarlierColumns { since_ms: self.since_ms, until_ms, columns });
@@ -166,10 +166,10 @@ impl CapturedTable {
         found.map_or(&[], |it| &it.columns)
     }
 
-    /// Whether one of the columns `names` is a date or a time in any stored list.
+    /// Whether one of the columns `names` is a date, a time or an interval in any stored list.
     pub(crate) fn has_had_units(&self, names: &[String]) -> bool {
         let mut columns = self.earlier.iter().flat_map(|it| &it.columns).chain(&self.columns);
-        columns.any(|it| it.of.is_temporal() && names.contains(&it.name))
+        columns.any(|it| (it.of.is_temporal() || it.of.is_interval()) && names.contains(&it.name))
     }
 
     /// Whether the records of the newest repeated snapshot fit a table with these columns and key.

@@ -14,7 +14,8 @@ const SECOND_NS: i64 = 1_000_000_000;
 const USUAL_UNITS_NS: [i64; 7] =
     [1, 1000, 1_000_000, SECOND_NS, 60 * SECOND_NS, 3600 * SECOND_NS, 86_400 * SECOND_NS];
 
-/// A subtracted number of at least 20 years, which also exceeds the result, counts from the epoch.
+/// A number of at least 20 years counts from the epoch if it is added to a duration, or if it is
+/// subtracted from a time and exceeds the result.
 const EPOCH_COUNT_NS_MIN: i64 = 20 * 365 * 86_400 * SECOND_NS;
 
 /// The meaning of a number that is a date or a time.
@@ -22,17 +23,45 @@ const EPOCH_COUNT_NS_MIN: i64 = 20 * 365 * 86_400 * SECOND_NS;
 pub(crate) struct CountUnit {
     pub(super) of: LogicalType,
     pub(super) nanos: i64,
-    /// Whether this is the difference of two times, which is stored as an ordinary number.
-    pub(super) is_span: bool,
+    kind: CountKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum CountKind {
+    /// A date, a time of day or a timestamp.
+    Time,
+    /// The difference of two times, which is stored as an ordinary number.
+    Difference,
+    /// A field whose type is a duration. Its multiples are ordinary numbers, because a factor can
+    /// be a quantity as well as a change of the unit.
+    Duration(TimeUnit),
 }
 
 impl CountUnit {
     /// The unit of a record's timestamp.
-    pub(super) const OF_RECORDS: Self =
-        Self { of: LogicalType::Timestamp(TimeUnit::Millis), nanos: 1_000_000, is_span: false };
+    pub(super) const OF_RECORDS: Self = Self {
+        of: LogicalType::Timestamp(TimeUnit::Millis),
+        nanos: 1_000_000,
+        kind: CountKind::Time,
+    };
+
+    pub(super) fn of_leaf(leaf: Leaf) -> Option<Self> {
+        let (count, kind) = match leaf {
+            Leaf::AssignedCount(_) => return None,
+            Leaf::DurationCount(unit) => {
+                (Leaf::Count(LogicalType::Time(unit)), CountKind::Duration(unit))
+            }
+            _ => (leaf, CountKind::Time),
+        };
+        count.unit().map(|(of, nanos)| Self { of, nanos, kind })
+    }
 
     pub(super) fn is_time(self) -> bool {
-        self.is_usual() && !self.is_span
+        self.is_usual() && self.kind == CountKind::Time
+    }
+
+    pub(super) fn is_duration(self) -> bool {
+        matches!(self.kind, CountKind::Duration(_))
     }
 
     fn is_usual(self) -> bool {
@@ -40,7 +69,20 @@ impl CountUnit {
     }
 
     pub(super) fn leaf(self) -> Leaf {
-        Leaf::ImpliedCount(self.of, self.nanos)
+        match self.kind {
+            CountKind::Duration(unit) => Leaf::DurationCount(unit),
+            _ => Leaf::ImpliedCount(self.of, self.nanos),
+        }
+    }
+
+    /// Fails if a count of this unit cannot be added to, or compared with, one of `other`.
+    pub(super) fn check_same(self, other: Self) -> Result<(), String> {
+        if self.nanos == other.nanos || !self.is_usual() || !other.is_usual() {
+            return Ok(());
+        }
+        let factor = self.nanos.max(other.nanos) / self.nanos.min(other.nanos);
+        let side = if self.nanos > other.nanos { "first" } else { "second" };
+        Err(format!("two times have different units: multiply the {side} by {factor}"))
     }
 
     /// The unit of the result of `operator`. Fails if it would add counts of different units.
@@ -51,29 +93,32 @@ impl CountUnit {
     ) -> Result<Option<Self>, String> {
         Ok(match (operator, left.unit(), right.unit()) {
             (Operator::Add | Operator::Subtract, Some(one), Some(two)) => {
-                if one.nanos != two.nanos && one.is_usual() && two.is_usual() {
-                    let factor = one.nanos.max(two.nanos) / one.nanos.min(two.nanos);
-                    let side = if one.nanos > two.nanos { "first" } else { "second" };
-                    return Err(format!(
-                        "two times have different units: multiply the {side} by {factor}"
-                    ));
-                }
+                one.check_same(two)?;
                 // The operand that is most like a timestamp gives the result its type.
-                let rank = |it: Self| (!it.is_span, !it.is_span && !it.of.is_time_of_day());
+                let rank =
+                    |it: Self| (it.kind == CountKind::Time).then_some(!it.of.is_time_of_day());
                 match rank(one).cmp(&rank(two)) {
                     Ordering::Greater => Some(one),
                     Ordering::Less => Some(two),
-                    Ordering::Equal => Some(Self { is_span: true, ..one }),
+                    Ordering::Equal if one.is_duration() => Some(one),
+                    Ordering::Equal => Some(Self { kind: CountKind::Difference, ..one }),
                 }
             }
             (Operator::Subtract, Some(unit), None) => {
                 let count = right.number()?;
-                let is_long =
-                    count.to_i64().is_some_and(|it| it >= EPOCH_COUNT_NS_MIN / unit.nanos);
-                let is_instant = is_long && count.double() > left.number()?;
-                Some(Self { is_span: unit.is_span || is_instant, ..unit })
+                let is_instant =
+                    unit.counts_from_epoch(&count) && count.double() > left.number()?;
+                Some(Self {
+                    kind: if is_instant { CountKind::Difference } else { unit.kind },
+                    ..unit
+                })
             }
-            (Operator::Add, Some(unit), None) | (Operator::Add, None, Some(unit)) => Some(unit),
+            (Operator::Add, Some(unit), None) | (Operator::Add, None, Some(unit)) => {
+                let plain = if left.unit().is_some() { right } else { left };
+                let is_instant = unit.is_duration() && unit.counts_from_epoch(&plain.number()?);
+                (!is_instant).then_some(unit)
+            }
+            (_, Some(unit), _) | (_, _, Some(unit)) if unit.is_duration() => None,
             (Operator::Multiply, Some(unit), None) => unit.finer(&right.number()?),
             (Operator::Multiply, None, Some(unit)) => unit.finer(&left.number()?),
             (Operator::Divide, Some(unit), None) => {
@@ -81,6 +126,10 @@ impl CountUnit {
             }
             _ => None,
         })
+    }
+
+    fn counts_from_epoch(self, count: &BigDecimal) -> bool {
+        count.to_i64().is_some_and(|it| it >= EPOCH_COUNT_NS_MIN / self.nanos)
     }
 
     fn finer(self, factor: &BigDecimal) -> Option<Self> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use keld_schemas::{BinaryForm, Leaf, TypeTree};
+use keld_schemas::{BinaryForm, Leaf, TimeUnit, TypeTree};
 use memchr::memmem::Finder;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -55,6 +55,10 @@ fn leaf(of: Type) -> Option<Leaf> {
     if of.is_temporal() {
         let (of, unit_ns) = Leaf::Count(of.event_type()?).unit()?;
         return Some(Leaf::ImpliedCount(of, unit_ns));
+    }
+    // PostgreSQL's own intervals are strings, to which a unit does not apply.
+    if of.is_interval() {
+        return Some(Leaf::DurationCount(TimeUnit::Micros));
     }
     let digits = of.precision_and_scale().map(|(_, scale)| Leaf::Digits(scale));
     digits.or((of.id == BYTES).then_some(Leaf::Bytes(BinaryForm::Base64)))

@@ -6,9 +6,10 @@ use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, Readable, TimeUnit};
 use keld_types::base64;
 use serde_json::Value;
 
+use super::date_conversion::DAY_US;
 use super::types::{
-    ARRAYS, BIGINT, BYTES, DATE, DOUBLE, INTEGER, NUMERIC, REAL, SMALLINT, TEXT, TIME, TIMESTAMP,
-    TIMESTAMP_WITH_ZONE, Type, UUID,
+    ARRAYS, BIGINT, BYTES, DATE, DOUBLE, INTEGER, INTERVAL, NUMERIC, REAL, SMALLINT, TEXT, TIME,
+    TIMESTAMP, TIMESTAMP_WITH_ZONE, Type, UUID,
 };
 
 const CHAR: u32 = 1042;
@@ -50,6 +51,7 @@ impl Type {
             }
             _ if !uses_logical_types => return None,
             Leaf::Bytes(_) => LogicalType::Bytes,
+            Leaf::DurationCount(_) if !node.value.is_array() => return Some(Self::of(INTERVAL)),
             Leaf::Timestamp => LogicalType::Timestamp(TimeUnit::Nanos),
             leaf => leaf.time_type()?,
         };
@@ -83,6 +85,12 @@ impl Type {
                 format!("{:032x}", u128::from_be_bytes(node.bytes()?.try_into().ok()?))
             }
             Some(leaf) if leaf.is_binary_decimal() => node.decimal()?,
+            Some(Leaf::DurationCount(_)) if self.is_interval() || self.is_time() => {
+                let us = i64::try_from(node.duration()?.nanos.div_euclid(1000)).ok()?;
+                // PostgreSQL rejects an interval's text for a time, which would wrap at midnight.
+                let is_time = self.id == TIME && (0..=DAY_US).contains(&us);
+                return Self::of(if is_time { TIME } else { INTERVAL }).cell(&us.into());
+            }
             Some(_) if !self.is_time() => return None,
             Some(_) => return Self::time_text(node),
         };
@@ -197,6 +205,17 @@ mod tests {
             let node = Node { value: &value, types: &types };
             assert_eq!(Type::of(id).convert_logical(node), expected, "{id} {value}");
         }
+    }
+
+    #[test]
+    fn a_duration_has_its_own_unit_in_any_column() {
+        let types = TypeTree::Leaf(Leaf::DurationCount(TimeUnit::Nanos));
+        let node = Node { value: &json!(2_000_000), types: &types };
+        assert_eq!(Type::of(1186).convert_logical(node), Some(json!("2000 microseconds")));
+        assert_eq!(
+            Type { id: TIME, modifier: 3 }.convert_logical(node),
+            Some(json!("00:00:00.002"))
+        );
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub(super) const DATE: u32 = 1082;
 pub(super) const TIME: u32 = 1083;
 pub(super) const TIMESTAMP: u32 = 1114;
 pub(super) const TIMESTAMP_WITH_ZONE: u32 = 1184;
-const INTERVAL: u32 = 1186;
+pub(super) const INTERVAL: u32 = 1186;
 const TIME_WITH_ZONE: u32 = 1266;
 pub(super) const NUMERIC: u32 = 1700;
 pub(super) const UUID: u32 = 2950;
@@ -123,6 +123,11 @@ impl Type {
     /// an unconstrained `numeric` and for other types.
     pub fn precision_and_scale(self) -> Option<(i64, i64)> {
         self.as_source().precision_and_scale()
+    }
+
+    /// Whether this is `interval`, which also stands for MySQL's `TIME`.
+    pub fn is_interval(self) -> bool {
+        self.id == INTERVAL
     }
 
     /// Whether this is `numeric`.

@@ -1,7 +1,7 @@
 //! Reads the change that a record makes to the target table, with the logical types of Kafka
 //! Connect's schema decoded.
 
-use keld_schemas::{Node, TypeTree};
+use keld_schemas::{Leaf, Node, TypeTree};
 use serde_json::{Map, Value};
 
 use crate::change_event::{ChangeEvent, ChangeKind, LiteralColumns, unwrap_payload};
@@ -60,10 +60,11 @@ pub(super) fn old_row(item: &Item) -> Option<Fields> {
 }
 
 pub(super) fn operation(item: &Item) -> Result<Operation, EnvelopeError> {
-    let ChangeEvent { kind, row, before, .. } = event(item)?;
-    // The types of a wrapped row are under `payload`, so they are not applied a second time.
-    let types = |part: &str| {
-        if kind == ChangeKind::Plain { item.types.clone() } else { item.types.field(part).clone() }
+    let ChangeEvent { kind, row, before, row_schema, .. } = event(item)?;
+    let types = |part: &str| match &row_schema {
+        Some(schema) => durations(schema),
+        None if kind == ChangeKind::Plain => item.types.clone(),
+        None => item.types.field(part).clone(),
     };
     match (kind, row, before) {
         (ChangeKind::Truncate, ..) => Ok(Operation::Truncate),
@@ -72,6 +73,16 @@ pub(super) fn operation(item: &Item) -> Result<Operation, EnvelopeError> {
         (_, Value::Null, _) => Ok(Operation::Delete(Fields::new(), TypeTree::Unknown)),
         _ => Err(EnvelopeError::NotAnObject),
     }
+}
+
+/// The types of the durations in a wrapped row. [`decode`] leaves only these as counts, because their
+/// form depends on the column.
+fn durations(schema: &Value) -> TypeTree {
+    let fields = schema["fields"].as_array().into_iter().flatten().filter_map(|field| {
+        let leaf = Leaf::of_duration_name(field["name"].as_str()?)?;
+        Some((field["field"].as_str()?, TypeTree::Leaf(leaf)))
+    });
+    TypeTree::object(fields, &TypeTree::Plain)
 }
 
 /// Parses a record key as JSON. Text that is not JSON becomes a JSON string. Returns `None` for

@@ -20,6 +20,7 @@ fn target() -> TargetTable {
         writable: Writable::Always,
         checked_type: None,
         replaces_nul: false,
+        unlikely_count: None,
     };
     TargetTable {
         name: "shop.orders".to_owned(),

@@ -4,17 +4,10 @@ use std::sync::OnceLock;
 
 use keld_schemas::avro::{AvroSchema, Kind, Type, TypeId};
 use keld_schemas::decimal::{self, DecimalType};
+use keld_schemas::json::Json;
 use keld_schemas::{Leaf, LogicalType, Node, TimeValue, TypeTree};
 use keld_types::base64;
 use serde_json::{Map, Value};
-
-const DAY_NS: i128 = 86_400_000_000_000;
-
-/// 9999-12-31, in days since the epoch.
-const LAST_DAY: i128 = 2_932_896;
-
-/// September 2001 in Unix seconds. A larger count that gives a time in 1970 likely has a coarser unit.
-const RECENT_SECONDS_MIN: i64 = 1_000_000_000;
 
 /// The meaning of a string without a type in an Avro decimal or in bytes. `"19.99"` is a numeral, and
 /// also the five bytes of 2114127281.21.
@@ -149,7 +142,7 @@ impl UnitConverter<'_> {
                 parse_time(text, branches)
             }
             (Value::Object(_), TypeTree::Plain) => Node::untyped(value).time(),
-            _ => node.time(),
+            _ => node.time().or(node.duration()),
         };
         if let Some(time) = time {
             return in_unit(branches, time, value);
@@ -199,14 +192,9 @@ impl UnitConverter<'_> {
 
     /// Reports a `count` without a unit that `convert` writes to a time, if it seems to have another.
     fn check_count(&self, to: &Type, name: &str, count: i64) {
-        let Some((of, unit_ns)) = to.leaf().and_then(Leaf::unit) else { return };
-        let days = i128::from(count) * i128::from(unit_ns) / DAY_NS;
-        let is_unlikely = match of {
-            LogicalType::Time(_) => days > 0,
-            _ => days > LAST_DAY || (days < 365 && count >= RECENT_SECONDS_MIN),
-        };
-
-        if is_unlikely && matches!(self.strings, StringInput::Unstated | StringInput::Numerals) {
+        if is_unlikely(to, count)
+            && matches!(self.strings, StringInput::Unstated | StringInput::Numerals)
+        {
             self.warning.get_or_init(|| {
                 format!(
                     "field {name}: {count} has no unit, and is an unlikely time in the schema's \
@@ -233,6 +221,35 @@ impl UnitConverter<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether `value`, of the type `id`, has a count of which [`UnitConverter`] may warn. This copies
+/// nothing, so it can run for each record. The JSON parser's depth limit bounds the recursion.
+pub(super) fn has_unlikely_count(schema: &AvroSchema, id: TypeId, value: &Json) -> bool {
+    let has = |id: TypeId, value: &Json| has_unlikely_count(schema, id, value);
+    // Only one branch is entered, because a recursive union would take exponential time.
+    let found = schema.branches(&id).iter().map(|it| schema.get(*it)).find_map(|to| {
+        Some(match (&to.kind, value) {
+            (Kind::Array(item), Json::Array(items)) => items.iter().any(|it| has(*item, it)),
+            (Kind::Map(item), Json::Object(entries)) => entries.values().any(|it| has(*item, it)),
+            (Kind::Record(_, record), Json::Object(fields))
+                if schema.branches(&id).len() == 1
+                    || fields.keys().all(|key| record.fields.iter().any(|it| it.name == *key)) =>
+            {
+                record
+                    .fields
+                    .iter()
+                    .any(|field| value.get(&field.name).is_some_and(|it| has(field.of, it)))
+            }
+            (Kind::Int | Kind::Long, _) => is_unlikely(to, value.as_i64()?),
+            _ => return None,
+        })
+    });
+    found == Some(true)
+}
+
+fn is_unlikely(to: &Type, count: i64) -> bool {
+    count_type(to, false).is_some_and(|of| TimeValue::is_unlikely(of, count))
 }
 
 fn branch_name(branch: &Type) -> String {
@@ -282,11 +299,19 @@ fn scaled<'s>(to: &'s Type, digits: &str) -> Converted<'s> {
     to.decimal().map(|it| Ok((to, characters(&it.encode(digits)?)))).transpose()
 }
 
+/// The type of a date or a time. With `allows_duration`, a duration counts as a time of day.
+fn count_type(of: &Type, allows_duration: bool) -> Option<LogicalType> {
+    match of.leaf()? {
+        Leaf::DurationCount(unit) if allows_duration => Some(LogicalType::Time(unit)),
+        leaf => leaf.time_type(),
+    }
+}
+
 /// `time`, which is written as `value`, in the unit of a branch. A plain integer keeps a count.
 fn in_unit<'s>(branches: &[&'s Type], time: TimeValue, value: &Value) -> Converted<'s> {
     let TimeValue { of: from, nanos } = time;
     let times = branches.iter().filter_map(|branch| {
-        let to = branch.logical_type().or_else(|| branch.connect_type())?;
+        let to = count_type(branch, from.is_time_of_day())?;
         Some((*branch, to, to.unit_ns()?))
     });
     let is_time = LogicalType::is_time_of_day;
@@ -295,7 +320,9 @@ fn in_unit<'s>(branches: &[&'s Type], time: TimeValue, value: &Value) -> Convert
     let Some((branch, to, target_unit)) = best else { return Ok(None) };
 
     if is_time(to) != is_time(from) {
-        return Err("cannot convert between a time of day and a date or timestamp".to_owned());
+        return Err(
+            "cannot convert between a duration or a time of day and a date or timestamp".to_owned()
+        );
     }
     if nanos % target_unit != 0 {
         return Err(format!("{value} would lose precision in the schema's coarser time unit"));

@@ -236,7 +236,53 @@ fn an_untyped_count_in_another_unit_causes_a_warning() {
         [(0, false), (seconds, true), (seconds * 1000, false), (seconds * 1_000_000, true)]
     {
         let writer = RegisteredSchema::new(1, timestamp("millis"));
-        writer.serialize(&Item::new(json!({ "a": count }), 0)).expect("written");
+        for count in [0, count] {
+            writer.serialize(&Item::new(json!({ "a": count }), 0)).expect("written");
+        }
         assert_eq!(writer.warning().is_some(), warns, "{count}");
+    }
+}
+
+#[test]
+fn a_duration_keeps_its_unit() {
+    let name = "io.debezium.time.MicroDuration";
+    let in_avro = decoded(&avro(&json!({ "type": "long", "connect.name": name })), json!(2000));
+    let schema = json!({ "type": "struct", "fields": [{ "field": "a", "name": name }] });
+    let wrapped = Item::new(json!({ "schema": schema, "payload": { "a": 2000 } }), 0);
+    let [types, _] = event_types(&[Column { name: "a".into(), of: Type::of(1186), is_key: true }]);
+    let passed_on = Item { types: TypeTree::from_json(&types.to_json()), ..in_avro.clone() };
+    let millis = avro(&json!({ "type": "int", "logicalType": "time-millis" }));
+    let nanos = avro(&json!({ "type": "long", "connect.name": "io.debezium.time.NanoDuration" }));
+    let file = r#"syntax = "proto3"; import "google/protobuf/duration.proto";
+        message R { google.protobuf.Duration a = 1; }"#;
+    let message = Arc::new(Schema::parse(Format::Protobuf, file, &[]).expect("a schema"));
+
+    for item in [in_avro, wrapped, passed_on] {
+        for expression in ["timestamp + .a", "timestamp - timestamp < .a", "max(timestamp, .a)"] {
+            let refused =
+                carry(&mut item.clone(), &[&format!("compute .b = {expression}")], &no_rows());
+            assert!(refused.expect_err(expression).to_string().contains("the first by 1000"));
+        }
+        for step in ["compute .b = .a > '5m'", "filter .a = '5m'"] {
+            assert!(carry(&mut item.clone(), &[step], &no_rows()).is_err(), "{step}");
+        }
+        let steps = ["compute .a = .a", "project .a"];
+        assert_eq!(converted(item.clone(), &steps, no_rows(), &message)["nanos"], 2_000_000);
+
+        for (expression, to, expected) in [
+            ("timestamp * 1000 + .a", &timestamp("millis"), 2),
+            ("timestamp + .a / 1000", &timestamp("micros"), 2000),
+            (".a + 1000", &millis, 3),
+            (".a + .a", &nanos, 4_000_000),
+            (".a + 1767225600000000", &timestamp("micros"), 1_767_225_600_002_000_i64),
+            ("if(.a = '0.002s' and .a < '00:01', .a, 0)", &millis, 2),
+        ] {
+            let step = format!("compute .a = {expression}");
+            assert_eq!(
+                converted(item.clone(), &[&step, "project .a"], no_rows(), to),
+                expected,
+                "{step}"
+            );
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use keld_schemas::json::{Json, Object};
 use keld_schemas::protobuf::ProtobufSchema;
-use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, TimeUnit, TimeValue, TypeTree};
+use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, TimeUnit, TimeValue, TypeTree, decimal};
 use keld_types::base64;
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ type Placement<'a> = &'a dyn Fn(Json) -> Json;
 /// Converts the fields of one record for the first message of `schema`.
 pub(super) struct BytesConverter<'a> {
     pub(super) schema: &'a ProtobufSchema,
-    /// Whether a date or a timestamp is also written to a `Timestamp` field.
+    /// Whether a count is also written to a `Timestamp` or a `Duration` field.
     pub(super) converts_times: bool,
 }
 
@@ -65,6 +65,10 @@ impl BytesConverter<'_> {
                 let text =
                     TimeValue { of: LogicalType::Timestamp(TimeUnit::Nanos), ..node.time()? }
                         .text()?;
+                (accepts(&text) && !accepts("!")).then(|| text.into())
+            }
+            Leaf::DurationCount(_) if self.converts_times => {
+                let text = decimal::text(&node.duration()?.nanos.to_be_bytes(), 9)? + "s";
                 (accepts(&text) && !accepts("!")).then(|| text.into())
             }
             _ => None,

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Action, Transform};
 use crate::pipe_activity::StepCounts;
+use crate::pipe_record::Item;
 
 /// How many records a transform must miss before it is reported. A field may be optional, so one
 /// record says little.
@@ -18,7 +19,7 @@ const FILTER_MISSES_MIN: u64 = 100;
 pub struct MatchCounts {
     steps: Vec<StepCounter>,
     /// The first warning from decoding the input.
-    pub(crate) input_warning: OnceLock<&'static str>,
+    input_warning: OnceLock<&'static str>,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +40,13 @@ impl MatchCounts {
         let Some(step) = self.steps.get(index) else { return };
         let counter = if is_match { &step.matches } else { &step.misses };
         counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Takes the warning from decoding `item`, and keeps it if it is the first.
+    pub fn take_warning(&self, item: &mut Item) {
+        if let Some(warning) = item.warning.take() {
+            self.input_warning.get_or_init(|| warning);
+        }
     }
 
     /// Keeps the first `warning` of the transform at `index`.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use keld_schemas::{BinaryForm, Leaf, Segment, TypeTree};
+use keld_schemas::{BinaryForm, Leaf, LogicalType, Segment, TypeTree};
 
 use super::{Encoding, Shape, TypeHint, of_logical};
 use crate::iceberg_schema::{ColumnType, PRECISION_MAX};
@@ -169,6 +169,12 @@ impl TypeHint {
                     },
                     is_same || !is_declared,
                 )
+            }
+            // Iceberg has no type for a duration. Its unit matters in an existing `time` column.
+            (Leaf::DurationCount(unit), _) => {
+                let unit_ns = Leaf::Count(LogicalType::Time(unit)).unit().map_or(1, |it| it.1);
+                let encoding = Encoding::Count { unit_ns, is_time_of_day: true, logical: None };
+                return Shape::Primitive(own, encoding);
             }
             (Leaf::Timestamp, _) => {
                 (ColumnType::Timestamptz, Encoding::Message, own == ColumnType::Timestamptz)

@@ -96,7 +96,7 @@ impl PostgresSink {
         let rejected = (!tables.is_empty()).then(|| rejected_changes(&tables));
         let warnings = self.defects.iter().cloned().chain(self.narrow_columns()).chain(rejected);
         let shared = super::tables::shared_table_warning(&self.table, &self.from);
-        warnings.chain(shared).reduce(|one, other| one + "; " + &other)
+        warnings.chain(shared).chain(self.unlikely_time()).reduce(|one, other| one + "; " + &other)
     }
 
     /// Returns the ID of the topic's newest snapshot, if the rows of all partitions are written.

@@ -102,6 +102,7 @@ pub(super) async fn columns(
             writable,
             checked_type: None,
             replaces_nul: false,
+            unlikely_count: None,
         });
     }
     let types: Vec<Type> = columns.iter().map(|column| column.of).collect();
@@ -141,7 +142,10 @@ pub(super) async fn version(
 /// which decides whether the records hold milliseconds or microseconds.
 pub(super) fn adopt_source_types(columns: &mut [TargetColumn], source: &[Column], is_exact: bool) {
     for column in columns {
-        let Some(captured) = source.iter().find(|it| it.name == column.name) else { continue };
+        let Some(captured) = source.iter().find(|it| it.name == column.name) else {
+            column.unlikely_count = column.of.is_temporal().then(Default::default);
+            continue;
+        };
         column.checked_type = Some(column.of).filter(|of| is_exact && *of != captured.of);
         if column.of.is_temporal() && captured.of.is_temporal() {
             column.of = captured.of;

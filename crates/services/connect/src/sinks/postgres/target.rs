@@ -35,6 +35,20 @@ impl PostgresSink {
         })
     }
 
+    /// A warning for the pipe's status if a column seems to get times in another unit than it assumes.
+    pub(super) fn unlikely_time(&self) -> Option<String> {
+        self.targets.values().find_map(|CachedTarget { target, .. }| {
+            target.columns.iter().find_map(|column| {
+                let count = column.unlikely_count.as_ref()?.get()?;
+                Some(format!(
+                    "column {}.{}: {count} has no unit, and is an unlikely time in a {}: give the \
+                     column the source's precision, or multiply or divide it with `compute`",
+                    target.name, column.name, column.sql_type
+                ))
+            })
+        })
+    }
+
     /// Reads the version of `table`, which receives `topic`, and notes whether it is the pipe's own.
     /// Fails if it has foreign keys or triggers that the session could not turn off.
     pub(super) async fn inspect(
