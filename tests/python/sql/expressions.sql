@@ -106,3 +106,23 @@ date_trunc('{unit}', at at time zone '{zone}')
 at at time zone 'UTC' at time zone '{zone}'
 extract(epoch from at at time zone '{zone}')::float8
 date_trunc('month', day)
+at::text
+other::timestamp::text
+at::time::text
+date_trunc('{unit}', at)::varchar(30)
+(at - interval '150 years')::text
+'at ' || other
+concat(at, ' ', at at time zone '{zone}')
+round(x::numeric, 2)::text
+(price / n)::numeric(38, 12)::text
+wall
+wall::text
+wall::timestamptz
+wall at time zone '{zone}'
+date_trunc('{unit}', wall)
+wall + interval '{interval}'
+wall > other
+extract(epoch from other - wall)::float8
+coalesce(other, wall)
+greatest(wall, other)
+case when n > 5 then wall else other end

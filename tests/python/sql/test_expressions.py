@@ -9,10 +9,11 @@ from pathlib import Path
 import psycopg
 from support import Server, create, flush, seeded, send
 from test_dialect import start_postgres
+from test_source_types import event, send_typed
 
 ROWS = 200
 COLUMNS = """id bigint, price decimal(12, 2), rate decimal(5, 3), n bigint, m bigint, x float8, at timestamptz,
-    other timestamptz, day date"""
+    other timestamptz, day date, wall timestamp, amount numeric"""
 ZONES = ["Europe/Warsaw", "America/New_York", "Asia/Kolkata", "Australia/Sydney"]
 # Clock changes, and the ends of months.
 DAYS = ["2026-03-29", "2026-10-25", "2026-03-08", "2026-11-01", "2026-04-04", "2026-07-01", "2024-02-29", "2021-01-01"]
@@ -63,6 +64,8 @@ def random_row(random, number):
         "at": at.isoformat(),
         "other": instant().isoformat() if number % 30 else None,
         "day": at.date().isoformat(),
+        "wall": at.replace(tzinfo=None).isoformat(),
+        "amount": ["1.5", "1.50", "2"][number % 3],
     }
 
 
@@ -241,6 +244,80 @@ class Expressions(unittest.TestCase):
             with self.subTest(rows):
                 query = f"with s (v) as ({rows}) select to_json(v)::text from s order by 1"
                 self.assertIsNone(self.difference(keld, query))
+
+    def test_a_correlated_subquery_reads_json_as_json(self):
+        keld = self.connect(4)
+        for value in "to_json(n)", "n::text":
+            rows = f"(select id, {value} as v from sales) s"
+            matches = "from sales i where to_json(s.v)::text = i.n::text"
+            for query in [
+                f"select count(*) from {rows} where exists (select 1 {matches})",
+                f"select (select count(*) {matches}) from {rows} order by id",
+                f"select count(*) from {rows}, lateral (select i.id {matches}) l",
+                f"select to_json((select max(v::text)::json from {rows} where s.id = o.id))::text from sales o order by id",
+            ]:
+                with self.subTest(query):
+                    self.assertIsNone(self.difference(keld, query))
+
+    def test_a_numeric_without_a_scale_is_not_printed_with_other_places(self):
+        keld = self.connect(5)
+        for value in "amount", "amount * 1.5", "sum(amount)", "x::numeric", "price / n", "avg(price)":
+            for text in f"({value})::text", f"({value}) || ' EUR'":
+                with self.subTest(text), self.assertRaisesRegex(psycopg.Error, "without a scale"):
+                    keld.execute(f"select {text} from sales")
+        self.assertIsNone(self.difference(keld, "select amount::numeric(38, 2)::text from sales order by id"))
+
+    def test_an_expression_in_order_by_reads_the_input_column(self):
+        keld = self.connect(5)
+        hidden = "select -id as id from sales order by id + 0"
+        for query in [
+            hidden,
+            "select -id as id from sales order by sales.id",
+            "select -id as id from sales order by id % 3, (id)",
+            "select n as m, m as n from (select * from sales) s order by -n, abs(m)",
+            "select n, sum(m) as m from sales group by n having sum(m) > 0 order by max(m), m",
+            "select -n as n, count(*) from sales group by n order by n * 2",
+            "select distinct on (n % 5) -n as n from sales order by n % 5, n",
+            f"select s.id from ({hidden} limit 3) s order by 1",
+            f"with s as ({hidden} limit 3) select sum(id) from s",
+            f"({hidden} limit 3) union all select 0 order by 1",
+            f"select ({hidden} limit 1)",
+        ]:
+            with self.subTest(query):
+                self.assertIsNone(self.difference(keld, query))
+        self.assertEqual(keld.execute(hidden).description[0].name, "id")
+        self.assertEqual(keld.execute("select -id as k from sales group by k order by k + 0").fetchone(), (-ROWS,))
+        self.assertEqual(self.connect(4).execute(hidden).fetchone(), (-ROWS,))
+
+    def test_the_local_times_of_change_events_have_no_zone(self):
+        keld = self.connect(5, "Europe/Warsaw")
+        change = event({"ts": 1_782_862_200_000_000}, "3.0")
+        row = {"type": "struct", "fields": [{"field": "ts", "name": "io.debezium.time.MicroTimestamp"}]}
+        create("wrapped")
+        send("wrapped", {"schema": {"type": "struct", "fields": [{"field": "after", **row}]}, "payload": change}, "1")
+        create("piped")
+        send_typed("piped", change, {"after": {"ts": "local-us"}})
+        keld.execute("create table declared (ts timestamp) with (topic = 'wrapped')")
+        keld.execute("create stream nested as select after from wrapped; wait for nested")
+
+        report = "select ts, ts at time zone 'Asia/Kolkata' as instant from {} s".format
+        oracle = report("(select timestamp '2026-06-30 23:30' as ts)")
+        fields = [f"(select after['ts'] as ts from {topic})" for topic in ("wrapped", "piped", "nested")]
+        for rows in "latest(wrapped)", "latest(piped)", "latest(declared)", *fields:
+            with self.subTest(rows):
+                self.assertIsNone(self.difference(keld, report(rows), oracle))
+
+    def test_a_declared_local_time_has_no_offset(self):
+        keld = self.connect(5)
+        create("visits", [{"utc": ["2026-01-01T10:00:00Z"], "zoned": "2026-01-01T12:00:00+02:00"}])
+        statement = "CREATE TABLE visits (utc timestamp[], zoned timestamp, seen timestamptz)"
+        keld.execute(statement)
+        self.assertEqual(keld.execute("show create visits").fetchone()[1], statement)
+        self.assertEqual(keld.execute("select utc[1]::text from visits").fetchone(), ("2026-01-01 10:00:00",))
+
+        query = "select zoned::text from visits"
+        self.assertRaisesRegex(psycopg.Error, "needs TIMESTAMPTZ", keld.execute, query)
+        self.assertEqual(self.connect(4).execute(query).fetchone(), ("2026-01-01T10:00:00Z",))
 
     def test_order_by_finds_an_item_without_an_alias(self):
         keld = self.connect(4)

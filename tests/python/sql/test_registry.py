@@ -138,6 +138,7 @@ class Registry(unittest.TestCase):
         at = "1970-01-01T00:00:01.000001Z"
         self.assertEqual(rows("select * from latest(captured)"), [("1970-01-03", at, 125.94, "long")])
         self.assertEqual(rows("select max(after['at']) from captured"), [(at,)])
+        self.assertEqual(rows("set edition = 5; select at::text from latest(captured)"), [("1970-01-01 00:00:01.000001",)])
         self.assertEqual(rows("set source_types = off; select at from latest(captured)"), [(1_000_001,)])
 
     def test_protobuf_keeps_the_names_of_its_file(self):

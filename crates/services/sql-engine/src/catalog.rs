@@ -12,6 +12,7 @@ use crate::table::{RowSource, TableSpec};
 use crate::types::{Column, ColumnType, type_at};
 use crate::{ErrorKind, Result, StatementContext, numerals};
 
+mod local_times;
 mod retyping;
 mod sample;
 mod source_types;
@@ -205,8 +206,9 @@ pub(crate) async fn declare(context: &StatementContext, create: &CreateTable) ->
     let sampled = sample::infer(context, topic, false).await?.0.columns;
     let row = envelope::debezium_columns(&sampled).unwrap_or_default();
     let fields = || sampled.iter().chain(&row).map(|column| column.name.as_str());
-    let columns = columns.iter().map(|(name, column_type)| {
-        Column::new(name.find(fields()).unwrap_or(&name.text), column_type.clone())
+    let columns = columns.iter().map(|(name, column)| Column {
+        name: name.find(fields()).unwrap_or(&name.text).to_owned(),
+        ..column.clone()
     });
     let columns = crate::types::distinct(columns.collect())?;
     let definition = Definition { topic: topic.clone(), columns, view: None, plain_query: None };

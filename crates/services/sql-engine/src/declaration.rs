@@ -68,9 +68,10 @@ impl Declaration {
                 let mut pairs = table.columns.iter().zip(&stored.columns);
                 *table.topic.as_ref().unwrap_or(&table.name.text) == stored.topic
                     && table.columns.len() == stored.columns.len()
-                    && pairs.all(|((name, column_type), column)| {
+                    && pairs.all(|((name, declared), column)| {
                         name.find(std::iter::once(column.name.as_str())).is_some()
-                            && *column_type == column.column_type
+                            && declared.column_type == column.column_type
+                            && declared.is_local == column.is_local
                     })
             }
             (Statement::CreatePlainView(view), _, Some(text)) => is_same(&view.query, text),

@@ -1,7 +1,8 @@
 //! Gives PostgreSQL's result where DataFusion would give another one without an error.
 //!
-//! `syntax` runs before planning and `typed_forms` during it. `lateral`, `correlation`, `rounding` and
-//! `local_times` run after it. The other modules run in an analyzer rule, which sees the values of
+//! `syntax` runs before planning, and `typed_forms` and `sort_aliases` during it. `lateral`,
+//! `correlation`, `text_casts`, `rounding` and `local_times` run after it.
+//! The other modules run in an analyzer rule, which sees the values of
 //! parameters. No rule after planning may change the type of an expression, except that
 //! `branch_types` first corrects the types that DataFusion reports.
 
@@ -42,9 +43,11 @@ mod mode;
 mod rounding;
 mod set_operations;
 mod similar_to;
+pub(crate) mod sort_aliases;
 mod subqueries;
 mod sum;
 pub(crate) mod syntax;
+mod text_casts;
 mod time_formats;
 mod timestamps;
 pub(crate) mod typed_forms;
@@ -168,14 +171,19 @@ pub(crate) fn correct_days_and_amounts(
     plan: LogicalPlan,
     semantics: Semantics,
 ) -> Result<LogicalPlan> {
+    let mut plan = branch_types::widen(plan)?;
+    if semantics == Semantics::V6 {
+        plan = text_casts::apply(plan)?;
+    }
+
     let mut rounding = rounding::Rounding::new(semantics == Semantics::V6);
-    let corrected = branch_types::widen(plan)?.transform_up_with_subqueries(|node| {
+    let corrected = plan.transform_up_with_subqueries(|node| {
         rounding.visit(node, |rounding, node| {
             let correct = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
                 if semantics == Semantics::V6
-                    && let Some(compared) = local_times::correct_comparison(expr, schema)?
+                    && let Some(mixed) = local_times::correct_mixed(expr, schema)?
                 {
-                    return Ok(Some(compared));
+                    return Ok(Some(mixed));
                 }
                 Ok(rounding.correct(expr, schema)?.or_else(|| local_times::correct(expr, schema)))
             };
@@ -227,9 +235,17 @@ fn convert_compared(
             ..
         })
         | Expr::Between(_)
-        | Expr::InList(_) => {}
-        _ => return Ok(None),
+        | Expr::InList(_) => convert_operands(expr, schema, convert),
+        _ => Ok(None),
     }
+}
+
+/// Like [`convert_compared`], for any expression.
+fn convert_operands(
+    expr: &Expr,
+    schema: &DFSchema,
+    convert: impl Fn(&Expr, &DataType, &[DataType]) -> Option<Expr>,
+) -> Result<Option<Expr>> {
     let mut operands = Vec::new();
     expr.apply_children(|operand| {
         operands.push((operand, type_of(operand, schema)));

@@ -25,7 +25,7 @@ use crate::name::{DATABASE, SCHEMA};
 use crate::provider::TopicTable;
 use crate::rewrite::{References, TableReference};
 use crate::statement::{CreateTable, Name, Query, TransactionCommand};
-use crate::table::Tables;
+use crate::table::{TableSpec, Tables};
 use crate::types::UTC;
 use crate::{
     ErrorKind, Progress, Result, Semantics, Settings, StatementContext, catalog, expansion,
@@ -235,10 +235,12 @@ impl Session {
         let schema = MemorySchemaProvider::new();
         for (name, spec) in &tables {
             let reader = (!query.is_catalog).then(|| Arc::clone(context));
+            let reads_local_times = rules == Semantics::V6;
+            let spec = &Arc::new(TableSpec { reads_local_times, ..TableSpec::clone(spec) });
             let mut table: Arc<dyn TableProvider> =
                 Arc::new(TopicTable::new(Arc::clone(spec), reader, zone));
             if rules >= Semantics::V5 {
-                table = time_zone::with_column_zones(name, table, spec, rules)?;
+                table = time_zone::with_column_zones(name, table, spec, zone)?;
             }
             schema.register_table(name.clone(), table)?;
         }
@@ -255,7 +257,8 @@ impl Session {
             // An idle session must not keep the statement's connections open.
             database.register_schema(SCHEMA, Arc::new(MemorySchemaProvider::new()))?;
         }
-        let mut plan = semantics::lateral::unnest_left_side(plan?)?;
+        let plan = semantics::sort_aliases::restore(plan?)?;
+        let mut plan = semantics::lateral::unnest_left_side(plan)?;
         expansion::check_plan(&plan)?;
         if rules >= Semantics::V4 {
             plan = semantics::compare_json_columns(plan)?;
@@ -345,7 +348,7 @@ async fn resolve(
     context: &StatementContext,
     table: &TableReference,
     known: &Tables,
-) -> Result<(String, Arc<crate::table::TableSpec>)> {
+) -> Result<(String, Arc<TableSpec>)> {
     let spec = match known.get(&table.key()) {
         Some(spec) => Arc::clone(spec),
         None => Arc::new(catalog::resolve(context, &table.name, table.is_latest).await?),

@@ -8,9 +8,12 @@ mod interval_text;
 mod json_columns;
 mod warnings;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use datafusion::common::Column;
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result as PlanResult;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use serde::{Deserialize, Serialize};
 
@@ -106,6 +109,29 @@ impl SourceKind {
 struct KindLookup<'a> {
     node: &'a LogicalPlan,
     tables: &'a Tables,
+    /// The nodes above the subquery that has `node`, innermost last.
+    outer: &'a [LogicalPlan],
+}
+
+/// Applies `correct` to each node of `plan` and of its subqueries, from the leaves up.
+fn correct_nodes(
+    plan: LogicalPlan,
+    tables: &Tables,
+    correct: impl Fn(LogicalPlan, KindLookup<'_>) -> PlanResult<Transformed<LogicalPlan>>,
+) -> PlanResult<LogicalPlan> {
+    let ancestors = RefCell::new(Vec::new());
+    let enter = |node: LogicalPlan| {
+        ancestors.borrow_mut().push(node.clone());
+        Ok(Transformed::no(node))
+    };
+    let leave = |node: LogicalPlan| {
+        let mut ancestors = ancestors.borrow_mut();
+        ancestors.pop();
+        let subquery = ancestors.iter().rposition(|it| matches!(it, LogicalPlan::Subquery(_)));
+        let outer = &ancestors[..subquery.unwrap_or(0)];
+        correct(node.clone(), KindLookup { node: &node, tables, outer })
+    };
+    Ok(plan.transform_down_up_with_subqueries(enter, leave)?.data)
 }
 
 impl KindLookup<'_> {
@@ -114,16 +140,14 @@ impl KindLookup<'_> {
             _ if json_objects::returns_json(expr) => return Some(SourceKind::JsonText),
             Expr::Alias(alias) => return self.of_expression(&alias.expr),
             Expr::Column(column) => return self.of_input(column),
-            Expr::OuterReferenceColumn(field, column) => {
-                let column_type = ColumnType::of_arrow(field.data_type())?;
-                return self.of_name(&column.name).filter(|it| it.fits(&column_type));
-            }
+            Expr::OuterReferenceColumn(_, column) => return self.of_outer(column),
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|(_, result)| &**result);
                 return self.of_alternatives(results.chain(case.else_expr.as_deref()));
             }
             Expr::ScalarSubquery(it) => {
-                return KindLookup { node: &it.subquery, tables: self.tables }.of_output(0);
+                let outer = &[self.outer, std::slice::from_ref(self.node)].concat();
+                return KindLookup { node: &it.subquery, tables: self.tables, outer }.of_output(0);
             }
             Expr::ScalarFunction(call) => (call.name(), &call.args),
             Expr::AggregateFunction(call) => (call.func.name(), &call.params.args),
@@ -147,12 +171,10 @@ impl KindLookup<'_> {
         if index == 0 { Some(kind) } else { kind.as_json() }
     }
 
-    /// The kind of an outer query's column, if all tables that have its name agree.
-    fn of_name(self, name: &str) -> Option<SourceKind> {
-        let tables = self.tables.values().filter(|it| it.columns.iter().any(|it| it.name == name));
-        let mut kinds = tables.map(|table| table.source_kinds.get(name));
-        let first = kinds.next()?;
-        first.copied().filter(|_| kinds.all(|kind| kind == first))
+    fn of_outer(self, column: &Column) -> Option<SourceKind> {
+        let has_column = |input: &&LogicalPlan| input.schema().has_column(column);
+        let depth = self.outer.iter().rposition(|node| node.inputs().iter().any(has_column))?;
+        Self { node: &self.outer[depth], outer: &self.outer[..depth], ..self }.of_input(column)
     }
 
     fn of_input(self, column: &Column) -> Option<SourceKind> {
@@ -209,7 +231,7 @@ impl KindLookup<'_> {
 impl Planned {
     /// The kinds of the result's columns, which a view passes on to its readers.
     pub fn source_kinds(&self) -> SourceKinds {
-        KindLookup { node: &self.plan, tables: &self.tables }.of_outputs()
+        KindLookup { node: &self.plan, tables: &self.tables, outer: &[] }.of_outputs()
     }
 }
 

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
-use crate::types::ColumnType;
+use crate::types::Column;
 use crate::{ErrorKind, Result, Semantics, SqlError};
 use script::Source;
 
@@ -155,7 +155,7 @@ pub struct CreateTable {
     /// The name of the table.
     pub name: Name,
     pub(crate) topic: Option<String>,
-    pub(crate) columns: Vec<(Name, ColumnType)>,
+    pub(crate) columns: Vec<(Name, Column)>,
     pub(crate) or_replace: bool,
     pub(crate) if_not_exists: bool,
 }

@@ -56,9 +56,9 @@ pub struct TableSpec {
     /// The columns whose source type SQL lacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_kinds: SourceKinds,
-    /// The columns that are timestamps without a time zone at their source.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub local_times: Vec<String>,
+    /// Whether the statement has `postgres_types`, and so follows [`Column::is_local`].
+    #[serde(skip)]
+    pub reads_local_times: bool,
     /// Whether the topic had no value that could show its format.
     #[serde(default)]
     pub is_unsampled: bool,

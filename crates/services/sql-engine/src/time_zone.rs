@@ -11,7 +11,7 @@ use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, cast};
 
 use crate::table::TableSpec;
-use crate::types::{Column, ColumnType, LOCAL_TIME, UTC};
+use crate::types::{Column, ColumnType, LOCAL_TIME, UTC, mark_local_times};
 use crate::{ErrorKind, Planned, Result, Semantics};
 
 /// The zone of a view's column of local times, which are stored as if they were in UTC.
@@ -60,13 +60,45 @@ pub(crate) fn of_type(data_type: &DataType) -> Option<&str> {
 impl Planned {
     /// Whether a view of this query has a column of local times. Earlier rules made them instants.
     pub fn keeps_local_times(&self) -> bool {
-        let is_local = |field: &FieldRef| matches!(field.data_type(), DataType::Timestamp(_, None));
-        self.semantics == Semantics::V6 && self.plan.schema().fields().iter().any(is_local)
+        let mut fields = self.plan.schema().fields().iter();
+        self.semantics == Semantics::V6 && fields.any(|it| has_local_time(it.data_type(), &[]))
+    }
+}
+
+/// Whether there is a local time at `path`, or below it.
+fn has_local_time(data_type: &DataType, path: &[&str]) -> bool {
+    match (data_type, path) {
+        (DataType::List(item), _) => has_local_time(item.data_type(), path),
+        (DataType::Struct(fields), []) => {
+            fields.iter().any(|it| has_local_time(it.data_type(), path))
+        }
+        (DataType::Struct(fields), [name, rest @ ..]) => {
+            fields.find(name).is_some_and(|(_, it)| has_local_time(it.data_type(), rest))
+        }
+        _ => matches!(data_type, DataType::Timestamp(_, None)),
+    }
+}
+
+/// The type of a column whose instants are in `zone`, and whose local times have none.
+fn with_local_times(column_type: &ColumnType, is_local: bool, zone: &str) -> DataType {
+    let field = |it: &Column| {
+        it.field().with_data_type(with_local_times(&it.column_type, it.is_local, zone))
+    };
+    match column_type {
+        ColumnType::Timestamp if is_local => LOCAL_TIME,
+        ColumnType::List(item) => DataType::new_list(with_local_times(item, is_local, zone), true),
+        ColumnType::Struct(fields) => DataType::Struct(fields.iter().map(field).collect()),
+        other => localized(&other.arrow(), zone),
     }
 }
 
 /// Notes in a view's `columns` the zones that they have in its query. The topic holds only instants.
 pub fn keep_zones(columns: &mut [Column], query: &Planned) {
+    if query.keeps_local_times() {
+        let row = DataType::Struct(query.plan.schema().fields().clone());
+        mark_local_times(columns, &[], &|path| Some(has_local_time(&row, path)));
+    }
+
     for column in columns {
         let Some((_, field)) = query.plan.schema().fields().find(&column.name) else { continue };
         column.zone = match field.data_type() {
@@ -77,33 +109,33 @@ pub fn keep_zones(columns: &mut [Column], query: &Planned) {
 }
 
 /// Gives the columns of a view's `table` the zones that [`keep_zones`] has noted. With
-/// `postgres_types`, a source's timestamps without a time zone are local times.
+/// `postgres_types`, timestamps without a time zone are local times.
 pub(crate) fn with_column_zones(
     name: &str,
     table: Arc<dyn TableProvider>,
     spec: &TableSpec,
-    semantics: Semantics,
+    session_zone: &str,
 ) -> Result<Arc<dyn TableProvider>> {
-    let zones = spec.columns.iter().map(|column| {
-        let is_local = semantics == Semantics::V6
-            && column.column_type == ColumnType::Timestamp
-            && spec.local_times.contains(&column.name);
-        if is_local { Some(NO_ZONE) } else { column.zone.as_deref() }
+    let types = spec.columns.iter().map(|column| match column.zone.as_deref() {
+        Some(NO_ZONE) => Some(LOCAL_TIME),
+        Some(zone) => Some(localized(&ColumnType::Timestamp.arrow(), zone)),
+        None => Some(with_local_times(&column.column_type, column.is_local, session_zone))
+            .filter(|it| spec.reads_local_times && has_local_time(it, &[])),
     });
-    let zones: Vec<Option<&str>> = zones.collect();
-    if zones.iter().all(Option::is_none) {
+    let types: Vec<Option<DataType>> = types.collect();
+    if types.iter().all(Option::is_none) {
         return Ok(table);
     }
 
     let rows =
         LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(table), None)?;
-    let utc = ColumnType::Timestamp.arrow();
     let fields = rows.schema().iter().enumerate().map(|(index, (qualifier, field))| {
         let stored = Expr::from((qualifier, field));
-        match zones.get(index).copied().flatten() {
+        match types.get(index).cloned().flatten() {
             None => stored,
-            Some(NO_ZONE) => cast(cast(stored, utc.clone()), LOCAL_TIME).alias(field.name()),
-            Some(zone) => cast(stored, localized(&utc, zone)).alias(field.name()),
+            Some(wanted) => {
+                cast(cast(stored, localized(field.data_type(), UTC)), wanted).alias(field.name())
+            }
         }
     });
     let fields: Vec<Expr> = fields.collect();

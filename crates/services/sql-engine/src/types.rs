@@ -23,7 +23,8 @@ pub(crate) const LOCAL_TIME: DataType = DataType::Timestamp(TimeUnit::Microsecon
 pub(crate) const PRECISION_MAX: u8 = 38;
 
 /// The column type of a decimal whose scale is not fixed, as for `NUMERIC` in `CREATE TABLE`.
-pub(crate) const UNSCALED_DECIMAL: ColumnType = ColumnType::Decimal(PRECISION_MAX, 10);
+pub(crate) const UNSCALED_DECIMAL: ColumnType = ColumnType::Decimal(PRECISION_MAX, UNSCALED_PLACES);
+pub(crate) const UNSCALED_PLACES: i8 = 10;
 
 /// Separates the names in the path of a nested field. Arrays have no part in a path.
 pub(crate) const PATH_SEPARATOR: char = '\u{1f}';
@@ -45,6 +46,10 @@ pub struct Column {
     /// The time zone that a view's query has given to its timestamps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// Whether this timestamp, or each one in this list, has no time zone in its declaration or at
+    /// its source. It is decoded as if it were in UTC.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_local: bool,
 }
 
 /// The type of a column.
@@ -78,7 +83,19 @@ pub enum ColumnType {
 impl Column {
     /// Creates a column.
     pub fn new(name: impl Into<String>, column_type: ColumnType) -> Self {
-        Self { name: name.into(), column_type, zone: None }
+        Self { name: name.into(), column_type, zone: None, is_local: false }
+    }
+
+    /// The column that a `CREATE TABLE` statement declares.
+    pub(crate) fn declared(name: &str, declared: &ast::DataType) -> Result<Self> {
+        use ast::{ArrayElemTypeDef as Element, DataType as Sql, TimezoneInfo as Zone};
+        let mut item = declared;
+        while let Sql::Array(Element::AngleBracket(it) | Element::SquareBracket(it, _)) = item {
+            item = it;
+        }
+
+        let is_local = matches!(item, Sql::Timestamp(_, Zone::None | Zone::WithoutTimeZone));
+        Ok(Self { is_local, ..Self::new(name, ColumnType::declared(declared)?) })
     }
 
     /// The Arrow field of the column.
@@ -132,12 +149,12 @@ impl ColumnType {
     }
 
     /// The type that a `CREATE TABLE` statement declares.
-    pub(crate) fn declared(declared: &ast::DataType) -> Result<Self> {
+    fn declared(declared: &ast::DataType) -> Result<Self> {
         use ast::{ArrayElemTypeDef as Element, DataType as Sql, ExactNumberInfo as Digits};
         let unsupported = || {
             ErrorKind::Unsupported.error(format!("the type {declared} is not supported")).with_hint(
-                "use BOOLEAN, BIGINT, DOUBLE, DECIMAL(p, s), TEXT, BYTEA, DATE, TIMESTAMP, an array \
-                 such as TEXT[], or STRUCT<name TYPE, …>",
+                "use BOOLEAN, BIGINT, DOUBLE, DECIMAL(p, s), TEXT, BYTEA, DATE, TIMESTAMP, TIMESTAMPTZ, \
+                 an array such as TEXT[], or STRUCT<name TYPE, …>",
             )
         };
         Ok(match declared {
@@ -147,7 +164,7 @@ impl ColumnType {
             Sql::Real | Sql::Float(_) | Sql::Float4 | Sql::Float8 => Self::Double,
             Sql::Double(_) | Sql::DoublePrecision => Self::Double,
             Sql::Decimal(digits) | Sql::Numeric(digits) => match *digits {
-                Digits::None => Self::Decimal(PRECISION_MAX, 10),
+                Digits::None => UNSCALED_DECIMAL,
                 Digits::Precision(precision) => {
                     Self::decimal(precision, 0).ok_or_else(unsupported)?
                 }
@@ -166,7 +183,7 @@ impl ColumnType {
             Sql::Struct(fields, _) if !fields.is_empty() => {
                 let column = |field: &ast::StructField| {
                     let name = field.field_name.as_ref().ok_or_else(unsupported)?;
-                    Ok(Column::new(&name.value, Self::declared(&field.field_type)?))
+                    Column::declared(&name.value, &field.field_type)
                 };
                 Self::Struct(distinct(fields.iter().map(column).collect::<Result<_>>()?)?)
             }
@@ -241,6 +258,28 @@ pub(crate) fn set_type_at(columns: &mut [Column], path: &str, new: &ColumnType) 
     let (name, rest) = path.split_once(PATH_SEPARATOR).unzip();
     if let Some(column) = columns.iter_mut().find(|it| it.name == name.unwrap_or(path)) {
         set(&mut column.column_type, rest, new);
+    }
+}
+
+/// Sets [`Column::is_local`] of each timestamp for whose path `is_local` has a result. The paths
+/// start with `prefix`.
+pub(crate) fn mark_local_times(
+    columns: &mut [Column],
+    prefix: &[&str],
+    is_local: &dyn Fn(&[&str]) -> Option<bool>,
+) {
+    for column in columns {
+        let mut item = &mut column.column_type;
+        while let ColumnType::List(inner) = item {
+            item = inner;
+        }
+
+        let path = [prefix, &[column.name.as_str()]].concat();
+        match item {
+            ColumnType::Struct(fields) => mark_local_times(fields, &path, is_local),
+            ColumnType::Timestamp => column.is_local = is_local(&path).unwrap_or(column.is_local),
+            _ => {}
+        }
     }
 }
 

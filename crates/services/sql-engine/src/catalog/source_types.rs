@@ -14,6 +14,7 @@ use keld_schemas::change_event::is_keld_source;
 use keld_schemas::{Leaf, Schema, TypeTree};
 use keld_transport::timer;
 
+use super::local_times;
 use crate::decode::logical_types::{avro_types, connect_types};
 use crate::decode::record_types::RecordTypes;
 use crate::decode::source_table::{SourceTable, SourceType};
@@ -44,6 +45,7 @@ pub(super) async fn apply(
     }
 
     apply_schema(context, table, sample).await?;
+    local_times::mark(context, table, sample);
     if table.has_record_types {
         context.has_source_types.store(true, Ordering::Relaxed);
         warn_of_texts(context, table, sample);
@@ -217,7 +219,8 @@ pub async fn changed_source_column(
         if semantics == Semantics::V6
             && !table.is_declared
             && !table.source_columns.is_empty()
-            && local_times.contains(&column.name) != table.local_times.contains(&column.name)
+            && *now == ColumnType::Timestamp
+            && local_times.contains(&column.name) != column.is_local
         {
             return Ok(Some(format!("{subject} has gained or lost its time zone")));
         }
@@ -299,8 +302,9 @@ async fn of_pipe(context: &StatementContext, table: &mut TableSpec) -> Result<So
         Ok(Some(stored)) if table.is_debezium => {
             table.source_columns = stored.columns();
             table.source_kinds = stored.kinds(table);
-            if !table.is_declared {
-                table.local_times = stored.local_times();
+            let local_times = stored.local_times();
+            for column in &mut table.columns {
+                column.is_local = local_times.contains(&column.name);
             }
             return Ok(stored.types().collect());
         }

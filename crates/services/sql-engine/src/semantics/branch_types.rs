@@ -18,7 +18,7 @@ use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_case_exp
 use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Union};
 use datafusion::sql::sqlparser::ast::TableFactor;
 
-use super::{correct_expressions, type_of};
+use super::{correct_expressions, sort_aliases, type_of};
 
 /// The field name that distinguishes the casts of this module from those of the query.
 const IMPLICIT: &str = "implicit cast";
@@ -42,7 +42,7 @@ impl RelationPlanner for Planner {
         }
 
         self.is_delegating.store(true, Ordering::Relaxed);
-        let plan = widen(context.plan(relation)?)?;
+        let plan = widen(sort_aliases::restore(context.plan(relation)?)?)?;
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))
     }
 }

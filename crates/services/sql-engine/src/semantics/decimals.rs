@@ -6,7 +6,7 @@ use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::{Expr, cast};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, ExactNumberInfo, Value};
 
-use super::{calls, type_of};
+use super::{calls, text_casts, type_of};
 use crate::types::PRECISION_MAX;
 
 const QUOTIENT_SCALE: i8 = 16;
@@ -76,5 +76,5 @@ pub(super) fn wide_operation(expr: &RawBinaryExpr, schema: &DFSchema) -> Option<
         ),
         _ => return None,
     };
-    Some(cast(result, DataType::Decimal128(PRECISION_MAX, scale)))
+    Some(text_casts::unscaled(result, scale))
 }

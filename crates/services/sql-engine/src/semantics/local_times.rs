@@ -17,7 +17,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, Operator, cast, lit};
 
 use super::intervals::{DAY_NANOS, INTERVAL};
-use super::{convert_compared, kernel, type_of};
+use super::{convert_compared, convert_operands, kernel, type_of};
 use crate::types::{ColumnType, LOCAL_TIME, UTC};
 
 /// The time that the clocks of `zone` show at `instant`.
@@ -101,13 +101,37 @@ pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
     Some(cast(corrected, type_of(expr, schema)))
 }
 
-/// Reads a local time that is compared with an instant in that instant's zone, instead of in UTC.
-pub(super) fn correct_comparison(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
-    convert_compared(expr, schema, |operand, own, all| {
+/// Reads a local time that is compared or combined with an instant in that instant's zone, instead
+/// of in UTC.
+pub(super) fn correct_mixed(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+    let is_time = |it: &Expr| matches!(type_of(it, schema), DataType::Timestamp(..));
+    let convert = |operand: &Expr, own: &DataType, all: &[DataType]| {
         let (zoned, zone) = all.iter().find_map(|it| Some((it, zone_of(it)?)))?;
         matches!(own, DataType::Timestamp(_, None))
             .then(|| cast(instant(operand.clone(), zone), zoned.clone()))
-    })
+    };
+    match expr {
+        Expr::BinaryExpr(it) if it.op == Operator::Minus && is_time(&it.right) => {}
+        Expr::ScalarFunction(it) if matches!(it.name(), "coalesce" | "greatest" | "least") => {}
+        _ => return convert_compared(expr, schema, convert),
+    }
+    Ok(convert_operands(expr, schema, convert)?.map(|it| cast(it, type_of(expr, schema))))
+}
+
+/// Makes all results of a `CASE` instants, if one is.
+pub(super) fn widen_case(mut expr: Expr, schema: &DFSchema) -> Expr {
+    let Expr::Case(case) = &mut expr else { return expr };
+    let results = case.when_then_expr.iter_mut().map(|(_, result)| result);
+    let results: Vec<_> = results.chain(&mut case.else_expr).collect();
+    let types: Vec<DataType> = results.iter().map(|result| type_of(result, schema)).collect();
+
+    let zoned = types.iter().find(|it| matches!(it, DataType::Timestamp(_, Some(_))));
+    for (result, own) in results.into_iter().zip(&types) {
+        if let (DataType::Timestamp(_, None), Some(zoned)) = (own, zoned) {
+            **result = cast((**result).clone(), zoned.clone());
+        }
+    }
+    expr
 }
 
 fn zone_of(data_type: &DataType) -> Option<Expr> {

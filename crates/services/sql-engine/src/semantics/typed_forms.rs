@@ -16,8 +16,10 @@ use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, ExactNumbe
 use super::calls::{self, call, take};
 use super::decimals::{self, AVERAGED_SCALE, scale_of};
 use super::local_times;
-use super::{branch_types, constant_text, intervals, json_objects, mode, type_of};
-use crate::types::{LOCAL_TIME, PRECISION_MAX, UNSCALED_DECIMAL, UTC};
+use super::{
+    branch_types, constant_text, intervals, json_objects, mode, sort_aliases, text_casts, type_of,
+};
+use crate::types::{LOCAL_TIME, PRECISION_MAX, UNSCALED_PLACES, UTC};
 use crate::{ErrorKind, time_zone};
 
 const AGE: &str = "age";
@@ -39,6 +41,10 @@ pub(super) struct Planner {
 
 /// Must be the last change of the syntax, because the result cannot be printed and parsed again.
 pub(crate) fn mark(statement: &mut ast::Statement, has_postgres_types: bool) {
+    if has_postgres_types {
+        sort_aliases::mark(statement);
+    }
+
     let ControlFlow::<Infallible>::Continue(()) = ast::visit_expressions_mut(statement, |expr| {
         if let ast::Expr::Cast {
             data_type: it @ (ast::DataType::JSON | ast::DataType::JSONB),
@@ -179,14 +185,14 @@ impl Planner {
             (AVERAGED, DataType::Decimal128(_, ..AVERAGED_SCALE)) => {
                 cast(left, decimal(AVERAGED_SCALE))
             }
-            (CASE, _) => branch_types::widen_case(&left, schema, |_| true).unwrap_or(left),
+            (CASE, _) => branch_types::widen_case(&left, schema, |_| true)
+                .unwrap_or_else(|| local_times::widen_case(left, schema)),
             (INSTANT_OF_DATE, DataType::Date32) => cast(left, self.timestamp.clone()),
             (AVERAGED | INSTANT_OF_DATE, _) => left,
+            (sort_aliases::FORM, _) => sort_aliases::choose(left, right, schema),
             (JSON, _) => json_objects::mark_cast(left),
             (MODE, DataType::List(item)) => mode::most_frequent(left, right, item.data_type()),
-            (NUMERIC, _) => {
-                cast(left, scale_of(&own).map_or_else(|| UNSCALED_DECIMAL.arrow(), decimal))
-            }
+            (NUMERIC, _) => text_casts::unscaled(left, scale_of(&own).unwrap_or(UNSCALED_PLACES)),
             (TO_JSON, _) => json_objects::to_json(left, &own),
             // The operand is invalid, which DataFusion reports.
             (MODE, _) => cast(left, DataType::Null),

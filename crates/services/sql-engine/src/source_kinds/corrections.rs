@@ -9,7 +9,7 @@ use datafusion::error::Result;
 use datafusion::functions::expr_fn::{decode, lower, rtrim};
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator, cast, lit};
 
-use super::{KindLookup, SourceKind, interval_text};
+use super::{KindLookup, SourceKind, correct_nodes, interval_text};
 use crate::semantics::intervals::{IN_DAYS, INTERVAL, is_interval};
 use crate::semantics::json::SORT_KEY;
 use crate::semantics::{constant_text, correct_expressions, kernel, type_of};
@@ -40,10 +40,8 @@ pub(super) fn apply(
     tables: &Tables,
     has_postgres_types: bool,
 ) -> Result<LogicalPlan> {
-    let corrected = plan.transform_up_with_subqueries(|mut node| {
-        let original = node.clone();
-        let corrector =
-            Corrector { kinds: KindLookup { node: &original, tables }, has_postgres_types };
+    correct_nodes(plan, tables, |mut node, kinds| {
+        let corrector = Corrector { kinds, has_postgres_types };
         if let LogicalPlan::Sort(sort) = &mut node {
             for key in &mut sort.expr {
                 if corrector.kinds.of_expression(&key.expr) == Some(SourceKind::Interval) {
@@ -54,8 +52,7 @@ pub(super) fn apply(
 
         let correct = |expr: &Expr, schema: &DFSchema| corrector.correct(expr, schema);
         correct_expressions(node, &[correct]).map(|node| Transformed::yes(node.data))
-    });
-    Ok(corrected?.data)
+    })
 }
 
 /// The operands of `expr`, if it is a comparison.

@@ -1,11 +1,11 @@
 //! Finds the uses of a column whose result still differs from the source database's.
 
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 
 use super::corrections::{compared, read_as_text};
-use super::{KindLookup, SourceKind};
+use super::{KindLookup, SourceKind, correct_nodes};
 use crate::Progress;
 use crate::numerals::ordered_operands;
 use crate::table::Tables;
@@ -30,12 +30,11 @@ pub(super) fn report(progress: &Progress, plan: &LogicalPlan, tables: &Tables) -
             (Some(text), _) => progress.notice(text),
             (None, _) => {}
         };
-    for (name, kind) in (KindLookup { node: plan, tables }).of_outputs() {
+    for (name, kind) in (KindLookup { node: plan, tables, outer: &[] }).of_outputs() {
         warn(&name, kind, Usage::Returned);
     }
 
-    plan.apply_with_subqueries(|node| {
-        let kinds = KindLookup { node, tables };
+    correct_nodes(plan.clone(), tables, |node, kinds| {
         let check = |operand: &Expr, usage: Usage| {
             if let Some(kind) = kinds.of_expression(operand)
                 && let Some(column) = operand.column_refs().into_iter().min()
@@ -43,7 +42,7 @@ pub(super) fn report(progress: &Progress, plan: &LogicalPlan, tables: &Tables) -
                 warn(&column.name, kind, usage);
             }
         };
-        if let LogicalPlan::Sort(sort) = node {
+        if let LogicalPlan::Sort(sort) = &node {
             for key in &sort.expr {
                 check(&key.expr, Usage::Ordered);
             }
@@ -58,7 +57,8 @@ pub(super) fn report(progress: &Progress, plan: &LogicalPlan, tables: &Tables) -
                 }
                 Ok(TreeNodeRecursion::Continue)
             })
-        })
+        })?;
+        Ok(Transformed::no(node))
     })?;
     Ok(())
 }

@@ -12,7 +12,7 @@ use super::{
     CreatePlainView, CreateTable, CreateView, Name, Query, Statement, eat_word, parse_name,
     unsupported,
 };
-use crate::types::{ColumnType, FIELDS_MAX};
+use crate::types::{Column, FIELDS_MAX};
 use crate::{ErrorKind, Result};
 
 const IF_NOT_EXISTS: [Keyword; 3] = [Keyword::IF, Keyword::NOT, Keyword::EXISTS];
@@ -45,8 +45,9 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
         if declared.len() > FIELDS_MAX {
             return Err(ErrorKind::Limit.error(format!("a table has at most {FIELDS_MAX} columns")));
         }
-        let columns =
-            declared.iter().map(|(name, it)| Ok((Name::of(name), ColumnType::declared(it)?)));
+        let columns = declared
+            .iter()
+            .map(|(name, it)| Ok((Name::of(name), Column::declared(&name.value, it)?)));
         let columns = columns.collect::<Result<_>>()?;
         let topic = parse_options(parser, &["topic"])?.remove("topic");
         return Ok(Statement::CreateTable(CreateTable {

@@ -99,10 +99,9 @@ impl Stored {
         }
 
         let is_kept = |(index, column): &(usize, &Column)| {
-            draft
-                .columns
-                .get(*index)
-                .is_some_and(|it| it.name == column.name && it.column_type == column.column_type)
+            draft.columns.get(*index).is_some_and(|it| {
+                it.name == column.name && it.column_type.arrow() == column.column_type.arrow()
+            })
         };
         match self.columns.iter().enumerate().find(|it| !is_kept(it)) {
             Some((index, Column { name, column_type, .. })) => Err(refusal(

@@ -85,13 +85,16 @@ fn with_clause(options: &BTreeMap<String, String>) -> String {
 }
 
 fn column_list(columns: &[Column]) -> String {
-    let column = |it: &Column| format!("{} {}", identifier(&it.name), type_name(&it.column_type));
+    let column = |it: &Column| {
+        format!("{} {}", identifier(&it.name), type_name(&it.column_type, it.is_local))
+    };
     columns.iter().map(column).collect::<Vec<_>>().join(", ")
 }
 
-fn type_name(column_type: &ColumnType) -> String {
+fn type_name(column_type: &ColumnType, is_local: bool) -> String {
     match column_type {
-        ColumnType::List(item) => format!("{}[]", type_name(item)),
+        ColumnType::List(item) => format!("{}[]", type_name(item, is_local)),
+        ColumnType::Timestamp if !is_local => "timestamptz".to_owned(),
         ColumnType::Struct(fields) => format!("struct<{}>", column_list(fields)),
         other => other.to_string(),
     }
