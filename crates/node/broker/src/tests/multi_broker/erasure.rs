@@ -199,7 +199,7 @@ fn an_old_copy_of_one_partition_directory_loses_only_the_erased_records() {
 
 #[test]
 fn a_broker_names_the_copies_that_it_does_not_serve() {
-    let mut cluster = Cluster::new(3);
+    let cluster = Cluster::new(3);
     cluster.create(1, &[&[3]]);
     write(&cluster, "personal", Some("value"));
     let disk = cluster.disk(3);
