@@ -5,6 +5,7 @@ import copy
 import csv
 import datetime
 import decimal
+import http.server
 import json
 import os
 import pathlib
@@ -12,8 +13,11 @@ import pickle
 import random
 import struct
 import subprocess
+import threading
 import time
 import unittest
+import urllib.parse
+import urllib.request
 
 import model
 import psycopg
@@ -40,6 +44,23 @@ SEED = int(os.environ.get("KELD_SEED", "10"))
 registry = SchemaRegistryClient({"url": os.environ["REGISTRY"]})
 producer = Producer({"bootstrap.servers": os.environ["BOOTSTRAP"]})
 database = psycopg.connect(dbname="postgres", autocommit=True, row_factory=psycopg.rows.dict_row, **LOGIN)
+received = {}
+
+
+class Receiver(http.server.BaseHTTPRequestHandler):
+    """Stands in for a webhook and for OpenSearch's bulk API. Keeps the documents by path and by their field `id`."""
+
+    def do_POST(self):
+        lines = parse(self.rfile.read(int(self.headers["Content-Length"])).decode())
+        documents = lines[1::2] if self.path.endswith("/_bulk") else lines[0]
+        received[self.path] = received.get(self.path, {}) | {it["id"]: it for it in documents}
+
+        body = json.dumps({"items": [{"index": {"status": 201}}] * len(documents)}).encode()
+        self.send_response_only(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Connection", "close")
+        self.end_headers()
+        self.wfile.write(body)
 
 
 def keld(*arguments, text="", check=True):
@@ -55,6 +76,21 @@ def printed(topic, *arguments):
 
 def parse(text):
     return [json.loads(line, parse_float=decimal.Decimal) for line in text.split("\n") if line]
+
+
+def console_rows(topic, **search):
+    """The rows that the console's record browser shows."""
+    api = os.environ["CONSOLE"] + "api"
+    with urllib.request.urlopen(f"{api}/session", timeout=TIMEOUT_S) as session:
+        headers = {"x-keld-token": json.load(session)["token"]}
+    query = {"topic": topic, "from": "beginning", "readable": "true", "read_committed": "true", "bytes": 1 << 20}
+    request = urllib.request.Request(f"{api}/records?{urllib.parse.urlencode(query | search)}", headers=headers)
+    with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
+        events = [json.loads(line.removeprefix(b"data:")) for line in response if line.startswith(b"data:")]
+
+    assert not any("error" in event for event in events), events
+    values = [parse(record["value"])[0] for event in events for record in event.get("records", [])]
+    return [it.get("after", it.get("payload", it)) for it in values]
 
 
 def pipe(name, settings, steps=()):
@@ -250,6 +286,11 @@ class TypedValues(unittest.TestCase):
         command = [os.environ["TABLES_PYTHON"], pathlib.Path(__file__).with_name("read_tables.py")]
         cls.tables = cls.enterClassContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
 
+        server = cls.enterClassContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Receiver))
+        threading.Thread(target=server.serve_forever).start()
+        cls.addClassCleanup(server.shutdown)
+        cls.url = f"http://127.0.0.1:{server.server_port}"
+
     def read_table(self, directory):
         self.tables.stdin.write(f"{directory}\n".encode())
         self.tables.stdin.flush()
@@ -285,6 +326,8 @@ class TypedValues(unittest.TestCase):
         for sink, settings in sinks.items():
             (lake / sink).mkdir(parents=True)
             settings += [f"sink.location={lake / sink}", "sink.interval.ms=100"]
+        sinks["file"] = ["sink=file", f"sink.folder={lake}"]
+        sinks |= {sink: [f"sink={sink}", f"sink.url={self.url}/{name}"] for sink in ("http", "opensearch")}
         sinks["rows"] = [*postgres("sink"), f"sink.table={name}_rows", "sink.auto.create=true"]
         for sink, settings in sinks.items():
             pipe(f"{name}_{sink}", [f"from={topic}", "logical.types=true", *settings], steps)
@@ -293,13 +336,20 @@ class TypedValues(unittest.TestCase):
             files = (lake / "csv" / topic).glob("*.csv")
             return [row for file in files for row in csv.DictReader(file.read_text().splitlines())]
 
-        def json_rows():
-            files = (lake / "jsonl" / topic).glob("*.jsonl")
-            return parse_counts([shape], [row for file in files for row in parse(file.read_text(encoding="utf-8"))])
+        def json_rows(directory):
+            # The `file` sink may be in the middle of a line.
+            texts = [file.read_bytes().rpartition(b"\n")[0].decode() for file in directory.glob("*.jsonl")]
+            return parse_counts([shape], [row for text in texts for row in parse(text)])
+
+        def posted_rows(path):
+            return parse_counts([shape], list(received.get(path, {}).values()))
 
         self.check("convert", lambda: avro_rows(f"{name}_out", wider), rows)
         self.check("SQL after convert", lambda: sql_rows(f"{name}_out", shape), rows, is_text=True)
-        self.check_plain("JSON Lines", json_rows, rows, form)
+        self.check_plain("JSON Lines", lambda: json_rows(lake / "jsonl" / topic), rows, form)
+        self.check_plain("file", lambda: json_rows(lake), rows, form)
+        self.check_plain("HTTP", lambda: posted_rows(f"/{name}"), rows, form)
+        self.check_plain("OpenSearch", lambda: posted_rows(f"/{name}/_bulk"), rows, form)
         self.check("CSV", csv_rows, rows, is_text=True)
         for sink in "parquet", "iceberg":
             self.check(sink, lambda sink=sink: parse_unions([shape], self.read_table(lake / sink / topic)), rows)
@@ -314,6 +364,7 @@ class TypedValues(unittest.TestCase):
             keld("pipe", "delete", f"{name}_{sink}")
 
     def check_search(self, choices, topic, prefix, shape, rows):
+        self.check("console", lambda: console_rows(topic), rows, is_text=True)
         paths = model.comparable(shape)
         for path in choices.sample(paths, min(3, len(paths))):
             bound = choices.choice(model.values(rows, path))
@@ -321,11 +372,13 @@ class TypedValues(unittest.TestCase):
             found = [it.get("after", it)["id"] for it in parse(printed(topic, "--readable", "--where", condition))]
             matching = [row["id"] for row in rows if model.values([row], path) >= [bound]]
             self.assertEqual(sorted(found), matching, condition)
+            self.assertEqual(sorted(it["id"] for it in console_rows(topic, where=condition)), matching, condition)
 
             # Keld omits the trailing zeros of a second's fraction.
             text = model.literal(bound).strip("'").removesuffix("+00:00").removesuffix("000")
             found = printed(topic, "--grep", text, "-f", "%o ").split()
             self.assertGreaterEqual(len(found), model.values(rows, path).count(bound), text)
+            self.assertEqual(len(console_rows(topic, find=text)), len(found), text)
 
     def check_format(self, form, fields):
         name = f"{form}{SEED}"
@@ -410,14 +463,40 @@ class TypedValues(unittest.TestCase):
             self.assertEqual((printed(out, "-f", "%k"), "__keld.types" in printed(out, "-J")), (key, edition == 5))
         self.assertEqual(sql_rows(f"{name}_5", shape), [{"id": 1, "price": decimal.Decimal("125.94")}])
         self.check_warning(f"{name}_4", "the bytes of a decimal")
+        pipe(f"{name}_file", [f"from={name}", "sink=file", f"sink.folder={LAKE}"])
+        self.check_warning(f"{name}_file", "decimals as bytes")
 
     def test_tables_and_files_warn_when_they_infer_a_unit(self):
         name = f"counts{SEED}"
-        send(name, [json.dumps({"id": 1, "at": 86_400_000})])
+        send(name, [json.dumps({"id": 1}), json.dumps({"id": 2, "at": 1_767_225_600_000})])
+        database.execute(f"CREATE TABLE {name} (id int, at timestamp)")
+        pipe(f"{name}_rows", [f"from={name}", *postgres("sink")])
+        table_pipe(f"{name}_lenient", "iceberg", [f"from={name}", "sink.column.at=timestamp", "sink.mismatch=other"])
         for sink in TABLE_SINKS:
             table_pipe(f"{name}_{sink}", sink, [f"from={name}", "sink.column.at=timestamp"])
-        for sink in TABLE_SINKS:
+        for sink in *TABLE_SINKS, "lenient":
             self.check_warning(f"{name}_{sink}", "times without a unit")
+        self.check_warning(f"{name}_rows", "an unlikely time")
+
+    def test_a_duration_keeps_its_unit_in_every_column(self):
+        name = f"durations{SEED}"
+        micros, nanos = (model.Kind("long", "", connect=f"io.debezium.time.{it}Duration") for it in ("Micro", "Nano"))
+        shape = {"id": model.LONG, "a": micros, "b": nanos, "c": micros}
+        stored = {"id": 1, "a": 2000, "b": 2000, "c": 2000}
+        write("connect", name, shape, [stored, stored | {"id": 2, "a": datetime.timedelta(hours=25) // model.US}], [])
+        database.execute(f"CREATE TABLE {name} (id int, a time(3), b interval, c bigint)")
+        pipe(f"{name}_rows", [f"from={name}", *postgres("sink")])
+        self.check("PostgreSQL", lambda: table_rows(name), [{"a": datetime.time(microsecond=2000), "b": 2 * model.US, "c": 2000}])
+
+        schema = model.avro_schema({"id": model.LONG, "at": model.TIME, "took": model.LONG})
+        schema["fields"][2]["type"] = {"type": "long", "connect.name": nanos.connect}
+        topic = f"{name}_avro"
+        send(topic, [register(topic, schema) + model.encode(schema, {"id": 1, "at": 0, "took": 2000})])
+        settings = [f"from={topic}", "logical.types=true"]
+        pipe(topic, [*settings, *postgres("sink"), "sink.auto.create=true"])
+        directory = table_pipe(f"{name}_table", "iceberg", [*settings, "step.1=compute .at = .took + 1000"]) / topic
+        self.check("new column", lambda: table_rows(topic), [{"took": 2 * model.US}])
+        self.check("Iceberg", lambda: self.read_table(directory), [{"at": datetime.time(microsecond=3), "took": 2000}])
 
     def test_each_value_of_a_union_keeps_its_own_unit(self):
         name = f"unions{SEED}"

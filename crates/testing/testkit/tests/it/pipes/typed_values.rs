@@ -2,6 +2,7 @@
 
 use super::node_with;
 use super::postgres_fixture::{Database, PASSWORD};
+use crate::console::console;
 use crate::registry::registry;
 use keld_testkit::setup;
 use std::process::Command;
@@ -19,6 +20,7 @@ fn random_records_keep_their_values_in_every_reader_and_sink() {
         .env("TABLES_PYTHON", setup::events_python().expect("Python"))
         .env("BOOTSTRAP", node.bootstrap())
         .env("REGISTRY", format!("http://{}", registry(&node)))
+        .env("CONSOLE", console(&node))
         .env("LAKE", root.path())
         .env("PGPORT", &database.port)
         .env("PGPASSWORD", PASSWORD)
