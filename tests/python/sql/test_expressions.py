@@ -261,7 +261,7 @@ class Expressions(unittest.TestCase):
 
     def test_a_numeric_without_a_scale_is_not_printed_with_other_places(self):
         keld = self.connect(5)
-        for value in "amount", "amount * 1.5", "sum(amount)", "x::numeric", "price / n", "avg(price)":
+        for value in "amount", "amount * 1.5", "amount % 2", "sum(amount)", "x::numeric", "price / n", "avg(price)":
             for text in f"({value})::text", f"({value}) || ' EUR'":
                 with self.subTest(text), self.assertRaisesRegex(psycopg.Error, "without a scale"):
                     keld.execute(f"select {text} from sales")
@@ -306,6 +306,12 @@ class Expressions(unittest.TestCase):
         for rows in "latest(wrapped)", "latest(piped)", "latest(declared)", *fields:
             with self.subTest(rows):
                 self.assertIsNone(self.difference(keld, report(rows), oracle))
+
+    def test_a_union_does_not_take_instants_for_local_times(self):
+        keld = self.connect(5, "Europe/Warsaw")
+        query = "select t at time zone 'UTC' from (select {} as t from sales union select at from sales) u order by 1"
+        self.assertRaisesRegex(psycopg.Error, "local times and instants", keld.execute, query.format("wall"))
+        self.assertIsNone(self.difference(keld, query.format("wall::timestamptz")))
 
     def test_a_declared_local_time_has_no_offset(self):
         keld = self.connect(5)

@@ -178,6 +178,9 @@ pub(crate) fn correct_days_and_amounts(
 
     let mut rounding = rounding::Rounding::new(semantics == Semantics::V6);
     let corrected = plan.transform_up_with_subqueries(|node| {
+        if semantics == Semantics::V6 {
+            local_times::check_union(&node)?;
+        }
         rounding.visit(node, |rounding, node| {
             let correct = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
                 if semantics == Semantics::V6

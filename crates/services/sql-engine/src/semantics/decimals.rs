@@ -54,9 +54,13 @@ pub(super) fn make_literal_exact(operand: &mut ast::Expr) {
     }
 }
 
-/// A quotient of decimals, or a product with too many places, computed in 256 bits.
+/// A quotient of decimals, or a product with too many places, computed in 256 bits. The remainder
+/// of a number without a scale has none either.
 pub(super) fn wide_operation(expr: &RawBinaryExpr, schema: &DFSchema) -> Option<Expr> {
-    if !matches!(expr.op, BinaryOperator::Multiply | BinaryOperator::Divide) {
+    if !matches!(
+        expr.op,
+        BinaryOperator::Multiply | BinaryOperator::Divide | BinaryOperator::Modulo
+    ) {
         return None;
     }
     let types = [type_of(&expr.left, schema), type_of(&expr.right, schema)];
@@ -74,6 +78,9 @@ pub(super) fn wide_operation(expr: &RawBinaryExpr, schema: &DFSchema) -> Option<
             wide(&expr.left, left) * wide(&expr.right, right),
             PRODUCT_SCALE_MAX.max(left).max(right),
         ),
+        BinaryOperator::Modulo if types.iter().any(text_casts::may_be_unscaled) => {
+            (expr.left.clone() % expr.right.clone(), left.max(right))
+        }
         _ => return None,
     };
     Some(text_casts::unscaled(result, scale))

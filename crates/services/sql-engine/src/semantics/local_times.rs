@@ -14,10 +14,11 @@ use datafusion::arrow::datatypes::{
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::{BinaryExpr, Cast, Expr, Operator, cast, lit};
+use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator, cast, lit};
 
 use super::intervals::{DAY_NANOS, INTERVAL};
 use super::{convert_compared, convert_operands, kernel, type_of};
+use crate::ErrorKind;
 use crate::types::{ColumnType, LOCAL_TIME, UTC};
 
 /// The time that the clocks of `zone` show at `instant`.
@@ -132,6 +133,23 @@ pub(super) fn widen_case(mut expr: Expr, schema: &DFSchema) -> Expr {
         }
     }
     expr
+}
+
+/// Refuses a `UNION` that is planned with the local times of its first branch, but returns instants.
+pub(super) fn check_union(node: &LogicalPlan) -> Result<()> {
+    let LogicalPlan::Union(union) = node else { return Ok(()) };
+    let branches = union.inputs.iter().map(|input| input.schema().fields());
+    for (planned, own) in branches.flat_map(|it| union.schema.fields().iter().zip(it.iter())) {
+        if let (DataType::Timestamp(_, None), DataType::Timestamp(_, Some(_))) =
+            (planned.data_type(), own.data_type())
+        {
+            let message =
+                format!("column {} of a UNION has local times and instants", planned.name());
+            let error = ErrorKind::Unsupported.error(message);
+            return Err(error.with_hint("cast the local times to timestamptz").into());
+        }
+    }
+    Ok(())
 }
 
 fn zone_of(data_type: &DataType) -> Option<Expr> {

@@ -19,8 +19,8 @@ use crate::name::normalized;
 /// The operator between a name and the alias that it may mean, which [`choose`] plans.
 pub(super) const FORM: &str = "or alias";
 
-/// Ends a temporary name.
-const SUFFIX: &str = "\u{1f}(alias)";
+/// Ends a temporary name, which an error message can show.
+const SUFFIX: &str = " (alias beside an input column)";
 
 struct AliasRenamer;
 

@@ -34,6 +34,11 @@ pub(super) fn unscaled(value: Expr, scale: i8) -> Expr {
     Expr::Cast(Cast::new_from_field(Box::new(value), Arc::new(field)))
 }
 
+/// Stored tables and views have only the type to show that a number had no scale.
+pub(super) fn may_be_unscaled(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Decimal128(PRECISION_MAX, UNSCALED_PLACES..))
+}
+
 fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     let prints_operands = match expr {
         Expr::Cast(it) => it.field.data_type().is_string(),
@@ -52,8 +57,9 @@ fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
             DataType::Timestamp(..) | DataType::Time32(_) | DataType::Time64(_) => Ok(
                 Transformed::yes(kernel::call("time_text", print, vec![operand], DataType::Utf8)),
             ),
-            // Stored tables and views have only this type to show that a number had no scale.
-            DataType::Decimal128(PRECISION_MAX, scale @ UNSCALED_PLACES..) if !has_chosen_scale => {
+            ref own @ DataType::Decimal128(_, scale)
+                if may_be_unscaled(own) && !has_chosen_scale =>
+            {
                 let error = ErrorKind::Unsupported.error(format!(
                     "cannot convert a decimal({PRECISION_MAX}, {scale}) to text: this type also \
                      holds quotients and numerics without a scale, whose own places are not kept"
