@@ -4,7 +4,17 @@ import json
 import unittest
 import zlib
 
-from support import Server, create, error, eventually, flush, output, rows, send, warnings
+from support import (
+    Server,
+    create,
+    error,
+    eventually,
+    flush,
+    output,
+    rows,
+    send,
+    warnings,
+)
 
 UNCHANGED = "__debezium_unavailable_value"
 
