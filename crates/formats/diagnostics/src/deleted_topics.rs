@@ -21,6 +21,9 @@ pub struct DeletedTopics {
     pub broker: GraceStatus,
     /// The deleted topics.
     pub topics: Vec<DeletedTopic>,
+    /// The names and IDs of topics whose deletion the broker missed, and whose replicas it still
+    /// has. They can only be purged. Empty in response to a query for one topic.
+    pub orphans: Vec<(String, String)>,
 }
 
 /// A broker's setting for how long deleted topics can be undeleted, and its progress in removing
@@ -124,6 +127,7 @@ pub struct KeptOffset {
 #[serde(rename_all = "snake_case")]
 enum Line {
     Broker(GraceStatus),
+    Orphan(String, String),
     Topic(DeletedTopicSummary),
     Config(String, String),
     Partition(DeletedPartition),
@@ -163,7 +167,7 @@ impl DeletedTopic {
                 }
                 (Line::Offset(offset), Some(topic)) => topic.offsets.push(offset),
                 (Line::ShareOffset(offset), Some(topic)) => topic.share_offsets.push(offset),
-                (Line::Broker(_), _) | (_, None) => {}
+                (Line::Broker(_) | Line::Orphan(..), _) | (_, None) => {}
             }
         }
         topics
@@ -174,14 +178,21 @@ impl DeletedTopics {
     /// Encodes the response as lines of JSON.
     pub fn lines(&self) -> Vec<String> {
         let topics = self.topics.iter().flat_map(DeletedTopic::lines);
-        std::iter::once(Line::Broker(self.broker).encode()).chain(topics).collect()
+        let orphans =
+            self.orphans.iter().cloned().map(|(name, id)| Line::Orphan(name, id).encode());
+        std::iter::once(Line::Broker(self.broker).encode()).chain(orphans).chain(topics).collect()
     }
 
     /// Decodes a broker's response to the query for deleted topics. Returns `None` if the broker,
     /// such as an Apache Kafka broker, does not know the query.
     pub fn parse(lines: &[String]) -> Option<Self> {
         let Line::Broker(broker) = serde_json::from_str(lines.first()?).ok()? else { return None };
-        Some(Self { broker, topics: DeletedTopic::parse_all(lines.iter().map(String::as_str)) })
+        let orphans = lines[1..].iter().map_while(|line| match serde_json::from_str(line) {
+            Ok(Line::Orphan(name, id)) => Some((name, id)),
+            _ => None,
+        });
+        let topics = DeletedTopic::parse_all(lines.iter().map(String::as_str));
+        Some(Self { broker, topics, orphans: orphans.collect() })
     }
 }
 

@@ -56,7 +56,7 @@ impl Fixture {
         answer
     }
 
-    fn field(&self, name: &str) -> String {
+    pub(crate) fn field(&self, name: &str) -> String {
         self.ready[name].as_str().expect("a string").to_owned()
     }
 

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use self::case_table::CaseTable;
 use self::request_gate::RequestGate;
+use crate::fixture::Fixture;
 use crate::record_search::{ok, run};
 use crate::topic_erase::holds;
 use crate::{Dev, text};
@@ -164,6 +165,25 @@ fn a_second_run_completes_a_rename_or_a_copy() {
 #[test]
 fn a_second_run_completes_every_other_command() {
     interrupt_all(|case| !is_rename_or_copy(case));
+}
+
+#[test]
+fn a_purge_is_completed_after_a_lost_response() {
+    let flags = ["--request-faults", "--override", "keld.topic.delete.grace.ms=0"];
+    let mut fixture = Fixture::spawn(&mut std::process::Command::new(crate::KELD), &flags);
+    let fault =
+        serde_json::json!({ "command": "fault", "api": "DeleteTopics", "action": "drop-response" });
+
+    for flag in ["--if-exists", ""] {
+        fixture.output_of("$0 topic create people -p 1; echo personal data | $0 produce people");
+        let rule = fixture.run(&fault)["rule"].clone();
+
+        let output = fixture.output_of(&format!("$0 topic delete people --purge --force {flag}"));
+
+        assert_eq!(fixture.run(&serde_json::json!({ "command": "hits", "rule": rule }))["hits"], 1);
+        assert_eq!(output, "purged topic people\n");
+        assert!(!holds(fixture.field("data_directory").as_ref(), "personal data"));
+    }
 }
 
 #[test]

@@ -128,6 +128,26 @@ fn a_purge_removes_the_former_replicas_of_its_topic_only() {
     });
 }
 
+#[test]
+fn a_purge_finds_a_topic_whose_deletion_no_broker_recorded() {
+    let mut node = TestNode::started(Broker::Keld, NodeOptions::default()).expect("a node");
+    node.stop().expect("a clean stop");
+    // A crash right after the controller's commit leaves such directories.
+    let topics = [("purged", "AAAAAAAAAAcAAAAAAAAABw"), ("kept", "AAAAAAAAAAgAAAAAAAAACA")];
+    for (topic, id) in topics {
+        let path = node.log_dir().join(format!("{topic}-0"));
+        std::fs::create_dir(&path).expect("a directory");
+        let metadata = format!("version: 0\ntopic_id: {id}");
+        std::fs::write(path.join("partition.metadata"), metadata).expect("written");
+    }
+    node.start().expect("a start");
+
+    let output = run(&node, "topic delete purged --purge --force --if-exists");
+
+    assert!(output.contains("purged topic purged"), "{output}");
+    assert_eq!(topics.map(|(topic, _)| directories(&node, topic)), [0, 1]);
+}
+
 fn records_settings_and_offsets_survive_a_kill(node: &mut TestNode) {
     run(node, "topic create orders -p 2 -c retention.ms=-1");
     let mut driver = client(&node.bootstrap());

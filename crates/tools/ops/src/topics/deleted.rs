@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use keld_catalog::{CatalogQuery, CatalogResponse};
-use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType};
+use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType, TopicListing};
 use keld_config::Undelete;
 use keld_diagnostics::{DELETED_TOPICS_QUERY, DeletedTopics};
 use keld_links::{Origins, REMOTE_ORIGIN, TopicHistory};
@@ -203,8 +203,13 @@ pub async fn purge(
     let mut kept = responses.topics_by_successor(sources);
     kept.retain(|it| is_named(&it.topic));
     let stored = stored.iter().map(|(name, id)| (name.clone(), id.to_string()));
-    let kept: Vec<_> = kept.into_iter().map(|it| (it.topic, it.id)).chain(stored).collect();
+    let mut kept: BTreeSet<_> =
+        kept.into_iter().map(|it| (it.topic, it.id)).chain(stored).collect();
     let mut live = admin.list_topics(true).await?;
+    let has_ended =
+        |id: &str| id.parse().is_ok_and(|id| successor(&live, TopicId::new(id)).is_none());
+    let orphans = responses.by_broker.values().flat_map(|response| &response.orphans);
+    kept.extend(orphans.filter(|(name, id)| is_named(name) && has_ended(id)).cloned());
     live.retain(|topic| is_named(topic.name.as_str()));
     if live.len() + kept.len() > PURGE_TOPICS_MAX {
         return Err(Failure::usage(format!(
@@ -249,20 +254,7 @@ pub async fn purge(
         let ids = with_earlier_ids(&history, listed.iter().map(|it| it.id.to_string()));
         record_purge(admin, &ids, false).await?;
     }
-    let mut deleted = match to_delete.is_empty() {
-        true => Partial { report: Vec::new(), outcome: Ok(()) },
-        false => basic_operations::delete(admin, &to_delete, if_exists).await?,
-    };
-    if if_exists && deleted.outcome.is_ok() && deleted.report.len() < live.len() {
-        // After a lost response, the repeated request finds no topic, but the brokers keep it.
-        let now_kept = query(admin, None).await?.topics();
-        for topic in &live {
-            let is_kept = now_kept.iter().any(|it| it.id == topic.id.to_string());
-            if is_kept && deleted.report.iter().all(|it| it.topic != topic.name.as_str()) {
-                deleted.report.push(DeletedTopic::of(&topic.name));
-            }
-        }
-    }
+    let mut deleted = delete_for_purge(admin, &to_delete, &live, if_exists).await?;
     for topic in listed {
         if deleted.report.iter().any(|it| it.topic == topic.name.as_str()) {
             wait_until_deleted(admin, &topic.name, topic.id).await?;
@@ -291,6 +283,47 @@ pub async fn purge(
         deleted.outcome = deleted.outcome.and(wait_until_erased(admin, &ids).await);
     }
     Ok(deleted)
+}
+
+/// Deletes the topics `names`, and also reports those of `live` that were gone already.
+///
+/// After a lost response, the repeated request finds no topic. A broker that crashed meanwhile has
+/// no record of the deletion either, but still has the replicas.
+async fn delete_for_purge(
+    admin: &Admin,
+    names: &[TopicName],
+    live: &[TopicListing],
+    if_exists: bool,
+) -> Result<Partial<Vec<DeletedTopic>>, Failure> {
+    if names.is_empty() {
+        return Ok(Partial { report: Vec::new(), outcome: Ok(()) });
+    }
+    let all_existed = names.iter().all(|name| live.iter().any(|it| it.name == *name));
+    let mut deleted = basic_operations::delete(admin, names, if_exists || all_existed).await?;
+    if deleted.outcome.is_err() {
+        return Ok(deleted);
+    }
+
+    for topic in live {
+        if deleted.report.iter().any(|it| it.topic == topic.name.as_str()) {
+            continue;
+        }
+        wait_until_deleted(admin, &topic.name, topic.id).await?;
+        if let Some(name) = successor(&admin.list_topics(true).await?, topic.id) {
+            let message = format!("{} was not purged: it has just become {name}", topic.name);
+            deleted.outcome = Err(Failure::failed(message).with_hint("purge it under that name"));
+        } else {
+            deleted.report.push(DeletedTopic::of(&topic.name));
+        }
+    }
+    Ok(deleted)
+}
+
+/// The name of the `live` topic that renames or undeletes have made of the topic `id`.
+fn successor(live: &[TopicListing], id: TopicId) -> Option<&TopicName> {
+    let mut history = TopicHistory::default();
+    history.add_id(id);
+    live.iter().find(|it| history.earlier_ids(it.id).contains(&id)).map(|it| &it.name)
 }
 
 /// Has the catalog record the sources of a topic that was restored moments ago, because the brokers

@@ -424,7 +424,8 @@ impl LogDirectories {
                 summary: topic.record.summary.clone(),
                 ..DeletedTopic::default()
             };
-            return DeletedTopics { broker, topics: kept.values().map(summary).collect() };
+            let topics = kept.values().map(summary).collect();
+            return DeletedTopics { broker, topics, orphans: self.orphan_topics() };
         };
         let id = parse_id(only).unwrap_or_default();
         let last_purge = self.last_purge();
@@ -441,6 +442,7 @@ impl LogDirectories {
         DeletedTopics {
             broker,
             topics: kept.get(&id).map(|it| it.record.clone()).into_iter().collect(),
+            orphans: Vec::new(),
         }
     }
 }

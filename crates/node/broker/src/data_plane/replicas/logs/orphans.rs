@@ -20,6 +20,17 @@ impl LogDirectories {
         self.kept.is_purge_due.store(true, Ordering::Release);
     }
 
+    /// The names and IDs of the topics that still have orphans. No other broker may remember them.
+    pub(super) fn orphan_topics(&self) -> Vec<(String, String)> {
+        let state = self.state();
+        let mut topics = BTreeSet::new();
+        for (partition, places) in &state.found {
+            let ids = places.iter().filter_map(|it| it.1).filter(|id| state.orphans.contains(id));
+            topics.extend(ids.map(|id| (partition.topic.to_string(), id.to_string())));
+        }
+        topics.into_iter().collect()
+    }
+
     /// Renames the orphans of `purged` topics as stray, so that the purge removes them. Blocks.
     pub(super) fn release_orphans(&self, purged: &BTreeSet<TopicId>) -> io::Result<()> {
         // Held during the renames, so that a new topic of the same name finds its place free.
