@@ -106,9 +106,19 @@ fn clients_make_progress_while_a_name_or_a_link_is_faulty() {
 /// and then keeps its leader epoch.
 #[test]
 fn a_transaction_completes_after_its_coordinator_was_paused() {
-    const SEED: u64 = 3349;
-    if let Err(failure) = run_caught(run::run, SEED) {
-        panic!("{}KELD_SIM_SEED={SEED} fails: {}", failure.journal, failure.reason);
+    check_seed(3349);
+}
+
+/// In this seed, a follower discards a response because the leader has changed, and the leadership
+/// returns while its fetch session is still open.
+#[test]
+fn a_follower_learns_the_high_watermark_from_a_returning_leader() {
+    check_seed(3479);
+}
+
+fn check_seed(seed: u64) {
+    if let Err(failure) = run_caught(run::run, seed) {
+        panic!("{}KELD_SIM_SEED={seed} fails: {}", failure.journal, failure.reason);
     }
 }
 

@@ -343,6 +343,16 @@ impl Task {
                 if position.is_repair && partition.needs_refetch() {
                     self.refetches.insert(key);
                 }
+                // The last response of the old epoch may have been discarded, and the leader sends a
+                // high watermark only once in a session.
+                if self
+                    .session
+                    .sent(&key)
+                    .is_some_and(|it| it.leader_epoch != position.leader_epoch)
+                {
+                    self.session.restart();
+                }
+
                 let held = self.tracked.get(&key);
                 let in_epoch = held.filter(|it| it.position.leader_epoch == position.leader_epoch);
                 let is_in_sync = in_epoch.is_some_and(|held| held.is_in_sync);
