@@ -4,6 +4,7 @@ A record is reported as [topic, partition, number, offset]. Numbers are unique a
 """
 
 import base64
+import collections
 import contextlib
 import http.client
 import io
@@ -39,6 +40,7 @@ TIMEOUT_S = 30
 FIRST_WRITE_INTERVALS_S = [0.1] * 15
 WRITE_INTERVAL_S = 0.5
 BACKLOG_WRITES = 10
+LOG_LINES = 100
 RECONNECT = {"reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 1000}
 # After a timeout, librdkafka sends the later records again in a new epoch, which can duplicate them.
 # A producer also keeps asking for the topics that it has used, and must not create a deleted one.
@@ -188,9 +190,12 @@ class EpochLog:
 
     def __init__(self):
         self.stale_topics = set()
+        self.last_lines = collections.deque(maxlen=LOG_LINES)
 
     def log(self, level, template, *arguments):
         line = template % arguments
+        if line not in self.last_lines:
+            self.last_lines.append(line)
         if ignored := re.search(r"(\S+) \[\d+\]: ignoring outdated metadata", line):
             self.stale_topics.add(ignored[1])
         elif level >= logging.WARNING:
@@ -202,6 +207,7 @@ class Traffic(threading.Thread):
 
     def __init__(self, bootstrap, topics, numbers, producer, transactor):
         super().__init__(daemon=True)
+        self.bootstrap = bootstrap
         self.numbers = numbers
         self.sent = []
         self.received = []
@@ -259,7 +265,8 @@ class Traffic(threading.Thread):
         if self.error:
             raise self.error
         if unsent:
-            raise TimeoutError(f"cannot write {unsent} records")
+            unacknowledged = [record[:3] for record in self.sent if record[3] is None]
+            raise TimeoutError(f"cannot write {unsent} records, of {unacknowledged[-10:]}")
         if self.transactor:
             self.transactor.end()
         return {"sent": self.sent, "received": self.received}
@@ -327,7 +334,10 @@ class Driver:
     def stop_traffic(self):
         """The records sent, with a null offset if not acknowledged, and the records received."""
         traffic, self.traffic = self.traffic, None
-        return traffic.finish()
+        try:
+            return traffic.finish()
+        except TimeoutError as error:
+            raise TimeoutError("\n".join([str(error), *self.epoch_log.last_lines])) from error
 
     def read(self, bootstrap, topics):
         """The partition counts and all committed records of those of `topics` that exist."""
@@ -369,8 +379,14 @@ class Driver:
         values = {"n": number, "p": 0} | {f"f{index}": index for index in range(1, fields + 1)}
         value = encode_with_schema(encoding, schema_id, values)
         VALUES_WITH_SCHEMA[value] = values
+        # The topic has no traffic, so nothing has checked that the lasting producer finds its leader.
+        producer = open_producer(self.traffic.bootstrap)
+        record = send(producer, [topic, 0, number, None], value)
+        producer.flush(TIMEOUT_S + 5)
+        if record[3] is None:
+            raise RuntimeError(f"cannot write to {topic}")
         with self.traffic.lock:
-            self.traffic.sent.append(send(self.traffic.producer, [topic, 0, number, None], value))
+            self.traffic.sent.append(record)
 
     def write_by_key(self, bootstrap, topic, keys, value):
         """Writes records that librdkafka's partitioner places, and that the model does not know."""
