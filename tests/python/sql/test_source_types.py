@@ -181,6 +181,7 @@ class SourceTypes(unittest.TestCase):
         for body in "long", UNCHANGED:
             send_typed("piped_events", event({"at": 1_000_000, "body": body}), {"after": {"at": "local-us"}})
         self.assertEqual(rows("select * from latest(piped_events)"), [("1970-01-01T00:00:01Z", "long")])
+        self.assertEqual(rows("select distinct after['at'] from piped_events"), [(1_000_000,)])
 
     def test_an_unchanged_large_value_is_taken_from_the_previous_row(self):
         create("documents")

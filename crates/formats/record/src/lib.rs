@@ -31,7 +31,7 @@ pub use batches::{Batches, batches, stored_batches};
 pub use builder::{BatchBuilder, BatchProducer, BuildError};
 pub use compression::{Compression, CompressionLevel, CompressionWithLevel, Piece};
 pub use control::{ControlRecord, ControlRecordError, ControlRecordType, EndTxnMarker};
-pub use crc::{crc32c, crc32c_of_parts};
+pub use crc::{crc32, crc32c, crc32c_of_parts};
 pub use error::{BatchError, RecordError};
 pub use header::{BatchHeader, CRC_START, HEADER_LENGTH, LOG_OVERHEAD, MAGIC};
 pub use iterate::{DECOMPRESSED_BYTES_MAX, RecordIterator};

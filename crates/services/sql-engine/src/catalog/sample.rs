@@ -7,6 +7,7 @@ use futures_util::future::try_join_all;
 use keld_record::Record;
 use keld_schemas::{Schema, SchemaId, TypeTree};
 
+use super::source_types::is_from_pipe;
 use crate::change_events::{is_replaced, snapshot_mark};
 use crate::decode::record_types::RecordTypes;
 use crate::decode::{RecordPart, envelope, without_byte_order_mark};
@@ -67,6 +68,8 @@ pub(super) async fn infer(
     let (mut objects, mut others) = (0, 0);
     let mut record_types = RecordTypes::default();
     let wants_types = context.wants_source_types.load(Ordering::Relaxed);
+    // Outside `latest()`, the times of Keld's change events are counts, with or without a header.
+    let reads_headers = is_latest || !is_from_pipe(&records);
     for record in &records {
         let Some(value) = RecordPart::value(record) else { continue };
         if let Ok(wire) = schemas.split(value) {
@@ -82,7 +85,7 @@ pub(super) async fn infer(
         let (schema, payload) = envelope::connect_parts(json).unzip();
         table.has_connect_envelope |= payload.is_some();
         let types = if wants_types {
-            record_types.of(json, &record.headers, schema)
+            record_types.of(json, if reads_headers { &record.headers } else { &[] }, schema)
         } else {
             &TypeTree::Unknown
         };

@@ -279,7 +279,7 @@ fn of_connect_schemas(table: &TableSpec, sample: &[Record]) -> SourceTypes {
     types
 }
 
-fn is_from_pipe(sample: &[Record]) -> bool {
+pub(super) fn is_from_pipe(sample: &[Record]) -> bool {
     let version = |record: &Record| {
         let source = envelope::fields(record.value.as_deref()?, ["source"])?[0]?;
         envelope::fields(source, ["version"])?[0]

@@ -1,8 +1,6 @@
 //! The types that a JSON record itself carries: in the header that a pipe has added, or in Kafka
 //! Connect's schema. Each record is converted by its own units and scales.
 
-use std::sync::LazyLock;
-
 use keld_record::{Header, Record};
 use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, TypeTree};
 use serde_json::Value;
@@ -14,12 +12,6 @@ use crate::types::{Column, ColumnType, scalars};
 
 /// Holds the CRC-32 of the value in eight hex digits, followed by [`TypeTree::to_json`].
 const TYPES_HEADER: &str = "__keld.types";
-
-/// The remainder of each byte in zlib's CRC-32.
-static CRC_TABLE: LazyLock<[u32; 256]> = LazyLock::new(|| {
-    let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0xedb8_8320);
-    std::array::from_fn(|byte| (0..8).fold(byte as u32, shift))
-});
 
 /// Reads the types of records. It caches the last ones with their text.
 #[derive(Debug, Default)]
@@ -72,8 +64,7 @@ fn header_text<'h>(value: &[u8], headers: &'h [Header]) -> Option<&'h [u8]> {
 }
 
 fn checksum(value: &[u8]) -> String {
-    let step = |crc: u32, byte: &u8| CRC_TABLE[usize::from(crc as u8 ^ byte)] ^ (crc >> 8);
-    format!("{:08x}", !value.iter().fold(!0, step))
+    format!("{:08x}", keld_record::crc32(value))
 }
 
 /// Gives `record` another value with the same types.
