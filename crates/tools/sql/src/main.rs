@@ -75,8 +75,10 @@ fn run(arguments: &SqlArgs, terminal: &mut Terminal) -> Outcome {
         arguments.warnings().into_iter().for_each(|warning| terminal.error(warning));
     }
     let outcome = run_on(&runtime, arguments, request.as_deref(), terminal);
-    // Waiting would block on the task that reads standard input.
-    runtime.shutdown_background();
+    // Waiting would block on the task that reads standard input. A shutdown in the background
+    // detaches threads while they exit, which can crash glibc if their stacks are large.
+    #[expect(clippy::mem_forget, reason = "the process ends")]
+    std::mem::forget(runtime);
     outcome
 }
 
