@@ -343,7 +343,7 @@ impl LogDirectory {
         let first = log.segment_base_offsets().next().unwrap_or(Offset::ZERO);
         // As in Kafka, a log start offset equal to the first base offset needs no entry unless
         // the log is tiered. That of a replicated log shows at startup that segments are gone.
-        let needs_entry = log.config().tiered || log.config().replicated;
+        let needs_entry = log.config().tiered || log.was_tiered || log.config().replicated;
         let log_start = Some(log.log_start_offset()).filter(|start| needs_entry || *start > first);
         self.shared.note_offsets(
             log.partition(),

@@ -174,6 +174,9 @@ pub struct PartitionLog {
     txn_indexes: txn_index_list::TxnIndexList,
     /// A log that is restored from the manifest reads `txn_indexes` when it first needs them.
     has_txn_index_list: bool,
+    /// Whether tiering has ended. The next start opens such a log as tiered again, so its first
+    /// segment does not show its log start offset.
+    pub(crate) was_tiered: bool,
     /// See [`Self::protect_from_compaction`].
     protected_after_ms: Option<i64>,
 }

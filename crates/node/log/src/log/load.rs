@@ -178,6 +178,7 @@ impl PartitionLog {
             suspicions: Suspicions::new(),
             txn_indexes: Default::default(),
             has_txn_index_list: false,
+            was_tiered: false,
             protected_after_ms: None,
         }
     }

@@ -183,6 +183,10 @@ impl PartitionLog {
         let count = deletable.len();
         let kept = bases.get(count).copied().unwrap_or(self.log_end);
         self.increment_log_start_offset(kept)?;
+        if self.was_tiered {
+            self.shared.note_log_start(&self.partition, self.log_start);
+            locked(&self.removed).needs_checkpoint = true;
+        }
         self.remove_segments(deletable, now_ms);
         Ok(count)
     }
@@ -229,6 +233,8 @@ pub(crate) struct PendingDeletions {
     /// holds the base offset and the time in milliseconds at which to unlink the files.
     segments: VecDeque<(Offset, i64)>,
     doomed: VecDeque<DeletedFile>,
+    /// Whether the log start offset must be durable before `segments` are renamed.
+    needs_checkpoint: bool,
 }
 
 impl PendingDeletions {
@@ -240,7 +246,7 @@ impl PendingDeletions {
             let path = dir.join(doomed.path.file_name()?);
             Some(DeletedFile { path, ..*doomed })
         });
-        Self { segments: VecDeque::new(), doomed: doomed.collect() }
+        Self { segments: VecDeque::new(), doomed: doomed.collect(), needs_checkpoint: false }
     }
 
     /// The time in milliseconds at which the next file of a removed segment must be renamed or
@@ -279,6 +285,14 @@ impl SegmentRemoval {
     /// `.deleted`. Blocks on I/O.
     pub fn run(&self) -> Result<(), LogError> {
         let mut removed = locked(&self.removed);
+        if std::mem::take(&mut removed.needs_checkpoint) {
+            match self.shared.write_checkpoints() {
+                // Only deletions free a full disk.
+                Ok(()) | Err(LogError::NoSpace { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+
         while let Some((base, due_ms)) = removed.segments.pop_front() {
             for kind in SegmentFile::OF_SEGMENT.into_iter().chain([SegmentFile::Snapshot]) {
                 self.schedule_deletion(&mut removed, kind, base, due_ms)?;

@@ -295,7 +295,8 @@ impl PartitionLog {
     /// Updates the log start offset and the leader epoch cache after `remote.storage.enable`
     /// changed. With tiering off, the log starts at its first local offset.
     pub(super) fn switch_tiering(&mut self) {
-        // Only a tiered log always has an entry in the log start offset checkpoint.
+        self.was_tiered = !self.config.tiered;
+        // A tiered log always has an entry in the log start offset checkpoint.
         self.noted.set((Offset::NONE, Offset::NONE, Offset::NONE));
         self.raise_local_start(self.local_start);
         self.epochs.truncate_from_start(self.log_start);

@@ -188,6 +188,20 @@ fn switching_tiering_off_moves_the_log_start_to_the_local_start() {
 }
 
 #[test]
+fn records_that_expire_after_tiering_has_ended_stay_deleted() {
+    let (disk, directory, mut log) = filled(35);
+    let retention_bytes = i64::try_from(log.size_bytes() / 2).unwrap();
+    log.set_config(LogConfig { retention_bytes, tiered: false, ..config() });
+    assert_eq!(log.delete_old_segments(NOW).unwrap(), 1);
+    let after_crash = || starts(&reopened(&disk.crashed(Crash::Killed), &config()));
+
+    assert_eq!(after_crash(), (10, 10));
+    directory.note_offsets(&log);
+    directory.write_checkpoints().unwrap();
+    assert_eq!(after_crash(), (10, 10));
+}
+
+#[test]
 fn a_crash_during_a_trim_keeps_the_log_start_the_epochs_and_the_producers() {
     let (disk, _directory, mut log) = filled(35);
     disk.record();
