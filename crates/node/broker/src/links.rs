@@ -18,6 +18,7 @@ mod mirror_topic_configs;
 mod offset_sync;
 mod partition_fetch_state;
 mod source_cluster_requests;
+mod source_defaults;
 mod status_report;
 mod topic_sync;
 

@@ -8,7 +8,7 @@ use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 /// The topic configs that decide which records are retained. A mirror topic copies their effective
 /// values, even those inherited from the source cluster's broker defaults, so that this cluster's
 /// defaults never delete records that the source keeps.
-const RETENTION: [&str; 6] = [
+pub(super) const RETENTION: [&str; 6] = [
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",

@@ -3,6 +3,7 @@
 use super::broker_handles::{Shared, marks_of};
 use super::link::{Link, TopicProblems};
 use super::mirror_topic_configs::{self, Changes};
+use super::source_defaults::SourceDefaults;
 use keld_client::{
     ApiResult, ClientError, ClusterMetadata, ConfigEntry, ConfigResource, ConfigResourceType,
 };
@@ -298,11 +299,18 @@ impl Pass<'_> {
         let resources: Vec<_> = mirrors.iter().filter_map(resource).collect();
         let mut described = link.source.admin.describe_configs(&resources, false, false).await?;
         let mut settings = BTreeMap::new();
+        let mut defaults = SourceDefaults::default();
+        let image = self.shared.node_context.image();
         for mirror in mirrors {
             let result: Option<ApiResult<_>> =
                 resource(mirror).and_then(|it| described.remove(&it));
             let reason = match result {
-                Some(Ok(entries)) => {
+                Some(Ok(mut entries)) => {
+                    let topic = resource(mirror).map(|it| it.name).unwrap_or_default();
+                    let own = image.config(&keld_metadata::ConfigResource::topic(mirror.as_str()));
+                    let own = own.map(|it| &**it);
+                    let source = link.source.admin.client();
+                    Box::pin(defaults.reconcile(source, &topic, own, &mut entries)).await?;
                     settings.insert(mirror.clone(), entries);
                     continue;
                 }
