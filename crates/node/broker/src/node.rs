@@ -180,7 +180,7 @@ impl Node {
             return Err(error);
         }
         if node.node_context.registered_epoch().is_some() {
-            node.moves.resume_after_start();
+            node.moves.resume_after_start().await;
         }
         node.rollout().fence_until_accepted(&node.lifecycle);
         node.serve();

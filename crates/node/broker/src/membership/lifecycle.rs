@@ -385,7 +385,7 @@ impl Lifecycle {
                 HeartbeatResult::Answered(_) => {
                     self.set(BrokerState::Running);
                     if std::mem::take(&mut is_new) {
-                        self.parts.moves.resume_after_start();
+                        self.parts.moves.resume_after_start().await;
                     }
                     interval
                 }

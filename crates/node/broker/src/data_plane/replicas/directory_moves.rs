@@ -174,9 +174,23 @@ impl DirectoryMoves {
     /// Finishes the startup of the log directories once the broker has opened its partitions. It
     /// checks the replicas' directory assignments, resumes interrupted replica moves, and handles
     /// partition directories that belong to no assigned replica.
-    pub(crate) fn resume_after_start(self: &Arc<Self>) {
+    pub(crate) async fn resume_after_start(self: &Arc<Self>) {
         self.parts.assignments.compare_all();
         self.resume();
+        if self.parts.logs.has_unclaimed() {
+            let this = Arc::clone(self);
+            self.parts
+                .node_context
+                .env
+                .block("stray replicas", move || this.settle_unclaimed())
+                .await;
+        } else {
+            self.settle_unclaimed();
+        }
+    }
+
+    /// Blocks if a partition directory belongs to no assigned replica.
+    fn settle_unclaimed(&self) {
         let (image, local) =
             (self.parts.node_context.image(), self.parts.node_context.config().node_id);
         self.parts.logs.settle_unclaimed(|topic_id, partition| {

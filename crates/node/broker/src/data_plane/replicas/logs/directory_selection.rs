@@ -255,6 +255,11 @@ impl LogDirectories {
         index.map(Placement::Create).ok_or(PlacementError::NoDirectory)
     }
 
+    /// Whether a partition directory that was found at startup is not opened yet.
+    pub(crate) fn has_unclaimed(&self) -> bool {
+        !self.state().found.is_empty()
+    }
+
     /// Handles partition directories found at startup that belong to no replica assigned to this
     /// broker. A partition that was reassigned while this broker was down has its directory renamed
     /// as stray. The other directories belong to deleted topics or to lost metadata. They are
