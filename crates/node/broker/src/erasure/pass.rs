@@ -450,6 +450,8 @@ impl LeftoverSearch {
         directory: &LogDirectory,
         found: &mut PassResult,
     ) -> Result<(), LogError> {
+        const FILE_NAME_BYTES_MAX: usize = 255;
+
         let mut history = self.history();
         let image = self.node_context.image();
 
@@ -459,10 +461,16 @@ impl LeftoverSearch {
             if is_live || name.as_str() == self.topic {
                 continue;
             }
-            let Ok(Some(id)) = directory.topic_id(&copy) else { continue };
-            history.add_id(id);
-            if id != self.id && !history.earlier_ids(self.id).contains(&id) {
-                continue;
+            // An earlier topic of this name has an unrelated ID.
+            let may_be_namesake = copy.kind == DirectoryKind::Stray
+                && copy.path.file_name().is_some_and(|it| it.len() == FILE_NAME_BYTES_MAX)
+                && self.topic.starts_with(name.as_str());
+            if !may_be_namesake {
+                let Ok(Some(id)) = directory.topic_id(&copy) else { continue };
+                history.add_id(id);
+                if id != self.id && !history.earlier_ids(self.id).contains(&id) {
+                    continue;
+                }
             }
 
             let path = copy.path.display();

@@ -27,6 +27,7 @@ mod replication;
 mod reported_damage;
 mod sick_disks;
 mod storage_queries;
+mod strays;
 mod throttles;
 mod transactions;
 

@@ -148,6 +148,43 @@ fn a_purge_finds_a_topic_whose_deletion_no_broker_recorded() {
     assert_eq!(topics.map(|(topic, _)| directories(&node, topic)), [0, 1]);
 }
 
+#[test]
+fn a_purge_removes_or_names_the_strays_of_earlier_ids() {
+    let node = TestNode::started(Broker::Keld, NodeOptions::default()).expect("a node");
+    let stray = |topic: &str, metadata: &str| {
+        let path = node.log_dir().join(format!("{topic}-0.{:032x}-stray", 7));
+        std::fs::create_dir(&path).expect("a directory");
+        std::fs::write(path.join("partition.metadata"), metadata).expect("written");
+        path
+    };
+    let purge = |topic: &str| format!("topic delete {topic} --purge --force --if-exists");
+
+    run(&node, "topic create old -p 1");
+    let mut driver = client(&node.bootstrap());
+    produce(&mut driver, "old", 0, &numbered(1, "r"));
+    driver.kill();
+    let metadata = std::fs::read_to_string(node.log_dir().join("old-0/partition.metadata"));
+    let reassigned = stray("old", &metadata.expect("a file"));
+    let displaced = stray("new", "version: 0\ntopic_id: AAAAAAAAAAcAAAAAAAAABw");
+    run(&node, "topic rename old new --in-place");
+    run(&node, &purge("old"));
+    assert!(reassigned.exists() && displaced.exists());
+    run(&node, &purge("new"));
+    assert_eq!([reassigned.exists(), displaced.exists()], [false; 2]);
+
+    let damaged = stray("damaged", "?");
+    run(&node, &purge("damaged"));
+    std::fs::write(damaged.join("00000000000000000000.log"), "records").expect("written");
+    assert_fails(&node, &purge("damaged"), "damaged-PARTITION.*-stray on broker");
+
+    let long = "n".repeat(230);
+    let shortened = stray(&long[..214], "version: 0\ntopic_id: AAAAAAAAAAgAAAAAAAAACA");
+    run(&node, &format!("topic create {long} -p 1"));
+    assert_fails(&node, &format!("topic erase {long} --key k --execute"), "is a stray copy");
+    assert_fails(&node, &purge(&long), "n-PARTITION.*-stray on broker");
+    assert!(shortened.exists());
+}
+
 fn records_settings_and_offsets_survive_a_kill(node: &mut TestNode) {
     run(node, "topic create orders -p 2 -c retention.ms=-1");
     let mut driver = client(&node.bootstrap());

@@ -27,6 +27,9 @@ const PURGED_IDS_KEPT: usize = 100;
 /// The most topics that one command purges. Their ids must fit in one config value.
 pub(super) const PURGE_TOPICS_MAX: usize = 1_000;
 
+/// The least that the name of a stray directory keeps of a long topic name, in bytes.
+const SHORTENED_NAME_BYTES_MIN: usize = 205;
+
 /// How long a purge waits for the brokers to remove the files.
 const PURGE_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -156,6 +159,31 @@ impl BrokerResponses {
         topics
     }
 
+    /// Fails if a stray replica that may be of a topic in `names` has none of the `purged` IDs,
+    /// because its ID is unreadable or its name is shortened.
+    fn check_strays(&self, names: &[TopicName], purged: &[String]) -> Outcome {
+        let mut strays = Vec::new();
+        for (broker, response) in &self.by_broker {
+            for (stray, id) in response.orphans.iter().filter(|it| !purged.contains(&it.1)) {
+                let may_own = |name: &TopicName| match name.as_str().strip_prefix(stray.as_str()) {
+                    Some("") => id.is_empty(),
+                    Some(_) => stray.len() >= SHORTENED_NAME_BYTES_MIN,
+                    None => false,
+                };
+                if names.iter().any(may_own) {
+                    strays.push(format!("{stray}-PARTITION.*-stray on broker {broker}"));
+                }
+            }
+        }
+        if strays.is_empty() {
+            return Ok(());
+        }
+
+        let message = format!("stray replicas may still have the records: {}", strays.join(", "));
+        Err(Failure::failed(message)
+            .with_hint("their topic is uncertain; check those directories and remove them"))
+    }
+
     /// Fails if no broker supports undelete.
     pub(super) fn check_supported(&self) -> Outcome {
         if !self.by_broker.is_empty() {
@@ -206,10 +234,15 @@ pub async fn purge(
     let mut kept: BTreeSet<_> =
         kept.into_iter().map(|it| (it.topic, it.id)).chain(stored).collect();
     let mut live = admin.list_topics(true).await?;
-    let has_ended =
-        |id: &str| id.parse().is_ok_and(|id| successor(&live, TopicId::new(id)).is_none());
-    let orphans = responses.by_broker.values().flat_map(|response| &response.orphans);
-    kept.extend(orphans.filter(|(name, id)| is_named(name) && has_ended(id)).cloned());
+    let mut history = TopicHistory::default();
+    for (name, text) in responses.by_broker.values().flat_map(|response| &response.orphans) {
+        let Ok(id) = text.parse().map(TopicId::new) else { continue };
+        // Under any name, it can be an earlier ID of a purged topic.
+        history.add_id(id);
+        if is_named(name) && live.iter().all(|it| it.id != id) && successor(&live, id).is_none() {
+            kept.insert((name.clone(), text.clone()));
+        }
+    }
     live.retain(|topic| is_named(topic.name.as_str()));
     if live.len() + kept.len() > PURGE_TOPICS_MAX {
         return Err(Failure::usage(format!(
@@ -217,7 +250,6 @@ pub async fn purge(
         ))
         .with_hint("name fewer topics"));
     }
-    let mut history = TopicHistory::default();
     for (_, id) in &kept {
         add_kept(admin, &mut history, id).await?;
     }
@@ -282,6 +314,7 @@ pub async fn purge(
         }
         deleted.outcome = deleted.outcome.and(wait_until_erased(admin, &ids).await);
     }
+    deleted.outcome = deleted.outcome.and(responses.check_strays(names, &ids));
     Ok(deleted)
 }
 
@@ -300,16 +333,19 @@ async fn delete_for_purge(
     }
     let all_existed = names.iter().all(|name| live.iter().any(|it| it.name == *name));
     let mut deleted = basic_operations::delete(admin, names, if_exists || all_existed).await?;
-    if deleted.outcome.is_err() {
+    let is_reported = |name: &TopicName| deleted.report.iter().any(|it| it.topic == name.as_str());
+    let vanished: Vec<_> = live.iter().filter(|it| !is_reported(&it.name)).collect();
+    if deleted.outcome.is_err() || vanished.is_empty() {
         return Ok(deleted);
     }
 
-    for topic in live {
-        if deleted.report.iter().any(|it| it.topic == topic.name.as_str()) {
-            continue;
-        }
+    // A broker lists a renamed topic only once it has dropped the old name.
+    for topic in &vanished {
         wait_until_deleted(admin, &topic.name, topic.id).await?;
-        if let Some(name) = successor(&admin.list_topics(true).await?, topic.id) {
+    }
+    let remaining = admin.list_topics(true).await?;
+    for topic in vanished {
+        if let Some(name) = successor(&remaining, topic.id) {
             let message = format!("{} was not purged: it has just become {name}", topic.name);
             deleted.outcome = Err(Failure::failed(message).with_hint("purge it under that name"));
         } else {

@@ -194,6 +194,7 @@ impl DirectoryMoves {
         let (image, local) =
             (self.parts.node_context.image(), self.parts.node_context.config().node_id);
         self.parts.logs.settle_unclaimed(|topic_id, partition| {
+            let topic_id = image.renamed_topic(topic_id).map_or(topic_id, |topic| topic.id);
             let found = image.partition(TopicIdPartition { topic_id, partition });
             found.is_some_and(|it| !it.replicas.contains(&local))
         });

@@ -425,6 +425,7 @@ impl LogDirectories {
                 ..DeletedTopic::default()
             };
             let topics = kept.values().map(summary).collect();
+            drop(kept);
             return DeletedTopics { broker, topics, orphans: self.orphan_topics() };
         };
         let id = parse_id(only).unwrap_or_default();

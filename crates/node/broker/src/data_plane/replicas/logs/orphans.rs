@@ -4,9 +4,11 @@
 //! the topic's ID, which rules that out.
 
 use super::LogDirectories;
+use keld_log::DirectoryKind;
 use keld_types::TopicId;
 use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
 impl LogDirectories {
@@ -20,15 +22,37 @@ impl LogDirectories {
         self.kept.is_purge_due.store(true, Ordering::Release);
     }
 
-    /// The names and IDs of the topics that still have orphans. No other broker may remember them.
+    /// The names and IDs of the topics that still have orphans or stray replicas. No other broker
+    /// may remember them. An ID that cannot be read is empty. Blocks.
     pub(super) fn orphan_topics(&self) -> Vec<(String, String)> {
-        let state = self.state();
         let mut topics = BTreeSet::new();
+        let state = self.state();
         for (partition, places) in &state.found {
             let ids = places.iter().filter_map(|it| it.1).filter(|id| state.orphans.contains(id));
             topics.extend(ids.map(|id| (partition.topic.to_string(), id.to_string())));
         }
+        drop(state);
+
+        // Strays come second, because an orphan can become one meanwhile.
+        for directory in self.dirs.iter().filter_map(|dir| dir.directory.as_ref()) {
+            // The broker confirms no purge while it cannot list a log directory.
+            let replicas = directory.partitions().unwrap_or_default();
+            for stray in replicas.iter().filter(|it| it.kind == DirectoryKind::Stray) {
+                let id = directory.topic_id(stray).ok().flatten().map(|id| id.to_string());
+                // A replica that never had a record has no ID on disk either.
+                if id.is_some() || self.may_have_segments(&stray.path) {
+                    topics.insert((stray.partition.topic.to_string(), id.unwrap_or_default()));
+                }
+            }
+        }
         topics.into_iter().collect()
+    }
+
+    fn may_have_segments(&self, replica: &Path) -> bool {
+        match self.env.disk.list(replica) {
+            Ok(entries) => entries.iter().any(|entry| entry.name.contains(".log")),
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        }
     }
 
     /// Renames the orphans of `purged` topics as stray, so that the purge removes them. Blocks.

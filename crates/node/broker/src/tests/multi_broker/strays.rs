@@ -1,0 +1,46 @@
+//! Tests that a broker reports the replicas that it lost while it was down, for a later purge.
+
+use super::repair::write;
+use super::{Cluster, ErrorCode, TopicName, wire};
+use crate::tests::audit::alter;
+use crate::tests::support::topic_on;
+use keld_config::{RENAME_OPTION, WRITE_FENCE};
+use keld_diagnostics::DELETED_TOPICS_QUERY;
+use keld_metadata::ConfigResourceType;
+
+#[test]
+fn a_broker_reports_a_replica_that_was_reassigned_and_renamed_while_it_was_down() {
+    let mut cluster = Cluster::new(2);
+    cluster.create(1, &[&[1, 2]]);
+    write(&cluster, "key", Some("value"));
+    let id = cluster.controller.1.image().topic(&TopicName::new("t")).unwrap().id.to_string();
+    let disk = cluster.stop(2);
+
+    cluster.reassign(&[1]);
+    let fence = alter(ConfigResourceType::Topic.id(), "t", &[(WRITE_FENCE, Some("rename"))]);
+    assert_eq!(cluster.ask(1, fence, 1).responses[0].error_code, ErrorCode::NONE);
+    let mut rename = topic_on(std::iter::empty());
+    rename.topics[0].name = "u".into();
+    rename.topics[0].configs = vec![wire::create_topics_request::CreatableTopicConfig {
+        name: RENAME_OPTION.into(),
+        value: Some(id.as_str().into()),
+        ..Default::default()
+    }];
+    let response = cluster.ask(1, rename, 7);
+    assert_eq!(response.topics[0].error_code, ErrorCode::NONE, "{response:?}");
+
+    cluster.start(2, disk);
+    cluster.wait("the broker is back", |cluster| cluster.active() == [1, 2]);
+    cluster.wait("it reports the replica", |cluster| {
+        let resources = vec![wire::describe_configs_request::DescribeConfigsResource {
+            resource_type: ConfigResourceType::Broker.id(),
+            resource_name: "2".into(),
+            configuration_keys: Some(vec![DELETED_TOPICS_QUERY.into()]),
+            ..Default::default()
+        }];
+        let request = wire::DescribeConfigsRequest { resources, ..Default::default() };
+        let response = cluster.ask(2, request, 4);
+        let lines = &response.results[0].configs;
+        lines.iter().filter_map(|it| it.value.as_deref()).any(|line| line.contains(&id))
+    });
+}
