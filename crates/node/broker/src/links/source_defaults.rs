@@ -1,9 +1,9 @@
 //! Compares the source brokers' retention defaults, so that one broker's file cannot empty a mirror.
 
 use futures_util::future::join_all;
-use keld_client::{Client, ClientError, ConfigEntry, ConfigResourceType};
+use keld_client::{Client, ClientError, ClusterMetadata, ConfigEntry, ConfigResourceType};
 use keld_metadata::ConfigMap;
-use keld_types::BrokerId;
+use keld_types::{BrokerId, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -14,12 +14,21 @@ use super::mirror_topic_configs::RETENTION;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Each source broker's value of the inherited settings that one round has asked for. `None` stands
-/// for a broker that did not answer.
-#[derive(Default)]
-pub(super) struct SourceDefaults(BTreeMap<String, Vec<Option<String>>>);
+/// The `ConfigEntry::source` of a value that is stored for all brokers.
+const CLUSTER_DEFAULT: i8 = 3;
 
-impl SourceDefaults {
+/// The inherited settings that one round has asked the source brokers for.
+pub(super) struct SourceDefaults<'a> {
+    metadata: &'a ClusterMetadata,
+    /// Each running broker's value, by setting. `None` stands for a broker that did not answer.
+    values: BTreeMap<String, BTreeMap<BrokerId, Option<String>>>,
+}
+
+impl<'a> SourceDefaults<'a> {
+    pub(super) fn new(metadata: &'a ClusterMetadata) -> Self {
+        Self { metadata, values: BTreeMap::new() }
+    }
+
     /// Replaces each inherited value in `entries` that would change the mirror's settings, `own`,
     /// with the value that deletes least.
     pub(super) async fn reconcile(
@@ -34,18 +43,40 @@ impl SourceDefaults {
         let inherited: Vec<String> =
             entries.iter().filter(|it| is_inherited(it)).map(|it| it.name.clone()).collect();
 
+        let is_new = own.is_none();
         for entry in entries.iter_mut().filter(|it| is_inherited(it)) {
             let own = own.and_then(|own| own.get(&entry.name)).map(String::as_str);
             let Some(value) = entry.value.as_deref().filter(|it| Some(*it) != own) else {
                 continue;
             };
-            if !self.0.contains_key(&entry.name) {
+            if !self.values.contains_key(&entry.name) {
                 self.ask(source, topic, &inherited).await?;
             }
-            let answers = self.0.get(&entry.name).map_or(&[][..], Vec::as_slice);
-            entry.value = Some(safest(value, own, answers).to_owned());
+            let answers = self.answers(topic, entry);
+            let chosen = safest(value, own.or_else(|| initial(&entry.name, &answers)), &answers);
+            if is_new && chosen != value {
+                tracing::warn!(
+                    topic, setting = %entry.name, reported = value, chosen,
+                    "the source's brokers differ or are down, so a new mirror keeps more records"
+                );
+            }
+            entry.value = Some(chosen.to_owned());
         }
         Ok(())
+    }
+
+    /// The brokers' values of `entry`. A replica of `topic` whose broker is down or fenced counts as
+    /// silent, unless a stored value overrides that broker's file.
+    fn answers(&self, topic: &str, entry: &ConfigEntry) -> Vec<Option<String>> {
+        let mut answers = self.values.get(&entry.name).cloned().unwrap_or_default();
+        if entry.source != CLUSTER_DEFAULT
+            && let Some(topic) = self.metadata.topics.get(&TopicName::new(topic))
+        {
+            for replica in topic.partitions.iter().flat_map(|it| &it.replicas) {
+                answers.entry(*replica).or_default();
+            }
+        }
+        answers.into_values().collect()
     }
 
     async fn ask(
@@ -59,7 +90,9 @@ impl SourceDefaults {
             metadata.brokers.keys().map(|id| describe(source, *id, topic)).collect();
         let answers = join_all(requests).await;
         for name in names {
-            self.0.insert(name.clone(), answers.iter().map(|it| it.get(name).cloned()).collect());
+            let values = answers.iter().map(|it| it.get(name).cloned());
+            self.values
+                .insert(name.clone(), metadata.brokers.keys().copied().zip(values).collect());
         }
         Ok(())
     }
@@ -82,6 +115,22 @@ async fn describe(source: &Client, broker: BrokerId, topic: &str) -> BTreeMap<St
         .collect()
 }
 
+/// The value that stands in for a new mirror's own setting `name`: one that deletes nothing, if the
+/// brokers' policies differ or no second broker confirms a value.
+///
+/// The compaction delays have none. A tombstone would keep an unlimited horizon for ever, and an
+/// unlimited minimum lag can exceed the topic's maximum.
+fn initial(name: &str, answers: &[Option<String>]) -> Option<&'static str> {
+    let values: Vec<&String> = answers.iter().flatten().collect();
+    let is_unconfirmed = answers.len() > 1 && values.len() < 2;
+    let is_disputed = values.iter().any(|it| Some(it) != values.first());
+    match name {
+        "cleanup.policy" if is_unconfirmed || is_disputed => Some(""),
+        "retention.ms" | "retention.bytes" if is_unconfirmed => Some("-1"),
+        _ => None,
+    }
+}
+
 /// Returns `value` if all brokers agree. Otherwise returns the largest limit, or the mirror's `own`
 /// policy. A silent broker counts as one with the mirror's value.
 fn safest<'a>(value: &'a str, own: Option<&'a str>, answers: &'a [Option<String>]) -> &'a str {
@@ -90,7 +139,11 @@ fn safest<'a>(value: &'a str, own: Option<&'a str>, answers: &'a [Option<String>
         // A negative value means no limit.
         return values.max_by_key(|it| it.parse().unwrap_or(u64::MAX)).unwrap_or(value);
     }
-    if values.all(|it| it == value) { value } else { own.unwrap_or(value) }
+    if values.all(|it| is_same_policy(it, value)) { value } else { own.unwrap_or(value) }
+}
+
+fn is_same_policy(one: &str, other: &str) -> bool {
+    ["compact", "delete"].into_iter().all(|it| one.contains(it) == other.contains(it))
 }
 
 #[cfg(test)]
@@ -107,6 +160,7 @@ mod tests {
             ("1000", Some("900"), None, "1000"),
             ("compact", Some("delete"), Some("delete"), "delete"),
             ("compact", Some("delete"), Some("compact"), "compact"),
+            ("compact,delete", Some(""), Some("delete,compact"), "compact,delete"),
         ] {
             let answers = [Some(value), other].map(|it| it.map(str::to_owned));
             assert_eq!(safest(value, own, &answers), expected, "{value} {own:?} {other:?}");

@@ -60,15 +60,17 @@ impl TopicSync {
         metadata: &ClusterMetadata,
         began: Monotonic,
     ) -> Result<(), ClientError> {
-        let mut pass = Pass { shared, link, problems: TopicProblems::new(), has_changed: false };
-        pass.sync_topics(metadata).await?;
+        let mut pass =
+            Pass { shared, link, metadata, problems: TopicProblems::new(), has_changed: false };
+        pass.sync_topics().await?;
         let Pass { mut problems, has_changed, .. } = pass;
         let mirrors = shared.mirrors(&link.name);
         if self.settings_due <= began {
             // A topic that was recreated at the source must not get the new topic's retention.
             let healthy = mirrors.keys().filter(|name| !problems.contains_key(*name));
             let healthy: Vec<TopicName> = healthy.cloned().collect();
-            let mut pass = Pass { shared, link, problems: TopicProblems::new(), has_changed };
+            let mut pass =
+                Pass { shared, link, metadata, problems: TopicProblems::new(), has_changed };
             for mirrors in healthy.chunks(TOPICS_MAX) {
                 pass.sync_settings(mirrors).await?;
             }
@@ -92,6 +94,8 @@ impl TopicSync {
 struct Pass<'a> {
     shared: &'a Shared,
     link: &'a Link,
+    /// The source cluster's metadata.
+    metadata: &'a ClusterMetadata,
     problems: TopicProblems,
     /// Whether this run of the cluster link's topic sync created or changed a mirror topic. If so,
     /// this broker's metadata is not up to date yet.
@@ -103,9 +107,10 @@ impl Pass<'_> {
         self.problems.insert(name, TopicProblem { kind: ProblemKind::Failed, message });
     }
 
-    async fn sync_topics(&mut self, metadata: &ClusterMetadata) -> Result<(), ClientError> {
+    async fn sync_topics(&mut self) -> Result<(), ClientError> {
         let config = &self.link.config;
-        let there = metadata.topics.values().filter_map(|it| source_topic(it, config.has_pipes));
+        let there =
+            self.metadata.topics.values().filter_map(|it| source_topic(it, config.has_pipes));
         let there: Vec<SourceTopic> = there.collect();
         let topics = NameFilter::new(&config.topics, &config.topics_exclude)
             .and_always(&[MIRRORED_PIPES, MIRRORED_PIPE_POSITIONS]);
@@ -299,7 +304,7 @@ impl Pass<'_> {
         let resources: Vec<_> = mirrors.iter().filter_map(resource).collect();
         let mut described = link.source.admin.describe_configs(&resources, false, false).await?;
         let mut settings = BTreeMap::new();
-        let mut defaults = SourceDefaults::default();
+        let mut defaults = SourceDefaults::new(self.metadata);
         let image = self.shared.node_context.image();
         for mirror in mirrors {
             let result: Option<ApiResult<_>> =

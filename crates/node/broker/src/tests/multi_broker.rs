@@ -19,6 +19,7 @@ mod lease;
 mod list_offsets;
 mod lost_records;
 mod lost_segments;
+mod mirror_retention;
 mod outage;
 mod read_your_writes;
 mod registration;
