@@ -126,3 +126,18 @@ extract(epoch from other - wall)::float8
 coalesce(other, wall)
 greatest(wall, other)
 case when n > 5 then wall else other end
+1.50::text
+concat(-1.50, n > 5, 0.10 || ' EUR')
+coalesce(price, 0)::text
+'EUR ' || coalesce(price, 0.0)
+(case when n > 20 then 0 when n > 10 then price when n > 5 then 1.5 else null end)::text
+coalesce(nullif(x, x), price, 0.50)::text
+concat_ws(' ', floor(price), trunc(rate, 1), round(rate, 5), round(n, 2), nullif(rate, 0.5))
+round(avg(n) over (order by id), 2)::text
+(sum(price) over (order by id))::text
+concat_ws(' ', x, n::float8, 1e15::float8, 1e-5::float8, '-inf'::float8, 1e6::real)
+array[wall, null]::text
+array[at, other]::text[]
+array_to_string(array[wall], ',')
+array[array['', 'null'], array['a"\', n::text]]::text
+json_build_object(at, array[wall, null], 'at', other, 'due', coalesce(price, 0), 'fee', 1.50)::text

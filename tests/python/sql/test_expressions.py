@@ -267,6 +267,27 @@ class Expressions(unittest.TestCase):
                     keld.execute(f"select {text} from sales")
         self.assertIsNone(self.difference(keld, "select amount::numeric(38, 2)::text from sales order by id"))
 
+    def test_mixed_scales_are_not_printed_with_one(self):
+        keld = self.connect(5)
+        for rows in [
+            "select greatest(price, 0) as v from sales",
+            "select sum(coalesce(price, 0)) as v from sales group by id",
+            "select lag(price, 1, 0) over (order by id) as v from sales",
+            "select price as v from sales union all select 0",
+            "select 1.50 as v",
+        ]:
+            query = f"select {{}}::text as result from ({rows}) s order by 1".format
+            with self.subTest(rows):
+                self.assertRaisesRegex(psycopg.Error, "different scales", keld.execute, query("v"))
+                self.assertIsNone(self.difference(keld, query("v::numeric(38, 2)")))
+        query = "select 1.50::text, coalesce(price, 0)::text, array[1, 2]::text from sales where price is null"
+        self.assertEqual(self.connect(4).execute(query).fetchone(), ("1.5", "0.00", "[1, 2]"))
+
+    def test_a_list_of_instants_is_cast_to_local_times(self):
+        query = "select array[at, other]::timestamp[] as result from sales order by id"
+        for edition in 4, 5:
+            self.assertIsNone(self.difference(self.connect(edition, "Europe/Warsaw"), query))
+
     def test_an_expression_in_order_by_reads_the_input_column(self):
         keld = self.connect(5)
         hidden = "select -id as id from sales order by id + 0"

@@ -76,9 +76,9 @@ pub fn unique_names(schema: &Schema) -> Vec<String> {
 
 /// Writes NaN and the infinities as strings, where Arrow writes null, and bytes as Base64.
 #[derive(Debug)]
-struct Lossless;
+pub(crate) struct Lossless;
 
-struct EncodeWith<F>(F);
+pub(crate) struct EncodeWith<F>(pub(crate) F);
 
 impl<F: FnMut(usize, &mut Vec<u8>)> Encoder for EncodeWith<F> {
     fn encode(&mut self, row: usize, out: &mut Vec<u8>) {

@@ -38,8 +38,10 @@ pub(crate) mod json_objects;
 mod json_order;
 pub(crate) mod kernel;
 pub(crate) mod lateral;
+mod lists;
 pub(crate) mod local_times;
 mod mode;
+mod places;
 mod rounding;
 mod set_operations;
 mod similar_to;
@@ -51,6 +53,7 @@ mod text_casts;
 mod time_formats;
 mod timestamps;
 pub(crate) mod typed_forms;
+mod value_texts;
 
 /// A version of the rules by which a query is evaluated.
 ///

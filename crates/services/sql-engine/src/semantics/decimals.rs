@@ -1,13 +1,18 @@
 //! The decimal arithmetic of `postgres_types`: exact literals, and quotients with 16 places.
 
-use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType};
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType, Field};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::planner::RawBinaryExpr;
-use datafusion::logical_expr::{Expr, cast};
+use datafusion::logical_expr::{Cast, Expr, cast};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, ExactNumberInfo, Value};
 
-use super::{calls, text_casts, type_of};
-use crate::types::PRECISION_MAX;
+use super::{calls, type_of};
+use crate::types::{PRECISION_MAX, UNSCALED_PLACES};
+
+/// The field name that distinguishes a cast whose scale the statement has not chosen.
+const UNSCALED: &str = "unscaled cast";
 
 const QUOTIENT_SCALE: i8 = 16;
 
@@ -23,6 +28,21 @@ pub(super) fn scale_of(data_type: &DataType) -> Option<i8> {
         DataType::Decimal128(_, scale) => Some(*scale),
         other => other.is_integer().then_some(0),
     }
+}
+
+/// Casts a `value` that has no fixed scale in PostgreSQL to a decimal with `scale`.
+pub(super) fn unscaled(value: Expr, scale: i8) -> Expr {
+    let field = Field::new(UNSCALED, DataType::Decimal128(PRECISION_MAX, scale), true);
+    Expr::Cast(Cast::new_from_field(Box::new(value), Arc::new(field)))
+}
+
+pub(super) fn is_unscaled(cast: &Cast) -> bool {
+    cast.field.name() == UNSCALED
+}
+
+/// Stored tables and views have only the type to show that a number had no scale.
+pub(super) fn may_be_unscaled(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Decimal128(PRECISION_MAX, UNSCALED_PLACES..))
 }
 
 /// The precision and the scale of a numeral without an exponent, if a decimal holds it.
@@ -78,10 +98,10 @@ pub(super) fn wide_operation(expr: &RawBinaryExpr, schema: &DFSchema) -> Option<
             wide(&expr.left, left) * wide(&expr.right, right),
             PRODUCT_SCALE_MAX.max(left).max(right),
         ),
-        BinaryOperator::Modulo if types.iter().any(text_casts::may_be_unscaled) => {
+        BinaryOperator::Modulo if types.iter().any(may_be_unscaled) => {
             (expr.left.clone() % expr.right.clone(), left.max(right))
         }
         _ => return None,
     };
-    Some(text_casts::unscaled(result, scale))
+    Some(unscaled(result, scale))
 }

@@ -2,18 +2,23 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, RecordBatch, StringArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray as _, StringArray};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::arrow::error::ArrowError;
+use datafusion::arrow::json::writer::{
+    EncoderFactory, EncoderOptions, NullableEncoder, make_encoder,
+};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 use datafusion::sql::sqlparser::ast;
 use datafusion_functions_json::functions::json_union_to_text;
 use serde::de::IgnoredAny;
 
+use super::value_texts::{self, TimeStyle};
 use super::{calls, json, kernel};
 use crate::ErrorKind;
-use crate::json_rows::JsonRows;
+use crate::json_rows::{EncodeWith, Lossless};
 
 const BUILDERS: [&str; 2] = ["json_build_object", "jsonb_build_object"];
 const ENCODERS: [&str; 2] = ["to_json", "to_jsonb"];
@@ -99,7 +104,7 @@ fn is_json_array(value: &mut ast::Expr) -> bool {
 }
 
 /// The expressions of which `value` returns one unchanged.
-fn alternatives(value: &mut ast::Expr) -> Vec<&mut ast::Expr> {
+pub(super) fn alternatives(value: &mut ast::Expr) -> Vec<&mut ast::Expr> {
     match value {
         ast::Expr::Nested(inner) => vec![&mut **inner],
         ast::Expr::Case { conditions, else_result, .. } => conditions
@@ -179,21 +184,51 @@ fn embed(values: &ArrayRef) -> Result<StringArray> {
     Ok(texts.as_string::<i32>().iter().map(|text| text.map(json)).collect())
 }
 
+/// Gives times PostgreSQL's form, also in lists and structs.
+#[derive(Debug)]
+struct PostgresTimes;
+
+impl EncoderFactory for PostgresTimes {
+    fn make_default_encoder<'a>(
+        &self,
+        field: &'a FieldRef,
+        array: &'a dyn Array,
+        options: &'a EncoderOptions,
+    ) -> Result<Option<NullableEncoder<'a>>, ArrowError> {
+        if !value_texts::is_time(array.data_type()) {
+            return Lossless.make_default_encoder(field, array, options);
+        }
+
+        let texts = value_texts::times(array, TimeStyle::Json)?;
+        let encoder = EncodeWith(move |row: usize, out: &mut Vec<u8>| {
+            out.extend_from_slice(format!("\"{}\"", texts.value(row)).as_bytes());
+        });
+        Ok(Some(NullableEncoder::new(Box::new(encoder), array.nulls().cloned())))
+    }
+}
+
 fn encode(arrays: &[ArrayRef]) -> Result<ArrayRef> {
-    let batch =
-        RecordBatch::try_from_iter_with_nullable([("value", Arc::clone(&arrays[0]), true)])?;
-    let mut rows = JsonRows::new(&batch)?;
-    let texts = (0..batch.num_rows()).map(|row| {
+    let field = Arc::new(Field::new("value", arrays[0].data_type().clone(), true));
+    let options = EncoderOptions::default()
+        .with_explicit_nulls(true)
+        .with_encoder_factory(Arc::new(PostgresTimes));
+    let mut encoder = make_encoder(&field, arrays[0].as_ref(), &options)?;
+    let texts = (0..arrays[0].len()).map(|row| {
+        if encoder.is_null(row) {
+            return None;
+        }
         let mut json = Vec::new();
-        rows.write_value(row, 0, &mut json);
+        encoder.encode(row, &mut json);
         String::from_utf8(json).ok().filter(|json| json != "null")
     });
     Ok(Arc::new(texts.collect::<StringArray>()))
 }
 
 fn build_objects(arrays: &[ArrayRef]) -> Result<ArrayRef> {
-    let texts =
-        arrays.iter().map(|array| Ok(cast(array, &DataType::Utf8)?.as_string::<i32>().clone()));
+    let texts = arrays.iter().map(|array| match value_texts::is_time(array.data_type()) {
+        true => value_texts::times(array.as_ref(), TimeStyle::Json),
+        false => Ok(cast(array, &DataType::Utf8)?.as_string::<i32>().clone()),
+    });
     let texts = texts.collect::<Result<Vec<StringArray>>>()?;
     let (pairs, []) = texts.as_chunks::<2>() else {
         return Err(ErrorKind::Invalid

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Datelike as _, NaiveDateTime, Offset as _, TimeDelta, TimeZone as _};
 use datafusion::arrow::array::timezone::Tz;
 use datafusion::arrow::array::{
-    ArrayRef, AsArray as _, IntervalMonthDayNanoArray, TimestampMicrosecondArray,
+    ArrayRef, AsArray as _, IntervalMonthDayNanoArray, StringArray, TimestampMicrosecondArray,
 };
 use datafusion::arrow::compute::try_binary;
 use datafusion::arrow::datatypes::{
@@ -17,6 +17,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator, cast, lit};
 
 use super::intervals::{DAY_NANOS, INTERVAL};
+use super::lists::{item_type, map_items, with_item_type};
 use super::{convert_compared, convert_operands, kernel, type_of};
 use crate::ErrorKind;
 use crate::types::{ColumnType, LOCAL_TIME, UTC};
@@ -64,6 +65,19 @@ pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
                 }
                 _ => return None,
             }
+        }
+        Expr::Cast(Cast { expr: list, field })
+            if matches!(item_type(field.data_type()), DataType::Timestamp(_, None)) =>
+        {
+            let own = type_of(list, schema);
+            zone_of(item_type(&own))?;
+            let result = with_item_type(&own, LOCAL_TIME);
+            kernel::call(
+                "local_items",
+                |it| map_items(&it[0], without_zone),
+                vec![(**list).clone()],
+                result,
+            )
         }
         Expr::BinaryExpr(BinaryExpr {
             left,
@@ -185,6 +199,14 @@ fn convert(
         Ok(Some(time.ok_or_else(out_of_range)?.and_utc().timestamp_micros()))
     };
     (0..times.len()).map(convert_row).collect()
+}
+
+/// The local times of `instants` in the zone of their type.
+fn without_zone(instants: &ArrayRef) -> Result<ArrayRef> {
+    let zone = crate::time_zone::of_type(instants.data_type()).unwrap_or(UTC);
+    let zones: ArrayRef = Arc::new(StringArray::from(vec![zone; instants.len()]));
+    let micros = datafusion::arrow::compute::cast(instants, &ColumnType::Timestamp.arrow())?;
+    Ok(Arc::new(convert(&[micros, zones], |_, utc, zone| to_local(utc, zone))?))
 }
 
 fn date_time(micros: i64) -> Option<NaiveDateTime> {

@@ -1,107 +1,185 @@
-//! The conversions to text of `postgres_types`: times get PostgreSQL's form, and a number whose
+//! The conversions to text of `postgres_types`: values get PostgreSQL's form, and a number whose
 //! trailing zeros are unknown is refused.
 
-use std::sync::Arc;
+use std::cell::OnceCell;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
 
-use chrono::{DateTime, Datelike as _, NaiveTime, Offset as _};
-use datafusion::arrow::array::timezone::Tz;
-use datafusion::arrow::array::{ArrayRef, AsArray as _, StringArray};
-use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{
-    DataType, Field, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType,
-};
-use datafusion::arrow::temporal_conversions::time64us_to_time;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Operator, TryCast, cast};
+use datafusion::sql::sqlparser::ast;
 
-use super::{correct_expressions, kernel, type_of};
+use super::branch_types::is_implicit;
+use super::decimals::make_literal_exact;
+use super::lists::{item_type, map_items, with_item_type};
+use super::places::{InputPlaces, Places};
+use super::value_texts::{is_time, print};
+use super::{calls, correct_expressions, json_objects, kernel, type_of};
 use crate::ErrorKind;
-use crate::types::{PRECISION_MAX, UNSCALED_PLACES, UTC};
+use crate::types::PRECISION_MAX;
 
-/// The field name that distinguishes a cast whose scale the statement has not chosen.
-const UNSCALED: &str = "unscaled cast";
+/// Corrects the conversions of one plan node.
+struct Printer {
+    node: LogicalPlan,
+    /// Computed on first use, because that visits the whole plan below the node.
+    inputs: OnceCell<InputPlaces>,
+}
+
+/// Makes each printed literal such as `1.50` a decimal, before planning drops its zeros.
+pub(super) fn keep_literal_places(statement: &mut ast::Statement) {
+    use ast::DataType::{Char, Text, Varchar};
+
+    // Beside other operands, `||` may append the literal to a list of doubles.
+    let is_text = |it: &ast::Expr| matches!(it, ast::Expr::Value(it) if matches!(it.value, ast::Value::SingleQuotedString(_)));
+    let ControlFlow::<Infallible>::Continue(()) = ast::visit_expressions_mut(statement, |expr| {
+        match expr {
+            ast::Expr::Cast { expr: operand, data_type: Char(_) | Text | Varchar(_), .. } => {
+                make_branches_exact(operand);
+            }
+            ast::Expr::BinaryOp { left, op: ast::BinaryOperator::StringConcat, right } => {
+                let last = match &**left {
+                    ast::Expr::BinaryOp { right: last, .. } => &**last,
+                    other => other,
+                };
+                if is_text(last) || is_text(right) {
+                    make_branches_exact(left);
+                    make_branches_exact(right);
+                }
+            }
+            other => {
+                let (name, arguments) = calls::parts(other).unwrap_or_default();
+                match name.as_str() {
+                    "concat" | "concat_ws" => arguments.into_iter().for_each(make_branches_exact),
+                    "to_json" | "to_jsonb" => arguments.into_iter().for_each(make_literal_exact),
+                    _ => {}
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    });
+}
+
+fn make_branches_exact(value: &mut ast::Expr) {
+    make_literal_exact(value);
+    let has_branches = matches!(value, ast::Expr::Nested(_) | ast::Expr::Case { .. })
+        || calls::parts(value).is_some_and(|(name, _)| name == "coalesce");
+    if has_branches {
+        json_objects::alternatives(value).into_iter().for_each(make_branches_exact);
+    }
+}
 
 /// Must run before other rules add their own casts to text.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    Ok(plan.transform_up_with_subqueries(|node| correct_expressions(node, &[correct]))?.data)
+    let corrected = plan.transform_up_with_subqueries(|node| {
+        let printer = Printer { node: node.clone(), inputs: OnceCell::new() };
+        let correct = |expr: &Expr, schema: &DFSchema| printer.correct(expr, schema);
+        correct_expressions(node, &[correct])
+    });
+    Ok(corrected?.data)
 }
 
-/// Casts a `value` that has no fixed scale in PostgreSQL to a decimal with `scale`.
-pub(super) fn unscaled(value: Expr, scale: i8) -> Expr {
-    let field = Field::new(UNSCALED, DataType::Decimal128(PRECISION_MAX, scale), true);
-    Expr::Cast(Cast::new_from_field(Box::new(value), Arc::new(field)))
-}
+impl Printer {
+    fn correct(&self, expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+        if json_objects::returns_json(expr) {
+            // Other zeros do not change a JSON number, so unknown places are no error here.
+            let value =
+                json_objects::encoded_value(expr).filter(|it| type_of(it, schema).is_numeric());
+            let text = value.and_then(|it| self.number(it, schema).filter(|text| text != it));
+            return Ok(text.map(json_objects::embedded));
+        }
 
-/// Stored tables and views have only the type to show that a number had no scale.
-pub(super) fn may_be_unscaled(data_type: &DataType) -> bool {
-    matches!(data_type, DataType::Decimal128(PRECISION_MAX, UNSCALED_PLACES..))
-}
+        let keeps_lists = match expr {
+            Expr::Cast(Cast { field, .. }) | Expr::TryCast(TryCast { field, .. })
+                if item_type(field.data_type()).is_string() =>
+            {
+                field.data_type().is_nested()
+            }
+            Expr::BinaryExpr(it) if it.op == Operator::StringConcat => false,
+            Expr::ScalarFunction(call) if matches!(call.name(), "concat" | "concat_ws") => false,
+            Expr::ScalarFunction(call) if call.name() == "array_to_string" => true,
+            _ => return Ok(None),
+        };
 
-fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
-    let prints_operands = match expr {
-        Expr::Cast(it) => it.field.data_type().is_string(),
-        Expr::TryCast(it) => it.field.data_type().is_string(),
-        Expr::BinaryExpr(it) => it.op == Operator::StringConcat,
-        Expr::ScalarFunction(call) => matches!(call.name(), "concat" | "concat_ws"),
-        _ => false,
-    };
-    if !prints_operands {
-        return Ok(None);
+        let printed = expr.clone().map_children(|operand| {
+            let own = type_of(&operand, schema);
+            let mut text = match item_type(&own) {
+                item if item.is_numeric() => {
+                    self.number(&operand, schema).ok_or_else(unknown_places)?
+                }
+                item if is_time(item) => item_texts(operand, &own),
+                // A cast spells a boolean out.
+                DataType::Boolean if matches!(expr, Expr::ScalarFunction(_)) => {
+                    item_texts(operand, &own)
+                }
+                _ => operand,
+            };
+            if matches!(own, DataType::List(_)) && !keeps_lists {
+                text = kernel::call("list_text", |it| print(&it[0]), vec![text], DataType::Utf8);
+            }
+            Ok(Transformed::yes(text))
+        })?;
+        Ok((printed.data != *expr).then_some(printed.data))
     }
 
-    let printed = expr.clone().map_children(|operand| {
-        let has_chosen_scale = matches!(&operand, Expr::Cast(it) if it.field.name() != UNSCALED);
-        match type_of(&operand, schema) {
-            DataType::Timestamp(..) | DataType::Time32(_) | DataType::Time64(_) => Ok(
-                Transformed::yes(kernel::call("time_text", print, vec![operand], DataType::Utf8)),
-            ),
-            ref own @ DataType::Decimal128(_, scale)
-                if may_be_unscaled(own) && !has_chosen_scale =>
-            {
-                let error = ErrorKind::Unsupported.error(format!(
-                    "cannot convert a decimal({PRECISION_MAX}, {scale}) to text: this type also \
-                     holds quotients and numerics without a scale, whose own places are not kept"
-                ));
-                Err(error.with_hint("choose the places, as in amount::numeric(38, 2)::text").into())
+    fn places(&self, value: &Expr) -> Places {
+        self.inputs.get_or_init(|| InputPlaces::new(&self.node)).of(value)
+    }
+
+    /// An expression that Arrow prints as PostgreSQL prints `value`, unless its places are unknown.
+    fn number(&self, value: &Expr, schema: &DFSchema) -> Option<Expr> {
+        self.with_places(value, self.places(value), schema)
+    }
+
+    fn with_places(&self, value: &Expr, places: Places, schema: &DFSchema) -> Option<Expr> {
+        let own = type_of(value, schema);
+        let cast_items =
+            |it: &Expr, wanted: DataType| cast(it.clone(), with_item_type(&own, wanted));
+        // Each branch keeps its own places, unless one of them is a floating-point number.
+        let branch = |it: &Expr| -> Option<Expr> {
+            let places = if places == Places::Shortest { places } else { self.places(it) };
+            Some(cast_items(&self.with_places(it, places, schema)?, DataType::Utf8))
+        };
+
+        Some(match (value, places) {
+            (_, Places::Null) => value.clone(),
+            (_, Places::Fixed(_)) if places == Places::of_type(&own) => value.clone(),
+            (_, Places::Fixed(scale)) => {
+                cast_items(value, DataType::Decimal128(PRECISION_MAX, scale))
             }
-            _ => Ok(Transformed::no(operand)),
-        }
-    })?;
-    Ok(printed.transformed.then_some(printed.data))
+            (Expr::Cast(it), _) if is_implicit(it) => self.with_places(&it.expr, places, schema)?,
+            (Expr::ScalarFunction(call), _) if call.name() == "coalesce" => {
+                call.func.call(call.args.iter().map(branch).collect::<Option<_>>()?)
+            }
+            (Expr::Case(case), _) => {
+                let mut printed = case.clone();
+                let results = printed.when_then_expr.iter_mut().map(|(_, result)| result);
+                for result in results.chain(&mut printed.else_expr) {
+                    **result = branch(result)?;
+                }
+                Expr::Case(printed)
+            }
+            (_, Places::Unknown) => return None,
+            _ if item_type(&own).is_floating() => item_texts(value.clone(), &own),
+            // DataFusion has rounded a double to the type of a decimal beside it.
+            _ if self.places(value) == Places::Shortest => return None,
+            _ => item_texts(cast_items(value, DataType::Float64), &own),
+        })
+    }
 }
 
-fn print(arrays: &[ArrayRef]) -> Result<ArrayRef> {
-    let DataType::Timestamp(_, name) = arrays[0].data_type() else {
-        let times = cast(&arrays[0], &DataType::Time64(TimeUnit::Microsecond))?;
-        let times = times.as_primitive::<Time64MicrosecondType>().iter();
-        return texts(times, |micros| time64us_to_time(micros).map(time_text));
-    };
-
-    let zone: Tz = name.as_deref().unwrap_or(UTC).parse()?;
-    let times = cast(&arrays[0], &DataType::Timestamp(TimeUnit::Microsecond, name.clone()))?;
-    texts(times.as_primitive::<TimestampMicrosecondType>().iter(), |micros| {
-        let time = DateTime::from_timestamp_micros(micros)?.with_timezone(&zone);
-        let offset = name.as_ref().map(|_| time.offset().fix().to_string()).unwrap_or_default();
-        let offset = offset.trim_end_matches(":00");
-        let (is_common_era, year) = time.year_ce();
-        let era = if is_common_era { "" } else { " BC" };
-        let clock = time_text(time.time());
-        Some(format!("{year:04}-{:02}-{:02} {clock}{offset}{era}", time.month(), time.day()))
-    })
+/// The text of `value`, or the texts of its items if it is a list.
+fn item_texts(value: Expr, own: &DataType) -> Expr {
+    let result = with_item_type(own, DataType::Utf8);
+    kernel::call("item_texts", |it| map_items(&it[0], print), vec![value], result)
 }
 
-fn texts(
-    micros: impl Iterator<Item = Option<i64>>,
-    print: impl Fn(i64) -> Option<String>,
-) -> Result<ArrayRef> {
-    let text = |micros| print(micros).ok_or_else(|| ErrorKind::Data.error("time out of range"));
-    let texts: crate::Result<StringArray> = micros.map(|it| it.map(text).transpose()).collect();
-    Ok(Arc::new(texts?))
-}
-
-fn time_text(time: NaiveTime) -> String {
-    let text = time.to_string();
-    if text.contains('.') { text.trim_end_matches('0').to_owned() } else { text }
+fn unknown_places() -> crate::SqlError {
+    let error = ErrorKind::Unsupported.error(
+        "cannot convert a number to text, because its decimal places are not kept: it may be a \
+         quotient, a numeric without a scale, or a mix of different scales",
+    );
+    error.with_hint("choose the places, as in amount::numeric(38, 2)::text")
 }

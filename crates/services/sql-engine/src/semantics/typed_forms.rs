@@ -42,6 +42,7 @@ pub(super) struct Planner {
 /// Must be the last change of the syntax, because the result cannot be printed and parsed again.
 pub(crate) fn mark(statement: &mut ast::Statement, has_postgres_types: bool) {
     if has_postgres_types {
+        text_casts::keep_literal_places(statement);
         sort_aliases::mark(statement);
     }
 
@@ -192,7 +193,7 @@ impl Planner {
             (sort_aliases::FORM, _) => sort_aliases::choose(left, right, schema),
             (JSON, _) => json_objects::mark_cast(left),
             (MODE, DataType::List(item)) => mode::most_frequent(left, right, item.data_type()),
-            (NUMERIC, _) => text_casts::unscaled(left, scale_of(&own).unwrap_or(UNSCALED_PLACES)),
+            (NUMERIC, _) => decimals::unscaled(left, scale_of(&own).unwrap_or(UNSCALED_PLACES)),
             (TO_JSON, _) => json_objects::to_json(left, &own),
             // The operand is invalid, which DataFusion reports.
             (MODE, _) => cast(left, DataType::Null),
