@@ -114,7 +114,11 @@ async fn lacks_corrections(
         return Ok(false);
     }
 
-    let old = session.plan(context, &query.with_semantics(Semantics::V4), &planned.tables).await?;
     let new = session.plan(context, &query.with_semantics(Semantics::V5), &planned.tables).await?;
+    if planned.semantics == Semantics::V4 {
+        return Ok(!is_same_plan(planned, &new));
+    }
+
+    let old = session.plan(context, &query.with_semantics(Semantics::V4), &planned.tables).await?;
     Ok(!is_same_plan(&old, &new))
 }
