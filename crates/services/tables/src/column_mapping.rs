@@ -379,11 +379,19 @@ impl Layout {
         hint: Option<&TypeHint>,
     ) -> Result<ColumnType, &'static str> {
         const FIX_VALUE: &str = "correct the value";
+        const REPLACE_COLUMN: &str = "correct the value, or if the source has a new type, give the \
+                                      column another name with `keld pipe rename-column` and resync";
         let declared = self.declared_type(&column.name, hint);
         if declared.is_some_and(|kind| kind.to_string() == column.kind.to_string()) {
             return Err(FIX_VALUE);
         }
-        let mut kind = column.kind.clone();
+        let is_copy = self.rules.mode == Mode::Upsert;
+        // With `sink.mismatch=other`, a `date` column stays, and `_other` gets the timestamp.
+        let widens_dates = is_copy && !self.rules.keeps_mismatches && column.id != 0;
+        let mut kind = match (&column.kind, hint.map(TypeHint::column_type)) {
+            (ColumnType::Date, Some(wider)) if widens_dates && is_time(&wider) => wider,
+            (own, _) => own.clone(),
+        };
         let inference = Inference { detects_timestamps: self.rules.mode == Mode::Append };
         // One element of a list can widen its type beyond an earlier element.
         for _ in 0..2 {
@@ -394,6 +402,7 @@ impl Layout {
             // A field that another engine made required cannot be supplied.
             _ if Datum::of_json(value, &kind, hint, &mut false).is_none() => Err(FIX_VALUE),
             WideningCost::Metadata => Ok(kind),
+            WideningCost::Impossible if is_copy => Err(REPLACE_COLUMN),
             WideningCost::Impossible => Err(FIX_VALUE),
             // One bad record must not turn a column of an event table into text.
             WideningCost::RewriteAsText if self.rules.mode == Mode::Append => Err(FIX_VALUE),

@@ -117,6 +117,12 @@ impl Datum {
                     |entry| if let Self::Struct(pair) = entry { cast_all(pair) } else { None };
                 entries.into_iter().map(entry).collect::<Option<_>>().map(Self::List)
             }
+            // PostgreSQL's infinite dates saturate to its infinite timestamps.
+            (
+                Self::Long(days),
+                ColumnType::Date,
+                ColumnType::Timestamp | ColumnType::Timestamptz,
+            ) => Some(Self::Long(days.saturating_mul(DAY_US))),
             (value, ..) => Self::of_json(&value.to_json(old)?, new, None, &mut false),
         }
     }

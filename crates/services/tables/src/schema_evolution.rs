@@ -153,6 +153,9 @@ pub(crate) fn cost(old: &ColumnType, new: &ColumnType) -> WideningCost {
         (ColumnType::Decimal(_, old), ColumnType::Decimal(_, new)) if old == new => {
             WideningCost::Metadata
         }
+        (ColumnType::Date, ColumnType::Timestamp | ColumnType::Timestamptz) => {
+            WideningCost::RewriteAsNumber
+        }
         _ if !has_json_form(old) => WideningCost::Impossible,
         (_, ColumnType::String) => WideningCost::RewriteAsText,
         _ => WideningCost::RewriteAsNumber,
@@ -161,13 +164,13 @@ pub(crate) fn cost(old: &ColumnType, new: &ColumnType) -> WideningCost {
 
 /// Compares a column's `old` and `new` types, including nested fields. Wherever the type change is
 /// more than an Iceberg metadata update, sets the type in `new` to `string`, which can store every
-/// value.
+/// value that has a JSON form.
 pub(crate) fn fall_back_to_text(old: &ColumnType, new: &mut ColumnType) {
     if old.is_same_container(new) {
         for (old, new) in old.children().iter().zip(new.children_mut()) {
             fall_back_to_text(&old.kind, &mut new.kind);
         }
-    } else if cost(old, new) != WideningCost::Metadata {
+    } else if cost(old, new) != WideningCost::Metadata && has_json_form(old) {
         *new = ColumnType::String;
     }
 }

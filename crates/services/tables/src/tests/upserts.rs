@@ -276,3 +276,33 @@ fn a_numeric_with_a_precision_becomes_a_decimal() {
     let totals: Vec<Value> = table.rows().iter().map(|row| row["total"].clone()).collect();
     assert_eq!(totals, ["19.50", "NaN"]);
 }
+
+const TEXT: u32 = 25;
+const DATE: u32 = 1082;
+const TIMESTAMP: u32 = 1114;
+
+fn column(name: &str, type_id: u32) -> Column {
+    Column { name: name.to_owned(), of: Type { id: type_id, modifier: -1 }, is_key: false }
+}
+
+/// An insert into a source table whose column `at` has the type `type_id`.
+fn typed_insert(id: u64, type_id: u32, at: Value) -> Record {
+    let hint = Some(Arc::new(TypeHint::of_change_events(&[column("at", type_id)], true)));
+    let value = json!({ "op": "c", "after": { "at": at } });
+    Record { key: Some(key(id).into()), hint, ..record(&value.to_string()) }
+}
+
+#[test]
+fn a_date_column_widens_to_a_timestamp_but_not_to_text() {
+    let mut table = MemoryTable::new(rules(Mode::Upsert));
+    assert!(table.write([typed_insert(1, DATE, json!(1))]).is_empty());
+
+    let rows = [typed_insert(2, DATE, json!(2)), typed_insert(3, TIMESTAMP, json!(5))];
+    assert!(table.write(rows).is_empty());
+    assert_eq!(table.column_type("at"), "timestamp");
+    let times: Vec<Value> = table.rows().iter().map(|row| row["at"].clone()).collect();
+    assert_eq!(times, [86_400_000_000_i64, 172_800_000_000, 5]);
+
+    let errors = table.write([typed_insert(4, TEXT, json!("soon"))]);
+    assert!(errors[0].to_string().contains("keld pipe rename-column"), "{errors:?}");
+}
