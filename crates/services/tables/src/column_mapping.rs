@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
+use keld_pipes::postgres::Column;
 use ring::digest::{SHA256, digest};
 use serde_json::Value;
 
@@ -244,6 +245,36 @@ impl Layout {
     /// Whether the table has a column `name` of type `string`.
     pub fn is_text(&self, name: &str) -> bool {
         self.table.schema().find(name).is_some_and(|column| column.kind == ColumnType::String)
+    }
+
+    /// The first column that no longer suits the `source` table: its name differs in case, or it is
+    /// among `retyped` and only one side is a time. `has_times` is `sink.source.times`.
+    pub fn outdated_column(
+        &self,
+        source: &[Column],
+        retyped: &BTreeSet<String>,
+        has_times: bool,
+    ) -> Option<&str> {
+        let is_outdated = |field: &&Field| {
+            let Some(column) = source.iter().find(|it| it.name == field.name) else {
+                return !self.is_own(&field.name)
+                    && source.iter().any(|it| it.name.eq_ignore_ascii_case(&field.name));
+            };
+            let differs = match column.of.debezium_time_name() {
+                // `CopyDefects` reports the numbers in a text column.
+                Some(_) => {
+                    has_times
+                        && !self.is_legacy
+                        && !is_time(&field.kind)
+                        && field.kind != ColumnType::String
+                }
+                None => is_time(&field.kind),
+            };
+            differs
+                && retyped.contains(&field.name)
+                && self.declared_type(&field.name, None).is_none()
+        };
+        self.table.schema().fields.iter().find(is_outdated).map(|field| field.name.as_str())
     }
 
     pub(crate) fn is_legacy(&self) -> bool {

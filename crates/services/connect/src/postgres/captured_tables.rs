@@ -35,6 +35,9 @@ pub(crate) struct CapturedTable {
     /// The names of the columns that the table has lost. A copy may still have their values.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) former_columns: BTreeSet<String>,
+    /// The names of the columns that may have changed between a time and another type.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) retyped_columns: BTreeSet<String>,
     /// When the `postgres` source recorded this list of columns, in milliseconds since the Unix
     /// epoch.
     pub(crate) since_ms: i64,
@@ -102,6 +105,7 @@ impl CapturedTable {
         Self {
             name: Some(name),
             former_columns,
+            retyped_columns: known.map(|it| it.retyped_among(&columns)).unwrap_or_default(),
             extends_snapshot: known
                 .is_some_and(|it| it.fits_snapshot() && is_extension(&it.columns, &columns)),
             columns,
@@ -136,6 +140,20 @@ impl CapturedTable {
     /// The position that stores this description of `topic`.
     pub(crate) fn position(&self, topic: &str) -> (String, Option<Value>) {
         (format!("{KEY_PREFIX}{topic}"), Some(serde_json::json!(self)))
+    }
+
+    /// The value of `retyped_columns` for a description with `columns` that replaces this one.
+    fn retyped_among(&self, columns: &[Column]) -> BTreeSet<String> {
+        let is_time = |column: &Column| column.of.debezium_time_name().is_some();
+        let retyped = columns.iter().filter(|&new| {
+            self.retyped_columns.contains(&new.name)
+                || self.former_columns.contains(&new.name)
+                || self
+                    .columns
+                    .iter()
+                    .any(|old| old.name == new.name && is_time(old) != is_time(new))
+        });
+        retyped.map(|column| column.name.clone()).collect()
     }
 
     /// The value of `earlier` for a description that replaces this one at `until_ms`.

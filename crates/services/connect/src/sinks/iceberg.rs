@@ -421,9 +421,16 @@ impl Sink for TableSink {
             let mut warnings = Vec::new();
             let mut tables = TableStatuses::default();
             for (topic, table) in &mut self.tables {
-                if let Some(warning) =
-                    table.writer.review(topic.as_str(), &mut table.partitions).await?
-                {
+                let defect = table.writer.review(topic.as_str(), &mut table.partitions).await?;
+                let outdated = match self.sources.known(topic.as_str()) {
+                    Some(source) => {
+                        table
+                            .outdated_column_warning(&self.settings, topic, &source.captured)
+                            .await?
+                    }
+                    None => None,
+                };
+                for warning in defect.into_iter().chain(outdated) {
                     tables.raise(topic.as_str(), TableState::Failed, &warning);
                     warnings.push(warning);
                 }

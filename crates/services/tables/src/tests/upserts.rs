@@ -1,6 +1,6 @@
 //! Tests of upsert mode against a model of the source table.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES, UNCHANGED};
@@ -277,6 +277,7 @@ fn a_numeric_with_a_precision_becomes_a_decimal() {
     assert_eq!(totals, ["19.50", "NaN"]);
 }
 
+const INT: u32 = 23;
 const TEXT: u32 = 25;
 const DATE: u32 = 1082;
 const TIMESTAMP: u32 = 1114;
@@ -305,4 +306,19 @@ fn a_date_column_widens_to_a_timestamp_but_not_to_text() {
 
     let errors = table.write([typed_insert(4, TEXT, json!("soon"))]);
     assert!(errors[0].to_string().contains("keld pipe rename-column"), "{errors:?}");
+}
+
+#[test]
+fn a_column_is_outdated_by_a_change_between_a_number_and_a_date_or_of_its_case() {
+    let retyped = BTreeSet::from(["at".to_owned()]);
+    for (old, new) in [(INT, DATE), (DATE, INT)] {
+        let mut table = MemoryTable::new(rules(Mode::Upsert));
+        assert!(table.write([typed_insert(1, old, json!(1))]).is_empty());
+
+        let layout = table.layout();
+        assert_eq!(layout.outdated_column(&[column("at", old)], &retyped, true), None);
+        assert_eq!(layout.outdated_column(&[column("at", new)], &retyped, true), Some("at"));
+        assert_eq!(layout.outdated_column(&[column("at", new)], &BTreeSet::new(), true), None);
+        assert_eq!(layout.outdated_column(&[column("At", old)], &retyped, true), Some("at"));
+    }
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use keld_pipes::Item;
 use keld_pipes::postgres::{Column, event_types};
-use keld_tables::{Layout, Record, TypeHint};
+use keld_tables::{Layout, Mode, Record, TypeHint};
 use keld_types::TopicName;
 use serde_json::{Map, Value, json};
 
-use super::TableSink;
+use super::settings::Settings;
 use super::writer::TableWriter;
+use super::{BufferedTable, TableSink};
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::CapturedTable;
 
@@ -23,6 +24,38 @@ fn sample(table: &CapturedTable, column: &Column) -> Value {
         "time" => json!(0),
         _ if is_spatial => json!({ "wkb": "", "srid": 0 }),
         _ => column.of.sample(),
+    }
+}
+
+impl BufferedTable {
+    /// A warning if a migration of `source` has left a column that misrepresents its values.
+    pub(super) async fn outdated_column_warning(
+        &mut self,
+        settings: &Settings,
+        topic: &TopicName,
+        source: &CapturedTable,
+    ) -> Result<Option<String>, PipeError> {
+        let is_copy = settings.rules.mode == Mode::Upsert && source.topic.has_same_columns;
+        let is_migrated = !source.retyped_columns.is_empty() || !source.former_columns.is_empty();
+        if !is_copy || !is_migrated || self.partitions.is_empty() {
+            return Ok(None);
+        }
+
+        // A table of another mode fails when it is written, without stopping the others.
+        let table = self.writer.catalog.recent().await?;
+        let Ok(layout) = Layout::new(&settings.rules, &table) else { return Ok(None) };
+        let outdated = layout.outdated_column(
+            &source.columns,
+            &source.retyped_columns,
+            settings.has_source_times,
+        );
+        Ok(outdated.map(|name| {
+            format!(
+                "column {name} of the copy of {topic} has another type or spelling in the source: \
+                 run `keld pipe rename-column PIPE --topic {topic} --from {name} --to {name}_old`, \
+                 and then `keld pipe resync {topic}`"
+            )
+        }))
     }
 }
 

@@ -428,3 +428,18 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
         (values == "kept\n").then_some(()).ok_or(values)
     });
 }
+
+#[test]
+fn a_migration_that_rejects_no_record_is_followed_or_named() {
+    let test = Fixture::start(
+        "CREATE TABLE days (id int PRIMARY KEY, day date)",
+        "INSERT INTO days VALUES (1, '2026-01-02')",
+        &[],
+    );
+    test.lake_with(&["days"], &["sink.source.times=true"]);
+    let hint = test.directory("days").join("metadata/version-hint.text");
+    eventually("the table exists", || hint.metadata().map_err(|it| it.to_string()));
+
+    test.database.sql("ALTER TABLE days ALTER day TYPE int USING 20260102");
+    test.await_status("lake", "running", "--from day --to day_old");
+}
