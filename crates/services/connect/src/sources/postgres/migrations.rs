@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use keld_pipes::postgres::{ColumnShape, Migration, TableShape, Type, literal};
+use keld_pipes::postgres::{ColumnShape, Migration, TableShape, Type, identifier, literal};
 
-use super::checkpoint::NewColumns;
+use super::checkpoint::{NewColumns, unquoted};
 use super::{Session, system_catalogs};
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
@@ -73,35 +73,70 @@ impl Session<'_> {
 
         // Without a position, the first snapshot of all tables is still to come.
         migrations.retain(|(name, ..)| checkpoint.position.is_some() && !checkpoint.excludes(name));
-        let rereads = checkpoint.rereads();
         for (name, oid, migration) in migrations {
-            if rereads {
-                tracing::info!(
-                    pipe = checkpoint.ctx.pipe.name,
-                    "reading {name} again: {migration}"
-                );
-                checkpoint.request_migration_snapshot(oid);
-            } else {
-                let reason = format!(
-                    "copies of {name} may differ from it, because {migration}: run keld pipe \
-                     resync; with source.snapshot.migrations=true, the pipe does that itself"
-                );
-                let query = format!(
-                    "SELECT n.nspname, c.relname FROM pg_class c, pg_namespace n \
-                     WHERE c.oid = {oid} AND n.oid = c.relnamespace"
-                );
-                let [schema, table] =
-                    self.control.texts::<2>(&query).await?.pop().unwrap_or_default();
-                match checkpoint.topics().remove(&(schema, table)) {
-                    Some(topic) => checkpoint.add_defect(&topic, reason),
-                    None => self.publications.note(reason),
-                }
-            }
+            self.follow_migration(name, oid, migration).await?;
         }
         for (name, shape) in current {
-            checkpoint.store_shape(name, shape);
+            self.checkpoint.store_shape(name, shape);
         }
-        checkpoint.save().await
+        self.checkpoint.save().await
+    }
+
+    /// Requests a snapshot of the table `name`, or reports it. The caller must save the checkpoint.
+    async fn follow_migration(
+        &mut self,
+        name: &str,
+        oid: u32,
+        migration: Migration,
+    ) -> Result<(), PipeError> {
+        let checkpoint = &mut self.checkpoint;
+        if checkpoint.rereads() {
+            tracing::info!(pipe = checkpoint.ctx.pipe.name, "reading {name} again: {migration}");
+            checkpoint.request_migration_snapshot(oid);
+        } else {
+            let reason = format!(
+                "copies of {name} may differ from it, because {migration}: run keld pipe \
+                 resync; with source.snapshot.migrations=true, the pipe does that itself"
+            );
+            let query = format!(
+                "SELECT n.nspname, c.relname FROM pg_class c, pg_namespace n \
+                 WHERE c.oid = {oid} AND n.oid = c.relnamespace"
+            );
+            let [schema, table] = self.control.texts::<2>(&query).await?.pop().unwrap_or_default();
+            match checkpoint.topics().remove(&(schema, table)) {
+                Some(topic) => checkpoint.add_defect(&topic, reason),
+                None => self.publications.note(reason),
+            }
+        }
+        Ok(())
+    }
+
+    /// Detects that the table `oid` was renamed, and renamed back, between two checks. Its changes
+    /// in between go to another topic.
+    pub(super) async fn detect_transient_name(&mut self, oid: u32) -> Result<(), PipeError> {
+        if self.name_unlike_wal(oid).is_none() {
+            return Ok(());
+        }
+        // Usually the name is only newer than the last check.
+        self.detect_migrations().await?;
+
+        // A snapshot that has not begun is taken after this transaction.
+        let is_covered =
+            self.checkpoint.pending.contains(&oid) && !self.checkpoint.cursors.contains_key(&oid);
+        let Some(name) = self.name_unlike_wal(oid).filter(|_| !is_covered) else { return Ok(()) };
+        self.follow_migration(&name, oid, Migration::Replaced).await?;
+        self.checkpoint.save().await
+    }
+
+    /// The name of the captured table `oid` at the last check, if the WAL has another.
+    fn name_unlike_wal(&mut self, oid: u32) -> Option<String> {
+        let table = self.changes.table(oid)?;
+        let logged =
+            unquoted(&format!("{}.{}", identifier(&table.schema), identifier(&table.name)));
+        let checkpoint = &self.checkpoint;
+        let (name, _) = checkpoint.shapes.iter().find(|(_, shape)| shape.oid == oid)?;
+        let is_captured = checkpoint.published.contains_key(&oid) && !checkpoint.excludes(name);
+        (is_captured && unquoted(name) != logged).then(|| name.clone())
     }
 
     /// Detects a column in the WAL of the table `oid` that was added, and then renamed or dropped,

@@ -87,6 +87,7 @@ impl Session<'_> {
                 self.generated.retain(|_, columns| !columns.is_empty());
             }
         }
+        Box::pin(self.detect_transient_name(oid)).await?;
         Box::pin(self.detect_transient_columns(oid)).await
     }
 

@@ -5,7 +5,7 @@ use super::postgres_copy_fixture::Fixture;
 use super::postgres_fixture::PASSWORD;
 use super::postgres_to_iceberg::read_tables;
 use super::postgres_types::{PRELUDE, TYPES};
-use super::{create, read, try_read};
+use super::{await_table, create, read, try_read};
 use crate::transactions::commands::keld;
 use keld_testkit::{eventually, setup};
 use serde_json::{Value, json};
@@ -442,4 +442,18 @@ fn a_migration_that_rejects_no_record_is_followed_or_named() {
 
     test.database.sql("ALTER TABLE days ALTER day TYPE int USING 20260102");
     test.await_status("lake", "running", "--from day --to day_old");
+
+    test.database.sql("CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items VALUES (1)");
+    let sink = test.database.sink_settings("copy");
+    let more = ["from=db.public.item*", "sink.auto.create=true"];
+    create(&test.node, "copy", &[&sink.each_ref().map(String::as_str)[..], &more].concat());
+    test.await_copies(&["items"]);
+    await_table(&test.node, ("db", "public.items"), "current", "");
+
+    // Only the WAL ever shows the table's other name.
+    test.database.sql(
+        "BEGIN; ALTER TABLE items RENAME TO away; INSERT INTO away VALUES (2);
+         ALTER TABLE away RENAME TO items; COMMIT",
+    );
+    test.await_copies(&["items"]);
 }
