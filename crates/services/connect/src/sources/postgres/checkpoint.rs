@@ -62,6 +62,9 @@ pub(super) struct NewColumns {
     pub(super) columns: Vec<Column>,
     /// The stream may have rows with the earlier columns up to this LSN.
     pub(super) lsn: u64,
+    /// The table's OID, if the table itself is new.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) created: Option<u32>,
 }
 
 /// The state that a `postgres` source has stored in `__keld_pipe_positions`: its WAL position and

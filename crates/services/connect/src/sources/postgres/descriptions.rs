@@ -49,7 +49,8 @@ impl NewColumns {
         let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
                      ELSE pg_current_wal_flush_lsn() END";
         let lsn = parse_lsn(&control.value(query).await?)?;
-        Ok(Some(Self { table: unquoted(name), columns, lsn }))
+        let created = (old.oid != shape.oid).then_some(shape.oid);
+        Ok(Some(Self { table: unquoted(name), columns, lsn, created }))
     }
 }
 
@@ -74,7 +75,17 @@ impl Session<'_> {
         let due: Vec<_> = self.checkpoint.new_columns.extract_if(.., |it| it.lsn <= lsn).collect();
         for new in due {
             let mut tables = self.checkpoint.tables.values();
-            let Some(known) = tables.find(|it| it.qualified_name() == new.table) else { continue };
+            let known = tables.find(|it| it.qualified_name() == new.table);
+            if let Some(oid) = new.created {
+                // A row or a snapshot describes the table itself.
+                if known.is_none() && !self.checkpoint.pending.contains(&oid) {
+                    let mut table = table_named(&self.changes, &new.table, new.columns);
+                    self.checkpoint.describe_table(&mut table);
+                }
+                continue;
+            }
+
+            let Some(known) = known else { continue };
             let mut columns = known.columns.clone();
             for column in
                 new.columns.into_iter().filter(|it| !known.former_columns.contains(&it.name))

@@ -53,6 +53,20 @@ impl Session<'_> {
                 let new = NewColumns::find(&mut self.control, name, (old, shape)).await?;
                 checkpoint.new_columns.extend(new);
             }
+            // The event trigger publishes a new table without a snapshot, which would describe it.
+            if migration.is_none()
+                && self.publications.is_managed()
+                && checkpoint.position.is_some()
+                && !checkpoint.shapes.contains_key(name)
+            {
+                let partitions = shape.partitions.iter().flatten().map(|(oid, _)| *oid);
+                let oids: Vec<u32> = partitions.chain([shape.oid]).collect();
+                if !has_rows(&mut self.control, oids).await? {
+                    let old = TableShape::default();
+                    let new = NewColumns::find(&mut self.control, name, (&old, shape)).await?;
+                    checkpoint.new_columns.extend(new);
+                }
+            }
             migrations.extend(migration.map(|migration| (name, shape.oid, migration)));
 
             let has_new_order =

@@ -456,4 +456,7 @@ fn a_migration_that_rejects_no_record_is_followed_or_named() {
          ALTER TABLE away RENAME TO items; COMMIT",
     );
     test.await_copies(&["items"]);
+
+    test.database.sql("CREATE TABLE item_notes (id int PRIMARY KEY)");
+    test.await_copies(&["item_notes"]);
 }
