@@ -39,6 +39,9 @@ pub(super) struct CopyState {
     /// Whether a change has gone to the dead-letter topic since the newest snapshot began.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_rejected: bool,
+    /// Whether the sink has created the table again since then, without the earlier rows.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_recreated: bool,
     /// The other defects since then.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) defects: BTreeSet<Defect>,
@@ -117,6 +120,19 @@ pub(super) fn qualified_name(oid: &str) -> String {
     )
 }
 
+/// The SQL that sets [`CopyState::is_recreated`] if `table` is missing although `pipe` has written
+/// records of `topic`.
+pub(super) fn mark_recreated((pipe, topic): (&str, &str), table: &str) -> String {
+    let rows = format!("pipe = {} AND topic = {}", literal(pipe), literal(topic));
+    format!(
+        "UPDATE keld_offsets \
+         SET refused = (refused::jsonb || jsonb_build_object('is_recreated', true))::text \
+         WHERE {rows} AND part = -1 AND to_regclass({}) IS NULL \
+         AND EXISTS (SELECT FROM keld_offsets WHERE {rows} AND next > 0)",
+        literal(&quoted(table))
+    )
+}
+
 fn first_key(items: &[Item]) -> Option<Vec<String>> {
     // A batch may start with a tombstone and a `TRUNCATE`.
     items.iter().take(3).find_map(source_key)
@@ -192,6 +208,7 @@ impl LockedCopy {
             (self.state.snapshot, self.state.is_complete) = (newest, false);
             self.state.is_blocked = false;
             self.state.has_rejected = false;
+            self.state.is_recreated = false;
             self.state.defects.clear();
         }
         self.state.follow_key(target, items)?;

@@ -51,7 +51,13 @@ impl PostgresSink {
             }
             if is_assigned {
                 let table = self.table_of(&topic);
-                for warning in state.defects.iter().map(|defect| defect.warning(&table)) {
+                let recreated = state.is_recreated.then(|| {
+                    format!(
+                        "table {table} was created again, and lacks its earlier rows: run \
+                         `keld pipe resync {topic}`"
+                    )
+                });
+                for warning in state.defects.iter().map(|it| it.warning(&table)).chain(recreated) {
                     self.differing.raise(topic.as_str(), TableState::Failed, &warning);
                     self.defects.push(warning);
                 }

@@ -201,6 +201,7 @@ impl PostgresSink {
             return Ok(Some(name));
         }
 
+        let is_captured = source.is_some();
         self.uncreated.extend(self.creates_tables.then(|| topic.clone()));
         let columns =
             new_table::columns_for(items, &source.map(|it| it.columns).unwrap_or_default());
@@ -208,6 +209,11 @@ impl PostgresSink {
         match (self.creates_tables, create.await?) {
             (true, None) => Ok(None),
             (true, Some(create)) => {
+                // The mark comes first, because a restart would not find the table missing.
+                if is_captured {
+                    let mark = copy_state::mark_recreated((&self.pipe, topic.as_str()), &name);
+                    connection.rows(&mark).await?;
+                }
                 self.create(connection, &name, &create).await?;
                 Ok(Some(name))
             }

@@ -459,4 +459,11 @@ fn a_migration_that_rejects_no_record_is_followed_or_named() {
 
     test.database.sql("CREATE TABLE item_notes (id int PRIMARY KEY)");
     test.await_copies(&["item_notes"]);
+
+    test.database.script("copy", "DROP TABLE items");
+    test.database.sql("INSERT INTO items VALUES (3)");
+    await_table(&test.node, ("copy", "public.items"), "failed", "lacks its earlier rows");
+    test.keld(&["pipe", "resync", "items"]);
+    test.await_copies(&["items"]);
+    await_table(&test.node, ("copy", "public.items"), "current", "");
 }
