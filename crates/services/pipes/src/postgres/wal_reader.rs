@@ -160,6 +160,11 @@ impl WalReader {
         self.has_resumed && self.transaction.is_none()
     }
 
+    /// Whether the next change was already written by an earlier stream.
+    pub fn is_replaying(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|it| it.received < it.written)
+    }
+
     /// Processes the next message. `unread` takes the OID of a table.
     pub fn receive(
         &mut self,

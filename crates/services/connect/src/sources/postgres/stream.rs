@@ -87,7 +87,6 @@ impl Session<'_> {
                 self.generated.retain(|_, columns| !columns.is_empty());
             }
         }
-        Box::pin(self.detect_transient_name(oid)).await?;
         Box::pin(self.detect_transient_columns(oid)).await
     }
 
@@ -147,6 +146,10 @@ impl Session<'_> {
             Ok(Some(WalEffect::Stop)) => return Ok(true),
             Ok(Some(WalEffect::Describe { oid, has_key })) => {
                 self.describe(oid, has_key).await?;
+                // A replay between the parts of a snapshot would restart it each time.
+                if !reader.is_replaying() {
+                    Box::pin(self.detect_transient_name(oid)).await?;
+                }
                 if !has_key && system_catalogs::has_deferrable_key(&mut self.control, oid).await? {
                     reader.add_deferrable_table(oid);
                 }
