@@ -14,6 +14,7 @@ mod expiry;
 mod expiry_simulation;
 mod failover;
 mod follower_fetching;
+mod former_leader;
 mod idle_partitions;
 mod lease;
 mod list_offsets;

@@ -45,7 +45,7 @@ impl SharedLog {
             batch.append(now_ms, Some(key), value.as_deref(), &[]).map_err(refused)?;
         }
         let bytes = batch.finish().map_err(refused)?;
-        let leader = self.leader(&self.writer).await?;
+        let (leader, _) = self.leader(&self.writer).await?;
         let timeout = self.writer.config().request_timeout;
         let data = PartitionProduceData {
             index: self.partition.partition.get(),

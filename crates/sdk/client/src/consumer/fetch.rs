@@ -11,6 +11,7 @@ use super::{Consumer, ConsumerRecord, Rewind, RewindCause};
 use crate::client::Client;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
+use crate::metadata::ClusterMetadata;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use keld_env::BoxFuture;
@@ -206,18 +207,21 @@ impl Consumer {
             // Least recently served partitions go first, because a full response omits the last
             // ones.
             partitions.sort();
-            let request = self.fetch_request(&partitions);
+            let request = self.fetch_request(&partitions, &metadata);
             let asked =
                 partitions.into_iter().map(|(_, partition, from)| (partition, from)).collect();
             self.fetches.start(slot, asked, request);
         }
     }
 
-    fn fetch_request(&self, partitions: &[Wanted]) -> FetchRequest {
+    fn fetch_request(&self, partitions: &[Wanted], metadata: &ClusterMetadata) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (_, partition, from) in partitions {
+            let known = metadata.partition(&partition.topic, partition.partition);
             let entry = FetchPartition {
                 partition: partition.partition.get(),
+                // Without it a former leader answers as a follower, whose log may be shorter.
+                current_leader_epoch: known.map_or(LeaderEpoch::NONE, |it| it.leader_epoch).get(),
                 fetch_offset: from.offset.get(),
                 last_fetched_epoch: from.epoch.get(),
                 partition_max_bytes: self.config.partition_fetch_bytes_max,

@@ -9,7 +9,10 @@ use crate::error::{ApiError, ClientError};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use keld_record::RecordBatch;
-use keld_types::{BrokerId, ErrorCode, IsolationLevel, Offset, ProducerId, TopicPartition};
+use keld_transport::timer;
+use keld_types::{
+    BrokerId, ErrorCode, IsolationLevel, LeaderEpoch, Offset, ProducerId, TopicPartition,
+};
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use keld_wire::messages::{FetchRequest, ListOffsetsRequest};
@@ -22,6 +25,13 @@ const FETCH_BY_NAME_VERSION: i16 = 12;
 /// The default size limit of one Fetch from the partition, in bytes. A single larger batch is still
 /// returned.
 const READ_BYTES_MAX: i32 = 8 << 20;
+
+/// The errors of a broker whose leader epoch differs from the request's.
+const OTHER_EPOCH: [ErrorCode; 2] =
+    [ErrorCode::FENCED_LEADER_EPOCH, ErrorCode::UNKNOWN_LEADER_EPOCH];
+
+/// Enough for a leader change to reach all brokers: about 1.5 s with the default backoff.
+const EPOCH_RETRIES_MAX: u32 = 5;
 
 /// The ListOffsets timestamp that selects the high watermark.
 const LATEST: i64 = -1;
@@ -194,7 +204,32 @@ impl SharedLog {
         Ok((StoredBatches { batches, next }, fetched.sifted))
     }
 
-    fn fetch<'a>(
+    /// Fetches from the current leader. A former one refuses the request's leader epoch.
+    async fn fetch(
+        &self,
+        from: Offset,
+        wait: Duration,
+        isolation: IsolationLevel,
+        sought: Option<(&FetchFilter, Offset)>,
+    ) -> Result<Fetched, ClientError> {
+        let mut retries = 0;
+        loop {
+            match self.fetch_once(from, wait, isolation, sought).await {
+                Err(ClientError::Api { error, .. })
+                    if OTHER_EPOCH.contains(&error.code) && retries < EPOCH_RETRIES_MAX => {}
+                result => return result,
+            }
+
+            // The first retry only needs new metadata.
+            if retries > 0 {
+                timer::sleep(&*self.reader.env().clock, self.reader.config().backoff(retries))
+                    .await;
+            }
+            retries += 1;
+        }
+    }
+
+    fn fetch_once<'a>(
         &'a self,
         from: Offset,
         wait: Duration,
@@ -202,7 +237,7 @@ impl SharedLog {
         sought: Option<(&'a FetchFilter, Offset)>,
     ) -> BoxFuture<'a, Result<Fetched, ClientError>> {
         Box::pin(async move {
-            let leader = self.leader(&self.reader).await?;
+            let (leader, epoch) = self.leader(&self.reader).await?;
             let mut request = FetchRequest {
                 replica_id: -1,
                 max_wait_ms: in_ms(wait),
@@ -214,6 +249,7 @@ impl SharedLog {
                     topic: Str::from(self.partition.topic.as_str()),
                     partitions: vec![FetchPartition {
                         partition: self.partition.partition.get(),
+                        current_leader_epoch: epoch.get(),
                         fetch_offset: from.get(),
                         partition_max_bytes: self.read_bytes_max,
                         ..FetchPartition::default()
@@ -300,7 +336,7 @@ impl SharedLog {
 
     fn offset(&self, place: i64) -> BoxFuture<'_, Result<Offset, ClientError>> {
         Box::pin(async move {
-            let leader = self.leader(&self.writer).await?;
+            let (leader, _) = self.leader(&self.writer).await?;
             let request = ListOffsetsRequest {
                 replica_id: -1,
                 topics: vec![ListOffsetsTopic {
@@ -325,13 +361,17 @@ impl SharedLog {
         })
     }
 
-    pub(super) async fn leader(&self, client: &Client) -> Result<BrokerId, ClientError> {
+    pub(super) async fn leader(
+        &self,
+        client: &Client,
+    ) -> Result<(BrokerId, LeaderEpoch), ClientError> {
         let TopicPartition { topic, partition } = &self.partition;
         if client.is_stale([CachePart::Topic(topic)]) {
             client.refresh_topics([topic.clone()], false).await?;
         }
         client.topic(topic, false).await?;
-        client.partition(topic, *partition).and_then(|known| known.leader).ok_or_else(|| {
+        let known = client.partition(topic, *partition);
+        known.and_then(|it| Some((it.leader?, it.leader_epoch))).ok_or_else(|| {
             client.make_stale();
             let abandoned = client.wait_for_leader(&self.partition);
             abandoned.unwrap_or_else(|| self.refusal(ErrorCode::LEADER_NOT_AVAILABLE))

@@ -93,7 +93,11 @@ impl InputWatcher {
                     let refreshed = self.refresh(&watches).await;
                     check_at = clock.monotonic() + LONG_POLL;
                     let Some(now) = refreshed else { return };
-                    if !watches.iter().all(|watch| watch.inputs.agrees_with(&now)) {
+                    // A former leader answers as a follower, which may get no more records.
+                    let has_moved = |it: &TopicPartition| leader(&now, it) != leader(&metadata, it);
+                    let mut inputs = watches.iter().map(|watch| &watch.inputs);
+                    if inputs.any(|it| !it.agrees_with(&now) || it.positions.keys().any(has_moved))
+                    {
                         return;
                     }
                 }
