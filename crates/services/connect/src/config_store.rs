@@ -144,7 +144,19 @@ impl PipeStore {
         requester: Option<&Requester>,
     ) -> Result<bool, StoreError> {
         for _ in 0..ATTEMPTS_MAX {
-            self.catch_up(Duration::ZERO).await?;
+            // A new leader can hide acknowledged changes from a fetch, but then lists no end.
+            if self.catch_up(Duration::ZERO).await? {
+                match self.log.end().await {
+                    Ok(end) if end > self.next => _ = self.catch_up(Duration::ZERO).await?,
+                    Ok(_) => {}
+                    Err(error) if error.is_retriable() => {
+                        timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
+                        continue;
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+            }
+
             let records = self.state.decide_for(change, kinds, requester)?;
             if records.is_empty() {
                 return Ok(false);

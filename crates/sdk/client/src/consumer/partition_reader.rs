@@ -86,6 +86,19 @@ struct Fetched {
     sifted: Option<SkippedRecords>,
 }
 
+impl Fetched {
+    fn is_empty(&self) -> bool {
+        self.bytes.is_empty() && self.sifted.is_none()
+    }
+
+    fn end(&self, isolation: IsolationLevel) -> Offset {
+        match isolation {
+            IsolationLevel::ReadCommitted => self.last_stable,
+            IsolationLevel::ReadUncommitted => self.high_watermark,
+        }
+    }
+}
+
 impl SharedLog {
     /// Creates a handle for reading and appending to `partition`. It opens its own connections, and
     /// each read returns up to 8 MiB.
@@ -120,7 +133,12 @@ impl SharedLog {
             }
             // Either the records arrived while the response was built, or compaction removed them.
             // A second fetch sees everything below the first one's high watermark.
-            bytes = self.fetch(from, Duration::ZERO, isolation, None).await?.bytes;
+            let second = self.fetch(from, Duration::ZERO, isolation, None).await?;
+            // A new leader's high watermark can be lower, and then shows no gap.
+            if second.is_empty() && second.high_watermark < high_watermark {
+                return Ok(LogRead { records: Vec::new(), next: from, high_watermark });
+            }
+            bytes = second.bytes;
         }
         if bytes.is_empty() {
             let next = if self.is_remote(from).await? { from } else { high_watermark };
@@ -180,15 +198,24 @@ impl SharedLog {
         sought: Option<(&FetchFilter, Offset)>,
     ) -> Result<(StoredBatches, Option<SkippedRecords>), ClientError> {
         let mut fetched = self.fetch(from, Duration::ZERO, isolation, sought).await?;
-        let end = match isolation {
-            IsolationLevel::ReadCommitted => fetched.last_stable,
-            IsolationLevel::ReadUncommitted => fetched.high_watermark,
-        };
-        if fetched.bytes.is_empty() && fetched.sifted.is_none() && end > from {
+        // Callers take a read without progress for the end. A new leader's high watermark can lag,
+        // which only ListOffsets reports (KIP-207).
+        if fetched.is_empty() && fetched.end(isolation) <= from {
+            let listed = self.end().await.map_err(|error| {
+                let abandoned = |code| self.reader.wait_for_records(&self.partition, code);
+                error.code().and_then(abandoned).unwrap_or(error)
+            })?;
+            if listed > fetched.high_watermark {
+                fetched = self.fetch(from, Duration::ZERO, isolation, sought).await?;
+            }
+        }
+
+        let end = fetched.end(isolation);
+        if fetched.is_empty() && end > from {
             // As in `read`: a second fetch sees everything that existed at the first.
             fetched = self.fetch(from, Duration::ZERO, isolation, None).await?;
             if fetched.bytes.is_empty() {
-                if self.is_remote(from).await? {
+                if fetched.end(isolation) < end || self.is_remote(from).await? {
                     return Err(self.refusal(ErrorCode::REPLICA_NOT_AVAILABLE));
                 }
                 return Ok((StoredBatches { batches: Vec::new(), next: end }, None));

@@ -1,7 +1,7 @@
-//! Tests of Keld's readers when their metadata names a leader that has become a follower.
+//! Tests of Keld's readers just after a leader change.
 
 use super::repair::write;
-use super::{Cluster, Duration, PartitionIndex, TopicName, host};
+use super::{Cluster, Duration, ErrorCode, PartitionIndex, TopicName, host};
 use keld_client::{Consumer, OffsetReset, SharedLog};
 use keld_types::{Offset, TopicPartition};
 
@@ -38,4 +38,26 @@ fn a_reader_keeps_its_position_when_its_leader_returns_as_an_empty_follower() {
         assert_eq!(log.read(position, Duration::ZERO).await.unwrap().records[0].offset, position);
     };
     cluster.simulation.run(&cluster.client, read).unwrap();
+}
+
+#[test]
+fn a_lagging_high_watermark_is_not_taken_for_the_end_of_the_log() {
+    let mut cluster = Cluster::new(3);
+    cluster.create(1, &[&[1, 2, 3]]);
+    cluster.run_for(1_000);
+
+    // Broker 2 cannot advance its high watermark until broker 3 has left the ISR.
+    cluster.simulation.net().partition(&host(1), &host(3));
+    cluster.simulation.net().partition(&host(2), &host(3));
+    assert_eq!(cluster.produce(1, "value", 1), (ErrorCode::NONE, 0));
+    cluster.run_for(100);
+    cluster.kill(1);
+    cluster.wait("broker 2 leads", |cluster| cluster.known(2, 0).leader.get() == 2);
+    let replica = cluster.replica(2).unwrap();
+    assert_eq!(replica.with_log(|log| log.high_watermark()), Some(Offset::ZERO));
+
+    let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
+    let log = SharedLog::new(cluster.admin_under(None).client(), partition);
+    let read = async move { log.stored_batches(Offset::ZERO).await.unwrap() };
+    assert_eq!(cluster.simulation.run(&cluster.client, read).unwrap().next, Offset::new(1));
 }
