@@ -9,13 +9,15 @@
 //! | `value` | a value that is not a JSON object |
 //! | `_other` | fields that have no column, as JSON, so that nothing is lost |
 
+mod outdated_columns;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-use keld_pipes::postgres::Column;
 use ring::digest::{SHA256, digest};
 use serde_json::Value;
 
+pub use self::outdated_columns::MigratedSource;
 use crate::change_event::{Fields, Operation};
 use crate::datum::{Datum, any_primitive, lacks_unit};
 use crate::error::{RecordError, TableError};
@@ -247,36 +249,6 @@ impl Layout {
         self.table.schema().find(name).is_some_and(|column| column.kind == ColumnType::String)
     }
 
-    /// The first column that no longer suits the `source` table: its name differs in case, or it is
-    /// among `retyped` and only one side is a time. `has_times` is `sink.source.times`.
-    pub fn outdated_column(
-        &self,
-        source: &[Column],
-        retyped: &BTreeSet<String>,
-        has_times: bool,
-    ) -> Option<&str> {
-        let is_outdated = |field: &&Field| {
-            let Some(column) = source.iter().find(|it| it.name == field.name) else {
-                return !self.is_own(&field.name)
-                    && source.iter().any(|it| it.name.eq_ignore_ascii_case(&field.name));
-            };
-            let differs = match column.of.debezium_time_name() {
-                // `CopyDefects` reports the numbers in a text column.
-                Some(_) => {
-                    has_times
-                        && !self.is_legacy
-                        && !is_time(&field.kind)
-                        && field.kind != ColumnType::String
-                }
-                None => is_time(&field.kind),
-            };
-            differs
-                && retyped.contains(&field.name)
-                && self.declared_type(&field.name, None).is_none()
-        };
-        self.table.schema().fields.iter().find(is_outdated).map(|field| field.name.as_str())
-    }
-
     pub(crate) fn is_legacy(&self) -> bool {
         self.is_legacy
     }
@@ -410,8 +382,7 @@ impl Layout {
         hint: Option<&TypeHint>,
     ) -> Result<ColumnType, &'static str> {
         const FIX_VALUE: &str = "correct the value";
-        const REPLACE_COLUMN: &str = "correct the value, or if the source has a new type, give the \
-                                      column another name with `keld pipe rename-column` and resync";
+        const REPLACE_COLUMN: &str = "correct the value, or resync if the source has a new type";
         let declared = self.declared_type(&column.name, hint);
         if declared.is_some_and(|kind| kind.to_string() == column.kind.to_string()) {
             return Err(FIX_VALUE);

@@ -33,7 +33,7 @@ mod table;
 mod type_hints;
 mod upsert;
 
-pub use column_mapping::{ColumnRules, Evolution, Layout, Mode};
+pub use column_mapping::{ColumnRules, Evolution, Layout, MigratedSource, Mode};
 pub use compaction::{FileRewriter, compaction_candidates};
 pub use copy_defects::CopyDefects;
 pub use data_file::{DataFile, EncodedFile, OffsetRange, relative_path};

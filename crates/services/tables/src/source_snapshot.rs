@@ -44,6 +44,11 @@ pub(crate) struct SourceSnapshot {
 }
 
 impl SourceSnapshot {
+    /// The snapshot `id` before its first row.
+    pub(crate) fn begin(id: i64) -> Self {
+        Self { id, open: Some(SnapshotStart { offsets: BTreeMap::new(), time_ms: Some(id) }) }
+    }
+
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut words = text.split(' ');
         let id = words.next()?.parse().ok()?;
@@ -61,8 +66,7 @@ impl SourceSnapshot {
     pub(crate) fn advance(&mut self, rows: &[&Row]) -> Option<SnapshotStart> {
         let marks = || rows.iter().filter_map(|row| Some(row.change.as_ref()?.snapshot));
         if let Some(id) = marks().map(|mark| mark.id).max().filter(|id| *id > self.id) {
-            let start = SnapshotStart { offsets: BTreeMap::new(), time_ms: Some(id) };
-            *self = Self { id, open: Some(start) };
+            *self = Self::begin(id);
         }
 
         let mut start = self.open.take()?;

@@ -380,6 +380,28 @@ impl CopyPair {
         }))
     }
 
+    /// Returns the final report if `copy` has an outdated column even after the pipes have caught up.
+    async fn await_columns(
+        &self,
+        client: &Client,
+        table: &SourceTable,
+        copy: &mut IcebergReader,
+        log: &mut SourceLog,
+        timeout: Duration,
+    ) -> Result<Option<TableReport>, VerifyError> {
+        if copy.outdated_column(&self.topic, &table.captured).await?.is_none() {
+            return Ok(None);
+        }
+
+        let deadline = client.env().clock.monotonic() + timeout;
+        let lag = catch_up(client, (table, &self.sink), log, deadline, &mut || ()).await?;
+        let outdated = copy.outdated_column(&self.topic, &table.captured).await?;
+        Ok(outdated.map(|reason| match lag {
+            Some(lag) => self.report(Verdict::Unknown, format!("{reason}; {lag}")),
+            None => self.report(Verdict::Differs, reason),
+        }))
+    }
+
     async fn compare(
         &self,
         client: &Client,
@@ -391,7 +413,7 @@ impl CopyPair {
             Box::pin(OpenSource::new(client, table)).await?;
         let has_key = columns.iter().any(|column| column.is_key);
         let source = (connection, columns);
-        let pair = if is_iceberg(&self.sink) {
+        let mut pair = if is_iceberg(&self.sink) {
             // A round can take a whole commit interval.
             timeout += 2 * Duration::from_millis(options(&self.sink).number("interval.ms"));
             Box::pin(self.iceberg_pair(client, source, estimate)).await?
@@ -411,6 +433,13 @@ impl CopyPair {
                 }
             }
         };
+
+        if let TablePair::Iceberg(iceberg) = &mut pair {
+            let check = self.await_columns(client, table, &mut iceberg.copy, &mut log, timeout);
+            if let Some(report) = Box::pin(check).await? {
+                return Ok(report);
+            }
+        }
 
         let suspects = Suspects::default();
         let sink = &self.sink;

@@ -75,6 +75,8 @@ struct TableSink {
     origins: Arc<TopicOrigins>,
     sources: Arc<InputTables>,
     uses_logical_types: bool,
+    /// Whether records may have other fields and types than their source table.
+    has_transforms: bool,
     tables: BTreeMap<TopicName, BufferedTable>,
     /// For each partition, the offset up to which its records are committed to an Iceberg table. An
     /// entry is removed when [`Sink::settle`] returns it, so that the consumer group commits it.
@@ -157,6 +159,7 @@ impl TableSink {
             origins,
             sources: Arc::clone(&ctx.tables),
             uses_logical_types: ctx.pipe.uses_logical_types,
+            has_transforms: !ctx.pipe.steps.is_empty(),
             ..Self::new(ctx.worker.client.clone(), Arc::new(settings))
         })
     }
@@ -170,6 +173,7 @@ impl TableSink {
             origins: Arc::default(),
             sources: Arc::default(),
             uses_logical_types: false,
+            has_transforms: false,
             tables,
             durable,
             has_open_batch: false,
@@ -245,6 +249,7 @@ impl TableSink {
 
     async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, PipeError> {
         self.detect_recreated_topic(batch).await?;
+        Box::pin(self.replace_outdated_columns(batch)).await?;
         let is_full = self.is_full();
         let unassigned = || {
             PipeError::unavailable(format!(
@@ -423,15 +428,14 @@ impl Sink for TableSink {
             for (topic, table) in &mut self.tables {
                 let defect = table.writer.review(topic.as_str(), &mut table.partitions).await?;
                 let outdated = match self.sources.known(topic.as_str()) {
-                    Some(source) => {
-                        table
-                            .outdated_column_warning(&self.settings, topic, &source.captured)
-                            .await?
+                    Some(source) if !self.has_transforms => {
+                        table.review_columns(&self.settings, topic, &source.captured).await?
                     }
-                    None => None,
+                    _ => None,
                 };
-                for warning in defect.into_iter().chain(outdated) {
-                    tables.raise(topic.as_str(), TableState::Failed, &warning);
+                let defect = defect.map(|warning| (TableState::Failed, warning));
+                for (state, warning) in defect.into_iter().chain(outdated) {
+                    tables.raise(topic.as_str(), state, &warning);
                     warnings.push(warning);
                 }
                 warnings.extend(table.writer.defects.unit_warning(topic.as_str()));

@@ -8,6 +8,7 @@ use keld_pipes::postgres::{Column, Type};
 use serde_json::{Value, json};
 
 use super::{MemoryTable, record, rules};
+use crate::MigratedSource;
 use crate::data_file::Content;
 use crate::{Mode, Record, TypeHint, committable_rows};
 
@@ -305,20 +306,48 @@ fn a_date_column_widens_to_a_timestamp_but_not_to_text() {
     assert_eq!(times, [86_400_000_000_i64, 172_800_000_000, 5]);
 
     let errors = table.write([typed_insert(4, TEXT, json!("soon"))]);
-    assert!(errors[0].to_string().contains("keld pipe rename-column"), "{errors:?}");
+    assert!(errors[0].to_string().contains("or resync"), "{errors:?}");
 }
 
 #[test]
-fn a_column_is_outdated_by_a_change_between_a_number_and_a_date_or_of_its_case() {
-    let retyped = BTreeSet::from(["at".to_owned()]);
-    for (old, new) in [(INT, DATE), (DATE, INT)] {
+fn a_snapshot_replaces_a_column_that_a_migration_has_outdated() {
+    let names = BTreeSet::from(["at".to_owned()]);
+    let none = BTreeSet::new();
+    for (old, name, new, value, kind) in [
+        (INT, "at", DATE, json!(2), "date"),
+        (DATE, "at", INT, json!(20_260_102), "long"),
+        (TIMESTAMP, "at", TEXT, json!("soon"), "string"),
+        (INT, "At", INT, json!(2), "long"),
+    ] {
         let mut table = MemoryTable::new(rules(Mode::Upsert));
-        assert!(table.write([typed_insert(1, old, json!(1))]).is_empty());
+        assert!(table.write([1, 2].map(|id| typed_insert(id, old, json!(1)))).is_empty());
 
+        let columns = [column(name, new)];
+        let source =
+            MigratedSource { columns: &columns, retyped: &names, former: &names, has_times: true };
+        let unmigrated = MigratedSource { retyped: &none, former: &none, ..source };
         let layout = table.layout();
-        assert_eq!(layout.outdated_column(&[column("at", old)], &retyped, true), None);
-        assert_eq!(layout.outdated_column(&[column("at", new)], &retyped, true), Some("at"));
-        assert_eq!(layout.outdated_column(&[column("at", new)], &BTreeSet::new(), true), None);
-        assert_eq!(layout.outdated_column(&[column("At", old)], &retyped, true), Some("at"));
+        assert_eq!(layout.outdated_column(source), Some("at"));
+        assert_eq!(layout.outdated_column(unmigrated), None);
+
+        let row = Record {
+            value: Some(json!({ "op": "r", "after": { name: value } }).to_string().into()),
+            headers: vec![(SNAPSHOT.into(), Some("7".into()))],
+            time_ms: 7,
+            ..typed_insert(1, new, Value::Null)
+        };
+        let context = table.context();
+        let replace = |snapshot: i64| {
+            layout.replace_outdated_columns(source, snapshot, row.clone(), context).expect("valid")
+        };
+        assert!(replace(0).is_none(), "no snapshot would fill the column");
+        table.commit(&replace(7).expect("a change"));
+        assert_eq!(table.column_type(name), kind);
+        assert_eq!(table.layout().outdated_column(source), None);
+        assert!(table.rows().iter().all(|row| row[name].is_null()));
+
+        assert!(table.write([row]).is_empty());
+        let values: Vec<Value> = table.rows().iter().map(|row| row[name].clone()).collect();
+        assert_eq!(values, [value]);
     }
 }

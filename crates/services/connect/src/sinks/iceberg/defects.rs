@@ -76,7 +76,8 @@ impl DefectLog {
         if has_numeric_times {
             warnings.push(format!(
                 "the copy of {topic} has numbers in a text column, because that column is now a \
-                 date or a timestamp in the source: copy the topic to a new table"
+                 date or a timestamp in the source: run keld pipe resync, and if this warning \
+                 stays, copy the topic to a new table"
             ));
         }
         (!warnings.is_empty()).then(|| warnings.join("; "))

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use keld_env::Env;
 use keld_pipes::Pipe;
 use keld_pipes::postgres::Column;
-use keld_tables::{DataFile, KeySelection, RowChecksums, RowIndex, Table, TableError};
+use keld_tables::{DataFile, KeySelection, Layout, RowChecksums, RowIndex, Table, TableError};
 
 use super::catalog::Catalog;
 use super::compaction::Compactor;
 use super::settings::Settings;
+use super::source_schema::outdated_status;
 use crate::pipe_error::PipeError;
+use crate::postgres::captured_tables::CapturedTable;
 
 /// The reason why a table cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +85,18 @@ impl IcebergReader {
         let checksums = RowChecksums::new(rules, &table, &self.columns, self.declared.clone())?;
         let files = table.data_files().cloned().collect();
         Ok(TableVersion { table, files, checksums: Arc::new(checksums) })
+    }
+
+    /// Describes a column that a migration of `source` has outdated. Checksums need not show it.
+    pub(crate) async fn outdated_column(
+        &mut self,
+        topic: &str,
+        source: &CapturedTable,
+    ) -> Result<Option<String>, IcebergReadError> {
+        let table = self.catalog.current().await?;
+        let settings = &self.catalog.settings;
+        let layout = Layout::new(&settings.rules, &table)?;
+        Ok(outdated_status(settings, &layout, topic, source).map(|(_, reason)| reason))
     }
 
     /// The key and the checksum of each live row in a `file` of `version`, or of the `selected` ones.

@@ -108,7 +108,11 @@ fn a_new_type_or_key_is_followed_with_auto_alter_and_otherwise_named() {
     );
     test.await_copies(&tables);
     test.await_status("spread", "running", "table spread may differ from its source");
-    test.await_status("lake", "running", "retyped has numbers in a text column");
+    eventually("the text column is replaced by one for a count of days", || {
+        let response = read_tables(&[test.directory("retyped")]).remove(0);
+        let table: Value = serde_json::from_str(&response).expect("JSON");
+        (table["rows"][0]["day"] == 20_455).then_some(()).ok_or(response)
+    });
     test.await_status("plain", "running", "column day has another type in the source");
     test.await_status("plain", "running", "the copy of plain lacks changes");
     assert_eq!(plain(), Ok("1\n".to_owned()), "a rejected row is not stale");
@@ -440,8 +444,19 @@ fn a_migration_that_rejects_no_record_is_followed_or_named() {
     let hint = test.directory("days").join("metadata/version-hint.text");
     eventually("the table exists", || hint.metadata().map_err(|it| it.to_string()));
 
-    test.database.sql("ALTER TABLE days ALTER day TYPE int USING 20260102");
-    test.await_status("lake", "running", "--from day --to day_old");
+    // The values stay the same, so only the column's type shows that the copy is outdated.
+    test.keld(&["pipe", "pause", "lake"]);
+    test.await_status("lake", "paused", "");
+    test.database.sql("ALTER TABLE days ALTER day TYPE int USING 20455");
+    test.keld(&["pipe", "resync", "days"]);
+    let mut verify = Command::new(setup::keld_binary().expect("the binary"));
+    verify.args(["pipe", "verify", "lake", "--wait", "1", "-o", "json"]);
+    let output = verify.args(["-b", &test.node.bootstrap()]).output().expect("runs");
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("column day of the copy"), "{output:?}");
+    test.keld(&["pipe", "resume", "lake"]);
+    test.await_lake(&["days"]);
+    await_table(&test.node, ("lake", "public.days"), "current", "");
 
     test.database.sql("CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items VALUES (1)");
     let sink = test.database.sink_settings("copy");
