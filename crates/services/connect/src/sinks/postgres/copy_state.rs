@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use keld_pipes::Item;
 use keld_pipes::change_event::SnapshotMark;
-use keld_pipes::postgres::{literal, quoted};
+use keld_pipes::postgres::{Column, literal, quoted};
 use keld_pipes::postgres_upsert::{Referrer, TargetTable, source_key};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,10 @@ use super::defects::Defect;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 use crate::source_offsets::to_value;
+
+/// The SQL that sets [`CopyState::is_recreated`], without its condition.
+const MARK_RECREATED: &str = "UPDATE keld_offsets \
+    SET refused = (refused::jsonb || jsonb_build_object('is_recreated', true))::text";
 
 /// The content of the column `refused` in the row with the partition −1.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -39,9 +43,12 @@ pub(super) struct CopyState {
     /// Whether a change has gone to the dead-letter topic since the newest snapshot began.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_rejected: bool,
-    /// Whether the sink has created the table again since then, without the earlier rows.
+    /// Whether the sink has created the table or a column again since then, without its values.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_recreated: bool,
+    /// The columns that the table has had at any write since then.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    columns: BTreeSet<String>,
     /// The other defects since then.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) defects: BTreeSet<Defect>,
@@ -125,11 +132,31 @@ pub(super) fn qualified_name(oid: &str) -> String {
 pub(super) fn mark_recreated((pipe, topic): (&str, &str), table: &str) -> String {
     let rows = format!("pipe = {} AND topic = {}", literal(pipe), literal(topic));
     format!(
-        "UPDATE keld_offsets \
-         SET refused = (refused::jsonb || jsonb_build_object('is_recreated', true))::text \
-         WHERE {rows} AND part = -1 AND to_regclass({}) IS NULL \
+        "{MARK_RECREATED} WHERE {rows} AND part = -1 AND to_regclass({}) IS NULL \
          AND EXISTS (SELECT FROM keld_offsets WHERE {rows} AND next > 0)",
         literal(&quoted(table))
+    )
+}
+
+/// The SQL that sets [`CopyState::is_recreated`] if `table` has rows, and has lost a column of
+/// `source` that it had at an earlier write. It must run before the sink adds columns.
+pub(super) fn mark_lost_columns(
+    (pipe, topic): (&str, &str),
+    table: &str,
+    source: &[Column],
+) -> String {
+    let names: Vec<String> = source.iter().map(|column| literal(&column.name)).collect();
+    let table = quoted(table);
+    format!(
+        "{MARK_RECREATED} WHERE pipe = {} AND topic = {} AND part = -1 \
+         AND CASE part WHEN -1 THEN refused::jsonb -> 'columns' END ?| ARRAY(\
+             SELECT unnest(ARRAY[{}]::text[]) \
+             EXCEPT SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass({})) \
+         AND EXISTS (SELECT FROM {table})",
+        literal(pipe),
+        literal(topic),
+        names.join(", "),
+        literal(&table)
     )
 }
 
@@ -209,8 +236,10 @@ impl LockedCopy {
             self.state.is_blocked = false;
             self.state.has_rejected = false;
             self.state.is_recreated = false;
+            self.state.columns.clear();
             self.state.defects.clear();
         }
+        self.state.columns.extend(target.columns.iter().map(|column| column.name.clone()));
         self.state.follow_key(target, items)?;
         let id = self.state.snapshot;
         self.state.is_complete |= id > 0 && marks.iter().any(|it| it.id == id && it.is_complete);

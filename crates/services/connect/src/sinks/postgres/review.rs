@@ -53,8 +53,8 @@ impl PostgresSink {
                 let table = self.table_of(&topic);
                 let recreated = state.is_recreated.then(|| {
                     format!(
-                        "table {table} was created again, and lacks its earlier rows: run \
-                         `keld pipe resync {topic}`"
+                        "table {table} or one of its columns was created again, and lacks its \
+                         earlier values: run `keld pipe resync {topic}`"
                     )
                 });
                 for warning in state.defects.iter().map(|it| it.warning(&table)).chain(recreated) {

@@ -4,7 +4,7 @@ use keld_pipes::Item;
 use keld_pipes::postgres::{Column, literal, replacements};
 use keld_types::TopicName;
 
-use super::copy_state::CopyState;
+use super::copy_state::{CopyState, mark_lost_columns};
 use super::{PostgresSink, tables};
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
@@ -84,6 +84,9 @@ impl PostgresSink {
         if let Some(alter) =
             tables::alter_statement(connection, &name, &columns, &source.columns, wanted).await?
         {
+            let mark = mark_lost_columns((&self.pipe, topic.as_str()), &name, &source.columns);
+            connection.rows(&mark).await?;
+
             let altered = connection.rows(&alter).await;
             altered.map_err(|error| error.context(format!("cannot alter table {name}")))?;
             tracing::info!(pipe = self.pipe, statement = alter, "altered table {name}");

@@ -121,6 +121,9 @@ impl PostgresSink {
             )
             .await?
         {
+            let mark = copy_state::mark_lost_columns((&self.pipe, topic.as_str()), &name, &source);
+            connection.rows(&mark).await?;
+
             // If the table stays as it is, the first record that it cannot store says so.
             match connection.attempt(&alter).await? {
                 Ok(()) => {

@@ -475,10 +475,17 @@ fn a_migration_that_rejects_no_record_is_followed_or_named() {
     test.database.sql("CREATE TABLE item_notes (id int PRIMARY KEY)");
     test.await_copies(&["item_notes"]);
 
-    test.database.script("copy", "DROP TABLE items");
-    test.database.sql("INSERT INTO items VALUES (3)");
-    await_table(&test.node, ("copy", "public.items"), "failed", "lacks its earlier rows");
-    test.keld(&["pipe", "resync", "items"]);
+    // A new column of the source is no loss.
+    test.database.sql("ALTER TABLE items ADD n int; UPDATE items SET n = id");
     test.await_copies(&["items"]);
     await_table(&test.node, ("copy", "public.items"), "current", "");
+
+    for (id, loss) in [(3, "DROP TABLE items"), (4, "ALTER TABLE items DROP n")] {
+        test.database.script("copy", loss);
+        test.database.sql(&format!("INSERT INTO items VALUES ({id}, 0)"));
+        await_table(&test.node, ("copy", "public.items"), "failed", "lacks its earlier values");
+        test.keld(&["pipe", "resync", "items"]);
+        test.await_copies(&["items"]);
+        await_table(&test.node, ("copy", "public.items"), "current", "");
+    }
 }
