@@ -9,6 +9,7 @@ use keld_types::{TopicId, TopicName};
 
 use crate::config_store::PipeStore;
 use crate::copy_admin::request_repair;
+use crate::failed_tables::ISOLATE_TABLES;
 use crate::input_tables::InputTable;
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
@@ -62,14 +63,21 @@ impl InputMonitor<'_> {
             let topic = name.as_str();
             let id = metadata.topics.get(name).map(|it| it.id);
             // That is no failure, because the topic's producer may start later.
-            let is_missing =
-                id.is_none() && !table.as_ref().is_some_and(|it| it.captured.topic.is_unused);
-            if is_missing {
+            let is_missing = id.is_none()
+                && !table.as_ref().is_some_and(|it| it.captured.topic.awaits_first_row());
+            let is_deleted = is_missing
+                && pipe.writes_copies()
+                && Box::pin(tables.is_deleted(&worker.client, topic)).await;
+            if is_missing && !is_deleted {
                 warnings.push(format!(
                     "input topic {topic} does not exist: check `from`, or create it"
                 ));
             }
-            if let Some((state, reason)) = self.loss(topic, id, table.as_deref()).await {
+            let loss = match table.as_deref() {
+                Some(table) if is_deleted => Some(self.deletion(topic, table).await),
+                table => self.loss(topic, id, table).await,
+            };
+            if let Some((state, reason)) = loss {
                 statuses.raise(topic, state, &reason);
                 warnings.push(reason);
             }
@@ -99,6 +107,29 @@ impl InputMonitor<'_> {
         let origin = self.origins.get(topic).filter(|origin| origin.id == id.to_string());
         !origin.is_some_and(|origin| origin.shared.contains_key(written))
             && written.parse().map(TopicId::new).is_ok_and(|it| it != id && !id.continues(it))
+    }
+
+    /// Describes the deleted `topic` of a captured table. A snapshot creates the topic again, so only
+    /// a sink with `sink.isolate.tables=true` requests one.
+    async fn deletion(&mut self, topic: &str, table: &InputTable) -> (TableState, String) {
+        let PipeContext { worker, pipe, .. } = self.job;
+        let cause = format!("topic {topic} was deleted with any unread changes");
+        if !matches!(&pipe.way, PipeDirection::Out { options, .. } if options.is(ISOLATE_TABLES.name))
+        {
+            return (TableState::Failed, format!("{cause}: run `keld pipe resync {topic}`"));
+        }
+
+        let store = self.store.get_or_insert_with(|| PipeStore::without_statuses(&worker.client));
+        match Box::pin(request_repair(store, topic, table)).await {
+            Ok(()) => (
+                TableState::Copying,
+                format!("{cause}, so pipe {} reads the table again", table.source),
+            ),
+            Err(error) => (
+                TableState::Failed,
+                format!("{cause}: the table cannot be read again, because {error}"),
+            ),
+        }
     }
 
     /// Describes the records of `topic` that the pipe lacks, and requests a snapshot for them.

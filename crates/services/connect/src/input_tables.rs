@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use keld_client::{Client, ClientError};
 use keld_pipes::postgres::Column;
 use keld_types::TopicName;
 use serde::Deserialize as _;
 
+use crate::config_store::PipeStore;
 use crate::position_reader::{PositionReader, TOPIC};
 use crate::postgres::captured_tables::CapturedTable;
 
@@ -28,6 +30,8 @@ pub(crate) struct InputTables {
     reader: tokio::sync::Mutex<Option<PositionReader>>,
     known: Mutex<BTreeMap<String, Arc<InputTable>>>,
     is_denied: AtomicBool,
+    /// The pipes of the cluster. They are read only once a topic is missing.
+    pipes: tokio::sync::Mutex<Option<PipeStore>>,
 }
 
 impl fmt::Debug for InputTables {
@@ -58,10 +62,41 @@ impl InputTables {
     /// The topics that need not exist, because their tables have never had a row.
     pub(crate) fn unused_topics(&self) -> Vec<String> {
         let known = self.lock();
-        let unused = known
-            .iter()
-            .filter(|(_, it)| it.captured.topic.is_unused && it.captured.topic.has_same_columns);
+        let unused = known.iter().filter(|(_, it)| {
+            it.captured.topic.awaits_first_row() && it.captured.topic.has_same_columns
+        });
         unused.map(|(topic, _)| topic.clone()).collect()
+    }
+
+    /// The topics of all tables as of the last refresh.
+    pub(crate) fn topics(&self) -> Vec<String> {
+        self.lock().keys().cloned().collect()
+    }
+
+    /// Whether `topic` is known to be deleted, although a source still captures its table.
+    pub(crate) async fn is_deleted(&self, client: &Client, topic: &str) -> bool {
+        let Some(table) = self.known(topic).filter(|it| it.captured.topic.must_exist()) else {
+            return false;
+        };
+
+        // Descriptions outlive their pipe.
+        let mut pipes = self.pipes.lock().await;
+        let store = pipes.get_or_insert_with(|| PipeStore::without_statuses(client));
+        if let Err(error) = Box::pin(store.catch_up(Duration::ZERO)).await {
+            tracing::debug!(%error, "cannot read the newest list of pipes");
+        }
+        if !store.state().pipes.contains_key(&table.source) {
+            return false;
+        }
+        drop(pipes);
+
+        let name = TopicName::new(topic);
+        // The client may still have the topic in its cache.
+        client.refresh_topics([name.clone()], false).await.ok();
+        let found = client.topic(&name, false).await;
+        found.is_err_and(|error| {
+            matches!(error, ClientError::Topic { .. }) && !error.is_topic_denied()
+        })
     }
 
     /// The table of `topic` now.

@@ -45,7 +45,8 @@ impl SchemaFollower {
         let mut statuses = TableStatuses::default();
         let topics: Vec<TopicName> = job.pipe.consumed_topics().map(TopicName::new).collect();
         for topic in topics {
-            let input = job.tables.known(topic.as_str());
+            let input =
+                job.tables.known(topic.as_str()).filter(|it| !it.captured.topic.is_retired());
             let Some(input) = input.filter(|it| it.captured.topic.has_same_columns) else {
                 continue;
             };

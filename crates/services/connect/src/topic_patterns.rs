@@ -6,6 +6,7 @@
 //! the transaction of an ordered sink for as long as its source finds tables, so such a sink takes
 //! new topics between two transactions.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,19 +42,29 @@ impl<'a> TopicMatcher<'a> {
     /// may not read.
     async fn current(&self) -> Result<Pipe, PipeError> {
         // In this order, a table that gets its first row is in one of the lists.
-        let mut unused = Vec::new();
-        if self.job.pipe.writes_copies() {
-            let PipeContext { worker, tables, .. } = self.job;
+        let PipeContext { worker, pipe, tables, .. } = self.job;
+        let mut absent = Vec::new();
+        let mut captured = Vec::new();
+        if pipe.writes_copies() {
             let deadline = worker.env.clock.monotonic() + INTERVAL;
             timer::until(&*worker.env.clock, deadline, tables.refresh_if_allowed(&worker.client))
                 .await
                 .ok();
-            unused = tables.unused_topics();
+            absent = tables.unused_topics();
+            captured = tables.topics();
         }
         let topics = self.admin.list_topics(false).await?;
+        let listed: BTreeSet<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
 
-        let names =
-            topics.iter().map(|topic| topic.name.as_str()).chain(unused.iter().map(String::as_str));
+        // A deleted topic stays an input, so that its table is reported and read again.
+        captured.retain(|topic| !listed.contains(topic.as_str()) && pipe.consumes(topic));
+        for topic in captured {
+            if Box::pin(tables.is_deleted(&worker.client, &topic)).await {
+                absent.push(topic);
+            }
+        }
+
+        let names = listed.iter().copied().chain(absent.iter().map(String::as_str));
         let names = names.filter(|name| self.job.pipe.consumes(name));
         let is_readable =
             |name: &&str| self.job.permissions.check(AclOperation::Read, name).is_ok();

@@ -71,6 +71,9 @@ pub(crate) struct TopicContent {
     pub(crate) has_same_columns: bool,
     /// Whether the table has never had a row, so that the topic need not exist.
     pub(crate) is_unused: bool,
+    /// Whether the source no longer writes the topic, for example because the table is dropped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_abandoned: bool,
     /// Whether `source.snapshot.initial=false` has left out rows.
     pub(crate) lacks_snapshot: bool,
     /// The ID of the topic that received the newest snapshot.
@@ -81,6 +84,23 @@ pub(crate) struct TopicContent {
     /// Whether that snapshot has yet to write its first record.
     #[serde(skip)]
     pub(crate) awaits_offsets: bool,
+}
+
+impl TopicContent {
+    /// Whether the table is still captured, and has never had a row.
+    pub(crate) fn awaits_first_row(&self) -> bool {
+        self.is_unused && !self.is_abandoned
+    }
+
+    /// Whether the table is gone without having had a row, so that there is no topic to delete.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.is_unused && self.is_abandoned
+    }
+
+    /// Whether the source has written the topic, and still captures its table.
+    pub(crate) fn must_exist(&self) -> bool {
+        self.id.is_some() && self.has_same_columns && !self.is_abandoned
+    }
 }
 
 /// The times and bytes among the columns of the events with a timestamp in `since_ms..until_ms`.
@@ -253,6 +273,22 @@ pub(crate) fn note_records(
         if is_first || table.topic.has_same_columns != has_same_columns {
             table.topic.is_unused &= !is_first;
             table.topic.has_same_columns = has_same_columns;
+            positions.push(table.position(topic));
+        }
+    }
+    positions
+}
+
+/// Notes that the source now writes only the `captured` topics. Returns the positions to store.
+pub(crate) fn note_abandoned(
+    tables: &mut BTreeMap<String, CapturedTable>,
+    captured: &BTreeSet<String>,
+) -> Vec<(String, Option<Value>)> {
+    let mut positions = Vec::new();
+    for (topic, table) in tables {
+        let is_abandoned = !captured.contains(topic);
+        if table.topic.is_abandoned != is_abandoned {
+            table.topic.is_abandoned = is_abandoned;
             positions.push(table.position(topic));
         }
     }

@@ -1,6 +1,6 @@
 //! Stores the state of a `mysql` source in the positions topic, atomically with its records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::Item;
 use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES};
@@ -137,21 +137,24 @@ impl<'a> Checkpoint<'a> {
     pub(super) fn follow_catalog(&mut self) {
         for (table, topic) in self.capture.tables.topics.clone() {
             let Some(known) = self.descriptions.get(&topic) else { continue };
-            match self.capture.catalog.get(&table) {
-                Some(Ok(columns)) if !self.capture.tables.needs_snapshot(&table) => {
-                    let columns: Vec<Column> =
-                        columns.iter().map(ColumnDefinition::portable).collect();
-                    if captured_tables::is_extension(&known.columns, &columns) {
-                        self.describe(&table, &topic, columns, i64::MAX);
-                    }
+            if let Some(Ok(columns)) = self.capture.catalog.get(&table)
+                && !self.capture.tables.needs_snapshot(&table)
+            {
+                let columns: Vec<Column> = columns.iter().map(ColumnDefinition::portable).collect();
+                if captured_tables::is_extension(&known.columns, &columns) {
+                    self.describe(&table, &topic, columns, i64::MAX);
                 }
-                // Sinks must not create a table that is gone.
-                None if known.topic.is_unused => {
-                    self.update(&topic, |it| it.topic.is_unused = false)
-                }
-                _ => {}
             }
         }
+
+        let captured: BTreeSet<String> =
+            self.capture.catalog.keys().map(|table| self.topic(table)).collect();
+        self.unsaved.extend(captured_tables::note_abandoned(&mut self.descriptions, &captured));
+    }
+
+    /// Whether `table` is gone without having had a row.
+    pub(super) fn is_retired(&self, table: &str) -> bool {
+        self.descriptions.get(&self.topic(table)).is_some_and(|it| it.topic.is_retired())
     }
 
     /// Requests a snapshot of each table that has a former column again, in the catalog or among the

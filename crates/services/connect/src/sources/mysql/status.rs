@@ -14,6 +14,7 @@ impl Session<'_> {
     pub(super) fn report_status(&self) {
         let capture = &self.checkpoint.capture;
         let gone = capture.tables.topics.keys().filter(|it| !capture.catalog.contains_key(*it));
+        let gone = gone.filter(|table| !self.checkpoint.is_retired(table));
         let mut statuses = TableStatuses::default();
         for table in capture.catalog.keys().chain(gone).chain(&self.shadows) {
             let topic = self.checkpoint.topic(table);
@@ -99,6 +100,7 @@ impl Session<'_> {
                 Some(Ok(_)) => {
                     warnings.push(format!("{} is being read again: {reason}", name(table)))
                 }
+                None if self.checkpoint.is_retired(table) => {}
                 None if self.scope.listed.is_empty() && self.scope.wants(table) => {
                     warnings.push(format!("{} no longer exists, but its copies stay", name(table)));
                 }

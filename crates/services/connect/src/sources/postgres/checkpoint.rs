@@ -149,7 +149,7 @@ pub(super) struct Checkpoint<'a> {
     pub(super) tables: BTreeMap<String, CapturedTable>,
     /// Updates to `tables`, `shapes` and `order` that are not stored yet. They are part of the next
     /// transaction.
-    unsaved: Vec<Position>,
+    pub(super) unsaved: Vec<Position>,
 }
 
 /// Turns a table's name in SQL into `SCHEMA.TABLE`.

@@ -1,7 +1,7 @@
 //! Describes what no row shows: the states of tables, the columns of tables without a snapshot, and
 //! new columns of tables without changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::postgres::{Column, PgOutputDecoder, Table, TableShape, WalPosition};
 use keld_pipes::{TableState, TableStatuses};
@@ -11,7 +11,7 @@ use super::checkpoint::{Checkpoint, NewColumns, unquoted};
 use super::slot::parse_lsn;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
-use crate::postgres::captured_tables::{WITHOUT_SNAPSHOT, is_extension};
+use crate::postgres::captured_tables::{WITHOUT_SNAPSHOT, is_extension, note_abandoned};
 use crate::status::TableReporter;
 
 /// The columns of `shape` that `old` lacks or has with another type.
@@ -105,6 +105,25 @@ impl Session<'_> {
 }
 
 impl Checkpoint<'_> {
+    /// Tells sinks which topics the source no longer writes. The caller must save the checkpoint.
+    pub(super) fn note_abandoned_topics(&mut self, decoder: &PgOutputDecoder) {
+        let shapes = self.shapes.iter().filter(|(name, shape)| {
+            self.published.contains_key(&shape.oid) && !self.excludes(name)
+        });
+        let names: BTreeSet<String> = shapes.map(|(name, _)| unquoted(name)).collect();
+
+        let mut captured = BTreeSet::new();
+        for (topic, table) in &self.tables {
+            let Some((schema, name)) = table.name.clone() else { continue };
+            // A topic may have an earlier prefix, or end with a hash.
+            let usual = decoder.new_table(schema, name, Vec::new()).topic;
+            if names.contains(&table.qualified_name()) && topic.starts_with(&usual) {
+                captured.insert(topic.clone());
+            }
+        }
+        self.unsaved.extend(note_abandoned(&mut self.tables, &captured));
+    }
+
     /// Reports the state of each table.
     pub(super) fn report_tables(&self, decoder: &PgOutputDecoder) {
         let mut topics: BTreeMap<String, String> =
@@ -130,6 +149,9 @@ impl Checkpoint<'_> {
             statuses.raise(&topic, state, reason).table = table;
         }
 
+        topics.retain(|_, topic| {
+            self.tables.get(topic.as_str()).is_none_or(|it| !it.topic.is_retired())
+        });
         for (table, topic) in topics {
             statuses
                 .raise(&topic, TableState::Behind, "it is dropped or no longer captured")

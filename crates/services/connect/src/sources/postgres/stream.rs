@@ -167,6 +167,7 @@ impl Session<'_> {
         self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
         self.detect_migrations().await?;
         self.accept_resyncs().await?;
+        self.checkpoint.note_abandoned_topics(&self.changes);
         if self.checkpoint.has_unsaved_entries() {
             self.checkpoint.save().await?;
         }

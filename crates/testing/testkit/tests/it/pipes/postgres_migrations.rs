@@ -412,6 +412,7 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
 
     // A table that exists is compared even without its topic.
     test.keld(&["topic", "delete", "db.public.shop_a"]);
+    await_table(&test.node, ("copy", "public.shop_a"), "failed", "was deleted");
     assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 1);
 
     // A resync creates a table that has no rows.
@@ -460,7 +461,7 @@ fn a_migration_that_rejects_no_record_is_followed_or_named() {
 
     test.database.sql("CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items VALUES (1)");
     let sink = test.database.sink_settings("copy");
-    let more = ["from=db.public.item*", "sink.auto.create=true"];
+    let more = ["from=db.public.item*", "sink.auto.create=true", "sink.isolate.tables=true"];
     create(&test.node, "copy", &[&sink.each_ref().map(String::as_str)[..], &more].concat());
     test.await_copies(&["items"]);
     await_table(&test.node, ("db", "public.items"), "current", "");
@@ -487,5 +488,26 @@ fn a_migration_that_rejects_no_record_is_followed_or_named() {
         test.keld(&["pipe", "resync", "items"]);
         test.await_copies(&["items"]);
         await_table(&test.node, ("copy", "public.items"), "current", "");
+    }
+
+    // The topic is deleted with an unread change, and no later change reveals that.
+    test.keld(&["pipe", "pause", "copy"]);
+    test.await_status("copy", "paused", "");
+    test.database.sql("DROP TABLE item_notes; INSERT INTO items VALUES (777, 0)");
+    eventually("the change is in the topic", || {
+        let keys = try_read(&test.node, "db.public.items", "%k\n")?.concat();
+        keys.contains("777").then_some(()).ok_or(keys)
+    });
+    test.keld(&["topic", "delete", "db.public.items"]);
+    test.keld(&["pipe", "resume", "copy"]);
+    test.await_copies(&["items"]);
+
+    for pipe in ["db", "copy"] {
+        eventually("the dropped empty table is retired", || {
+            let text = test.keld(&["pipe", "describe", pipe, "-o", "json"]);
+            let report: Value = serde_json::from_str(&text).expect("JSON");
+            let tables = report["tables"].to_string();
+            (tables.contains("items") && !tables.contains("item_notes")).then_some(()).ok_or(text)
+        });
     }
 }
