@@ -8,9 +8,8 @@ use keld_pipes::postgres::{Column, Type};
 use serde_json::{Value, json};
 
 use super::{MemoryTable, record, rules};
-use crate::MigratedSource;
 use crate::data_file::Content;
-use crate::{Mode, Record, TypeHint, committable_rows};
+use crate::{MigratedSource, Mode, Record, TypeHint, committable_rows};
 
 /// A source table whose changes go to a topic with three partitions.
 #[derive(Default)]

@@ -24,7 +24,11 @@ impl DefectLog {
     /// Takes in a batch, of which the table has `refused` those with the given indexes.
     pub(super) fn note_batch(&mut self, items: &[Item], refused: &[(usize, String)]) {
         let snapshot = |item: &Item| SnapshotMark::of(&item.headers).id;
-        self.snapshot = self.snapshot.max(items.last().map_or(0, snapshot));
+        let newest = items.last().map_or(0, snapshot);
+        if newest > self.snapshot {
+            self.snapshot = newest;
+            self.has_numeric_times = false;
+        }
         let rejected = refused.last().and_then(|(index, _)| items.get(*index));
         self.rejected = self.rejected.max(rejected.map(|item| (snapshot(item), item.timestamp_ms)));
     }
