@@ -2,6 +2,7 @@
 
 use super::repair::write;
 use super::{Cluster, Duration, ErrorCode, PartitionIndex, TopicName, host};
+use futures_util::future::join;
 use keld_client::{Consumer, OffsetReset, SharedLog};
 use keld_types::{Offset, TopicPartition};
 
@@ -46,18 +47,27 @@ fn a_lagging_high_watermark_is_not_taken_for_the_end_of_the_log() {
     cluster.create(1, &[&[1, 2, 3]]);
     cluster.run_for(1_000);
 
-    // Broker 2 cannot advance its high watermark until broker 3 has left the ISR.
+    // Broker 2 cannot advance its high watermark until broker 3 fetches from it.
     cluster.simulation.net().partition(&host(1), &host(3));
     cluster.simulation.net().partition(&host(2), &host(3));
     assert_eq!(cluster.produce(1, "value", 1), (ErrorCode::NONE, 0));
-    cluster.run_for(100);
+    let replica = cluster.replica(2).unwrap();
+    let end = Offset::new(1);
+    cluster.wait("broker 2 has the record", |_| {
+        replica.with_log(|log| log.log_end_offset()) == Some(end)
+    });
     cluster.kill(1);
     cluster.wait("broker 2 leads", |cluster| cluster.known(2, 0).leader.get() == 2);
-    let replica = cluster.replica(2).unwrap();
     assert_eq!(replica.with_log(|log| log.high_watermark()), Some(Offset::ZERO));
 
     let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
     let log = SharedLog::new(cluster.admin_under(None).client(), partition);
-    let read = async move { log.stored_batches(Offset::ZERO).await.unwrap() };
-    assert_eq!(cluster.simulation.run(&cluster.client, read).unwrap().next, Offset::new(1));
+    let net = cluster.simulation.net().clone();
+    let env = cluster.client.env().clone();
+    let heal = async move {
+        env.clock.sleep_until(env.clock.monotonic() + Duration::from_secs(1)).await;
+        net.heal();
+    };
+    let read = async move { join(log.stored_batches(Offset::ZERO), heal).await.0.unwrap() };
+    assert_eq!(cluster.simulation.run(&cluster.client, read).unwrap().next, end);
 }
