@@ -1,5 +1,6 @@
 //! The cluster handle that all client types share: its metadata cache, requests and retries.
 
+mod confirmed_ends;
 mod connection_pool;
 mod coordinators;
 mod diagnosis;
@@ -15,6 +16,7 @@ use crate::error::ClientError;
 use crate::external_registry::ExternalRegistry;
 use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 use crate::outage_policy::OutagePolicy;
+use confirmed_ends::ConfirmedEnd;
 use connection_pool::{Outage, Slot};
 pub(crate) use coordinators::CoordinatorKey;
 use freshness::Freshness;
@@ -22,7 +24,7 @@ pub(crate) use freshness::{CachePart, Topics};
 use futures_util::future::BoxFuture;
 use keld_env::{Address, Env, Monotonic, Spawn};
 use keld_transport::{protected, protected_later, timer};
-use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
+use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
 use keld_wire::messages::{ApiVersionsResponse, MetadataRequest};
 use keld_wire::{ApiKey, Rpc, Str};
@@ -69,6 +71,8 @@ struct Inner {
 struct State {
     metadata: Arc<ClusterMetadata>,
     freshness: Freshness,
+    /// As in `metadata`, a refresh of all topics removes the deleted ones.
+    confirmed_ends: BTreeMap<TopicPartition, ConfirmedEnd>,
     coordinators: BTreeMap<CoordinatorKey, BrokerId>,
     transactions: TransactionLevel,
     /// A round-robin counter that picks the broker for requests that may go to any broker.
@@ -128,6 +132,7 @@ impl Client {
                 state: Mutex::new(State {
                     metadata: Arc::new(ClusterMetadata::default()),
                     freshness: Freshness::new(now),
+                    confirmed_ends: BTreeMap::new(),
                     coordinators: BTreeMap::new(),
                     transactions: TransactionLevel { epoch: -1, level: 0 },
                     turn: 0,
@@ -467,6 +472,10 @@ impl Client {
             let mut state = self.state();
             Arc::make_mut(&mut state.metadata).merge(&response, is_all);
             state.freshness.note_refresh(topics, now);
+            if is_all {
+                let State { metadata, confirmed_ends, .. } = &mut *state;
+                confirmed_ends.retain(|it, _| metadata.topics.contains_key(&it.topic));
+            }
             Ok(())
         })
     }

@@ -8,7 +8,7 @@ use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use keld_record::RecordBatch;
+use keld_record::{RecordBatch, stored_batches};
 use keld_transport::timer;
 use keld_types::{
     BrokerId, ErrorCode, IsolationLevel, LeaderEpoch, Offset, ProducerId, TopicPartition,
@@ -30,7 +30,8 @@ const READ_BYTES_MAX: i32 = 8 << 20;
 const OTHER_EPOCH: [ErrorCode; 2] =
     [ErrorCode::FENCED_LEADER_EPOCH, ErrorCode::UNKNOWN_LEADER_EPOCH];
 
-/// Enough for a leader change to reach all brokers: about 1.5 s with the default backoff.
+/// Enough for a leader change to reach all brokers: about 1.5 s with the default backoff. A Keld
+/// leader whose high watermark lags also holds each attempt for up to 5 s.
 const EPOCH_RETRIES_MAX: u32 = 5;
 
 /// The ListOffsets timestamp that selects the high watermark.
@@ -77,6 +78,17 @@ pub struct StoredBatches {
     pub next: Offset,
 }
 
+/// The parameters of one Fetch from the partition.
+#[derive(Clone, Copy)]
+struct FetchSpec<'a> {
+    from: Offset,
+    wait: Duration,
+    isolation: IsolationLevel,
+    sought: Option<(&'a FetchFilter, Offset)>,
+    /// Whether the caller could take a response for the end of the log.
+    suggests_end: fn(&Fetched) -> bool,
+}
+
 /// The record batches and offsets that one Fetch response returned for the partition.
 struct Fetched {
     bytes: Bytes,
@@ -89,6 +101,12 @@ struct Fetched {
 impl Fetched {
     fn is_empty(&self) -> bool {
         self.bytes.is_empty() && self.sifted.is_none()
+    }
+
+    /// Whether the response has no batch, or its last one ends at the high watermark.
+    fn is_exhausted(&self) -> bool {
+        let last = stored_batches(self.bytes.clone()).map_while(Result::ok).last();
+        last.is_none_or(|batch| batch.header().next_offset() >= self.high_watermark)
     }
 
     fn end(&self, isolation: IsolationLevel) -> Offset {
@@ -117,23 +135,25 @@ impl SharedLog {
     }
 
     /// Reads records from `from` up to the high watermark, waiting up to `wait` for the first one.
+    ///
+    /// A read that reaches a new leader's lagging high watermark waits for it to catch up, even
+    /// beyond `wait`. If it does not, the read fails with the retriable `OFFSET_NOT_AVAILABLE`.
     pub async fn read(&self, from: Offset, wait: Duration) -> Result<LogRead, ClientError> {
         let isolation = IsolationLevel::ReadUncommitted;
-        let Fetched { mut bytes, high_watermark, .. } =
-            match self.fetch(from, wait, isolation, None).await {
-                // The leader has probably been replaced during the wait.
-                Err(error) if self.reader.has_abandoned(&error) => {
-                    self.fetch(from, wait, isolation, None).await?
-                }
-                fetched => fetched?,
-            };
+        let spec =
+            FetchSpec { from, wait, isolation, sought: None, suggests_end: Fetched::is_exhausted };
+        let Fetched { mut bytes, high_watermark, .. } = match self.fetch(spec).await {
+            // The leader has probably been replaced during the wait.
+            Err(error) if self.reader.has_abandoned(&error) => self.fetch(spec).await?,
+            fetched => fetched?,
+        };
         if bytes.is_empty() {
             if high_watermark <= from {
                 return Ok(LogRead { records: Vec::new(), next: from, high_watermark });
             }
             // Either the records arrived while the response was built, or compaction removed them.
             // A second fetch sees everything below the first one's high watermark.
-            let second = self.fetch(from, Duration::ZERO, isolation, None).await?;
+            let second = self.fetch(FetchSpec { wait: Duration::ZERO, ..spec }).await?;
             // A new leader's high watermark can be lower, and then shows no gap.
             if second.is_empty() && second.high_watermark < high_watermark {
                 return Ok(LogRead { records: Vec::new(), next: from, high_watermark });
@@ -197,23 +217,15 @@ impl SharedLog {
         isolation: IsolationLevel,
         sought: Option<(&FetchFilter, Offset)>,
     ) -> Result<(StoredBatches, Option<SkippedRecords>), ClientError> {
-        let mut fetched = self.fetch(from, Duration::ZERO, isolation, sought).await?;
-        // Callers take a read without progress for the end. A new leader's high watermark can lag,
-        // which only ListOffsets reports (KIP-207).
-        if fetched.is_empty() && fetched.end(isolation) <= from {
-            let listed = self.end().await.map_err(|error| {
-                let abandoned = |code| self.reader.wait_for_records(&self.partition, code);
-                error.code().and_then(abandoned).unwrap_or(error)
-            })?;
-            if listed > fetched.high_watermark {
-                fetched = self.fetch(from, Duration::ZERO, isolation, sought).await?;
-            }
-        }
+        // Callers see no high watermark, and take only a read without progress for the end.
+        let wait = Duration::ZERO;
+        let spec = FetchSpec { from, wait, isolation, sought, suggests_end: Fetched::is_empty };
+        let mut fetched = self.fetch(spec).await?;
 
         let end = fetched.end(isolation);
         if fetched.is_empty() && end > from {
             // As in `read`: a second fetch sees everything that existed at the first.
-            fetched = self.fetch(from, Duration::ZERO, isolation, None).await?;
+            fetched = self.fetch(FetchSpec { sought: None, ..spec }).await?;
             if fetched.bytes.is_empty() {
                 if fetched.end(isolation) < end || self.is_remote(from).await? {
                     return Err(self.refusal(ErrorCode::REPLICA_NOT_AVAILABLE));
@@ -231,20 +243,27 @@ impl SharedLog {
         Ok((StoredBatches { batches, next }, fetched.sifted))
     }
 
-    /// Fetches from the current leader. A former one refuses the request's leader epoch.
-    async fn fetch(
-        &self,
-        from: Offset,
-        wait: Duration,
-        isolation: IsolationLevel,
-        sought: Option<(&FetchFilter, Offset)>,
-    ) -> Result<Fetched, ClientError> {
+    /// Fetches from the current leader, and confirms an apparent end of the log. A former leader
+    /// refuses the request's leader epoch.
+    async fn fetch(&self, mut spec: FetchSpec<'_>) -> Result<Fetched, ClientError> {
         let mut retries = 0;
         loop {
-            match self.fetch_once(from, wait, isolation, sought).await {
-                Err(ClientError::Api { error, .. })
-                    if OTHER_EPOCH.contains(&error.code) && retries < EPOCH_RETRIES_MAX => {}
-                result => return result,
+            let leader = self.leader(&self.reader).await?;
+            let mut is_confirming = false;
+            let result = match self.fetch_once(leader, spec).await {
+                Ok(fetched) if (spec.suggests_end)(&fetched) => {
+                    is_confirming = true;
+                    spec.wait = Duration::ZERO;
+                    self.confirm_end(leader, spec, fetched).await
+                }
+                result => result,
+            };
+
+            let code = result.as_ref().err().and_then(ClientError::code);
+            let is_lagging = is_confirming && code == Some(ErrorCode::OFFSET_NOT_AVAILABLE);
+            let is_transient = is_lagging || code.is_some_and(|code| OTHER_EPOCH.contains(&code));
+            if !is_transient || retries == EPOCH_RETRIES_MAX {
+                return result;
             }
 
             // The first retry only needs new metadata.
@@ -256,15 +275,40 @@ impl SharedLog {
         }
     }
 
-    fn fetch_once<'a>(
+    /// Returns `fetched`, or a newer response if its high watermark lagged. The client's readers
+    /// share one ListOffsets result per leader epoch.
+    fn confirm_end<'a>(
         &'a self,
-        from: Offset,
-        wait: Duration,
-        isolation: IsolationLevel,
-        sought: Option<(&'a FetchFilter, Offset)>,
+        (leader, epoch): (BrokerId, LeaderEpoch),
+        spec: FetchSpec<'a>,
+        fetched: Fetched,
     ) -> BoxFuture<'a, Result<Fetched, ClientError>> {
         Box::pin(async move {
-            let (leader, epoch) = self.leader(&self.reader).await?;
+            if self.reader.is_confirmed_end(&self.partition, epoch, fetched.high_watermark) {
+                return Ok(fetched);
+            }
+
+            let listed = self.list_offset(&self.reader, (leader, epoch), LATEST).await;
+            let end = listed.map_err(|error| {
+                let abandoned = |code| self.reader.wait_for_records(&self.partition, code);
+                error.code().and_then(abandoned).unwrap_or(error)
+            })?;
+            self.reader.note_confirmed_end(&self.partition, epoch, end);
+
+            if end <= fetched.high_watermark {
+                return Ok(fetched);
+            }
+            self.fetch_once((leader, epoch), spec).await
+        })
+    }
+
+    fn fetch_once<'a>(
+        &'a self,
+        (leader, epoch): (BrokerId, LeaderEpoch),
+        spec: FetchSpec<'a>,
+    ) -> BoxFuture<'a, Result<Fetched, ClientError>> {
+        let FetchSpec { from, wait, isolation, sought, .. } = spec;
+        Box::pin(async move {
             let mut request = FetchRequest {
                 replica_id: -1,
                 max_wait_ms: in_ms(wait),
@@ -364,12 +408,24 @@ impl SharedLog {
     fn offset(&self, place: i64) -> BoxFuture<'_, Result<Offset, ClientError>> {
         Box::pin(async move {
             let (leader, _) = self.leader(&self.writer).await?;
+            self.list_offset(&self.writer, (leader, LeaderEpoch::NONE), place).await
+        })
+    }
+
+    fn list_offset<'a>(
+        &'a self,
+        client: &'a Client,
+        (leader, epoch): (BrokerId, LeaderEpoch),
+        place: i64,
+    ) -> BoxFuture<'a, Result<Offset, ClientError>> {
+        Box::pin(async move {
             let request = ListOffsetsRequest {
                 replica_id: -1,
                 topics: vec![ListOffsetsTopic {
                     name: Str::from(self.partition.topic.as_str()),
                     partitions: vec![ListOffsetsPartition {
                         partition_index: self.partition.partition.get(),
+                        current_leader_epoch: epoch.get(),
                         timestamp: place,
                         ..ListOffsetsPartition::default()
                     }],
@@ -377,13 +433,13 @@ impl SharedLog {
                 }],
                 ..ListOffsetsRequest::default()
             };
-            let timeout = self.writer.config().request_timeout;
+            let timeout = client.config().request_timeout;
             let version_max = <ListOffsetsRequest as keld_wire::Message>::LATEST_STABLE_VERSION;
-            let answer = self.writer.call_broker(leader, request, version_max, timeout).await;
-            let response = self.noted(&self.writer, answer)?;
+            let answer = client.call_broker(leader, request, version_max, timeout).await;
+            let response = self.noted(client, answer)?;
             let data = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
             let data = data.ok_or_else(|| self.silent(leader))?;
-            self.checked(&self.writer, data.error_code)?;
+            self.checked(client, data.error_code)?;
             Ok(Offset::new(data.offset))
         })
     }

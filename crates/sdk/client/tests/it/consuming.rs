@@ -11,13 +11,13 @@ use keld_record::{BatchBuilder, Compression};
 use keld_types::{ErrorCode, GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::time::Duration;
 
-fn tp(partition: i32) -> TopicPartition {
+pub(crate) fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new(TopicName::new("t"), PartitionIndex::new(partition))
 }
 
 /// Sets up a simulation with a fake broker that has `count` records in each of two partitions, in
 /// batches of three.
-fn world(seed: u64, count: i64) -> (Simulation, FakeBroker, Process, Process) {
+pub(crate) fn world(seed: u64, count: i64) -> (Simulation, FakeBroker, Process, Process) {
     let mut simulation = Simulation::new(seed);
     let (broker, process) = FakeBroker::start(&mut simulation, 2);
     for partition in 0..2 {

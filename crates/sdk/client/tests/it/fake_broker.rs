@@ -67,6 +67,10 @@ pub(crate) struct State {
     pub(crate) partitions: i32,
     /// Whether the fake broker reports every partition as having no leader.
     pub(crate) is_leaderless: bool,
+    /// The leader epoch of every partition in Metadata responses.
+    pub(crate) metadata_epoch: Option<i32>,
+    /// If set, a fetch with an older leader epoch is fenced.
+    pub(crate) leader_epoch: Option<i32>,
     pub(crate) faults: VecDeque<Fault>,
     /// The size in bytes above which the fake broker refuses a produced batch. `None` means no
     /// limit.
@@ -358,6 +362,7 @@ impl FakeBroker {
 
     fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
         let leader_id = if self.state().is_leaderless { -1 } else { 1 };
+        let leader_epoch = self.state().metadata_epoch.unwrap_or(-1);
         let count = self.state().partitions;
         let topics = request.topics.clone().unwrap_or_default();
         MetadataResponse {
@@ -385,6 +390,7 @@ impl FakeBroker {
                             .map(|partition_index| MetadataResponsePartition {
                                 partition_index,
                                 leader_id,
+                                leader_epoch,
                                 replica_nodes: vec![1],
                                 isr_nodes: vec![1],
                                 ..MetadataResponsePartition::default()
@@ -451,6 +457,18 @@ impl FakeBroker {
         for topic in &request.topics {
             let mut partitions = Vec::new();
             for asked in &topic.partitions {
+                if state
+                    .leader_epoch
+                    .is_some_and(|it| (0..it).contains(&asked.current_leader_epoch))
+                {
+                    is_empty = false;
+                    partitions.push(PartitionData {
+                        partition_index: asked.partition,
+                        error_code: ErrorCode::FENCED_LEADER_EPOCH,
+                        ..PartitionData::default()
+                    });
+                    continue;
+                }
                 let log = state.logs.entry((topic.topic.to_string(), asked.partition)).or_default();
                 let end = log.end();
                 let is_out = asked.fetch_offset < log.start || asked.fetch_offset > end;

@@ -6,6 +6,7 @@ mod consuming;
 mod examples;
 mod fake_broker;
 mod group_protocol;
+mod leader_epochs;
 mod producing;
 mod revocation;
 mod rewinds;

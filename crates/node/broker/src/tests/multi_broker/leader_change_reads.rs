@@ -2,7 +2,7 @@
 
 use super::repair::write;
 use super::{Cluster, Duration, ErrorCode, PartitionIndex, TopicName, host};
-use futures_util::future::join;
+use futures_util::future::join4;
 use keld_client::{Consumer, OffsetReset, SharedLog};
 use keld_types::{Offset, TopicPartition};
 
@@ -45,29 +45,43 @@ fn a_reader_keeps_its_position_when_its_leader_returns_as_an_empty_follower() {
 fn a_lagging_high_watermark_is_not_taken_for_the_end_of_the_log() {
     let mut cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
-    cluster.run_for(1_000);
+    write(&cluster, "first", Some("value"));
+    let replica = cluster.replica(2).unwrap();
+    let lagging = Offset::new(1);
+    cluster.wait("broker 2 knows the high watermark", |_| {
+        replica.with_log(|log| log.high_watermark()) == Some(lagging)
+    });
 
     // Broker 2 cannot advance its high watermark until broker 3 fetches from it.
     cluster.simulation.net().partition(&host(1), &host(3));
     cluster.simulation.net().partition(&host(2), &host(3));
-    assert_eq!(cluster.produce(1, "value", 1), (ErrorCode::NONE, 0));
-    let replica = cluster.replica(2).unwrap();
-    let end = Offset::new(1);
+    assert_eq!(cluster.produce(1, "value", 1), (ErrorCode::NONE, 1));
+    let end = Offset::new(2);
     cluster.wait("broker 2 has the record", |_| {
         replica.with_log(|log| log.log_end_offset()) == Some(end)
     });
     cluster.kill(1);
     cluster.wait("broker 2 leads", |cluster| cluster.known(2, 0).leader.get() == 2);
-    assert_eq!(replica.with_log(|log| log.high_watermark()), Some(Offset::ZERO));
+    assert_eq!(replica.with_log(|log| log.high_watermark()), Some(lagging));
 
     let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
-    let log = SharedLog::new(cluster.admin_under(None).client(), partition);
+    let client = cluster.admin_under(None).client().clone();
+    let logs = [(); 3].map(|()| SharedLog::new(&client, partition.clone()));
     let net = cluster.simulation.net().clone();
     let env = cluster.client.env().clone();
     let heal = async move {
         env.clock.sleep_until(env.clock.monotonic() + Duration::from_secs(1)).await;
         net.heal();
     };
-    let read = async move { join(log.stored_batches(Offset::ZERO), heal).await.0.unwrap() };
-    assert_eq!(cluster.simulation.run(&cluster.client, read).unwrap().next, end);
+    let read = async move {
+        let (batches, from_end, from_start, ()) = join4(
+            logs[0].stored_batches(lagging),
+            logs[1].read(lagging, Duration::ZERO),
+            logs[2].read(Offset::ZERO, Duration::ZERO),
+            heal,
+        )
+        .await;
+        [batches.unwrap().next, from_end.unwrap().next, from_start.unwrap().high_watermark]
+    };
+    assert_eq!(cluster.simulation.run(&cluster.client, read).unwrap(), [end; 3]);
 }

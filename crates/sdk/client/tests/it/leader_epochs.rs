@@ -1,0 +1,38 @@
+//! Tests of the requests that readers send when a partition's leader epoch changes.
+
+use crate::connecting::config;
+use crate::consuming::{tp, world};
+use crate::fake_broker::FakeBroker;
+use keld_client::{Client, ClientError, SharedLog};
+use keld_types::Offset;
+use keld_wire::ApiKey;
+use std::time::Duration;
+
+/// The number of requests of `api` since the last call.
+fn take_count(broker: &FakeBroker, api: ApiKey) -> usize {
+    broker.state().requests.drain(..).filter(|it| *it == api).count()
+}
+
+#[test]
+fn idle_readers_confirm_the_end_once_per_leader_epoch() {
+    let (simulation, broker, _server, process) = world(1, 3);
+    let env = process.env().clone();
+    let test = async move {
+        let client = Client::connect(env, config()).await?;
+        let end = Offset::new(3);
+        for (epoch, expected) in [(Some(1), 1), (Some(1), 0), (Some(2), 1), (None, 4)] {
+            broker.state().metadata_epoch = epoch;
+            broker.state().leader_epoch = epoch;
+            client.refresh_topics([tp(0).topic], false).await?;
+
+            for _ in 0..2 {
+                let log = SharedLog::new(&client, tp(0));
+                assert_eq!(log.read(end, Duration::ZERO).await?.next, end);
+                assert_eq!(log.stored_batches(end).await?.next, end);
+            }
+            assert_eq!(take_count(&broker, ApiKey::ListOffsets), expected, "{epoch:?}");
+        }
+        Ok::<_, ClientError>(())
+    };
+    simulation.run(&process, test).expect("ends").expect("works");
+}
