@@ -24,7 +24,7 @@ pub(crate) use freshness::{CachePart, Topics};
 use futures_util::future::BoxFuture;
 use keld_env::{Address, Env, Monotonic, Spawn};
 use keld_transport::{protected, protected_later, timer};
-use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
 use keld_wire::messages::{ApiVersionsResponse, MetadataRequest};
 use keld_wire::{ApiKey, Rpc, Str};
@@ -34,6 +34,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use waits::{Awaited, Wait};
+
+/// The first Metadata version with reliable leader epochs. Older brokers can report a stale one
+/// during a reassignment (KAFKA-9212), and the leader would fence every fetch with it.
+const RELIABLE_EPOCHS_VERSION: i16 = 9;
 
 /// A handle to a cluster: a connection pool and a metadata cache. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -467,7 +471,13 @@ impl Client {
                 ..MetadataRequest::default()
             };
             let (address, connection) = self.any().await?;
-            let response = self.call_on(&address, &connection, request, i16::MAX).await?;
+            let mut response = self.call_on(&address, &connection, request, i16::MAX).await?;
+            if connection.versions(ApiKey::Metadata).max < RELIABLE_EPOCHS_VERSION {
+                for partition in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
+                    partition.leader_epoch = LeaderEpoch::NONE.get();
+                }
+            }
+
             let now = self.env().clock.monotonic();
             let mut state = self.state();
             Arc::make_mut(&mut state.metadata).merge(&response, is_all);

@@ -7,6 +7,7 @@
 //! seek, resume or assignment) is fetched on a second connection once its buffer is empty.
 
 use super::fetch_buffer::{AbortedRange, Buffer};
+use super::partition_reader::OTHER_EPOCH;
 use super::{Consumer, ConsumerRecord, Rewind, RewindCause};
 use crate::client::Client;
 use crate::config::in_ms;
@@ -162,6 +163,11 @@ fn in_flight(
     lock.get_mut().unwrap_or_else(PoisonError::into_inner)
 }
 
+fn leader_epoch(metadata: &ClusterMetadata, partition: &TopicPartition) -> LeaderEpoch {
+    let known = metadata.partition(&partition.topic, partition.partition);
+    known.map_or(LeaderEpoch::NONE, |it| it.leader_epoch)
+}
+
 impl Consumer {
     /// Sends Fetch requests for the assigned partitions that are not already being fetched.
     pub(super) fn start_fetches(&mut self) {
@@ -181,6 +187,13 @@ impl Consumer {
                 is_leaderless = true;
                 continue;
             };
+            if let Some((epoch, until)) = assigned.epoch_backoff
+                && epoch == leader_epoch(&metadata, partition)
+                && self.client.env().clock.monotonic() < until
+            {
+                self.retry_at = Some(self.retry_at.map_or(until, |known| known.min(until)));
+                continue;
+            }
             // Only a broker that has responded with a topic ID is known to accept an epoch.
             let has_id = assigned.topic.id.is_some();
             let fetched_end = assigned.fetched_end.filter(|(end, _)| has_id && *end == offset);
@@ -217,11 +230,10 @@ impl Consumer {
     fn fetch_request(&self, partitions: &[Wanted], metadata: &ClusterMetadata) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (_, partition, from) in partitions {
-            let known = metadata.partition(&partition.topic, partition.partition);
             let entry = FetchPartition {
                 partition: partition.partition.get(),
                 // Without it a former leader answers as a follower, whose log may be shorter.
-                current_leader_epoch: known.map_or(LeaderEpoch::NONE, |it| it.leader_epoch).get(),
+                current_leader_epoch: leader_epoch(metadata, partition).get(),
                 fetch_offset: from.offset.get(),
                 last_fetched_epoch: from.epoch.get(),
                 partition_max_bytes: self.config.partition_fetch_bytes_max,
@@ -313,6 +325,11 @@ impl Consumer {
                 data.error_code,
                 ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::INCONSISTENT_TOPIC_ID
             );
+
+        assigned.epoch_backoff = OTHER_EPOCH.contains(&data.error_code).then(|| {
+            let until = self.client.env().clock.monotonic() + self.client.config().retry_backoff;
+            (leader_epoch(&self.client.metadata(), &partition), until)
+        });
 
         match data.error_code {
             ErrorCode::NONE => assigned.topic.id = id.or(assigned.topic.id),

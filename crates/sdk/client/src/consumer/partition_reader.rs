@@ -27,7 +27,7 @@ const FETCH_BY_NAME_VERSION: i16 = 12;
 const READ_BYTES_MAX: i32 = 8 << 20;
 
 /// The errors of a broker whose leader epoch differs from the request's.
-const OTHER_EPOCH: [ErrorCode; 2] =
+pub(super) const OTHER_EPOCH: [ErrorCode; 2] =
     [ErrorCode::FENCED_LEADER_EPOCH, ErrorCode::UNKNOWN_LEADER_EPOCH];
 
 /// Enough for a leader change to reach all brokers: about 1.5 s with the default backoff. A Keld

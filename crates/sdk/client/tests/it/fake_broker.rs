@@ -85,6 +85,7 @@ pub(crate) struct State {
     pub(crate) fetch_hold: Duration,
     /// The newest ApiVersions version that the fake broker supports.
     pub(crate) api_versions_max: i16,
+    pub(crate) metadata_version_max: Option<i16>,
     pub(crate) requests: Vec<ApiKey>,
     pub(crate) transactions: Transactions,
     next_producer: i64,
@@ -312,6 +313,7 @@ impl FakeBroker {
 
     fn api_versions(&self) -> ApiVersionsResponse {
         let newest = self.state().api_versions_max;
+        let metadata_max = self.state().metadata_version_max;
         let apis = [
             ApiKey::Produce,
             ApiKey::Fetch,
@@ -340,6 +342,8 @@ impl FakeBroker {
                     min_version: api.versions().min,
                     max_version: if api == ApiKey::ApiVersions {
                         newest
+                    } else if api == ApiKey::Metadata {
+                        metadata_max.unwrap_or(api.versions().max)
                     } else if api == ApiKey::Fetch {
                         // The last version with topic names.
                         12

@@ -3,7 +3,7 @@
 use crate::connecting::config;
 use crate::consuming::{tp, world};
 use crate::fake_broker::FakeBroker;
-use keld_client::{Client, ClientError, SharedLog};
+use keld_client::{Client, ClientError, Consumer, ConsumerConfig, SharedLog};
 use keld_types::Offset;
 use keld_wire::ApiKey;
 use std::time::Duration;
@@ -35,4 +35,32 @@ fn idle_readers_confirm_the_end_once_per_leader_epoch() {
         Ok::<_, ClientError>(())
     };
     simulation.run(&process, test).expect("ends").expect("works");
+}
+
+#[test]
+fn a_stale_leader_epoch_is_retried_with_backoff_or_ignored_below_metadata_version_9() {
+    for version in [8, 9] {
+        let (simulation, broker, _server, process) = world(1, 3);
+        broker.state().metadata_version_max = Some(version);
+        broker.state().metadata_epoch = Some(1);
+        broker.state().leader_epoch = Some(2);
+        let env = process.env().clone();
+        let test = async move {
+            let client = Client::connect(env, config()).await?;
+            let timeout = 10 * client.config().retry_backoff;
+            let mut consumer = Consumer::new(&client, ConsumerConfig::default())?;
+            consumer.assign([tp(0)])?;
+            consumer.seek(&tp(0), Offset::ZERO)?;
+
+            if version == 9 {
+                assert!(consumer.poll(timeout).await?.is_empty());
+                let fetches = take_count(&broker, ApiKey::Fetch);
+                assert!((8..=11).contains(&fetches), "{fetches} fetches");
+                broker.state().metadata_epoch = Some(2);
+            }
+            assert_eq!(consumer.poll(timeout).await?.len(), 3, "version {version}");
+            Ok::<_, ClientError>(())
+        };
+        simulation.run(&process, test).expect("ends").expect("works");
+    }
 }
