@@ -320,11 +320,13 @@ impl Reader<'_> {
         self.text.as_bytes().get(self.at).copied()
     }
 
+    #[cold]
     fn error(&self, reason: &str) -> JsonError {
         let (line, column) = line_and_column(self.text, self.at);
         JsonError { line, column, reason: reason.to_owned() }
     }
 
+    #[inline]
     fn skip_space(&mut self) {
         loop {
             match self.peek() {
@@ -337,6 +339,7 @@ impl Reader<'_> {
 
     /// Skips the comment at the parser's position. Returns `false` if no complete comment starts
     /// there.
+    #[cold]
     fn skip_comment(&mut self) -> bool {
         let rest = self.text.get(self.at..).unwrap_or_default();
         let length = match rest.strip_prefix("/*") {
@@ -424,16 +427,16 @@ impl Reader<'_> {
         loop {
             let rest = self.text.get(self.at..).unwrap_or_default();
             let (plain, _) = rest.split_at(string_end(rest.as_bytes()).unwrap_or(rest.len()));
-            text.push_str(plain);
             self.at += plain.len();
 
             match self.peek() {
                 Some(b'"') => {
                     self.at += 1;
-                    return Ok(text);
+                    return Ok(if text.is_empty() { plain.to_owned() } else { text + plain });
                 }
                 Some(b'\\') => {
                     self.at += 1;
+                    text.push_str(plain);
                     text.push(self.escape()?);
                 }
                 Some(_) => {

@@ -175,12 +175,6 @@ enum Value {
     List(Vec<Value>),
 }
 
-/// Protobuf's scalar type names.
-const SCALARS: [&str; 15] = [
-    "double", "float", "int64", "uint64", "int32", "fixed64", "fixed32", "bool", "string", "bytes",
-    "uint32", "sfixed32", "sfixed64", "sint32", "sint64",
-];
-
 impl ProtobufSchema {
     /// Parses a `.proto` file or a base64 file descriptor. `references` maps import paths to files.
     pub fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, SchemaError> {
@@ -376,8 +370,24 @@ fn camel_case(name: &str) -> String {
     json
 }
 
+/// Runs for each field of each record. A `match` is faster than searching an array of the names.
+#[inline]
+fn is_scalar(type_name: &str) -> bool {
+    matches!(type_name, "string" | "bytes" | "bool" | "double" | "float")
+        || matches!(type_name, "int64" | "uint64" | "sint64" | "fixed64" | "sfixed64")
+        || matches!(type_name, "int32" | "uint32" | "sint32" | "fixed32" | "sfixed32")
+}
+
 fn is_map_key(type_name: &str) -> bool {
-    SCALARS.contains(&type_name) && !matches!(type_name, "double" | "float" | "bytes")
+    is_scalar(type_name) && !matches!(type_name, "double" | "float" | "bytes")
+}
+
+impl Field {
+    /// The type of the field, of its items or of its map's values, as the file spells it.
+    fn type_name(&self) -> &str {
+        let (FieldType::Plain(name) | FieldType::Group(name) | FieldType::Map(_, name)) = &self.of;
+        name
+    }
 }
 
 impl Label {

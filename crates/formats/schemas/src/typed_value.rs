@@ -1,7 +1,6 @@
 //! A decoded key or value with its types. Names, text and bytes are borrowed from the record.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 use std::ops::RangeInclusive;
 
 use crate::LogicalType;
@@ -130,15 +129,16 @@ impl TypedValue<'_> {
 
         match self {
             Self::Integer(number) | Self::Temporal(_, number) => {
-                // Writing to a `String` cannot fail.
-                let _ = write!(out, "{number}");
+                out.push_str(itoa::Buffer::new().format(*number));
             }
             Self::Text(text) => write_string(text, out),
             Self::Union(_, value) | Self::Unsent(value) => value.write_json(convert, out),
             Self::Array(items) => {
                 out.push('[');
                 for (place, item) in items.iter().enumerate() {
-                    out.push_str(if place > 0 { "," } else { "" });
+                    if place > 0 {
+                        out.push(',');
+                    }
                     item.write_json(convert, out);
                 }
                 out.push(']');
@@ -146,7 +146,9 @@ impl TypedValue<'_> {
             Self::Record(fields) => {
                 out.push('{');
                 for (place, (name, value)) in fields.iter().enumerate() {
-                    out.push_str(if place > 0 { "," } else { "" });
+                    if place > 0 {
+                        out.push(',');
+                    }
                     write_string(name, out);
                     out.push(':');
                     value.write_json(convert, out);

@@ -11,14 +11,16 @@
 //! The plain form is a released output format, and works for files that `protoc` rejects.
 
 use std::borrow::Cow;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use keld_types::base64;
 use prost_reflect::{MessageDescriptor, prost_types};
 
 use super::name_resolution::{MapType, Names, ResolvedType, within};
 use super::wire::{Malformed, Raw, fields, varints};
-use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema, SCALARS, json_mapping};
+use super::{
+    Definition, Field, FieldType, Label, Message, ProtobufSchema, is_scalar, json_mapping,
+};
 use crate::json::{DEPTH_MAX, Json};
 use crate::typed_value::{TIMESTAMP_SECONDS, widen};
 use crate::{DecodeOptions, Entries, FieldFilter, SchemaError, TypedJson, TypedValue};
@@ -250,43 +252,76 @@ impl<'a> Decoder<'a> {
             return Err(Malformed.into());
         }
 
+        // Serializers write fields by number, so one pass usually finds them in their final order.
+        let is_ordered = message.oneofs.is_empty()
+            && sent.is_sorted_by_key(|it| it.0)
+            && message.fields.is_sorted_by_key(|it| it.number);
+        let mut range = 0..0;
+        let mut ranks = Vec::new();
+
         let no_rivals: &[Field] = &[];
         let outside = message.fields.iter().map(|field| (field, no_rivals));
         let oneofs = message.oneofs.iter().map(|oneof| oneof.fields.as_slice());
         let inside = oneofs.flat_map(|rivals| rivals.iter().map(move |field| (field, rivals)));
-        let mut entries = Vec::with_capacity(sent.len().min(message.fields.len()));
-        for (index, (field, rivals)) in outside.chain(inside).enumerate() {
+        let mut entries: Entries<'a> = Vec::with_capacity(sent.len().min(message.fields.len()));
+        for (field, rivals) in outside.chain(inside) {
             if !wanted(&field.name) {
                 continue;
             }
 
-            // A later field of the same `oneof` clears this one.
-            let is_rival = |number: u32| {
-                !has_number(field, number) && rivals.iter().any(|it| has_number(it, number))
+            range = if is_ordered {
+                sorted_range(&sent, range.start, field)
+            } else {
+                first_position(&sent, field, rivals).unwrap_or(sent.len())..sent.len()
             };
-            let cleared = rivals.first().and_then(|_| sent.iter().rposition(|it| is_rival(it.0)));
-            let start = cleared.map_or(0, |position| position + 1);
-            let position = sent.iter().skip(start).position(|it| has_number(field, it.0));
-            let values = values_of(&sent[start..], field.number);
-
-            // The plain form has the sent fields first, then defaults, then nulls.
-            let (rank, value) = match (position, self.absent) {
-                (Some(at), _) => ((0, start + at), self.field(field, scope, values, depth)?),
-                (None, AbsentFields::Omitted) => continue,
-                _ if rivals.is_empty() && self.has_default(field, scope) => {
-                    ((1, index), self.field(field, scope, values, depth)?)
+            let value = match (&sent[range.clone()], &field.of) {
+                ([], _) => match self.unsent(field, scope, rivals, depth)? {
+                    Some(value) => value,
+                    None => continue,
+                },
+                ([(_, raw)], FieldType::Plain(of))
+                    if field.label != Some(Label::Repeated) && is_scalar(of) =>
+                {
+                    self.scalar(of, *raw)?
                 }
-                (None, AbsentFields::Defaults) => continue,
-                (None, AbsentFields::DefaultsAndNulls) => ((2, index), TypedValue::Null),
+                (values, _) => self.field(field, scope, values_of(values, field.number), depth)?,
             };
-            let is_marked = self.is_plain && position.is_none();
-            let value = if is_marked { TypedValue::Unsent(value.into()) } else { value };
-            entries.push((if self.is_plain { rank } else { (field.number, 0) }, field, value));
+            entries.push((Cow::Borrowed(field.name.as_str()), value));
+            if !is_ordered {
+                ranks.push(if self.is_plain { (0, range.start) } else { (field.number, 0) });
+            }
         }
 
-        entries.sort_by_key(|(rank, ..)| *rank);
-        let entries = entries.into_iter();
-        Ok(entries.map(|(_, field, value)| (Cow::Borrowed(field.name.as_str()), value)).collect())
+        if !ranks.is_sorted() {
+            let mut ranked: Vec<_> = ranks.into_iter().zip(entries).collect();
+            ranked.sort_by_key(|(rank, _)| *rank);
+            entries = ranked.into_iter().map(|(_, entry)| entry).collect();
+        }
+        // The plain form has the sent fields first, then defaults, then nulls.
+        entries.sort_by_key(|(_, value)| match value {
+            TypedValue::Unsent(default) => 1 + u8::from(matches!(**default, TypedValue::Null)),
+            _ => 0,
+        });
+        Ok(entries)
+    }
+
+    /// The value of a field that is not on the wire, or `None` if it is left out.
+    fn unsent(
+        self,
+        field: &'a Field,
+        scope: &str,
+        rivals: &[Field],
+        depth: usize,
+    ) -> Result<Option<TypedValue<'a>>, SchemaError> {
+        let value = match self.absent {
+            AbsentFields::Omitted => return Ok(None),
+            _ if rivals.is_empty() && self.has_default(field, scope) => {
+                self.field(field, scope, std::iter::empty(), depth)?
+            }
+            AbsentFields::Defaults => return Ok(None),
+            AbsentFields::DefaultsAndNulls => TypedValue::Null,
+        };
+        Ok(Some(if self.is_plain { TypedValue::Unsent(value.into()) } else { value }))
     }
 
     /// Whether a field outside a `oneof` has a value even if it is not on the wire.
@@ -294,9 +329,7 @@ impl<'a> Decoder<'a> {
         match (&field.of, field.label) {
             (FieldType::Map(..), _) | (_, Some(Label::Repeated)) => true,
             // Only proto3 has such fields without a label.
-            (FieldType::Plain(of), None) => {
-                SCALARS.contains(&of.as_str()) || is_packed(self.names(), of, scope)
-            }
+            (FieldType::Plain(of), None) => is_scalar(of) || is_packed(self.names(), of, scope),
             _ => false,
         }
     }
@@ -315,7 +348,7 @@ impl<'a> Decoder<'a> {
         {
             return self.map(&map, values, depth);
         }
-        let (FieldType::Plain(of) | FieldType::Group(of) | FieldType::Map(_, of)) = &field.of;
+        let of = field.type_name();
         if field.label != Some(Label::Repeated) {
             return self.single(of, scope, values, depth);
         }
@@ -364,7 +397,7 @@ impl<'a> Decoder<'a> {
         values: impl Iterator<Item = Raw<'a>>,
         depth: usize,
     ) -> Decoded<'a> {
-        if SCALARS.contains(&of) {
+        if is_scalar(of) {
             return Ok(self.scalar(of, values.last().unwrap_or_else(|| zero(of)))?);
         }
 
@@ -384,6 +417,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    #[inline]
     fn scalar(self, of: &str, raw: Raw<'a>) -> Result<TypedValue<'a>, Malformed> {
         let long = || match raw {
             Raw::Number(value) => Ok(value),
@@ -399,11 +433,11 @@ impl<'a> Decoder<'a> {
             "sint32" => TypedValue::Integer(zigzag(raw.int()?.cast_unsigned().into())),
             "fixed32" => TypedValue::Integer(u32::from_le_bytes(four()?).into()),
             "sfixed32" => TypedValue::Integer(i32::from_le_bytes(four()?).into()),
-            "int64" => TypedValue::WideInteger(long()?.cast_signed().into()),
-            "uint64" => TypedValue::WideInteger(long()?.into()),
-            "sint64" => TypedValue::WideInteger(zigzag(long()?).into()),
-            "fixed64" => TypedValue::WideInteger(u64::from_le_bytes(eight()?).into()),
-            "sfixed64" => TypedValue::WideInteger(i64::from_le_bytes(eight()?).into()),
+            "int64" => self.wide(long()?.cast_signed().into()),
+            "uint64" => self.wide(long()?.into()),
+            "sint64" => self.wide(zigzag(long()?).into()),
+            "fixed64" => self.wide(u64::from_le_bytes(eight()?).into()),
+            "sfixed64" => self.wide(i64::from_le_bytes(eight()?).into()),
             "bool" => TypedValue::Boolean(long()? != 0),
             "float" => {
                 // The shortest form of the largest float would be out of range if it were encoded.
@@ -418,6 +452,14 @@ impl<'a> Decoder<'a> {
             }
             _ => TypedValue::Bytes(Cow::Borrowed(raw.bytes()?)),
         })
+    }
+
+    /// The plain form does not quote 64-bit integers, and an `Integer` prints without allocating.
+    fn wide(self, number: i128) -> TypedValue<'a> {
+        match i64::try_from(number) {
+            Ok(number) if self.is_plain => TypedValue::Integer(number),
+            _ => TypedValue::WideInteger(number),
+        }
     }
 
     /// The JSON mapping has its own spelling of infinity.
@@ -498,6 +540,23 @@ fn has_number(field: &Field, number: u32) -> bool {
     u32::try_from(field.number) == Ok(number)
 }
 
+/// The positions of `field` in `sent`, which is sorted by number. The search starts at `from`.
+fn sorted_range(sent: &[(u32, Raw<'_>)], from: usize, field: &Field) -> Range<usize> {
+    let number = i64::from(field.number);
+    let start = from + sent[from..].iter().take_while(|it| i64::from(it.0) < number).count();
+    let length = sent[start..].iter().take_while(|it| has_number(field, it.0)).count();
+    start..start + length
+}
+
+/// The first position of `field` in `sent` that no later field of its `oneof`, `rivals`, clears.
+fn first_position(sent: &[(u32, Raw<'_>)], field: &Field, rivals: &[Field]) -> Option<usize> {
+    let is_rival =
+        |number: u32| !has_number(field, number) && rivals.iter().any(|it| has_number(it, number));
+    let cleared = rivals.first().and_then(|_| sent.iter().rposition(|it| is_rival(it.0)));
+    let start = cleared.map_or(0, |position| position + 1);
+    Some(start + sent.iter().skip(start).position(|it| has_number(field, it.0))?)
+}
+
 fn values_of<'a>(sent: &[(u32, Raw<'a>)], number: i32) -> impl Iterator<Item = Raw<'a>> {
     sent.iter().filter(move |it| u32::try_from(number) == Ok(it.0)).map(|it| it.1)
 }
@@ -516,7 +575,7 @@ fn zero(of: &str) -> Raw<'static> {
 fn is_packed(names: &Names, of: &str, scope: &str) -> bool {
     match of {
         "string" | "bytes" => false,
-        scalar if SCALARS.contains(&scalar) => true,
+        scalar if is_scalar(scalar) => true,
         name => matches!(names.find(name, scope), Some((_, ResolvedType::Enum))),
     }
 }

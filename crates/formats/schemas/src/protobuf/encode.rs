@@ -33,6 +33,12 @@ const SCALAR_TYPES: [&str; 12] = [
 /// 2^53: from this magnitude on, a double cannot represent every integer.
 const EXACT_INTEGER_LIMIT: f64 = 9_007_199_254_740_992.0;
 
+/// The bytes that are reserved for each field, so that a typical message is allocated once.
+const FIELD_CAPACITY: usize = 16;
+
+/// Builds the path of the field being encoded, which only error messages need.
+type LazyPath<'a> = &'a dyn Fn() -> String;
+
 /// The Protobuf field into which a JSON value is being encoded.
 #[derive(Clone, Copy)]
 struct Target<'a> {
@@ -41,15 +47,14 @@ struct Target<'a> {
     scope: &'a str,
     number: u32,
     is_group: bool,
-    /// The path of the field being encoded, for error messages.
-    path: &'a str,
+    path: LazyPath<'a>,
 }
 
 impl ProtobufSchema {
     /// Encodes a JSON value as Protobuf bytes, using the first message type in the `.proto` file.
     pub fn write(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
         let (message, name) = self.message(&[0])?;
-        self.encode_message(message, &name, value, &name)
+        self.encode_message(message, &name, value, &|| name.clone())
     }
 
     fn encode_message(
@@ -57,7 +62,7 @@ impl ProtobufSchema {
         message: &Message,
         name: &str,
         value: &Json,
-        path: &str,
+        path: LazyPath<'_>,
     ) -> Result<Vec<u8>, SchemaError> {
         let is_standard = match (name.strip_prefix("google.protobuf."), value.as_object()) {
             (Some("Struct" | "Value" | "ListValue"), _) => !is_plain_form(name, value, 0),
@@ -68,20 +73,24 @@ impl ProtobufSchema {
             }
         };
         if is_standard {
-            return json_mapping::encode(self.message_descriptor(name)?, value, path);
+            return json_mapping::encode(self.message_descriptor(name)?, value, &path());
         }
         let fields = value.as_object().ok_or_else(|| mismatch(path, "an object", value))?;
-        let mut out = Writer::default();
-        for (key, value) in fields {
-            let field = message.all_fields().find(|field| field.name == *key);
+        let mut out = Writer(Vec::with_capacity(fields.len() * FIELD_CAPACITY));
+        for (index, (key, value)) in fields.iter().enumerate() {
+            // The input usually has the order of the schema.
+            let field = message.fields.get(index).filter(|field| field.name == *key);
+            let field = field.or_else(|| message.all_fields().find(|field| field.name == *key));
             let field =
                 field.or_else(|| message.all_fields().find(|field| has_json_name(field, key)));
-            if *value == Json::Null && !field.is_some_and(|field| self.holds_null(field, name)) {
+            if matches!(value, Json::Null)
+                && !field.is_some_and(|field| self.holds_null(field, name))
+            {
                 continue;
             }
-            let path = within(name, key);
+            let path = || within(name, key);
             let field =
-                field.ok_or_else(|| SchemaError::new(&path, "the message has no such field"))?;
+                field.ok_or_else(|| SchemaError::new(&path(), "the message has no such field"))?;
             self.encode_field(field, name, value, &path, &mut out)?;
         }
         Ok(out.0)
@@ -102,12 +111,10 @@ impl ProtobufSchema {
         field: &Field,
         scope: &str,
         value: &Json,
-        path: &str,
+        path: LazyPath<'_>,
         out: &mut Writer,
     ) -> Result<(), SchemaError> {
-        let (FieldType::Plain(type_name)
-        | FieldType::Group(type_name)
-        | FieldType::Map(_, type_name)) = &field.of;
+        let type_name = field.type_name();
         let number = u32::try_from(field.number).unwrap_or_default();
         let is_group = matches!(field.of, FieldType::Group(_));
         let target = Target { type_name, scope, number, is_group, path };
@@ -143,7 +150,7 @@ impl ProtobufSchema {
     ) -> Result<(), SchemaError> {
         let Target { type_name, scope, number, is_group, path } = target;
         let invalid = || mismatch(path, type_name, value);
-        if super::SCALARS.contains(&type_name) {
+        if super::is_scalar(type_name) {
             return encode_scalar(type_name, number, value, out).ok_or_else(invalid);
         }
         match self.names.find(type_name, scope).ok_or_else(invalid)? {
@@ -193,8 +200,8 @@ fn has_json_name(field: &Field, key: &str) -> bool {
     }
 }
 
-fn mismatch(path: &str, expected: &str, value: &Json) -> SchemaError {
-    SchemaError::new(path, format!("expected {expected}, found {}", value.abbreviated()))
+fn mismatch(path: LazyPath<'_>, expected: &str, value: &Json) -> SchemaError {
+    SchemaError::new(&path(), format!("expected {expected}, found {}", value.abbreviated()))
 }
 
 /// Reads an integer from a number or a string. `1.0` and `1e3` are integers too.

@@ -2,7 +2,7 @@
 
 use super::parse::NUMBER_MAX;
 use super::{
-    Constant, Definition, Enum, Extend, Field, FieldType, File, Message, Reserved, SCALARS, Value,
+    Constant, Definition, Enum, Extend, Field, FieldType, File, Message, Reserved, Value, is_scalar,
 };
 use crate::SchemaError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -212,7 +212,7 @@ impl Names {
             }
             FieldType::Group(_) => return Ok(()),
         };
-        if SCALARS.contains(&of.as_str()) || self.find(of, scope).is_some() {
+        if is_scalar(of) || self.find(of, scope).is_some() {
             return Ok(());
         }
         Err(SchemaError::new(path, format!("unknown type {of}; define or import it")))
@@ -263,7 +263,7 @@ impl Names {
 
     /// Returns a type name as `.package.Name`.
     pub(super) fn full(&self, name: &str, scope: &str) -> String {
-        if SCALARS.contains(&name) {
+        if is_scalar(name) {
             return name.to_owned();
         }
         self.find(name, scope).map_or_else(|| name.to_owned(), |(full, _)| format!(".{full}"))
@@ -295,7 +295,7 @@ impl Names {
 
 /// Qualifies `name` with `scope`.
 pub(super) fn within(scope: &str, name: &str) -> String {
-    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
+    if scope.is_empty() { name.to_owned() } else { [scope, ".", name].concat() }
 }
 
 fn check_definitions(types: &[Definition], scope: &str) -> Result<(), SchemaError> {

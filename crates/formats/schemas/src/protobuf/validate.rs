@@ -11,7 +11,7 @@
 
 use super::name_resolution::{Names, ResolvedType};
 use super::wire::{Malformed, take, varint};
-use super::{Field, FieldType, Label, Message, ProtobufSchema, SCALARS};
+use super::{Field, FieldType, Label, Message, ProtobufSchema, is_scalar};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;
 
@@ -166,7 +166,7 @@ fn value(
         "string" | "bytes" => LENGTH_DELIMITED,
         "double" | "fixed64" | "sfixed64" => FIXED64,
         "float" | "fixed32" | "sfixed32" => FIXED32,
-        scalar if SCALARS.contains(&scalar) => VARINT,
+        scalar if is_scalar(scalar) => VARINT,
         name => match names.find(name, scope) {
             Some((scope, ResolvedType::Message(message))) if wire_type == LENGTH_DELIMITED => {
                 let mut inner = sized(rest)?;

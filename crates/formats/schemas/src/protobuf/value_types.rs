@@ -1,7 +1,7 @@
 //! Builds the [`TypeTree`] of a message's plain JSON form.
 
 use super::name_resolution::ResolvedType;
-use super::{Field, FieldType, Label, Message, ProtobufSchema, SCALARS};
+use super::{Field, Label, Message, ProtobufSchema, is_scalar};
 use crate::{BinaryForm, Leaf, TypeTree, TypedValue};
 
 impl ProtobufSchema {
@@ -16,7 +16,7 @@ impl ProtobufSchema {
         match (scope, value) {
             ("google.protobuf.Timestamp", _) => TypeTree::Leaf(Leaf::Timestamp),
             ("google.protobuf.Duration", _) => TypeTree::Leaf(Leaf::Duration),
-            (_, TypedValue::Record(_)) => {
+            (_, TypedValue::Record(_)) if !message.all_fields().all(is_plain) => {
                 let fields =
                     message.all_fields().map(|it| (&*it.name, self.field_types(it, scope, value)));
                 TypeTree::object(fields, &TypeTree::Plain)
@@ -26,11 +26,11 @@ impl ProtobufSchema {
     }
 
     fn field_types(&self, field: &Field, scope: &str, parent: &TypedValue<'_>) -> TypeTree {
-        let (FieldType::Plain(of) | FieldType::Group(of) | FieldType::Map(_, of)) = &field.of;
-        if of != "bytes" && SCALARS.contains(&of.as_str()) {
+        if is_plain(field) {
             return TypeTree::Plain;
         }
 
+        let of = field.type_name();
         let resolved = self.names.find(of, scope);
         let single = |value: &TypedValue<'_>| match &resolved {
             _ if of == "bytes" => TypeTree::Leaf(Leaf::Bytes(BinaryForm::Base64)),
@@ -52,4 +52,8 @@ impl ProtobufSchema {
             value => single(value),
         }
     }
+}
+
+fn is_plain(field: &Field) -> bool {
+    field.type_name() != "bytes" && is_scalar(field.type_name())
 }

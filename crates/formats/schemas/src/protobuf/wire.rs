@@ -1,5 +1,8 @@
 //! The Protobuf wire format: field tags, varints and length-delimited values.
 
+/// The fields for which a decoded message has room from the start.
+const FIELDS_CAPACITY: usize = 16;
+
 /// An undecoded Protobuf field value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Raw<'a> {
@@ -51,7 +54,8 @@ impl<'a> Raw<'a> {
 /// of a proto2 group is the bytes between its start and end tags.
 pub fn fields(bytes: &[u8]) -> Result<Vec<(u32, Raw<'_>)>, Malformed> {
     let mut rest = bytes;
-    let mut fields = Vec::new();
+    // A field takes at least two bytes.
+    let mut fields = Vec::with_capacity(FIELDS_CAPACITY.min(bytes.len() / 2));
     while !rest.is_empty() {
         let key = varint(&mut rest)?;
         let number = u32::try_from(key >> 3).map_err(|_| Malformed)?;
@@ -61,6 +65,7 @@ pub fn fields(bytes: &[u8]) -> Result<Vec<(u32, Raw<'_>)>, Malformed> {
     Ok(fields)
 }
 
+#[inline]
 fn value<'a>(rest: &mut &'a [u8], key: u64) -> Result<Raw<'a>, Malformed> {
     let length = match key & 7 {
         0 => return varint(rest).map(Raw::Number),

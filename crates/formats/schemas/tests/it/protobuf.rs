@@ -1,9 +1,9 @@
 //! Tests of Protobuf descriptors and of Protobuf's JSON mapping.
 
 use keld_schemas::json::Json;
-use keld_schemas::protobuf::ProtobufSchema;
 use keld_schemas::protobuf::wire::Writer;
-use keld_schemas::{Format, Schema};
+use keld_schemas::protobuf::{AbsentFields, ProtobufSchema};
+use keld_schemas::{Format, Framed, JsonForm, Schema};
 
 fn parse(text: &str) -> ProtobufSchema {
     ProtobufSchema::parse(text, &[]).unwrap()
@@ -202,5 +202,30 @@ fn a_reader_adds_its_renamed_fields_and_defaults() {
     assert_eq!(
         value.to_json(|_| None).to_text(),
         r#"{"amt":5,"more":[{"amt":0,"more":[],"amount":0,"new":false}],"amount":5,"new":false}"#
+    );
+}
+
+#[test]
+fn the_plain_form_has_the_wire_order_then_defaults_then_nulls() {
+    let text = r#"syntax = "proto3"; message M {
+        optional int32 a = 1; int32 b = 2; int64 c = 3; repeated int32 d = 5; uint64 e = 6; }"#;
+    let schema = Schema::parse(Format::Protobuf, text, &[]).unwrap();
+    let read = |sent: &[(u32, u64)]| {
+        let mut data = Writer(vec![0, 0, 0, 0, 1, 0]);
+        for (number, value) in sent {
+            data.number(*number, *value);
+        }
+        let form = JsonForm::Plain(AbsentFields::DefaultsAndNulls);
+        let json = Framed::split(&data.0, None).unwrap().to_json(&schema, form).unwrap();
+        String::from_utf8(json.into_owned()).unwrap()
+    };
+
+    assert_eq!(
+        read(&[(3, 1), (3, u64::MAX), (4, 9), (5, 7), (6, u64::MAX)]),
+        r#"{"c":-1,"d":[7],"e":18446744073709551615,"b":0,"a":null}"#
+    );
+    assert_eq!(
+        read(&[(5, 7), (6, 1), (4, 9), (5, 8), (3, 2)]),
+        r#"{"d":[7,8],"e":1,"c":2,"b":0,"a":null}"#
     );
 }

@@ -180,8 +180,9 @@ fn field_in_text(name: &str) -> Option<Regex> {
 }
 
 fn masked(text: &str, keep: usize) -> String {
-    let hidden = text.chars().count().saturating_sub(keep);
-    let kept = text.char_indices().nth(hidden).map_or("", |(at, _)| &text[at..]);
+    let kept_from = text.char_indices().rev().take(keep).last().map_or(text.len(), |(at, _)| at);
+    let (head, kept) = text.split_at(kept_from);
+    let hidden = if head.is_ascii() { head.len() } else { head.chars().count() };
 
     let mut masked = String::with_capacity(hidden + kept.len());
     masked.extend(std::iter::repeat_n(MASK, hidden));
