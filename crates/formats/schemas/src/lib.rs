@@ -24,6 +24,7 @@ mod tags;
 mod template;
 mod type_tree;
 mod typed_value;
+mod types_header;
 pub mod unchanged_toast;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
@@ -41,6 +42,7 @@ pub use source_column::SourceColumnType;
 pub use tags::{TagChange, Tagged};
 pub use type_tree::{BinaryForm, Children, Leaf, Segment, TypeTree};
 pub use typed_value::{Branch, Entries, FieldFilter, TypedValue};
+pub use types_header::TypesHeader;
 
 use avro::AvroSchema;
 use json_schema::JsonSchema;

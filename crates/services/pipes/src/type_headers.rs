@@ -1,26 +1,17 @@
-//! The record headers in which the types of a JSON key and value travel from topic to topic.
-//!
-//! A header is the CRC-32 of the data in eight hex digits, followed by [`TypeTree::to_json`].
-//! Applications copy headers to other data, so one with another checksum is ignored.
+//! Moves the types of an item's key and value to and from their [`TypesHeader`].
 
-use keld_schemas::TypeTree;
+use keld_schemas::TypesHeader;
 use keld_schemas::change_event::leading_wrapper_parts;
 
 use crate::pipe_record::{Item, Payload};
 
-/// Reads or writes the headers. It caches the last types of the key and of the value with their text.
+/// Reads or writes the headers of the key and of the value.
 #[derive(Debug, Default)]
-pub struct TypeHeaders([(TypeTree, String); 2]);
-
-fn checksum(data: &[u8]) -> String {
-    let mut crc = flate2::Crc::new();
-    crc.update(data);
-    format!("{:08x}", crc.sum())
-}
+pub struct TypeHeaders([TypesHeader; 2]);
 
 impl TypeHeaders {
     /// The names of the headers of the key and of the value.
-    pub const NAMES: [&str; 2] = ["__keld.key.types", "__keld.types"];
+    pub const NAMES: [&str; 2] = [TypesHeader::KEY, TypesHeader::VALUE];
 
     /// Moves the types from the headers of `item` to the item.
     pub fn read(&mut self, item: &mut Item) {
@@ -28,17 +19,12 @@ impl TypeHeaders {
             return;
         }
 
-        let parts = [(item.key.clone(), Self::NAMES[0]), (item.bytes(), Self::NAMES[1])];
-        let found = parts.into_iter().zip(&mut self.0).map(|((data, name), cached)| {
-            let header = std::str::from_utf8(item.header(name.as_bytes())?).ok()?;
-            let text = header.strip_prefix(&checksum(&data?))?;
-            if cached.1 != text {
-                *cached = (TypeTree::from_json(&text.parse().ok()?), text.to_owned());
-            }
-            Some(cached.0.clone())
-        });
-        let found: Vec<TypeTree> = found.map(Option::unwrap_or_default).collect();
-        [item.key_types, item.types] = found.try_into().unwrap_or_default();
+        let [of_key, of_value] = &mut self.0;
+        let [key, value] = Self::NAMES.map(|name| item.header(name.as_bytes()));
+        let key = key.and_then(|header| Some(of_key.read(header, item.key.as_deref()?).clone()));
+        let value = value.and_then(|header| Some(of_value.read(header, &item.bytes()?).clone()));
+        item.key_types = key.unwrap_or_default();
+        item.types = value.unwrap_or_default();
         Self::remove(item);
     }
 
@@ -54,13 +40,9 @@ impl TypeHeaders {
         }
 
         let parts = [(&item.key, &item.key_types), (&value, &item.types)];
-        for (((data, types), name), cached) in parts.into_iter().zip(Self::NAMES).zip(&mut self.0) {
+        for (((data, types), name), header) in parts.into_iter().zip(Self::NAMES).zip(&mut self.0) {
             let Some(data) = data.as_ref().filter(|_| types.has_leaves()) else { continue };
-            if cached.0 != *types {
-                *cached = (types.clone(), types.to_json().to_string());
-            }
-            let text = [checksum(data).as_str(), cached.1.as_str()].concat();
-            item.headers.push((name.into(), Some(text.into())));
+            item.headers.push((name.into(), Some(header.write(types, data).into())));
         }
     }
 

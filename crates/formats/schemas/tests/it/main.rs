@@ -11,3 +11,4 @@ mod malformed_schemas;
 mod property_tests;
 mod protobuf;
 mod tags;
+mod types_header;

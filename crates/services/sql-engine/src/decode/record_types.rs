@@ -2,7 +2,7 @@
 //! Connect's schema. Each record is converted by its own units and scales.
 
 use keld_record::{Header, Record};
-use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, TypeTree};
+use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, TypeTree, TypesHeader};
 use serde_json::Value;
 
 use super::envelope;
@@ -10,13 +10,10 @@ use crate::table::TableSpec;
 use crate::types::from_json::NESTED_FIELDS_MAX;
 use crate::types::{Column, ColumnType, scalars};
 
-/// Holds the CRC-32 of the value in eight hex digits, followed by [`TypeTree::to_json`].
-const TYPES_HEADER: &str = "__keld.types";
-
 /// Reads the types of records. It caches the last ones with their text.
 #[derive(Debug, Default)]
 pub(crate) struct RecordTypes {
-    of_header: (Vec<u8>, TypeTree),
+    of_header: TypesHeader,
     of_schema: (Vec<u8>, TypeTree),
 }
 
@@ -38,41 +35,26 @@ impl RecordTypes {
         schema: Option<&[u8]>,
     ) -> &TypeTree {
         if let Some(schema) = schema {
-            return cached(&mut self.of_schema, schema, |it| unnamed_decimals(it, false));
+            if self.of_schema.0 != schema {
+                let parsed: Value = serde_json::from_slice(schema).unwrap_or_default();
+                self.of_schema = (schema.to_vec(), unnamed_decimals(&parsed, false));
+            }
+            return &self.of_schema.1;
         }
-        match header_text(value, headers) {
-            Some(text) => cached(&mut self.of_header, text, TypeTree::from_json),
+        match Header::last_value(headers, TypesHeader::VALUE) {
+            Some(header) => self.of_header.read(header, value),
             None => &TypeTree::Unknown,
         }
     }
 }
 
-fn cached<'c>(
-    cache: &'c mut (Vec<u8>, TypeTree),
-    text: &[u8],
-    read: fn(&Value) -> TypeTree,
-) -> &'c TypeTree {
-    if cache.0 != text {
-        *cache = (text.to_vec(), read(&serde_json::from_slice(text).unwrap_or_default()));
-    }
-    &cache.1
-}
-
-/// Applications and streams copy headers to other values, so one with another checksum is ignored.
-fn header_text<'h>(value: &[u8], headers: &'h [Header]) -> Option<&'h [u8]> {
-    Header::last_value(headers, TYPES_HEADER)?.strip_prefix(checksum(value).as_bytes())
-}
-
-fn checksum(value: &[u8]) -> String {
-    format!("{:08x}", keld_record::crc32(value))
-}
-
 /// Gives `record` another value with the same types.
 pub(crate) fn replace_value(record: &mut Record, value: Vec<u8>) {
-    if let Some(text) = record.value.as_deref().and_then(|it| header_text(it, &record.headers)) {
-        let header = [checksum(&value).as_bytes(), text].concat();
-        record.headers.retain(|it| it.key != TYPES_HEADER);
-        record.headers.push(Header::new(TYPES_HEADER, header));
+    let header = Header::last_value(&record.headers, TypesHeader::VALUE)
+        .and_then(|header| TypesHeader::transfer(header, record.value.as_deref()?, &value));
+    if let Some(header) = header {
+        record.headers.retain(|it| it.key != TypesHeader::VALUE);
+        record.headers.push(Header::new(TypesHeader::VALUE, header));
     }
     record.value = Some(value.into());
 }
