@@ -1,12 +1,14 @@
 //! Gives the change events of Keld's sources the types of their table's columns.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::fmt;
 use std::sync::LazyLock;
 
+use keld_schemas::json::ROOT_CAPACITY;
 use keld_schemas::{BinaryForm, Leaf, TimeUnit, TypeTree};
 use memchr::memmem::Finder;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 
 use super::Column;
 use super::types::{BYTES, Type};
@@ -15,17 +17,49 @@ use super::types::{BYTES, Type};
 static KELD_VERSION: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"keld-"));
 
 #[derive(Deserialize)]
-struct EventOutline {
-    before: Option<BTreeMap<String, IgnoredAny>>,
-    after: Option<BTreeMap<String, IgnoredAny>>,
-    source: SourceOutline,
+struct EventOutline<'a> {
+    #[serde(borrow)]
+    before: Option<FieldNames<'a>>,
+    #[serde(borrow)]
+    after: Option<FieldNames<'a>>,
+    #[serde(borrow)]
+    source: SourceOutline<'a>,
 }
 
 #[derive(Deserialize)]
-struct SourceOutline {
-    version: String,
+struct SourceOutline<'a> {
+    #[serde(borrow)]
+    version: Cow<'a, str>,
     #[serde(default)]
     table: String,
+}
+
+/// The field names of a row. As a visitor, it appends those of an object.
+struct FieldNames<'a>(Vec<FieldName<'a>>);
+
+/// Serde borrows a `Cow` only if it is a field.
+#[derive(Deserialize)]
+struct FieldName<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl<'de: 'a, 'a> Deserialize<'de> for FieldNames<'a> {
+    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
+        reader.deserialize_map(Self(Vec::with_capacity(ROOT_CAPACITY)))
+    }
+}
+
+impl<'de: 'a, 'a> Visitor<'de> for FieldNames<'a> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a row")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut row: A) -> Result<Self, A::Error> {
+        while let Some((name, _)) = row.next_entry::<FieldName<'a>, IgnoredAny>()? {
+            self.0.push(name);
+        }
+        Ok(self)
+    }
 }
 
 /// Whether `value` may be an event of Keld's sources, judged without parsing it.
@@ -36,9 +70,14 @@ pub fn may_be_event(value: &[u8]) -> bool {
 /// The table and the column names of an event of Keld's sources. Other values are not parsed.
 pub fn event_field_names(value: &[u8]) -> Option<(String, Vec<String>)> {
     KELD_VERSION.find(value)?;
-    let event: EventOutline = serde_json::from_slice(value).ok()?;
+    // One UTF-8 check of the whole text is faster than one for each name.
+    let event: EventOutline<'_> = match std::str::from_utf8(value) {
+        Ok(text) => serde_json::from_str(text).ok()?,
+        Err(_) => serde_json::from_slice(value).ok()?,
+    };
+
     let row = event.after.or(event.before).filter(|_| event.source.version.starts_with("keld-"))?;
-    Some((event.source.table, row.into_keys().collect()))
+    Some((event.source.table, row.0.into_iter().map(|name| name.0.into_owned()).collect()))
 }
 
 /// The types of the key and of the value of the events of a table with `columns`.
@@ -62,4 +101,23 @@ fn leaf(of: Type) -> Option<Leaf> {
     }
     let digits = of.precision_and_scale().map(|(_, scale)| Leaf::Digits(scale));
     digits.or((of.id == BYTES).then_some(Leaf::Bytes(BinaryForm::Base64)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_field_names_are_those_of_the_new_row_or_else_the_old() {
+        let names = |rows: &str| {
+            let event = format!(r#"{{{rows},"source":{{"version":"keld-1","table":"t"}}}}"#);
+            event_field_names(event.as_bytes()).map(|(_, names)| names.join(" "))
+        };
+
+        let update = r#""before":{"a":1},"after":{"b":{"x":1},"\u0063":2}"#;
+        assert_eq!(names(update).as_deref(), Some("b c"));
+        assert_eq!(names(r#""before":{"a":1},"after":null"#).as_deref(), Some("a"));
+        assert_eq!(names(r#""op":"t""#), None);
+        assert_eq!(names(r#""after":[1]"#), None);
+    }
 }
