@@ -59,10 +59,11 @@ struct SourcePosition {
 
 /// Takes a record's value apart, and finds its LSN. Returns `None` if it is not JSON.
 fn read_event(value: Option<&[u8]>) -> Option<(ChangeEvent, Option<i64>)> {
-    let bytes = value.unwrap_or(b"null");
-    if bytes.starts_with(br#"{"before":"#)
+    // One check of the whole text is faster than the parser's check of each string.
+    let text = std::str::from_utf8(value.unwrap_or(b"null")).ok()?;
+    if text.starts_with(r#"{"before":"#)
         && let Ok(Envelope { op: op @ ("c" | "r" | "u"), after, source }) =
-            serde_json::from_slice(bytes)
+            serde_json::from_str(text)
         && source.literals.is_none()
     {
         let kind = if op == "u" { ChangeKind::Update } else { ChangeKind::Insert };
@@ -72,7 +73,7 @@ fn read_event(value: Option<&[u8]>) -> Option<(ChangeEvent, Option<i64>)> {
         ));
     }
 
-    let event = ChangeEvent::new(serde_json::from_slice(bytes).ok()?);
+    let event = ChangeEvent::new(serde_json::from_str(text).ok()?);
     let lsn = source_lsn(&event.source);
     Some((event, lsn))
 }
@@ -150,6 +151,9 @@ impl RowChange {
 /// Converts a record key to a canonical text that identifies its row. For a JSON object, it ignores
 /// spacing, field order and Kafka Connect's `schema` and `payload` wrapper.
 pub(crate) fn canonical_key(bytes: &[u8]) -> String {
+    if is_simple_key(bytes) {
+        return lossless_text(bytes).into_owned();
+    }
     match serde_json::from_slice(bytes) {
         Ok(key @ Value::Object(_)) => {
             let (_, mut key) = unwrap_payload(key);
@@ -157,5 +161,37 @@ pub(crate) fn canonical_key(bytes: &[u8]) -> String {
             key.as_str().map_or_else(|| key.to_string(), str::to_owned)
         }
         _ => lossless_text(bytes).into_owned(),
+    }
+}
+
+/// Whether a key is like `{"id":7}` or `{"id":"a-1"}`, which are canonical already.
+fn is_simple_key(bytes: &[u8]) -> bool {
+    let is_word = |part: &[u8]| {
+        let [b'"', letters @ .., b'"'] = part else { return false };
+        letters.iter().all(|it| it.is_ascii_alphanumeric() || matches!(it, b'_' | b'-'))
+    };
+    let [b'{', field @ .., b'}'] = bytes else { return false };
+    let mut parts = field.splitn(2, |it| *it == b':');
+    parts.next().is_some_and(is_word)
+        && parts.next().is_some_and(|it| is_word(it) || it.iter().all(u8::is_ascii_digit))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_has_one_text_with_and_without_spaces() {
+        for key in [
+            r#"{"id":7}"#,
+            r#"{"id":123456789012345678901234567890}"#,
+            r#"{"id":1E3}"#,
+            r#"{"id":"a-1"}"#,
+            r#"{"id":"\u0061"}"#,
+            r#"{"payload":"a"}"#,
+            r#"{"b":"x","a":"y"}"#,
+        ] {
+            assert_eq!(canonical_key(key.as_bytes()), canonical_key(format!(" {key}").as_bytes()));
+        }
     }
 }

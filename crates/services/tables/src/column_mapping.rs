@@ -19,11 +19,12 @@ use serde_json::Value;
 
 pub use self::outdated_columns::MigratedSource;
 use crate::change_event::{Fields, Operation};
-use crate::datum::{Datum, any_primitive, lacks_unit};
+use crate::datum::{Datum, any_primitive, has_nanoseconds, lacks_unit};
 use crate::error::{RecordError, TableError};
 use crate::iceberg_schema::{ColumnType, Field, Schema, is_free};
+use crate::packed_values::PackedValues;
 use crate::partition::{PartitionSpec, TimeTransform};
-use crate::row_stages::{PendingRow, Record, Row, VALUE, ValueFormat};
+use crate::row_stages::{Fitted, PendingRow, Record, Row, VALUE, ValueFormat};
 use crate::schema_evolution::{self, COLUMNS_MAX, Inference, WideningCost, fits};
 use crate::table::{Table, TableChange};
 use crate::type_hints::{Encoding, TypeHint};
@@ -129,6 +130,7 @@ pub struct Layout {
     /// Whether an earlier Keld release created the Iceberg table.
     is_legacy: bool,
     may_rewrite: bool,
+    partition_column: &'static str,
     /// The IDs of the Iceberg fields that the table's partition specs, sort orders or identifier
     /// fields refer to.
     pinned: BTreeSet<i32>,
@@ -216,11 +218,13 @@ impl Layout {
                 table.location()
             )));
         }
-        let hash = digest(&SHA256, format!("{:?}", table.schema().fields).as_bytes());
+        let is_legacy = mode.is_none() && table.schema().has_column(OTHER);
+        let hash = digest(&SHA256, format!("{is_legacy} {:?}", table.schema().fields).as_bytes());
         let is_small = table.bytes().is_some_and(|bytes| bytes <= rules.rewrite_bytes_max);
         Ok(Self {
-            is_legacy: mode.is_none() && table.schema().has_column(OTHER),
+            is_legacy,
             may_rewrite: is_small && (rules.mode == Mode::Upsert || !table.has_deletes()),
+            partition_column: partition_column(table.schema()),
             pinned: table.pinned_ids(),
             version: hash.as_ref().first_chunk().copied().unwrap_or_default(),
             column_without_unit: OnceLock::new(),
@@ -258,7 +262,7 @@ impl Layout {
     pub(crate) fn is_own(&self, name: &str) -> bool {
         let optional = if self.rules.mode == Mode::Append { HEADERS } else { LSN };
         name.starts_with('_')
-            && [partition_column(self.table.schema()), OFFSET, TIME, KEY, OTHER]
+            && [self.partition_column, OFFSET, TIME, KEY, OTHER]
                 .into_iter()
                 .chain((!self.is_legacy).then_some(optional))
                 .any(|own| own.eq_ignore_ascii_case(name))
@@ -334,7 +338,11 @@ impl Layout {
         }
 
         let mut exact_fields = 0;
+        let mut needs_other = false;
         let mut check = |column: &Field| {
+            if self.is_own(&column.name) {
+                return Ok(Datum::Null);
+            }
             let mut is_partial = false;
             let present = fields.values.get(&column.name);
             let value = present.unwrap_or(&Value::Null);
@@ -342,13 +350,13 @@ impl Layout {
             self.note_unit(column, value, hint);
             let is_inherited = || row.change.iter().any(|it| it.unchanged.contains(&column.name));
             let outcome = match Datum::of_json(value, &column.kind, hint, &mut is_partial) {
-                _ if self.is_own(&column.name) => return Ok(()),
                 Some(Datum::Null) if column.is_required && !is_inherited() => Err(""),
-                Some(_) => {
+                Some(datum) => {
                     exact_fields += usize::from(present.is_some() && !is_partial && column.id != 0);
-                    Ok(())
+                    needs_other |= any_primitive(value, &column.kind, hint, has_nanoseconds);
+                    Ok(datum)
                 }
-                None => self.widen(column, value, hint).map(drop),
+                None => self.widen(column, value, hint).map(|_| Datum::Null),
             };
             match outcome {
                 Err(_) if column.is_required => Err(RecordError::Required(column.name.clone())),
@@ -357,10 +365,13 @@ impl Layout {
                     column_type: column.kind.to_string(),
                     advice,
                 }),
-                _ => Ok(()),
+                _ => Ok(outcome.unwrap_or_default()),
             }
         };
-        columns.iter().try_for_each(&mut check)?;
+        let mut values = Vec::with_capacity(columns.len());
+        for column in columns {
+            values.push(check(column)?);
+        }
         let configured = self.rules.declared.keys();
         for name in configured.chain(self.rules.partitioning.iter().map(|(_, column)| column)) {
             if !self.table.schema().has_column(name)
@@ -369,8 +380,22 @@ impl Layout {
                 check(&Field::new(name, kind))?;
             }
         }
-        row.fitted = (exact_fields == fields.values.len()).then_some(self.version);
+        row.fitted = (exact_fields == fields.values.len()).then(|| Fitted {
+            version: self.version,
+            // Long strings are parsed quickly, and a copy of them would halve the data files.
+            values: PackedValues::new(&values, row.bytes() / 3).filter(|_| !needs_other),
+        });
         Ok(row)
+    }
+
+    /// What [`Self::admit`] found, if it holds for all of `pending` and for this version's columns.
+    pub(crate) fn fitted<'a>(&self, pending: &'a PendingRow) -> Option<&'a Fitted> {
+        let fitted = pending.row.fitted.as_ref();
+        fitted.filter(|it| it.version == self.version && pending.inherited.is_empty())
+    }
+
+    pub(crate) fn columns(&self) -> &[Field] {
+        &self.table.schema().fields
     }
 
     /// Returns the type to which `column` must be widened to store `value`. If it cannot be
@@ -420,9 +445,7 @@ impl Layout {
     /// `rows`.
     pub fn evolve(&self, rows: &[PendingRow]) -> Evolution {
         // Parsing a row again is the largest cost of a commit.
-        let is_fitted =
-            |it: &PendingRow| it.row.fitted == Some(self.version) && it.inherited.is_empty();
-        let unchecked = if rows.iter().all(is_fitted) { &[] } else { rows };
+        let unchecked = if rows.iter().all(|it| self.fitted(it).is_some()) { &[] } else { rows };
         let format = self.value_format();
         self.evolve_for(rows, unchecked.iter().map(|row| row.fields(format)))
     }
@@ -448,12 +471,18 @@ impl Layout {
         let mut schema = committed.clone();
         self.add_own_columns(&mut schema, rows);
         let own_columns = schema.fields.len();
+        let mut last_change = None;
         for _ in 0..PASSES_MAX {
             let before = schema.fields.clone();
             let names = before.iter().map(|column| column.name.clone());
             let mut positions: BTreeMap<String, usize> = names.zip(0..).collect();
-            for fields in values.clone() {
-                self.adapt(&mut schema.fields, &mut positions, &fields);
+            for (index, fields) in values.clone().enumerate() {
+                if self.adapt(&mut schema.fields, &mut positions, &fields) {
+                    last_change = Some(index);
+                } else if last_change == Some(index) {
+                    // The last pass has checked the other rows with these columns.
+                    break;
+                }
             }
             if schema.fields == before {
                 break;
@@ -486,12 +515,14 @@ impl Layout {
         }
     }
 
+    /// Adds and widens `columns` for `row`. Returns whether one has changed.
     fn adapt(
         &self,
         columns: &mut Vec<Field>,
         positions: &mut BTreeMap<String, usize>,
         row: &Fields,
-    ) {
+    ) -> bool {
+        let mut is_changed = false;
         for (name, value) in row.values.iter().filter(|(name, _)| !self.is_own(name)) {
             let hint = self.hint(row, name);
             if !positions.contains_key(name)
@@ -502,14 +533,17 @@ impl Layout {
                 let kind = self.declared_type(name, hint).or(hint.map(TypeHint::column_type));
                 positions.insert(name.clone(), columns.len());
                 columns.push(Field::new(name, kind.unwrap_or(ColumnType::Unknown)));
+                is_changed = true;
             }
             if let Some(column) = positions.get(name).and_then(|index| columns.get_mut(*index))
                 && !fits(value, &column.kind, hint)
                 && let Ok(kind) = self.widen(column, value, hint)
             {
+                is_changed |= column.kind != kind;
                 column.kind = kind;
             }
         }
+        is_changed
     }
 
     /// Replaces the type of a new column by a simpler one where the table needs that. Nested types

@@ -2,6 +2,7 @@
 //!
 //! Both are cached by file path. Files never change, so the cache is never stale.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -22,11 +23,23 @@ const DELETE_FILES_MAX: usize = 12;
 /// The minimum number of Iceberg delete files that are merged into one.
 const MERGED_DELETE_FILES_MIN: usize = 4;
 
-/// The first 16 bytes of a key's SHA-256, which producers cannot make collide.
-pub(crate) type KeyHash = [u8; 16];
+/// The first 16 bytes of a key's SHA-256, which producers cannot make collide. Words compare faster
+/// than bytes, and need no padding beside a position.
+pub(crate) type KeyHash = [u32; 4];
 
 pub(crate) fn key_hash(key: &[u8]) -> KeyHash {
-    digest(&SHA256, key).as_ref().first_chunk().copied().unwrap_or_default()
+    let hash = digest(&SHA256, key);
+    let (words, _) = hash.as_ref().as_chunks();
+    std::array::from_fn(|index| u32::from_be_bytes(words[index]))
+}
+
+/// Skips the start of `sorted` with an exponential search, which is quick for a short distance.
+fn skip_while<T>(sorted: &[T], is_before: impl Fn(&T) -> bool) -> &[T] {
+    let mut end = 1;
+    while sorted.get(end).is_some_and(&is_before) {
+        end *= 2;
+    }
+    &sorted[sorted[..end.min(sorted.len())].partition_point(is_before)..]
 }
 
 /// The keys of one data file with their positions, sorted by hash. It takes 20 bytes per row.
@@ -63,16 +76,20 @@ impl FileKeys {
     }
 
     /// The positions of the rows that have one of the `sorted` keys.
-    pub(crate) fn positions(&self, sorted: &[KeyHash]) -> Vec<u32> {
-        if self.0.len() < sorted.len() {
-            let found = self.0.iter().filter(|(hash, _)| sorted.binary_search(hash).is_ok());
-            return found.map(|(_, position)| *position).collect();
+    pub(crate) fn positions(&self, mut sorted: &[KeyHash]) -> Vec<u32> {
+        let mut known = &self.0[..];
+        let mut positions = Vec::new();
+        while let (Some((hash, position)), Some(wanted)) = (known.first(), sorted.first()) {
+            match hash.cmp(wanted) {
+                Ordering::Less => known = skip_while(known, |(it, _)| it < wanted),
+                Ordering::Greater => sorted = skip_while(sorted, |it| it < hash),
+                Ordering::Equal => {
+                    positions.push(*position);
+                    known = &known[1..];
+                }
+            }
         }
-        let found = sorted.iter().flat_map(|hash| {
-            let rest = self.0.iter().skip(self.0.partition_point(|(known, _)| known < hash));
-            rest.take_while(move |(known, _)| known == hash).map(|(_, position)| *position)
-        });
-        found.collect()
+        positions
     }
 
     fn bytes(&self) -> usize {
@@ -121,7 +138,7 @@ impl PositionDeletes {
             positions.dedup();
             let file = Datum::text(&file);
             for position in positions {
-                writer.push(&[file.clone(), Datum::Long(position.into())])?;
+                writer.push(&mut [file.clone(), Datum::Long(position.into())])?;
             }
         }
         writer.finish(path, Content::PositionDeletes, partition)
@@ -240,5 +257,22 @@ impl RowIndex {
         }
         let path = delete_file_path(table.location(), token, 0);
         Ok(Some((paths, merged.write(path, partition.clone())?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_of_a_key_is_found_at_any_density() {
+        for (stored_step, wanted_step) in [(1, 1), (1, 37), (37, 1), (2, 3), (1, 500)] {
+            let stored = (0..400).step_by(stored_step).flat_map(|key| [[key; 4]; 2]);
+            let keys = FileKeys(stored.zip(0..).collect());
+            let wanted: Vec<KeyHash> = (3..500).step_by(wanted_step).map(|key| [key; 4]).collect();
+
+            let expected = keys.0.iter().filter(|(hash, _)| wanted.contains(hash));
+            assert_eq!(keys.positions(&wanted), expected.map(|it| it.1).collect::<Vec<_>>());
+        }
     }
 }

@@ -20,6 +20,7 @@ mod iceberg_schema;
 mod key_changes;
 mod key_positions;
 mod manifest;
+mod packed_values;
 mod parquet_reader;
 mod parquet_writer;
 mod partition;

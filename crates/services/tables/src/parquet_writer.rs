@@ -84,8 +84,8 @@ impl FileWriter {
         self.buffered_bytes
     }
 
-    /// Appends a row, which has one value per field.
-    pub(crate) fn push(&mut self, row: &[Datum]) -> Result<(), TableError> {
+    /// Appends a row, which has one value per field. It takes the values out of `row`.
+    pub(crate) fn push(&mut self, row: &mut [Datum]) -> Result<(), TableError> {
         self.buffered_bytes += shred_all(&self.fields, row, Levels::default(), &mut self.leaves)?;
         self.rows += 1;
         if self.buffered_bytes >= ROW_GROUP_BYTES_MAX {
@@ -224,14 +224,14 @@ fn fixed_length(kind: &ColumnType) -> usize {
 /// shredding). Returns the size of the appended values in bytes.
 fn shred_all(
     fields: &[Field],
-    values: &[Datum],
+    values: &mut [Datum],
     levels: Levels,
     mut leaves: &mut [Leaf],
 ) -> Result<usize, TableError> {
     let mut bytes = 0;
     for (index, field) in fields.iter().enumerate() {
         let (own, rest) = leaves.split_at_mut(field.leaves());
-        bytes += shred(field, values.get(index).unwrap_or(&Datum::Null), levels, own)?;
+        bytes += shred(field, values.get_mut(index).unwrap_or(&mut Datum::Null), levels, own)?;
         leaves = rest;
     }
     Ok(bytes)
@@ -239,7 +239,7 @@ fn shred_all(
 
 fn shred(
     field: &Field,
-    value: &Datum,
+    value: &mut Datum,
     mut levels: Levels,
     leaves: &mut [Leaf],
 ) -> Result<usize, TableError> {
@@ -255,16 +255,16 @@ fn shred(
             let mut bytes = 0;
             for item in items {
                 let values = match (&field.kind, item) {
-                    (ColumnType::Map(_), Datum::Struct(pair)) => &pair[..],
-                    _ => std::slice::from_ref(item),
+                    (ColumnType::Map(_), Datum::Struct(pair)) => &mut pair[..],
+                    (_, item) => std::slice::from_mut(item),
                 };
                 bytes += shred_all(children, values, levels, leaves)?;
                 levels.repetition = levels.depth;
             }
             Ok(bytes)
         }
-        Datum::List(_) => Ok(leaves.iter_mut().map(|leaf| leaf.push(&Datum::Null, levels)).sum()),
-        _ => Ok(leaves.iter_mut().map(|leaf| leaf.push(value, levels)).sum()),
+        Datum::List(_) => Ok(leaves.iter_mut().map(|leaf| leaf.push(Datum::Null, levels)).sum()),
+        _ => Ok(leaves.iter_mut().map(|leaf| leaf.push(std::mem::take(value), levels)).sum()),
     }
 }
 
@@ -277,22 +277,23 @@ fn is_less(one: &Datum, other: &Datum) -> bool {
 }
 
 impl Leaf {
-    fn push(&mut self, value: &Datum, levels: Levels) -> usize {
+    fn push(&mut self, value: Datum, levels: Levels) -> usize {
         self.definitions.push(levels.definition);
         self.repetitions.push(levels.repetition);
-        if *value == Datum::Null {
+        if value == Datum::Null {
             self.nulls += 1;
             return size_of::<[i16; 2]>();
         }
         match &mut self.bounds {
             _ if self.is_repeated || matches!(value, Datum::Double(it) if it.is_nan()) => {}
             None => self.bounds = Some((value.clone(), value.clone())),
-            Some((lower, _)) if is_less(value, lower) => *lower = value.clone(),
-            Some((_, upper)) if is_less(upper, value) => *upper = value.clone(),
+            Some((lower, _)) if is_less(&value, lower) => *lower = value.clone(),
+            Some((_, upper)) if is_less(upper, &value) => *upper = value.clone(),
             Some(_) => {}
         }
-        self.values.push(value.clone());
-        size_of::<[i16; 2]>() + size_of::<Datum>() + value.as_bytes().map_or(0, <[u8]>::len)
+        let length = value.as_bytes().map_or(0, <[u8]>::len);
+        self.values.push(value);
+        size_of::<[i16; 2]>() + size_of::<Datum>() + length
     }
 
     /// Writes and clears the buffered values.

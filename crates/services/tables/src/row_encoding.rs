@@ -11,7 +11,7 @@ use crate::column_mapping::{self, HEADERS, KEY, LSN, Layout, OFFSET, OTHER, TIME
 use crate::data_file::{Content, EncodedFile, OffsetRange, Partition};
 use crate::datum::{Datum, any_primitive, has_nanoseconds};
 use crate::error::TableError;
-use crate::iceberg_schema::{ColumnType, Field};
+use crate::iceberg_schema::{ColumnType, Field, Schema};
 use crate::parquet_writer::{FileWriter, ROW_GROUP_BYTES_MAX};
 use crate::row_stages::{Origin, PendingRow, Row, ValueFormat};
 use crate::table::TableChange;
@@ -31,13 +31,14 @@ pub fn write_data_files(
         layout,
         stored,
         format: layout.value_format(),
-        partition_column: column_mapping::partition_column(&change.schema),
+        is_evolved: columns != layout.columns(),
+        own_columns: OwnColumns::of(&change.schema),
         columns: columns.iter().enumerate().map(|(index, it)| (&*it.name, (index, it))).collect(),
     };
     let mut files: BTreeMap<(i32, Partition), (OffsetRange, FileWriter)> = BTreeMap::new();
     let mut buffered_bytes = 0_usize;
     for pending in rows {
-        let values = encoder.encode(pending);
+        let mut values = encoder.encode(pending);
         let (partition, offset) = (pending.row.record.partition, pending.row.offset());
         let (range, writer) =
             match files.entry((partition, change.spec.partition(&change.schema, &values))) {
@@ -49,7 +50,7 @@ pub fn write_data_files(
             };
         (range.first, range.next) = (range.first.min(offset), range.next.max(offset + 1));
         buffered_bytes -= writer.buffered_bytes();
-        writer.push(&values)?;
+        writer.push(&mut values)?;
         buffered_bytes += writer.buffered_bytes();
         if buffered_bytes > ROW_GROUP_BYTES_MAX {
             files.values_mut().try_for_each(|(_, writer)| writer.end_row_group())?;
@@ -67,13 +68,52 @@ struct RowEncoder<'a> {
     layout: &'a Layout,
     stored: &'a StoredValues,
     format: ValueFormat,
-    partition_column: &'static str,
+    /// Whether the commit has other columns than the layout's table.
+    is_evolved: bool,
+    own_columns: OwnColumns,
     /// The columns by name, each with its index.
     columns: BTreeMap<&'a str, (usize, &'a Field)>,
 }
 
+/// The indexes of the columns that the pipe fills itself.
+struct OwnColumns {
+    partition: Option<usize>,
+    offset: Option<usize>,
+    time: Option<usize>,
+    key: Option<usize>,
+    other: Option<usize>,
+    lsn: Option<usize>,
+    headers: Option<usize>,
+}
+
+impl OwnColumns {
+    fn of(schema: &Schema) -> Self {
+        // A table that another engine created may have a column of the same name and another type.
+        let find = |name: &str, kind: ColumnType| {
+            schema.fields.iter().position(|it| it.name == name && is_same_shape(&it.kind, &kind))
+        };
+        Self {
+            partition: find(column_mapping::partition_column(schema), ColumnType::Long),
+            offset: find(OFFSET, ColumnType::Long),
+            time: find(TIME, ColumnType::Timestamptz),
+            key: find(KEY, ColumnType::String),
+            other: find(OTHER, ColumnType::String),
+            lsn: find(LSN, ColumnType::Long),
+            headers: find(HEADERS, column_mapping::headers_type()),
+        }
+    }
+}
+
 impl RowEncoder<'_> {
     fn encode(&self, pending: &PendingRow) -> Vec<Datum> {
+        if !self.is_evolved
+            && let Some(packed) = self.layout.fitted(pending).and_then(|it| it.values.as_ref())
+        {
+            let mut values = packed.unpack();
+            self.fill_own_columns(&pending.row, Map::new(), &mut values);
+            return values;
+        }
+
         let mut values = vec![Datum::Null; self.columns.len()];
         let mut other = Map::new();
         let fields = pending.fields(self.format);
@@ -121,35 +161,33 @@ impl RowEncoder<'_> {
     }
 
     fn fill_own_columns(&self, row: &Row, other: Map<String, Value>, values: &mut [Datum]) {
-        // A table that another engine created may have a column of the same name and another type.
-        let mut set = |name: &str, kind: ColumnType, value: Datum| {
-            if let Some((index, column)) = self.columns.get(name)
-                && is_same_shape(&column.kind, &kind)
-            {
-                values[*index] = value;
+        let mut set = |index: Option<usize>, value: Datum| {
+            if let Some(index) = index {
+                values[index] = value;
             }
         };
+        let own = &self.own_columns;
         let record = &row.record;
-        set(self.partition_column, ColumnType::Long, Datum::Long(record.partition.into()));
-        set(OFFSET, ColumnType::Long, Datum::Long(record.offset));
-        set(TIME, ColumnType::Timestamptz, Datum::Long(record.time_ms.saturating_mul(1000)));
+        set(own.partition, Datum::Long(record.partition.into()));
+        set(own.offset, Datum::Long(record.offset));
+        set(own.time, Datum::Long(record.time_ms.saturating_mul(1000)));
         let key = match &row.change {
             Some(change) => change.key.as_deref().map(Datum::text),
             None => record.key.as_deref().map(|key| Datum::text(&lossless_text(key))),
         };
-        set(KEY, ColumnType::String, key.unwrap_or_default());
+        set(own.key, key.unwrap_or_default());
         if !other.is_empty() {
-            set(OTHER, ColumnType::String, Datum::text(&Value::Object(other).to_string()));
+            set(own.other, Datum::text(&Value::Object(other).to_string()));
         }
         if let Some(lsn) = row.order().lsn {
-            set(LSN, ColumnType::Long, Datum::Long(lsn));
+            set(own.lsn, Datum::Long(lsn));
         }
         if !record.headers.is_empty() {
             let headers = record.headers.iter().map(|(name, value)| {
                 let value = value.clone().map_or(Datum::Null, Datum::Bytes);
                 Datum::Struct(vec![Datum::text(&lossless_text(name)), value])
             });
-            set(HEADERS, column_mapping::headers_type(), Datum::List(headers.collect()));
+            set(own.headers, Datum::List(headers.collect()));
         }
     }
 }

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::change_event::{Fields, Operation, RowChange, canonical_key};
 use crate::error::RecordError;
+use crate::packed_values::PackedValues;
 use crate::type_hints::TypeHint;
 
 /// The name of the column that stores record values that are not JSON objects.
@@ -49,8 +50,17 @@ pub struct Row {
     /// The change that the record makes to the row of its key. `None` unless the table is in upsert
     /// mode.
     pub(crate) change: Option<Change>,
-    /// The hash of the columns that store every field of the row, if the table had such columns.
-    pub(crate) fitted: Option<[u8; 16]>,
+    pub(crate) fitted: Option<Fitted>,
+}
+
+/// Says that the table had a column for every field of a row.
+#[derive(Debug)]
+pub(crate) struct Fitted {
+    /// The hash of the table's columns.
+    pub(crate) version: [u8; 16],
+    /// The value of each column, with null for the pipe's own. `None` if the values are large, or
+    /// if the column `_other` needs one too.
+    pub(crate) values: Option<PackedValues>,
 }
 
 /// The effect of a record in upsert mode.
@@ -170,7 +180,9 @@ impl Row {
         let headers = headers.iter().map(|(name, value)| name.len() + length(value));
         let inherits = self.change.as_ref().is_some_and(|change| !change.unchanged.is_empty());
         let inherited = if inherits { UNCHANGED_BYTES } else { 0 };
-        ROW_BYTES + length(key) + length(value) + headers.sum::<usize>() + inherited
+        let packed = self.fitted.as_ref().and_then(|it| it.values.as_ref());
+        let packed = packed.map_or(0, PackedValues::bytes);
+        ROW_BYTES + length(key) + length(value) + headers.sum::<usize>() + inherited + packed
     }
 
     pub(crate) fn order(&self) -> ChangeOrder {

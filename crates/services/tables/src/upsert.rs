@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use indexmap::IndexMap;
+
 use crate::change_event::Operation;
 use crate::column_mapping::{KEY, LSN, OFFSET, OTHER, PARTITION, TIME};
 use crate::data_file::{DataFile, EncodedFile, Partition};
@@ -92,7 +94,8 @@ enum Version {
 /// Folds the change events of several Kafka partitions into the newest version of each key's row.
 #[derive(Default)]
 struct Fold<'a> {
-    versions: BTreeMap<&'a str, Version>,
+    /// In the order of the events, so that sorting the rows by offset is quick.
+    versions: IndexMap<&'a str, Version>,
     keyless: Vec<PendingRow>,
     /// A primary key change arrives as a delete event and an insert event. This map holds the rows
     /// that such delete events removed, by old and new key, until the matching insert events are
@@ -199,7 +202,8 @@ impl ChangeSet {
             |rows| changes(rows).filter(|(row, _)| snapshot.keeps(row) && survives(row)).collect();
         let mut queues: Vec<VecDeque<(&Arc<Row>, &Change)>> =
             partitions.iter().map(Vec::as_slice).map(queue).collect();
-        let mut fold = Fold::default();
+        let mut fold =
+            Fold { versions: IndexMap::with_capacity(all_rows.len()), ..Fold::default() };
         for (_, change) in queues.iter().flatten() {
             if let (Operation::Delete, Some(keys)) = (change.operation, &change.key_change) {
                 *fold.expected.entry(keys).or_default() += 1;

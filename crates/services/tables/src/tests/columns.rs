@@ -114,9 +114,8 @@ fn a_file_that_is_larger_than_its_first_read_is_fetched_by_range() {
     let text = |n: u32| {
         (0..40)
             .map(|it| {
-                keld_types::base64::encode(&crate::key_positions::key_hash(
-                    &(n * 40 + it).to_le_bytes(),
-                ))
+                let hash = crate::key_positions::key_hash(&(n * 40 + it).to_le_bytes());
+                keld_types::base64::encode(&hash.map(u32::to_be_bytes).concat())
             })
             .collect::<String>()
     };
@@ -229,4 +228,24 @@ fn fields_whose_names_would_make_the_schema_invalid_go_to_the_other_column() {
     assert_eq!((&row["a"], &row["l"]), (&json!({ "c": 3 }), &json!("[4]")));
     assert_eq!(row["_other"], r#"{"a":{"b":2,"c":3},"É":5,"_time_day":6,"":7}"#);
     assert_eq!(table.column_type("deep").matches("list").count(), 8);
+}
+
+#[test]
+fn a_row_is_stored_the_same_whether_or_not_its_columns_exist() {
+    let long = format!(r#"{{"n":1,"text":"{}"}}"#, "x".repeat(2000));
+    for value in [
+        r#"{"n":1,"x":0.5,"ok":true,"text":"a","list":[{"a":1},null]}"#,
+        r#"{"at":"2026-01-01T00:00:00.123456789Z"}"#,
+        r#"{"n":1,"_offset":7}"#,
+        &long,
+    ] {
+        let mut table = MemoryTable::new(rules(Mode::Append));
+        for batch in [&[value][..], &[value], &[value, r#"{"new":1}"#]] {
+            assert!(table.append(batch).is_empty());
+        }
+
+        let mut rows = table.rows();
+        rows.retain(|row| row.get("new").is_none());
+        assert_eq!(rows, vec![rows[0].clone(); 3]);
+    }
 }

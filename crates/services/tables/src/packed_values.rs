@@ -1,0 +1,116 @@
+//! Keeps the converted values of a buffered row, so that its commit does not parse it again.
+//!
+//! Each value is a tag and its bytes, which is a fifth of a `Datum`'s size for a number.
+
+use bytes::{Buf, BufMut, Bytes};
+
+use crate::datum::Datum;
+
+const NULL: u8 = 0;
+const BOOLEAN: u8 = 1;
+const LONG: u8 = 2;
+const DOUBLE: u8 = 3;
+const DECIMAL: u8 = 4;
+const BYTES: u8 = 5;
+const STRUCT: u8 = 6;
+const LIST: u8 = 7;
+
+/// A sequence of values in one allocation. It is never stored.
+#[derive(Debug)]
+pub(crate) struct PackedValues(Box<[u8]>);
+
+impl PackedValues {
+    /// Packs `values`, unless they take more than `bytes_max`.
+    pub(crate) fn new(values: &[Datum], bytes_max: usize) -> Option<Self> {
+        let mut packed = Vec::with_capacity(bytes_max);
+        pack(values, &mut packed);
+        (packed.len() <= bytes_max).then(|| Self(packed[..].into()))
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn unpack(&self) -> Vec<Datum> {
+        unpack(&mut &self.0[..])
+    }
+}
+
+fn pack(values: &[Datum], out: &mut Vec<u8>) {
+    out.put_u64(values.len() as u64);
+    for value in values {
+        match value {
+            Datum::Null => out.put_u8(NULL),
+            Datum::Boolean(value) => out.extend([BOOLEAN, u8::from(*value)]),
+            Datum::Long(value) => {
+                out.put_u8(LONG);
+                out.put_i64(*value);
+            }
+            Datum::Double(value) => {
+                out.put_u8(DOUBLE);
+                out.put_f64(*value);
+            }
+            Datum::Decimal(value) => {
+                out.put_u8(DECIMAL);
+                out.put_i128(*value);
+            }
+            Datum::Bytes(bytes) => {
+                out.put_u8(BYTES);
+                out.put_u64(bytes.len() as u64);
+                out.put_slice(bytes);
+            }
+            Datum::Struct(fields) => {
+                out.put_u8(STRUCT);
+                pack(fields, out);
+            }
+            Datum::List(items) => {
+                out.put_u8(LIST);
+                pack(items, out);
+            }
+        }
+    }
+}
+
+fn unpack(packed: &mut &[u8]) -> Vec<Datum> {
+    let count = packed.get_u64();
+    let next = |_| match packed.get_u8() {
+        BOOLEAN => Datum::Boolean(packed.get_u8() != 0),
+        LONG => Datum::Long(packed.get_i64()),
+        DOUBLE => Datum::Double(packed.get_f64()),
+        DECIMAL => Datum::Decimal(packed.get_i128()),
+        BYTES => {
+            let length = packed.get_u64() as usize;
+            let bytes = Bytes::copy_from_slice(&packed[..length]);
+            packed.advance(length);
+            Datum::Bytes(bytes)
+        }
+        STRUCT => Datum::Struct(unpack(packed)),
+        LIST => Datum::List(unpack(packed)),
+        _ => Datum::Null,
+    };
+    (0..count).map(next).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_of_value_is_unpacked_as_it_was() {
+        let mut values = vec![
+            Datum::Null,
+            Datum::Boolean(true),
+            Datum::Long(i64::MIN),
+            Datum::Double(-0.1),
+            Datum::Decimal(i128::MAX),
+            Datum::text(""),
+            Datum::text("Zürich"),
+            Datum::List(Vec::new()),
+        ];
+        values.insert(1, Datum::List(vec![Datum::Struct(values.clone()), Datum::Null]));
+
+        let packed = PackedValues::new(&values, 1000).expect("they fit");
+        assert_eq!(packed.unpack(), values);
+        assert!(PackedValues::new(&values, packed.bytes() - 1).is_none());
+    }
+}
