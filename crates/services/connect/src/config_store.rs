@@ -143,19 +143,8 @@ impl PipeStore {
         kinds: ConnectorTypes,
         requester: Option<&Requester>,
     ) -> Result<bool, StoreError> {
-        for attempt in 1..=ATTEMPTS_MAX {
-            // A new leader can hide acknowledged changes from a fetch, but then lists no end.
-            if self.catch_up(Duration::ZERO).await? {
-                match self.log.end().await {
-                    Ok(end) if end > self.next => _ = self.catch_up(Duration::ZERO).await?,
-                    Ok(_) => {}
-                    Err(error) if error.is_retriable() && attempt < ATTEMPTS_MAX => {
-                        timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
-                        continue;
-                    }
-                    Err(error) => return Err(error.into()),
-                }
-            }
+        for _ in 0..ATTEMPTS_MAX {
+            self.catch_up(Duration::ZERO).await?;
 
             let records = self.state.decide_for(change, kinds, requester)?;
             if records.is_empty() {
