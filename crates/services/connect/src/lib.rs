@@ -28,6 +28,7 @@ mod input_tables;
 mod leader_election;
 pub mod link_takeover;
 mod lookup_table_loader;
+mod ordered_batches;
 mod ordered_records;
 mod ordered_runner;
 mod ordered_sink;

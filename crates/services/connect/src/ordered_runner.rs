@@ -85,7 +85,7 @@ struct OrderedRunner<'a> {
 impl<'a> OrderedRunner<'a> {
     async fn writer(&self) -> Result<OrderedWriter<'a>, PipeError> {
         let mut writer = Box::pin(OrderedWriter::new(self.job, self.lookups, self.ctx)).await?;
-        writer.skips_to.clone_from(&self.skips_to);
+        writer.batches.skips_to.clone_from(&self.skips_to);
         Ok(writer)
     }
 
@@ -114,7 +114,7 @@ impl<'a> OrderedRunner<'a> {
                 writer.apply(unit).await?;
                 applied = open_unit;
             } else if writer.sink.has_uncommitted() {
-                writer.flush(true).await?;
+                writer.flush().await?;
             }
 
             if is_due {

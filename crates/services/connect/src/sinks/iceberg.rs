@@ -54,6 +54,9 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 /// the commit interval.
 const BUFFER_BYTES_MAX: usize = 16 << 20;
 
+/// A larger batch is checked on another thread, while the pipe reads the next one.
+const INLINE_RECORDS_MAX: usize = 500;
+
 /// While the buffers are full, a partition pauses if it has this many bytes of rows that wait for
 /// the key changes of other partitions.
 const HELD_BYTES_MAX: usize = 1 << 20;
@@ -295,7 +298,7 @@ impl TableSink {
             }
         }
 
-        let mut refused = Vec::new();
+        let mut records = Vec::with_capacity(batch.items.len());
         let mut next = batch.next.get();
         // A record shares its memory with the whole fetched batch, but `Row::bytes` counts only the
         // record. Even a few dropped records can be most of that memory.
@@ -317,10 +320,21 @@ impl TableSink {
                 headers: item.headers.clone(),
                 hint,
             };
-            match layout.admit(if has_gaps { record.detached() } else { record }) {
+            records.push((index, if has_gaps { record.detached() } else { record }));
+        }
+
+        let is_small = records.len() <= INLINE_RECORDS_MAX;
+        let admit = move || {
+            let rows = records.into_iter().map(|(at, it)| (at, layout.admit(it).map(Arc::new)));
+            (rows.collect::<Vec<_>>(), layout)
+        };
+        let (rows, layout) = if is_small { admit() } else { self.settings.compute(admit).await? };
+        let mut refused = Vec::new();
+        for (index, row) in rows {
+            match row {
                 Ok(row) => {
                     buffer.bytes += row.bytes();
-                    buffer.rows.push(Arc::new(row));
+                    buffer.rows.push(row);
                 }
                 Err(error) => refused.push((index, error.to_string())),
             }

@@ -137,8 +137,11 @@ fn by_partition(batch: OrderedBatch) -> Vec<Batch> {
     let mut records = batch.records;
     let of_partition = |(partition, next): (TopicPartition, Offset)| {
         let index = partition.partition.get();
-        let own = records.get_mut(&partition.topic)?.extract_if(.., |it| it.0.partition == index);
-        let (items, schemas): (Vec<_>, Vec<_>) = own.unzip();
+        let records = records.get_mut(&partition.topic)?;
+        let count = records.iter().filter(|it| it.0.partition == index).count();
+        let mut own = (Vec::with_capacity(count), Vec::with_capacity(count));
+        own.extend(records.extract_if(.., |it| it.0.partition == index));
+        let (items, schemas) = own;
         (!items.is_empty()).then_some(Batch { partition, items, next, schemas })
     };
     batch.positions.into_iter().filter_map(of_partition).collect()
