@@ -388,7 +388,7 @@ impl Layout {
         Ok(row)
     }
 
-    /// What [`Self::admit`] found, if it holds for all of `pending` and for this version's columns.
+    /// The result of [`Self::admit`], unless the columns have changed or the row inherits values.
     pub(crate) fn fitted<'a>(&self, pending: &'a PendingRow) -> Option<&'a Fitted> {
         let fitted = pending.row.fitted.as_ref();
         fitted.filter(|it| it.version == self.version && pending.inherited.is_empty())
