@@ -75,6 +75,7 @@ struct Inner {
 struct State {
     metadata: Arc<ClusterMetadata>,
     freshness: Freshness,
+    has_reliable_epochs: bool,
     /// As in `metadata`, a refresh of all topics removes the deleted ones.
     confirmed_ends: BTreeMap<TopicPartition, ConfirmedEnd>,
     coordinators: BTreeMap<CoordinatorKey, BrokerId>,
@@ -134,6 +135,7 @@ impl Client {
                 slots: Mutex::new(BTreeMap::new()),
                 lanes: AtomicU32::new(1),
                 state: Mutex::new(State {
+                    has_reliable_epochs: true,
                     metadata: Arc::new(ClusterMetadata::default()),
                     freshness: Freshness::new(now),
                     confirmed_ends: BTreeMap::new(),
@@ -471,15 +473,12 @@ impl Client {
                 ..MetadataRequest::default()
             };
             let (address, connection) = self.any().await?;
-            let mut response = self.call_on(&address, &connection, request, i16::MAX).await?;
-            if connection.versions(ApiKey::Metadata).max < RELIABLE_EPOCHS_VERSION {
-                for partition in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
-                    partition.leader_epoch = LeaderEpoch::NONE.get();
-                }
-            }
+            let response = self.call_on(&address, &connection, request, i16::MAX).await?;
+            let version = connection.versions(ApiKey::Metadata).max;
 
             let now = self.env().clock.monotonic();
             let mut state = self.state();
+            state.has_reliable_epochs = version >= RELIABLE_EPOCHS_VERSION;
             Arc::make_mut(&mut state.metadata).merge(&response, is_all);
             state.freshness.note_refresh(topics, now);
             if is_all {
@@ -556,6 +555,11 @@ impl Client {
             last_error = Some(error);
             timer::sleep(clock, pause).await;
         }
+    }
+
+    /// Returns the epoch for a request to the leader that the metadata lists with epoch `known`.
+    pub(crate) fn fencing_epoch(&self, known: LeaderEpoch) -> LeaderEpoch {
+        if self.state().has_reliable_epochs { known } else { LeaderEpoch::NONE }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -25,7 +25,7 @@ pub struct PartitionMetadata {
     pub index: PartitionIndex,
     /// The leader, or `None` if the partition has no leader.
     pub leader: Option<BrokerId>,
-    /// The leader's epoch, or `NONE` if the broker predates Metadata version 9 (Kafka 2.4).
+    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// All replicas.
     pub replicas: Vec<BrokerId>,

@@ -230,10 +230,11 @@ impl Consumer {
     fn fetch_request(&self, partitions: &[Wanted], metadata: &ClusterMetadata) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (_, partition, from) in partitions {
+            let epoch = self.client.fencing_epoch(leader_epoch(metadata, partition));
             let entry = FetchPartition {
                 partition: partition.partition.get(),
                 // Without it a former leader answers as a follower, whose log may be shorter.
-                current_leader_epoch: leader_epoch(metadata, partition).get(),
+                current_leader_epoch: epoch.get(),
                 fetch_offset: from.offset.get(),
                 last_fetched_epoch: from.epoch.get(),
                 partition_max_bytes: self.config.partition_fetch_bytes_max,

@@ -454,7 +454,8 @@ impl SharedLog {
         }
         client.topic(topic, false).await?;
         let known = client.partition(topic, *partition);
-        known.and_then(|it| Some((it.leader?, it.leader_epoch))).ok_or_else(|| {
+        let leader = known.and_then(|it| Some((it.leader?, client.fencing_epoch(it.leader_epoch))));
+        leader.ok_or_else(|| {
             client.make_stale();
             let abandoned = client.wait_for_leader(&self.partition);
             abandoned.unwrap_or_else(|| self.refusal(ErrorCode::LEADER_NOT_AVAILABLE))

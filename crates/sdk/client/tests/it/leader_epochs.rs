@@ -4,7 +4,7 @@ use crate::connecting::config;
 use crate::consuming::{tp, world};
 use crate::fake_broker::FakeBroker;
 use keld_client::{Client, ClientError, Consumer, ConsumerConfig, SharedLog};
-use keld_types::Offset;
+use keld_types::{LeaderEpoch, Offset, TopicPartition};
 use keld_wire::ApiKey;
 use std::time::Duration;
 
@@ -59,6 +59,9 @@ fn a_stale_leader_epoch_is_retried_with_backoff_or_ignored_below_metadata_versio
                 broker.state().metadata_epoch = Some(2);
             }
             assert_eq!(consumer.poll(timeout).await?.len(), 3, "version {version}");
+            let TopicPartition { topic, partition } = tp(0);
+            let listed = client.metadata().partition(&topic, partition).map(|it| it.leader_epoch);
+            assert_eq!(listed.map(LeaderEpoch::get), broker.state().metadata_epoch);
             Ok::<_, ClientError>(())
         };
         simulation.run(&process, test).expect("ends").expect("works");
