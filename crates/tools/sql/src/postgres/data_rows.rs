@@ -1,12 +1,17 @@
-//! Encodes rows. `arrow-pg` alone sends a null interval as 0, and fails beyond 28 digits of a decimal.
+//! Encodes rows. `arrow-pg` alone sends a null interval as 0, fails beyond 28 digits of a decimal,
+//! and sends the offset `+05:30` as `+05`.
 
 use std::sync::Arc;
 
 use arrow_pg::encoder::encode_value;
-use datafusion::arrow::array::{ArrayRef, AsArray as _, BinaryArray, RecordBatch};
-use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Decimal128Type};
+use datafusion::arrow::array::{
+    ArrayRef, AsArray as _, BinaryArray, ListArray, RecordBatch, StringArray,
+};
+use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
+use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field};
+use datafusion::arrow::util::display::FormatOptions;
 use keld_sql_engine::Result;
+use keld_sql_engine::types::UTC;
 use pgwire::api::results::{DataRowEncoder, FieldFormat, FieldInfo};
 use pgwire::error::PgWireResult;
 use pgwire::messages::data::DataRow;
@@ -18,7 +23,7 @@ pub(super) fn encode(
     batch: RecordBatch,
     fields: Arc<Vec<FieldInfo>>,
 ) -> Result<impl Iterator<Item = PgWireResult<DataRow>>> {
-    let batch = with_long_decimals(batch, &fields)?;
+    let batch = with_full_offsets(with_long_decimals(batch, &fields)?, &fields)?;
     let mut encoder = DataRowEncoder::new(Arc::clone(&fields));
     Ok((0..batch.num_rows()).map(move |row| {
         for (index, column) in batch.columns().iter().enumerate() {
@@ -38,7 +43,46 @@ pub(super) fn encode(
     }))
 }
 
-/// Replaces each column that has such a decimal with its encoded values.
+/// Replaces each column of instants outside UTC with its text, unless it is sent in binary.
+fn with_full_offsets(batch: RecordBatch, fields: &[FieldInfo]) -> Result<RecordBatch> {
+    if !batch.columns().iter().any(|it| has_offset(it.data_type())) {
+        return Ok(batch);
+    }
+
+    let mut columns = batch.columns().to_vec();
+    for (column, field) in columns.iter_mut().zip(fields) {
+        if field.format() == FieldFormat::Text && has_offset(column.data_type()) {
+            *column = instant_texts(column)?;
+        }
+    }
+    Ok(RecordBatch::try_from_iter(fields.iter().map(FieldInfo::name).zip(columns))?)
+}
+
+fn has_offset(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::List(item) => has_offset(item.data_type()),
+        DataType::Timestamp(_, Some(zone)) => **zone != *UTC,
+        _ => false,
+    }
+}
+
+fn instant_texts(column: &ArrayRef) -> Result<ArrayRef> {
+    if let Some(lists) = column.as_list_opt::<i32>() {
+        let (_, offsets, items, nulls) = lists.clone().into_parts();
+        let field = Arc::new(Field::new_list_field(DataType::Utf8, true));
+        return Ok(Arc::new(ListArray::try_new(field, offsets, instant_texts(&items)?, nulls)?));
+    }
+
+    let format_options =
+        FormatOptions::new().with_timestamp_tz_format(Some("%Y-%m-%d %H:%M:%S%.6f%::z"));
+    let options = CastOptions { safe: false, format_options };
+    let texts = cast_with_options(column.as_ref(), &DataType::Utf8, &options)?;
+    let trimmed: StringArray =
+        texts.as_string::<i32>().iter().map(|it| Some(it?.trim_end_matches(":00"))).collect();
+    Ok(Arc::new(trimmed))
+}
+
+/// Replaces each column that has a long decimal with its encoded values.
 fn with_long_decimals(batch: RecordBatch, fields: &[FieldInfo]) -> Result<RecordBatch> {
     if !batch.columns().iter().any(is_long) {
         return Ok(batch);
