@@ -86,6 +86,8 @@ date_trunc('day', at, '{zone}')
 at::timestamp at time zone '{zone}'
 at at time zone '{zone}' >= day
 timezone('{zone}', at)
+date_part('epoch', n * interval '1 month')
+json_build_object(interval '{interval}', array[at - other], 'age', age(at, other))::text
 -- Edition 5
 0.1 + 0.2
 round(m * {literal}, 1)
@@ -141,3 +143,15 @@ array[at, other]::text[]
 array_to_string(array[wall], ',')
 array[array['', 'null'], array['a"\', n::text]]::text
 json_build_object(at, array[wall, null], 'at', other, 'due', coalesce(price, 0), 'fee', 1.50)::text
+(at - other)::text
+'after ' || age(at, other)
+concat_ws(', ', (n - 14) * interval '1 month -1 day 90.5 seconds', at::time - other::time)
+coalesce(at - other, interval '0')::text
+array[at - other, null]::text
+(max(at - other) over (order by id))::text
+extract(epoch from at + interval '0.000007 seconds')::text
+concat_ws(' ', extract(epoch from day), extract(epoch from at::time), date_part('epoch', at))
+(extract(epoch from at - other) * 1000)::text
+to_json(extract(epoch from age(at, other)))::text
+(extract(month from at) - 1) / 4
+date_part('minute', at) / 60

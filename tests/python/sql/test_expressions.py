@@ -283,6 +283,48 @@ class Expressions(unittest.TestCase):
         query = "select 1.50::text, coalesce(price, 0)::text, array[1, 2]::text from sales where price is null"
         self.assertEqual(self.connect(4).execute(query).fetchone(), ("1.5", "0.00", "[1, 2]"))
 
+    def test_an_interval_is_not_printed_with_other_days(self):
+        keld = self.connect(5)
+        for value in "sum(at - other)", "max(at - other) * 2", "min(at - other) + interval '1 hour'":
+            query = f"select {{}} as result from (select n, {value} as v from sales group by n) s order by n".format
+            for use in "{}::text", "to_json({})::text", "extract(day from {})":
+                with self.subTest(value, use=use):
+                    self.assertRaisesRegex(psycopg.Error, "justify_hours", keld.execute, query(use.format("v")))
+                    self.assertIsNone(self.difference(keld, query(use.format("justify_hours(v)"))))
+        query = "select interval '1 day'::text, extract(epoch from interval '1.5 seconds')::text"
+        self.assertEqual(self.connect(4).execute(query).fetchone(), ("1 days", "1.5"))
+
+    def test_a_scheduled_view_stores_postgresqls_text_of_an_interval(self):
+        keld = self.connect(4)
+        keld.execute("create materialized view gaps with (refresh = 'manual') as select id, at - other as d from sales")
+        oracle = "select (at - other)::text from sales order by id"
+        self.assertIsNone(self.difference(keld, "select d from gaps order by id", oracle))
+
+    def test_json_is_compared_as_jsonb(self):
+        document = """'{"a": 1.50, "s": "x", "n": 9, "o": {"k": 9}, "z": null}'::jsonb"""
+        rows = f"(select id, n, {document} as j, to_jsonb(n) as v from sales) s"
+        in_every_edition = [
+            "j->'a' = to_jsonb(1.5)",
+            "j->'s' in (to_jsonb('x'::text), '1')",
+            "j->'z' <> to_jsonb(n)",
+            "j->'o' = jsonb_build_object('k', n)",
+            "j->'n' = v",
+            "j->'a' = jsonb_extract_path(j, 'a')",
+            "case j->'n' when to_jsonb(n) then 1 end",
+            "to_jsonb(n) > to_jsonb(9)",
+        ]
+        in_edition_5 = ["j->'a' = '1.5'", """j->'s' = '"x"' """, "jsonb_extract_path(j, 'a') = '1.5'", "v > '9'"]
+        for edition, values in (4, in_every_edition), (5, in_every_edition + in_edition_5):
+            keld = self.connect(edition)
+            for value in values:
+                with self.subTest(value, edition=edition):
+                    self.assertIsNone(self.difference(keld, f"select {value} as result from {rows} order by id"))
+
+        self.assertIsNone(self.difference(keld, f"select id from {rows} order by v, id"))
+        self.assertRaisesRegex(psycopg.Error, "cannot merge JSON", keld.execute, f"select j || v from {rows}")
+        query = f"select id from {rows} where j->'n' in (select to_jsonb(n) from sales)"
+        self.assertRaisesRegex(psycopg.Error, "cannot compare JSON", keld.execute, query)
+
     def test_a_list_of_instants_is_cast_to_local_times(self):
         query = "select array[at, other]::timestamp[] as result from sales order by id"
         for edition in 4, 5:
@@ -425,6 +467,10 @@ class Expressions(unittest.TestCase):
             extract(second from timestamp '2026-01-01 00:00:01.5')"""
         expected = (0.1 + 0.2, decimal.Decimal("0.333333"), datetime.date(2026, 1, 2), 3, 1)
         self.assertEqual(self.connect(4).execute(query).fetchone(), expected)
+
+    def test_clients_get_the_minutes_of_an_offset(self):
+        query = "select other, array[at, other] as pair from sales order by id"
+        self.assertIsNone(self.difference(self.connect(4, "Asia/Kolkata"), query))
 
     def test_clients_get_all_38_digits(self):
         numerals = ["-1234567890123456789012.0000000000000001", "0", "0.00005", "10000"]

@@ -45,6 +45,7 @@ pub use plain_views::named_tables;
 pub use provider::TopicTable;
 pub use scan::RangeReader;
 pub use semantics::Semantics;
+pub use semantics::value_texts::print_intervals;
 pub use semantics::array_literals::{array_parameters, parse_array};
 pub use session::{Engine, Planned, Rows, Session};
 pub use settings::{SERVER_VERSION, Settings};

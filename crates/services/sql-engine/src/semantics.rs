@@ -1,7 +1,7 @@
 //! Gives PostgreSQL's result where DataFusion would give another one without an error.
 //!
 //! `syntax` runs before planning, and `typed_forms` and `sort_aliases` during it. `lateral`,
-//! `correlation`, `text_casts`, `rounding` and `local_times` run after it.
+//! `correlation`, `text_casts`, `rounding`, `epochs` and `local_times` run after it.
 //! The other modules run in an analyzer rule, which sees the values of
 //! parameters. No rule after planning may change the type of an expression, except that
 //! `branch_types` first corrects the types that DataFusion reports.
@@ -30,8 +30,10 @@ pub(crate) mod calls;
 mod conditions;
 pub(crate) mod correlation;
 mod decimals;
+mod epochs;
 mod filtered_aggregates;
 mod integers;
+mod interval_fields;
 pub(crate) mod intervals;
 pub(crate) mod json;
 pub(crate) mod json_objects;
@@ -53,7 +55,7 @@ mod text_casts;
 mod time_formats;
 mod timestamps;
 pub(crate) mod typed_forms;
-mod value_texts;
+pub(crate) mod value_texts;
 
 /// A version of the rules by which a query is evaluated.
 ///
@@ -191,7 +193,10 @@ pub(crate) fn correct_days_and_amounts(
                 {
                     return Ok(Some(mixed));
                 }
-                Ok(rounding.correct(expr, schema)?.or_else(|| local_times::correct(expr, schema)))
+                Ok(rounding
+                    .correct(expr, schema)?
+                    .or_else(|| epochs::correct(expr, schema))
+                    .or_else(|| local_times::correct(expr, schema)))
             };
             correct_expressions(node, &[correct])
         })

@@ -242,7 +242,10 @@ pub(crate) fn apply(
     tables: &Tables,
     semantics: Semantics,
 ) -> Result<LogicalPlan> {
-    let plan = json_columns::embed(plan, tables)?;
+    let mut plan = json_columns::embed(plan, tables)?;
+    if semantics >= Semantics::V5 {
+        plan = json_columns::correct_operators(plan, tables, semantics == Semantics::V6)?;
+    }
     if tables.values().all(|it| it.source_kinds.is_empty()) {
         return Ok(plan);
     }

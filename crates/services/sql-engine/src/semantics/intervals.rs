@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use datafusion::arrow::array::{AsArray as _, IntervalMonthDayNanoArray};
+use datafusion::arrow::array::{ArrayRef, AsArray as _, IntervalMonthDayNanoArray};
 use datafusion::arrow::compute::try_binary;
 use datafusion::arrow::datatypes::{
     DataType, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, TimeUnit,
@@ -18,11 +18,13 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExp
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast, create_udf, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-use super::{constant_text, convert_compared, type_of};
+use super::{constant_text, convert_compared, kernel, type_of};
 
 pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 pub(super) const DAY_NANOS: i64 = 86_400_000_000_000;
-const MONTH_DAYS: i32 = 30;
+pub(super) const MONTH_DAYS: i32 = 30;
+pub(super) const JUSTIFY_HOURS: &str = "justify_hours";
+pub(super) const PRODUCT: &str = "interval_times";
 
 /// Carries whole days out of the time, after which Arrow's order is that of the lengths.
 pub(crate) static IN_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
@@ -50,7 +52,7 @@ static SCALED: LazyLock<ScalarUDF> = LazyLock::new(|| {
         Ok(ColumnarValue::Array(Arc::new(products)))
     };
     let arguments = vec![INTERVAL, DataType::Float64];
-    create_udf("interval_times", arguments, INTERVAL, Volatility::Immutable, Arc::new(function))
+    create_udf(PRODUCT, arguments, INTERVAL, Volatility::Immutable, Arc::new(function))
 });
 
 /// Plans the product and the quotient of an interval and a number, and keeps the time of day in the
@@ -140,6 +142,19 @@ pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
         _ => return Ok(None),
     };
     Ok(Some(Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(&call.func), arguments))))
+}
+
+/// Carries whole days out of the time, and keeps the months.
+pub(super) fn justify_hours(interval: Expr) -> Expr {
+    let compute = |arrays: &[ArrayRef]| -> Result<ArrayRef> {
+        let intervals = arrays[0].as_primitive::<IntervalMonthDayNanoType>();
+        let justified: IntervalMonthDayNanoArray = intervals.try_unary(|it| {
+            in_days(IntervalMonthDayNano { months: 0, ..it })
+                .map(|rest| IntervalMonthDayNano { months: it.months, ..rest })
+        })?;
+        Ok(Arc::new(justified))
+    };
+    kernel::call(JUSTIFY_HOURS, compute, vec![cast(interval, INTERVAL)], INTERVAL)
 }
 
 fn out_of_range() -> ArrowError {

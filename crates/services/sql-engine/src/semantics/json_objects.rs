@@ -94,6 +94,13 @@ fn is_json(value: &mut ast::Expr) -> bool {
     }
 }
 
+/// Whether `value` is a result of `to_json` or `json_build_object`.
+pub(super) fn is_built(value: &mut ast::Expr) -> bool {
+    let name = calls::parts(value).map(|(name, _)| name).unwrap_or_default();
+    BUILDERS.iter().chain(&ENCODERS).any(|it| *it == name)
+        || alternatives(value).into_iter().any(is_built)
+}
+
 fn is_json_array(value: &mut ast::Expr) -> bool {
     if let ast::Expr::Array(array) = value {
         return array.elem.iter_mut().any(is_json);

@@ -1,17 +1,20 @@
-//! Finds the decimal places with which PostgreSQL prints a number.
+//! Finds the decimal places with which PostgreSQL prints a number, and the fields of an interval.
 //!
 //! There each value has its own places. Here a column has one scale, and some numerics are doubles.
+//! There two intervals of 20 hours add up to `40:00:00`. Here a duration has only its length.
 //! The depth of the plan and of its expressions bounds the recursion.
 
 use std::collections::HashMap;
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::utils::{grouping_set_to_exprlist, merge_schema};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator};
 
 use super::branch_types::is_implicit;
 use super::decimals::{is_unscaled, may_be_unscaled, scale_of};
+use super::intervals::{JUSTIFY_HOURS, PRODUCT, is_interval};
 use super::lists::item_type;
 use super::type_of;
 
@@ -20,6 +23,10 @@ use super::type_of;
 pub(super) enum Places {
     Null,
     Fixed(i8),
+    /// A duration that has fewer than 24 hours beside its days in PostgreSQL.
+    Elapsed,
+    /// An interval with the same months, days and time as in PostgreSQL.
+    Fields,
     /// They differ between rows, or are not kept.
     Unknown,
     /// A floating-point number also in PostgreSQL, which prints its shortest digits.
@@ -37,6 +44,8 @@ impl Places {
         match item_type(data_type) {
             DataType::Null => Self::Null,
             DataType::Decimal256(_, scale) => Self::Fixed(*scale),
+            DataType::Duration(_) => Self::Elapsed,
+            DataType::Interval(_) => Self::Fields,
             own if own.is_floating() => Self::Shortest,
             own if may_be_unscaled(own) => Self::Unknown,
             own => scale_of(own).map_or(Self::Unknown, Self::Fixed),
@@ -47,6 +56,7 @@ impl Places {
     fn either(self, other: Self) -> Self {
         match (self, other) {
             (Self::Fixed(left), Self::Fixed(right)) if left != right => Self::Unknown,
+            (Self::Elapsed, Self::Fields) | (Self::Fields, Self::Elapsed) => Self::Unknown,
             _ => self.max(other),
         }
     }
@@ -67,6 +77,8 @@ impl InputPlaces {
             Expr::Alias(it) => self.of(&it.expr),
             Expr::Negative(operand) => self.of(operand),
             Expr::Column(column) => self.columns.get(column).copied().unwrap_or(typed),
+            Expr::ScalarSubquery(it) => outputs(&it.subquery).first().copied().unwrap_or(typed),
+            _ if matches!(typed, Places::Elapsed | Places::Fields) => self.of_interval(expr, typed),
             Expr::Literal(ScalarValue::Float64(_), _) | Expr::Placeholder(_) => Places::Unknown,
             Expr::Cast(it) if is_implicit(it) => self.of(&it.expr),
             Expr::Cast(it) if is_unscaled(it) && typed == Places::Unknown => typed,
@@ -85,13 +97,41 @@ impl InputPlaces {
                 let results = case.when_then_expr.iter().map(|(_, result)| &**result);
                 self.of_branches(results.chain(case.else_expr.as_deref()))
             }
-            Expr::ScalarSubquery(it) => outputs(&it.subquery).first().copied().unwrap_or(typed),
             Expr::ScalarFunction(it) => self.of_call(it.name(), &it.args, typed),
             Expr::AggregateFunction(it) => self.of_call(it.func.name(), &it.params.args, typed),
             Expr::WindowFunction(it) => self.of_call(it.fun.name(), &it.params.args, typed),
             _ => typed,
         };
         if typed == Places::Fixed(0) && places >= Places::Unknown { typed } else { places }
+    }
+
+    /// `typed`, unless `expr` or an operand splits days and hours differently than in PostgreSQL.
+    fn of_interval(&self, expr: &Expr, typed: Places) -> Places {
+        let has_intervals = |it: &Expr| is_interval(item_type(&type_of(it, &self.schema)));
+        let is_lossy = |name: &str| match typed {
+            Places::Elapsed => matches!(name, "avg" | "sum"),
+            _ => matches!(name, "avg" | "greatest" | "least"),
+        };
+        let loses_fields = match expr {
+            Expr::ScalarFunction(it) => match (it.name(), &it.args[..]) {
+                (JUSTIFY_HOURS, _) => return typed,
+                (PRODUCT, [_, Expr::Cast(factor)]) => self.of(&factor.expr) != Places::Fixed(0),
+                (name, _) => name == PRODUCT || is_lossy(name),
+            },
+            Expr::AggregateFunction(it) => is_lossy(it.func.name()),
+            Expr::WindowFunction(it) => is_lossy(it.fun.name()),
+            Expr::BinaryExpr(it) => typed == Places::Elapsed && has_intervals(&it.right),
+            _ => false,
+        };
+
+        let operands = expr.apply_children(|it| {
+            let differs = has_intervals(it) && self.of(it) != typed;
+            Ok(if differs { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        });
+        match operands {
+            Ok(TreeNodeRecursion::Continue) if !loses_fields => typed,
+            _ => Places::Unknown,
+        }
     }
 
     fn of_branches<'e>(&self, branches: impl Iterator<Item = &'e Expr>) -> Places {

@@ -134,6 +134,7 @@ impl VisitorMut for Rewriter {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         if self.semantics >= Semantics::V5 {
             json_objects::rewrite(expr);
+            json::rewrite_value_comparison(expr, self.semantics == Semantics::V6);
         }
         if self.semantics >= Semantics::V4 {
             json::rewrite_column_comparison(expr);

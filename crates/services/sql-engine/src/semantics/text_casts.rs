@@ -1,5 +1,5 @@
 //! The conversions to text of `postgres_types`: values get PostgreSQL's form, and a number whose
-//! trailing zeros are unknown is refused.
+//! trailing zeros are unknown is refused, like an interval whose split into days and hours is unknown.
 
 use std::cell::OnceCell;
 use std::convert::Infallible;
@@ -14,10 +14,11 @@ use datafusion::sql::sqlparser::ast;
 
 use super::branch_types::is_implicit;
 use super::decimals::make_literal_exact;
+use super::intervals::is_interval;
 use super::lists::{item_type, map_items, with_item_type};
 use super::places::{InputPlaces, Places};
 use super::value_texts::{is_time, print};
-use super::{calls, correct_expressions, json_objects, kernel, type_of};
+use super::{calls, correct_expressions, epochs, json_objects, kernel, type_of};
 use crate::ErrorKind;
 use crate::types::PRECISION_MAX;
 
@@ -83,11 +84,24 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 impl Printer {
     fn correct(&self, expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+        let interval = match epochs::extracted(expr) {
+            Some((field, time)) => {
+                matches!(field.trim_end_matches('s'), "day" | "hour").then_some(time)
+            }
+            None => json_objects::encoded_value(expr),
+        };
+        if let Some(interval) = interval
+            && is_interval(item_type(&type_of(interval, schema)))
+            && self.places(interval) == Places::Unknown
+        {
+            return Err(unknown_days().into());
+        }
+
         if json_objects::returns_json(expr) {
             // Other zeros do not change a JSON number, so unknown places are no error here.
             let value =
                 json_objects::encoded_value(expr).filter(|it| type_of(it, schema).is_numeric());
-            let text = value.and_then(|it| self.number(it, schema).filter(|text| text != it));
+            let text = value.and_then(|it| self.printable(it, schema).filter(|text| text != it));
             return Ok(text.map(json_objects::embedded));
         }
 
@@ -107,7 +121,10 @@ impl Printer {
             let own = type_of(&operand, schema);
             let mut text = match item_type(&own) {
                 item if item.is_numeric() => {
-                    self.number(&operand, schema).ok_or_else(unknown_places)?
+                    self.printable(&operand, schema).ok_or_else(unknown_places)?
+                }
+                item if is_interval(item) => {
+                    self.printable(&operand, schema).ok_or_else(unknown_days)?
                 }
                 item if is_time(item) => item_texts(operand, &own),
                 // A cast spells a boolean out.
@@ -129,7 +146,7 @@ impl Printer {
     }
 
     /// An expression that Arrow prints as PostgreSQL prints `value`, unless its places are unknown.
-    fn number(&self, value: &Expr, schema: &DFSchema) -> Option<Expr> {
+    fn printable(&self, value: &Expr, schema: &DFSchema) -> Option<Expr> {
         self.with_places(value, self.places(value), schema)
     }
 
@@ -145,6 +162,7 @@ impl Printer {
 
         Some(match (value, places) {
             (_, Places::Null) => value.clone(),
+            (_, Places::Elapsed | Places::Fields) => item_texts(value.clone(), &own),
             (_, Places::Fixed(_)) if places == Places::of_type(&own) => value.clone(),
             (_, Places::Fixed(scale)) => {
                 cast_items(value, DataType::Decimal128(PRECISION_MAX, scale))
@@ -174,6 +192,14 @@ impl Printer {
 fn item_texts(value: Expr, own: &DataType) -> Expr {
     let result = with_item_type(own, DataType::Utf8);
     kernel::call("item_texts", |it| map_items(&it[0], print), vec![value], result)
+}
+
+fn unknown_days() -> crate::SqlError {
+    let error = ErrorKind::Unsupported.error(
+        "cannot split an interval into days and hours, because only its length is kept: it may be \
+         a quotient, or be computed from differences of timestamps",
+    );
+    error.with_hint("count 24 hours as a day, as in justify_hours(sum(shipped - placed))::text")
 }
 
 fn unknown_places() -> crate::SqlError {

@@ -17,7 +17,8 @@ use super::calls::{self, call, take};
 use super::decimals::{self, AVERAGED_SCALE, scale_of};
 use super::local_times;
 use super::{
-    branch_types, constant_text, intervals, json_objects, mode, sort_aliases, text_casts, type_of,
+    branch_types, constant_text, epochs, intervals, json_objects, mode, sort_aliases, text_casts,
+    type_of,
 };
 use crate::types::{LOCAL_TIME, PRECISION_MAX, UNSCALED_PLACES, UTC};
 use crate::{ErrorKind, time_zone};
@@ -26,6 +27,7 @@ const AGE: &str = "age";
 const AT_ZONE: &str = "at time zone";
 const AVERAGED: &str = "averaged";
 const CASE: &str = "case";
+const EPOCH: &str = "epoch";
 const INSTANT_OF_DATE: &str = "instant of date";
 const JSON: &str = "json";
 const MODE: &str = "mode";
@@ -89,6 +91,7 @@ fn added_function(expr: &mut ast::Expr) -> Option<ast::Expr> {
     Some(match (name.as_str(), &mut arguments[..]) {
         ("age", [start]) => binary(AGE, call("current_date", []), take(start)),
         ("age", [end, start]) => binary(AGE, take(end), take(start)),
+        (intervals::JUSTIFY_HOURS, [interval]) => unary(intervals::JUSTIFY_HOURS, interval),
         ("timezone", [zone, time]) => binary(AT_ZONE, take(time), take(zone)),
         ("date_trunc", [unit, time, zone]) => {
             let instant = ast::DataType::Timestamp(Some(6), ast::TimezoneInfo::Tz);
@@ -108,11 +111,17 @@ fn mark_postgres_type(expr: &mut ast::Expr) {
     // A parameter would get the few digits of the literal beside it.
     let is_parameter = |it: &ast::Expr| matches!(it, ast::Expr::Value(it) if matches!(it.value, Value::Placeholder(_)));
     let marked = match expr {
-        ast::Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right }
-            if !is_parameter(left) && !is_parameter(right) =>
-        {
+        ast::Expr::BinaryOp {
+            left,
+            op: op @ (Plus | Minus | Multiply | Divide | Modulo),
+            right,
+        } if !is_parameter(left) && !is_parameter(right) => {
             decimals::make_literal_exact(left);
             decimals::make_literal_exact(right);
+            if *op == Divide {
+                make_fields_numeric(left);
+                make_fields_numeric(right);
+            }
             None
         }
         ast::Expr::Cast {
@@ -128,6 +137,11 @@ fn mark_postgres_type(expr: &mut ast::Expr) {
             Some(binary(AT_ZONE, take(timestamp), take(time_zone)))
         }
         ast::Expr::Case { .. } => Some(unary(CASE, expr)),
+        ast::Expr::Extract { field, expr: time, .. }
+            if field.to_string().trim_matches('\'').eq_ignore_ascii_case(EPOCH) =>
+        {
+            Some(unary(EPOCH, time))
+        }
         ast::Expr::Extract { field, expr: time, .. } => with_fraction(&field.to_string(), time),
         _ => calls::parts(expr).and_then(|(name, mut arguments)| {
             match (name.as_str(), &mut arguments[..]) {
@@ -141,6 +155,26 @@ fn mark_postgres_type(expr: &mut ast::Expr) {
     };
     if let Some(marked) = marked {
         *expr = marked;
+    }
+}
+
+/// Keeps the fraction of a quotient such as `extract(minute …) / 60`. DataFusion extracts integers.
+fn make_fields_numeric(operand: &mut ast::Expr) {
+    use BinaryOperator::{Minus, Multiply, Plus};
+    match operand {
+        ast::Expr::Nested(inner) | ast::Expr::UnaryOp { expr: inner, .. } => {
+            make_fields_numeric(inner)
+        }
+        ast::Expr::BinaryOp { left, op: Plus | Minus | Multiply, right } => {
+            make_fields_numeric(left);
+            make_fields_numeric(right);
+        }
+        ast::Expr::Extract { .. } => *operand = unary(NUMERIC, operand),
+        other => {
+            if calls::parts(other).is_some_and(|(name, _)| name == "date_part") {
+                *other = calls::cast(take(other), ast::DataType::DoublePrecision);
+            }
+        }
     }
 }
 
@@ -188,6 +222,8 @@ impl Planner {
             }
             (CASE, _) => branch_types::widen_case(&left, schema, |_| true)
                 .unwrap_or_else(|| local_times::widen_case(left, schema)),
+            (EPOCH, _) => epochs::exact(left, &own),
+            (intervals::JUSTIFY_HOURS, _) => intervals::justify_hours(left),
             (INSTANT_OF_DATE, DataType::Date32) => cast(left, self.timestamp.clone()),
             (AVERAGED | INSTANT_OF_DATE, _) => left,
             (sort_aliases::FORM, _) => sort_aliases::choose(left, right, schema),

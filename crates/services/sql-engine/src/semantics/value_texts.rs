@@ -1,4 +1,4 @@
-//! Prints times, floating-point numbers, booleans and lists as PostgreSQL does.
+//! Prints times, intervals, floating-point numbers, booleans and lists as PostgreSQL does.
 
 use std::fmt::{Display, LowerExp};
 use std::sync::Arc;
@@ -13,6 +13,9 @@ use datafusion::arrow::datatypes::{
 use datafusion::arrow::temporal_conversions::time64us_to_time;
 use datafusion::error::Result;
 
+use super::interval_fields::{self, IntervalFields};
+use super::intervals::is_interval;
+use super::lists::item_type;
 use crate::ErrorKind;
 use crate::types::UTC;
 
@@ -24,8 +27,15 @@ pub(super) enum TimeStyle {
     Json,
 }
 
+/// Converts intervals, or lists of them, to PostgreSQL's text. Other values stay as they are.
+pub fn print_intervals(values: &ArrayRef) -> crate::Result<ArrayRef> {
+    Ok(if is_interval(item_type(values.data_type())) { print(values)? } else { Arc::clone(values) })
+}
+
+/// Whether this is a timestamp, a time of day or an interval.
 pub(super) fn is_time(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Timestamp(..) | DataType::Time32(_) | DataType::Time64(_))
+        || is_interval(data_type)
 }
 
 pub(super) fn print(values: &ArrayRef) -> Result<ArrayRef> {
@@ -52,6 +62,11 @@ pub(super) fn print(values: &ArrayRef) -> Result<ArrayRef> {
 }
 
 pub(super) fn times(values: &dyn Array, style: TimeStyle) -> Result<StringArray> {
+    if is_interval(values.data_type()) {
+        let intervals = interval_fields::read(values)?;
+        return Ok(intervals.into_iter().map(|it| it.map(IntervalFields::text)).collect());
+    }
+
     let DataType::Timestamp(_, name) = values.data_type() else {
         let times = cast(values, &DataType::Time64(TimeUnit::Microsecond))?;
         let times = times.as_primitive::<Time64MicrosecondType>().iter();

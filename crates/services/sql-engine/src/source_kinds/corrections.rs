@@ -71,6 +71,12 @@ pub(super) fn compared(expr: &Expr) -> Vec<&Expr> {
     }
 }
 
+/// The joins of views and correlated subqueries need their keys unchanged.
+pub(super) fn may_be_join_key(expr: &Expr) -> bool {
+    matches!(expr, Expr::BinaryExpr(it) if it.op == Operator::Eq)
+        && compared(expr).iter().all(|it| it.any_column_refs() || it.contains_outer())
+}
+
 /// The operands that `expr` converts to `text`.
 pub(super) fn read_as_text(expr: &Expr) -> Vec<&Expr> {
     match expr {
@@ -129,9 +135,7 @@ impl Corrector<'_> {
             return Ok(None);
         };
 
-        // The joins of views and correlated subqueries need their keys unchanged.
-        let is_equality = matches!(expr, Expr::BinaryExpr(it) if it.op == Operator::Eq);
-        if is_equality && operands.iter().all(|it| it.any_column_refs() || it.contains_outer()) {
+        if may_be_join_key(expr) {
             return Ok(None);
         }
 
@@ -168,7 +172,10 @@ impl Corrector<'_> {
 }
 
 /// Replaces each operand of `expr` for which `convert` has a result. A `CASE` keeps its results.
-fn replace_operands(expr: &Expr, convert: impl Fn(&Expr) -> Option<Expr>) -> Result<Option<Expr>> {
+pub(super) fn replace_operands(
+    expr: &Expr,
+    convert: impl Fn(&Expr) -> Option<Expr>,
+) -> Result<Option<Expr>> {
     let mut replaced = expr.clone();
     if let Expr::Case(case) = &mut replaced {
         let values = case.when_then_expr.iter_mut().map(|(value, _)| value);

@@ -1,13 +1,17 @@
-//! Keeps `to_json` and `json_build_object` from encoding the JSON in a column as a string.
+//! Keeps the JSON in a column from being encoded, compared or concatenated as a string.
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 
-use super::{SourceKind, correct_nodes};
-use crate::semantics::correct_expressions;
+use super::corrections::{compared, may_be_join_key, replace_operands};
+use super::{KindLookup, SourceKind, correct_nodes};
+use crate::ErrorKind;
+use crate::semantics::json::SORT_KEY;
 use crate::semantics::json_objects::{embedded, encoded_value};
+use crate::semantics::{correct_expressions, type_of};
 use crate::table::Tables;
 
 pub(super) fn embed(plan: LogicalPlan, tables: &Tables) -> Result<LogicalPlan> {
@@ -23,4 +27,67 @@ pub(super) fn embed(plan: LogicalPlan, tables: &Tables) -> Result<LogicalPlan> {
         };
         correct_expressions(node, &[correct])
     })
+}
+
+/// Compares JSON with the result of `->` as `jsonb`. `postgres_types` extends that to other operands
+/// and to `ORDER BY`.
+pub(super) fn correct_operators(
+    plan: LogicalPlan,
+    tables: &Tables,
+    has_postgres_types: bool,
+) -> Result<LogicalPlan> {
+    correct_nodes(plan, tables, |mut node, kinds| {
+        if has_postgres_types && let LogicalPlan::Sort(sort) = &mut node {
+            for key in &mut sort.expr {
+                if kinds.of_expression(&key.expr) == Some(SourceKind::JsonText) {
+                    key.expr = SORT_KEY.call(vec![key.expr.clone()]);
+                }
+            }
+        }
+
+        let correct = |expr: &Expr, schema: &DFSchema| {
+            correct_operator(expr, schema, kinds, has_postgres_types)
+        };
+        correct_expressions(node, &[correct]).map(|node| Transformed::yes(node.data))
+    })
+}
+
+fn correct_operator(
+    expr: &Expr,
+    schema: &DFSchema,
+    kinds: KindLookup<'_>,
+    has_postgres_types: bool,
+) -> Result<Option<Expr>> {
+    let is_extracted = |it: &Expr| matches!(type_of(it, schema), DataType::Union(..));
+    let is_json = |it: &Expr| {
+        matches!(kinds.of_expression(it), Some(SourceKind::Json | SourceKind::JsonText))
+    };
+    match expr {
+        Expr::BinaryExpr(it)
+            if has_postgres_types
+                && it.op == Operator::StringConcat
+                && [&*it.right, &*it.left]
+                    .into_iter()
+                    .all(|it| is_json(it) || is_extracted(it)) =>
+        {
+            let error = ErrorKind::Unsupported.error("|| cannot merge JSON values");
+            Err(error.with_hint("use jsonb_build_object, or cast both operands to text").into())
+        }
+        Expr::InSubquery(it)
+            if is_extracted(&it.expr) && is_json(&Expr::ScalarSubquery(it.subquery.clone())) =>
+        {
+            let error = ErrorKind::Unsupported.error("IN (SELECT …) cannot compare JSON values");
+            Err(error.with_hint("compare plain values: use ->> with a cast").into())
+        }
+        _ => {
+            let operands = compared(expr);
+            let is_jsonb = operands.iter().copied().any(is_json)
+                && (operands.iter().copied().any(is_extracted)
+                    || has_postgres_types && !may_be_join_key(expr));
+            if !is_jsonb {
+                return Ok(None);
+            }
+            replace_operands(expr, |it| Some(SORT_KEY.call(vec![it.clone()])))
+        }
+    }
 }

@@ -83,7 +83,9 @@ pub(super) async fn compute(
     let mut records = Vec::new();
     let mut result = planned.run(context).await?;
     while let Some(batch) = result.next().await? {
-        let rows = batch_of(&schema, batch.columns(), batch.num_rows())?;
+        let arrays = batch.columns().iter().map(keld_sql_engine::print_intervals);
+        let arrays = arrays.collect::<Result<Vec<_>>>()?;
+        let rows = batch_of(&schema, &arrays, batch.num_rows())?;
         let mut origins = Vec::with_capacity(rows.num_rows());
         for values in codec.encode_keys(&rows)? {
             let digest = keld_types::base64::encode(&Sha256::digest(&values)[..DIGEST_BYTES]);
