@@ -155,3 +155,7 @@ concat_ws(' ', extract(epoch from day), extract(epoch from at::time), date_part(
 to_json(extract(epoch from age(at, other)))::text
 (extract(month from at) - 1) / 4
 date_part('minute', at) / 60
+greatest(interval '1 month', n * interval '3 days')::text
+least(n * interval '1 month', interval '300 days')::text
+(n * interval '1 month -1 day 1 second' / 7)::text
+(n * interval '1 month 1 day' * 0.37)::text

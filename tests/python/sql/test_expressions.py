@@ -325,6 +325,30 @@ class Expressions(unittest.TestCase):
         query = f"select id from {rows} where j->'n' in (select to_jsonb(n) from sales)"
         self.assertRaisesRegex(psycopg.Error, "cannot compare JSON", keld.execute, query)
 
+    def test_json_is_not_matched_by_its_spelling(self):
+        keld = self.connect(5)
+        rows = """(select id, '{"a":1,"b":2}'::jsonb as j, '{"b": 2, "a": 1}'::jsonb as k from sales)"""
+        self.assertIsNone(self.difference(keld, f"select id from {rows} s where j = k order by id"))
+        for query in (
+            f"select distinct j from {rows} s",
+            f"select count(distinct j) from {rows} s",
+            f"select count(*) from {rows} s group by j",
+            f"select count(*) from {rows} s join {rows} t on s.j = t.k",
+        ):
+            with self.subTest(query):
+                self.assertRaisesRegex(psycopg.Error, "by a JSON value", keld.execute, query)
+                self.connect(4).execute(query)
+
+    def test_a_quotient_of_extract_does_not_lose_its_fraction(self):
+        keld = self.connect(5)
+        query = "select {} / 4 as result from (select id, extract(month from at) as x from sales) s order by id".format
+        for value in "x", "(x - 1)", "sum(x) over ()":
+            with self.subTest(value):
+                self.assertRaisesRegex(psycopg.Error, "drop the fraction", keld.execute, query(value))
+                self.connect(4).execute(query(value))
+        for value in "x::numeric", "x::int", "id":
+            self.assertIsNone(self.difference(keld, query(value)))
+
     def test_a_list_of_instants_is_cast_to_local_times(self):
         query = "select array[at, other]::timestamp[] as result from sales order by id"
         for edition in 4, 5:

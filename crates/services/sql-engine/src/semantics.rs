@@ -29,6 +29,7 @@ pub(crate) mod branch_types;
 pub(crate) mod calls;
 mod conditions;
 pub(crate) mod correlation;
+mod date_fields;
 mod decimals;
 mod epochs;
 mod filtered_aggregates;
@@ -178,6 +179,7 @@ pub(crate) fn correct_days_and_amounts(
 ) -> Result<LogicalPlan> {
     let mut plan = branch_types::widen(plan)?;
     if semantics == Semantics::V6 {
+        plan.apply_with_subqueries(date_fields::check_quotients)?;
         plan = text_casts::apply(plan)?;
     }
 
@@ -189,9 +191,10 @@ pub(crate) fn correct_days_and_amounts(
         rounding.visit(node, |rounding, node| {
             let correct = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
                 if semantics == Semantics::V6
-                    && let Some(mixed) = local_times::correct_mixed(expr, schema)?
+                    && let Some(corrected) = local_times::correct_mixed(expr, schema)?
+                        .or_else(|| intervals::keep_fields(expr, schema))
                 {
-                    return Ok(Some(mixed));
+                    return Ok(Some(corrected));
                 }
                 Ok(rounding
                     .correct(expr, schema)?

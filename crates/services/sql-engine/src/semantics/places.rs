@@ -14,7 +14,7 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator};
 
 use super::branch_types::is_implicit;
 use super::decimals::{is_unscaled, may_be_unscaled, scale_of};
-use super::intervals::{JUSTIFY_HOURS, PRODUCT, is_interval};
+use super::intervals::{JUSTIFY_HOURS, is_interval};
 use super::lists::item_type;
 use super::type_of;
 
@@ -110,14 +110,10 @@ impl InputPlaces {
         let has_intervals = |it: &Expr| is_interval(item_type(&type_of(it, &self.schema)));
         let is_lossy = |name: &str| match typed {
             Places::Elapsed => matches!(name, "avg" | "sum"),
-            _ => matches!(name, "avg" | "greatest" | "least"),
+            _ => name == "avg",
         };
         let loses_fields = match expr {
-            Expr::ScalarFunction(it) => match (it.name(), &it.args[..]) {
-                (JUSTIFY_HOURS, _) => return typed,
-                (PRODUCT, [_, Expr::Cast(factor)]) => self.of(&factor.expr) != Places::Fixed(0),
-                (name, _) => name == PRODUCT || is_lossy(name),
-            },
+            Expr::ScalarFunction(it) if it.name() == JUSTIFY_HOURS => return typed,
             Expr::AggregateFunction(it) => is_lossy(it.func.name()),
             Expr::WindowFunction(it) => is_lossy(it.fun.name()),
             Expr::BinaryExpr(it) => typed == Places::Elapsed && has_intervals(&it.right),

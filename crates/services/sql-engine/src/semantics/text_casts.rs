@@ -197,7 +197,7 @@ fn item_texts(value: Expr, own: &DataType) -> Expr {
 fn unknown_days() -> crate::SqlError {
     let error = ErrorKind::Unsupported.error(
         "cannot split an interval into days and hours, because only its length is kept: it may be \
-         a quotient, or be computed from differences of timestamps",
+         an average, or be computed from differences of timestamps",
     );
     error.with_hint("count 24 hours as a day, as in justify_hours(sum(shipped - placed))::text")
 }

@@ -4,7 +4,8 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator};
 
 use super::corrections::{compared, may_be_join_key, replace_operands};
 use super::{KindLookup, SourceKind, correct_nodes};
@@ -37,6 +38,9 @@ pub(super) fn correct_operators(
     has_postgres_types: bool,
 ) -> Result<LogicalPlan> {
     correct_nodes(plan, tables, |mut node, kinds| {
+        if has_postgres_types {
+            check_keys(&keys_of(&node), kinds)?;
+        }
         if has_postgres_types && let LogicalPlan::Sort(sort) = &mut node {
             for key in &mut sort.expr {
                 if kinds.of_expression(&key.expr) == Some(SourceKind::JsonText) {
@@ -50,6 +54,39 @@ pub(super) fn correct_operators(
         };
         correct_expressions(node, &[correct]).map(|node| Transformed::yes(node.data))
     })
+}
+
+/// Whether `expr` matches the rows of a join or of a correlated subquery.
+fn is_join_key(expr: &Expr, node: &LogicalPlan) -> bool {
+    let is_join = |it: &LogicalPlan| matches!(it, LogicalPlan::Join(_));
+    let filters_join = matches!(node, LogicalPlan::Filter(it) if is_join(&it.input));
+    may_be_join_key(expr) && (is_join(node) || filters_join || expr.contains_outer())
+}
+
+/// The expressions by which `node` groups or matches rows.
+fn keys_of(node: &LogicalPlan) -> Vec<Expr> {
+    match node {
+        LogicalPlan::Aggregate(it) => grouping_set_to_exprlist(&it.group_expr)
+            .unwrap_or_default()
+            .into_iter()
+            .cloned()
+            .collect(),
+        LogicalPlan::Distinct(Distinct::On(it)) => it.on_expr.clone(),
+        LogicalPlan::Distinct(Distinct::All(input)) => {
+            input.schema().columns().into_iter().map(Expr::Column).collect()
+        }
+        LogicalPlan::Join(it) => it.on.iter().map(|(left, _)| left.clone()).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Refuses keys whose spacing and key order can vary. A source's `jsonb` is already normalized.
+fn check_keys<'e>(keys: impl IntoIterator<Item = &'e Expr>, kinds: KindLookup<'_>) -> Result<()> {
+    if keys.into_iter().any(|it| kinds.of_expression(it) == Some(SourceKind::JsonText)) {
+        let error = ErrorKind::Unsupported.error("cannot group or match rows by a JSON value");
+        return Err(error.with_hint("use a field, as in j->>'id', or the text: j::text").into());
+    }
+    Ok(())
 }
 
 fn correct_operator(
@@ -79,12 +116,22 @@ fn correct_operator(
             let error = ErrorKind::Unsupported.error("IN (SELECT …) cannot compare JSON values");
             Err(error.with_hint("compare plain values: use ->> with a cast").into())
         }
+        Expr::InSubquery(it) if has_postgres_types => check_keys([&*it.expr], kinds).map(|()| None),
+        Expr::AggregateFunction(it) if has_postgres_types && it.params.distinct => {
+            check_keys(&it.params.args, kinds).map(|()| None)
+        }
+        Expr::WindowFunction(it) if has_postgres_types => {
+            check_keys(&it.params.partition_by, kinds).map(|()| None)
+        }
         _ => {
             let operands = compared(expr);
             let is_jsonb = operands.iter().copied().any(is_json)
                 && (operands.iter().copied().any(is_extracted)
-                    || has_postgres_types && !may_be_join_key(expr));
+                    || has_postgres_types && !is_join_key(expr, kinds.node));
             if !is_jsonb {
+                if has_postgres_types {
+                    check_keys(operands, kinds)?;
+                }
                 return Ok(None);
             }
             replace_operands(expr, |it| Some(SORT_KEY.call(vec![it.clone()])))
