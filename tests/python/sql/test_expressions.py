@@ -308,12 +308,10 @@ class Expressions(unittest.TestCase):
             "j->'s' in (to_jsonb('x'::text), '1')",
             "j->'z' <> to_jsonb(n)",
             "j->'o' = jsonb_build_object('k', n)",
-            "j->'n' = v",
-            "j->'a' = jsonb_extract_path(j, 'a')",
-            "case j->'n' when to_jsonb(n) then 1 end",
             "to_jsonb(n) > to_jsonb(9)",
         ]
         in_edition_5 = ["j->'a' = '1.5'", """j->'s' = '"x"' """, "jsonb_extract_path(j, 'a') = '1.5'", "v > '9'"]
+        in_edition_5 += ["j->'n' = v", "j->'a' = jsonb_extract_path(j, 'a')", "case j->'n' when to_jsonb(n) then 1 end"]
         for edition, values in (4, in_every_edition), (5, in_every_edition + in_edition_5):
             keld = self.connect(edition)
             for value in values:
@@ -324,6 +322,11 @@ class Expressions(unittest.TestCase):
         self.assertRaisesRegex(psycopg.Error, "cannot merge JSON", keld.execute, f"select j || v from {rows}")
         query = f"select id from {rows} where j->'n' in (select to_jsonb(n) from sales)"
         self.assertRaisesRegex(psycopg.Error, "cannot compare JSON", keld.execute, query)
+
+    def test_edition_4_compares_a_json_column_as_text(self):
+        query = """select j->'s' = v from (select '{"s": "1"}'::jsonb as j, '1'::jsonb as v) s"""
+        self.assertEqual(self.connect(4).execute(query).fetchone(), (True,))
+        self.assertIsNone(self.difference(self.connect(5), query))
 
     def test_json_is_not_matched_by_its_spelling(self):
         keld = self.connect(5)

@@ -243,8 +243,8 @@ pub(crate) fn apply(
     semantics: Semantics,
 ) -> Result<LogicalPlan> {
     let mut plan = json_columns::embed(plan, tables)?;
-    if semantics >= Semantics::V5 {
-        plan = json_columns::correct_operators(plan, tables, semantics == Semantics::V6)?;
+    if semantics == Semantics::V6 {
+        plan = json_columns::correct_operators(plan, tables)?;
     }
     if tables.values().all(|it| it.source_kinds.is_empty()) {
         return Ok(plan);

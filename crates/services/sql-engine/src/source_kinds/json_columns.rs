@@ -30,18 +30,11 @@ pub(super) fn embed(plan: LogicalPlan, tables: &Tables) -> Result<LogicalPlan> {
     })
 }
 
-/// Compares JSON with the result of `->` as `jsonb`. `postgres_types` extends that to other operands
-/// and to `ORDER BY`.
-pub(super) fn correct_operators(
-    plan: LogicalPlan,
-    tables: &Tables,
-    has_postgres_types: bool,
-) -> Result<LogicalPlan> {
+/// With `postgres_types`, compares and orders JSON as `jsonb`, or refuses the operation.
+pub(super) fn correct_operators(plan: LogicalPlan, tables: &Tables) -> Result<LogicalPlan> {
     correct_nodes(plan, tables, |mut node, kinds| {
-        if has_postgres_types {
-            check_keys(&keys_of(&node), kinds)?;
-        }
-        if has_postgres_types && let LogicalPlan::Sort(sort) = &mut node {
+        check_keys(&keys_of(&node), kinds)?;
+        if let LogicalPlan::Sort(sort) = &mut node {
             for key in &mut sort.expr {
                 if kinds.of_expression(&key.expr) == Some(SourceKind::JsonText) {
                     key.expr = SORT_KEY.call(vec![key.expr.clone()]);
@@ -49,9 +42,7 @@ pub(super) fn correct_operators(
             }
         }
 
-        let correct = |expr: &Expr, schema: &DFSchema| {
-            correct_operator(expr, schema, kinds, has_postgres_types)
-        };
+        let correct = |expr: &Expr, schema: &DFSchema| correct_operator(expr, schema, kinds);
         correct_expressions(node, &[correct]).map(|node| Transformed::yes(node.data))
     })
 }
@@ -89,20 +80,14 @@ fn check_keys<'e>(keys: impl IntoIterator<Item = &'e Expr>, kinds: KindLookup<'_
     Ok(())
 }
 
-fn correct_operator(
-    expr: &Expr,
-    schema: &DFSchema,
-    kinds: KindLookup<'_>,
-    has_postgres_types: bool,
-) -> Result<Option<Expr>> {
+fn correct_operator(expr: &Expr, schema: &DFSchema, kinds: KindLookup<'_>) -> Result<Option<Expr>> {
     let is_extracted = |it: &Expr| matches!(type_of(it, schema), DataType::Union(..));
     let is_json = |it: &Expr| {
         matches!(kinds.of_expression(it), Some(SourceKind::Json | SourceKind::JsonText))
     };
     match expr {
         Expr::BinaryExpr(it)
-            if has_postgres_types
-                && it.op == Operator::StringConcat
+            if it.op == Operator::StringConcat
                 && [&*it.right, &*it.left]
                     .into_iter()
                     .all(|it| is_json(it) || is_extracted(it)) =>
@@ -116,22 +101,17 @@ fn correct_operator(
             let error = ErrorKind::Unsupported.error("IN (SELECT …) cannot compare JSON values");
             Err(error.with_hint("compare plain values: use ->> with a cast").into())
         }
-        Expr::InSubquery(it) if has_postgres_types => check_keys([&*it.expr], kinds).map(|()| None),
-        Expr::AggregateFunction(it) if has_postgres_types && it.params.distinct => {
+        Expr::InSubquery(it) => check_keys([&*it.expr], kinds).map(|()| None),
+        Expr::AggregateFunction(it) if it.params.distinct => {
             check_keys(&it.params.args, kinds).map(|()| None)
         }
-        Expr::WindowFunction(it) if has_postgres_types => {
-            check_keys(&it.params.partition_by, kinds).map(|()| None)
-        }
+        Expr::WindowFunction(it) => check_keys(&it.params.partition_by, kinds).map(|()| None),
         _ => {
             let operands = compared(expr);
             let is_jsonb = operands.iter().copied().any(is_json)
-                && (operands.iter().copied().any(is_extracted)
-                    || has_postgres_types && !is_join_key(expr, kinds.node));
+                && (operands.iter().copied().any(is_extracted) || !is_join_key(expr, kinds.node));
             if !is_jsonb {
-                if has_postgres_types {
-                    check_keys(operands, kinds)?;
-                }
+                check_keys(operands, kinds)?;
                 return Ok(None);
             }
             replace_operands(expr, |it| Some(SORT_KEY.call(vec![it.clone()])))
