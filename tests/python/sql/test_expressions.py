@@ -342,15 +342,32 @@ class Expressions(unittest.TestCase):
                 self.assertRaisesRegex(psycopg.Error, "by a JSON value", keld.execute, query)
                 self.connect(4).execute(query)
 
-    def test_a_quotient_of_extract_does_not_lose_its_fraction(self):
+    def test_a_quotient_does_not_lose_its_fraction(self):
         keld = self.connect(5)
-        query = "select {} / 4 as result from (select id, extract(month from at) as x from sales) s order by id".format
-        for value in "x", "(x - 1)", "sum(x) over ()":
+        rows = "(select id, extract(month from at) as x, case when n > 5 then 1 else 0 end as flag from sales) s"
+        for value in "x", "(x - 1)", "x::int", "id", "sum(id) over (order by id)", "sum(flag) over (order by id)":
             with self.subTest(value):
-                self.assertRaisesRegex(psycopg.Error, "drop the fraction", keld.execute, query(value))
-                self.connect(4).execute(query(value))
-        for value in "x::numeric", "x::int", "id":
-            self.assertIsNone(self.difference(keld, query(value)))
+                self.assertIsNone(self.difference(keld, f"select {value} / 4 as result from {rows} order by id"))
+
+        means = "select n, round(sum(m) / count(*), 4) as mean from sales group by n"
+        totals = "with t as (select n, sum(m) as total, count(*) as orders from sales group by n)"
+        for query in [
+            means,
+            "select n, sum(m::int) / count(*) from sales group by n",
+            "select n from sales group by n having sum(id) / 10000 > 0",
+            "select id, round(100 * m / (select sum(m) from sales), 4) from sales",
+            f"{totals} select n, round(total / nullif(orders, 0), 4) from t",
+        ]:
+            with self.subTest(query):
+                self.assertIsNone(self.difference(keld, f"{query} order by 1"))
+        keld.execute(f"create materialized view means as {means}; wait for means")
+        self.assertIsNone(self.difference(keld, "select * from means order by 1", f"{means} order by 1"))
+
+        query = "select sum(id) / %s from sales", [8]
+        self.assertEqual(keld.execute(*query).fetchone(), (2512.5,))
+        self.assertEqual(self.connect(4).execute(*query).fetchone(), (2512,))
+        ambiguous = "select m / 8 from (select sum(m) as m from sales s) s"
+        self.assertRaisesRegex(psycopg.Error, "drop the fraction", keld.execute, ambiguous)
 
     def test_a_list_of_instants_is_cast_to_local_times(self):
         query = "select array[at, other]::timestamp[] as result from sales order by id"

@@ -29,7 +29,6 @@ pub(crate) mod branch_types;
 pub(crate) mod calls;
 mod conditions;
 pub(crate) mod correlation;
-mod date_fields;
 mod decimals;
 mod epochs;
 mod filtered_aggregates;
@@ -45,6 +44,7 @@ mod lists;
 pub(crate) mod local_times;
 mod mode;
 mod places;
+mod quotients;
 mod rounding;
 mod set_operations;
 mod similar_to;
@@ -130,11 +130,14 @@ pub(crate) fn add_planners(
     let timestamp = localized(&ColumnType::Timestamp.arrow(), zone);
     if semantics >= Semantics::V5 {
         let has_postgres_types = semantics == Semantics::V6;
+        let widths = Arc::new(quotients::RelationWidths::default());
         state.register_expr_planner(Arc::new(typed_forms::Planner {
             timestamp: timestamp.clone(),
             has_postgres_types,
+            widths: Arc::clone(&widths),
         }))?;
-        state.register_relation_planner(Arc::new(branch_types::Planner::default()))?;
+        let relations = branch_types::Planner::new(has_postgres_types.then_some(widths));
+        state.register_relation_planner(Arc::new(relations))?;
         state.register_udf(Arc::new(json_objects::function()))?;
     }
     if semantics >= Semantics::V2 {
@@ -179,7 +182,7 @@ pub(crate) fn correct_days_and_amounts(
 ) -> Result<LogicalPlan> {
     let mut plan = branch_types::widen(plan)?;
     if semantics == Semantics::V6 {
-        plan.apply_with_subqueries(date_fields::check_quotients)?;
+        plan.apply_with_subqueries(quotients::check)?;
         plan = text_casts::apply(plan)?;
     }
 

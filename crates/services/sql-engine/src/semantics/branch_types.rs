@@ -18,6 +18,7 @@ use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_case_exp
 use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Union};
 use datafusion::sql::sqlparser::ast::TableFactor;
 
+use super::quotients::RelationWidths;
 use super::{correct_expressions, sort_aliases, type_of};
 
 /// The field name that distinguishes the casts of this module from those of the query.
@@ -25,10 +26,18 @@ const IMPLICIT: &str = "implicit cast";
 
 /// Widens each relation in `FROM` before the expressions on its columns are planned. It serves one
 /// statement.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Planner {
     /// Set while DataFusion offers this planner the relation that it has just handed back.
     is_delegating: AtomicBool,
+    /// Set with `postgres_types`.
+    widths: Option<Arc<RelationWidths>>,
+}
+
+impl Planner {
+    pub(super) fn new(widths: Option<Arc<RelationWidths>>) -> Self {
+        Self { is_delegating: AtomicBool::new(false), widths }
+    }
 }
 
 impl RelationPlanner for Planner {
@@ -43,6 +52,9 @@ impl RelationPlanner for Planner {
 
         self.is_delegating.store(true, Ordering::Relaxed);
         let plan = widen(sort_aliases::restore(context.plan(relation)?)?)?;
+        if let Some(widths) = &self.widths {
+            widths.record(&plan);
+        }
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))
     }
 }

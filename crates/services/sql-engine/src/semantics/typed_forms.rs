@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
@@ -16,6 +17,7 @@ use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, ExactNumbe
 use super::calls::{self, call, take};
 use super::decimals::{self, AVERAGED_SCALE, scale_of};
 use super::local_times;
+use super::quotients::RelationWidths;
 use super::{
     branch_types, constant_text, epochs, intervals, json_objects, mode, sort_aliases, text_casts,
     type_of,
@@ -39,6 +41,7 @@ pub(super) struct Planner {
     /// The type of a timestamp in the session's time zone.
     pub(super) timestamp: DataType,
     pub(super) has_postgres_types: bool,
+    pub(super) widths: Arc<RelationWidths>,
 }
 
 /// Must be the last change of the syntax, because the result cannot be printed and parsed again.
@@ -119,8 +122,8 @@ fn mark_postgres_type(expr: &mut ast::Expr) {
             decimals::make_literal_exact(left);
             decimals::make_literal_exact(right);
             if *op == Divide {
-                make_fields_numeric(left);
-                make_fields_numeric(right);
+                cast_date_parts(left);
+                cast_date_parts(right);
             }
             None
         }
@@ -158,18 +161,15 @@ fn mark_postgres_type(expr: &mut ast::Expr) {
     }
 }
 
-/// Keeps the fraction of a quotient such as `extract(minute …) / 60`. DataFusion extracts integers.
-fn make_fields_numeric(operand: &mut ast::Expr) {
+/// Makes `date_part` in a quotient a double. After planning it looks like `extract`, a `numeric`.
+fn cast_date_parts(operand: &mut ast::Expr) {
     use BinaryOperator::{Minus, Multiply, Plus};
     match operand {
-        ast::Expr::Nested(inner) | ast::Expr::UnaryOp { expr: inner, .. } => {
-            make_fields_numeric(inner)
-        }
+        ast::Expr::Nested(inner) | ast::Expr::UnaryOp { expr: inner, .. } => cast_date_parts(inner),
         ast::Expr::BinaryOp { left, op: Plus | Minus | Multiply, right } => {
-            make_fields_numeric(left);
-            make_fields_numeric(right);
+            cast_date_parts(left);
+            cast_date_parts(right);
         }
-        ast::Expr::Extract { .. } => *operand = unary(NUMERIC, operand),
         other => {
             if calls::parts(other).is_some_and(|(name, _)| name == "date_part") {
                 *other = calls::cast(take(other), ast::DataType::DoublePrecision);
@@ -280,6 +280,9 @@ impl ExprPlanner for Planner {
         if self.has_postgres_types && matches!(expr.op, Custom(_) | Divide | Multiply) {
             expr.left = branch_types::widen_subqueries(expr.left)?;
             expr.right = branch_types::widen_subqueries(expr.right)?;
+            if expr.op == Divide {
+                self.widths.keep_fraction(&mut expr, schema);
+            }
         }
 
         let planned = match &expr.op {
