@@ -159,3 +159,13 @@ greatest(interval '1 month', n * interval '3 days')::text
 least(n * interval '1 month', interval '300 days')::text
 (n * interval '1 month -1 day 1 second' / 7)::text
 (n * interval '1 month 1 day' * 0.37)::text
+(n, price) = (n, null)
+row(n, price) <> row(5, price)
+(n, price, m) >= (n, 100, 0)
+(price, n) not between (0, 3) and (100, 9)
+(n, price) not in ((1, null), (2, 3), (3, price))
+(price, other) is null
+(price, other) is not null
+(array[n, m])[n - 3]
+('[null, "x"]'::jsonb->(n::int % 3)) is null
+('[null, "x"]'::jsonb->(n::int % 3))::text

@@ -369,6 +369,15 @@ class Expressions(unittest.TestCase):
         ambiguous = "select m / 8 from (select sum(m) as m from sales s) s"
         self.assertRaisesRegex(psycopg.Error, "drop the fraction", keld.execute, ambiguous)
 
+    def test_a_series_in_a_select_list_returns_rows(self):
+        query = "select id, generate_series(1, n) * 2 as even from sales where id < 4 order by 1, 2"
+        self.assertIsNone(self.difference(self.connect(5), query))
+
+    def test_edition_4_keeps_its_lists_and_nulls(self):
+        query = """select generate_series(1, 2), (array[1, 2])[-1], (n, price) = (n, price),
+            ('[null]'::jsonb->0) is null from sales where price is null"""
+        self.assertEqual(self.connect(4).execute(query).fetchone(), ([1, 2], 2, True, True))
+
     def test_a_list_of_instants_is_cast_to_local_times(self):
         query = "select array[at, other]::timestamp[] as result from sales order by id"
         for edition in 4, 5:

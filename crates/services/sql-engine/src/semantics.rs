@@ -46,6 +46,7 @@ mod mode;
 mod places;
 mod quotients;
 mod rounding;
+mod row_comparisons;
 mod set_operations;
 mod similar_to;
 pub(crate) mod sort_aliases;
@@ -96,6 +97,9 @@ const CORRECTIONS: &[Correction] = &[
     json::correct,
     filtered_aggregates::correct,
 ];
+
+/// These run first with `postgres_types`, because other rules correct their results.
+const EARLY_CORRECTIONS: &[Correction] = &[row_comparisons::correct, lists::correct_subscript];
 
 #[derive(Debug)]
 struct Corrections;
@@ -183,6 +187,9 @@ pub(crate) fn correct_days_and_amounts(
     let mut plan = branch_types::widen(plan)?;
     if semantics == Semantics::V6 {
         plan.apply_with_subqueries(quotients::check)?;
+        plan = plan
+            .transform_up_with_subqueries(|node| correct_expressions(node, EARLY_CORRECTIONS))?
+            .data;
         plan = text_casts::apply(plan)?;
     }
 

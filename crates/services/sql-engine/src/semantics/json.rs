@@ -148,6 +148,18 @@ pub(super) fn rewrite_value_comparison(expr: &mut Expr, has_postgres_types: bool
     }
 }
 
+/// Reads the result of `->` as JSON text in a test for null, and in a cast to text or JSON.
+pub(super) fn keep_nulls_and_quotes(expr: &mut Expr) {
+    use ast::DataType::{JSON, JSONB, Text, Varchar};
+    if let Expr::IsNull(operand)
+    | Expr::IsNotNull(operand)
+    | Expr::Cast { expr: operand, data_type: JSON | JSONB | Text | Varchar(_), .. } = expr
+        && is_extraction(operand)
+    {
+        **operand = json_text(operand);
+    }
+}
+
 fn is_column(expr: &Expr) -> bool {
     match expr {
         Expr::Nested(inner) => is_column(inner),

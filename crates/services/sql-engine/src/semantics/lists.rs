@@ -1,10 +1,13 @@
-//! Reaches the innermost items of nested lists. Any other value is its own item.
+//! Reaches the items of lists. Any other value is its own innermost item.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, ListArray};
 use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
+use datafusion::functions::core::greatest;
+use datafusion::logical_expr::{Expr, cast, lit};
 
 pub(super) fn item_type(data_type: &DataType) -> &DataType {
     match data_type {
@@ -29,4 +32,16 @@ pub(super) fn map_items(
     let items = map_items(lists.values(), convert)?;
     let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));
     Ok(Arc::new(ListArray::try_new(field, lists.offsets().clone(), items, lists.nulls().cloned())?))
+}
+
+/// Makes the item at a negative subscript null, like that at 0. DataFusion counts from the end.
+pub(super) fn correct_subscript(expr: &Expr, _schema: &DFSchema) -> Result<Option<Expr>> {
+    let Expr::ScalarFunction(call) = expr else { return Ok(None) };
+    let ("array_element", [list, index]) = (call.name(), &call.args[..]) else { return Ok(None) };
+    if matches!(index, Expr::Literal(ScalarValue::Int64(Some(0..)), _)) {
+        return Ok(None);
+    }
+
+    let index = greatest().call(vec![cast(index.clone(), DataType::Int64), lit(0_i64)]);
+    Ok(Some(call.func.call(vec![list.clone(), index])))
 }

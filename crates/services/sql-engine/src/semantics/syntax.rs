@@ -6,11 +6,12 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, CharacterLength, DataType, ExactNumberInfo, Expr, Function,
-    FunctionArguments, Ident, LimitClause, ObjectName, Query, Statement, TableAlias,
-    TableAliasColumnDef, TableFactor, Value, VisitMut as _, VisitorMut, visit_expressions,
+    FunctionArguments, Ident, LimitClause, ObjectName, Query, Select, SelectItem, Statement,
+    TableAlias, TableAliasColumnDef, TableFactor, Value, VisitMut as _, VisitorMut,
+    visit_expressions,
 };
 
-use super::calls::{call, expressions};
+use super::calls::{call, expressions, take};
 use super::{Semantics, json, json_objects};
 
 /// PostgreSQL's names of functions, with DataFusion's.
@@ -81,6 +82,24 @@ fn widen_float(data_type: &mut DataType) {
     }
 }
 
+/// Makes `generate_series` return rows, also below casts and arithmetic.
+fn unnest_series(expr: &mut Expr) {
+    use BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
+    if matches!(&*expr, Expr::Function(it) if is_named(&it.name, "generate_series")) {
+        *expr = call("unnest", [take(expr)]);
+        return;
+    }
+
+    match expr {
+        Expr::Cast { expr: inner, .. } | Expr::Nested(inner) => unnest_series(inner),
+        Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right } => {
+            unnest_series(left);
+            unnest_series(right);
+        }
+        _ => {}
+    }
+}
+
 impl VisitorMut for Rewriter {
     type Break = Infallible;
 
@@ -94,6 +113,17 @@ impl VisitorMut for Rewriter {
             let limit = fetch.quantity.or(Some(number(1)));
             query.limit_clause =
                 Some(LimitClause::LimitOffset { limit, offset, limit_by: Vec::new() });
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Infallible> {
+        for item in &mut select.projection {
+            if self.semantics == Semantics::V6
+                && let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
+            {
+                unnest_series(expr);
+            }
         }
         ControlFlow::Continue(())
     }
@@ -135,6 +165,9 @@ impl VisitorMut for Rewriter {
         if self.semantics >= Semantics::V5 {
             json_objects::rewrite(expr);
             json::rewrite_value_comparison(expr, self.semantics == Semantics::V6);
+        }
+        if self.semantics == Semantics::V6 {
+            json::keep_nulls_and_quotes(expr);
         }
         if self.semantics >= Semantics::V4 {
             json::rewrite_column_comparison(expr);
