@@ -369,6 +369,19 @@ class Expressions(unittest.TestCase):
         ambiguous = "select m / 8 from (select sum(m) as m from sales s) s"
         self.assertRaisesRegex(psycopg.Error, "drop the fraction", keld.execute, ambiguous)
 
+    def test_a_double_is_not_divided_by_zero(self):
+        keld = self.connect(5)
+        query = "select max(x / (id - 5)::float8 * x) from sales"
+        self.assertRaisesRegex(psycopg.Error, "division by zero", keld.execute, query)
+        self.assertEqual(self.connect(4).execute(query).fetchone(), (float("inf"),))
+        for query in [
+            "select x / n, x / nullif(id - 5, 0), nullif(x, x) / (id - 5) from sales order by id",
+            "select count(*) from sales where id - 5 <> 0 and x / (id - 5) > 1",
+            "select max(x / (id - 5)) filter (where id - 5 > 0) from sales",
+        ]:
+            with self.subTest(query):
+                self.assertIsNone(self.difference(keld, query))
+
     def test_a_series_in_a_select_list_returns_rows(self):
         query = "select id, generate_series(1, n) * 2 as even from sales where id < 4 order by 1, 2"
         self.assertIsNone(self.difference(self.connect(5), query))

@@ -1,7 +1,8 @@
 //! Gives PostgreSQL's result where DataFusion would give another one without an error.
 //!
-//! `syntax` runs before planning, and `typed_forms` and `sort_aliases` during it. `lateral`,
-//! `correlation`, `text_casts`, `rounding`, `epochs` and `local_times` run after it.
+//! `syntax` runs before planning, and `typed_forms`, `quotients` and `sort_aliases` during it.
+//! `lateral`, `correlation`, `row_comparisons`, `lists`, `text_casts`, `rounding`, `epochs`,
+//! `local_times` and `zero_divisors` run after it.
 //! The other modules run in an analyzer rule, which sees the values of
 //! parameters. No rule after planning may change the type of an expression, except that
 //! `branch_types` first corrects the types that DataFusion reports.
@@ -58,6 +59,7 @@ mod time_formats;
 mod timestamps;
 pub(crate) mod typed_forms;
 pub(crate) mod value_texts;
+mod zero_divisors;
 
 /// A version of the rules by which a query is evaluated.
 ///
@@ -214,7 +216,8 @@ pub(crate) fn correct_days_and_amounts(
             correct_expressions(node, &[correct])
         })
     });
-    Ok(corrected?.data)
+    let plan = corrected?.data;
+    if semantics == Semantics::V6 { zero_divisors::apply(plan) } else { Ok(plan) }
 }
 
 pub(crate) fn correct_expressions(
