@@ -181,6 +181,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn invalid_utf8_is_rejected_also_in_a_field_that_is_not_stored() {
+        for start in [&br#"{"before":{"a":""#[..], br#"{ "before":{"a":""#] {
+            let parse = |text: &[u8]| {
+                let event = [start, text, br#""},"after":{"a":1},"source":{},"op":"u"}"#].concat();
+                RowChange::parse(Some(event.as_slice()), None)
+            };
+            assert!(parse(b"a").is_ok());
+            assert!(parse(b"\xff").is_err());
+        }
+    }
+
+    #[test]
     fn a_key_has_one_text_with_and_without_spaces() {
         for key in [
             r#"{"id":7}"#,
