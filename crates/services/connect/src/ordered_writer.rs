@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join;
+use futures_util::FutureExt as _;
+use futures_util::future::try_join;
 use keld_client::{Admin, OffsetAndMetadata, OffsetSpec};
 use keld_types::{Offset, TopicPartition};
 use tokio::sync::watch;
@@ -117,8 +118,7 @@ impl<'a> OrderedWriter<'a> {
             } else {
                 // Nothing is committed within a unit, so its next batch can be read meanwhile.
                 let writing = write(&self.job, &mut *self.sink, batch);
-                let (written, read) = join(writing, self.batches.next(&self.job, true)).await;
-                written.and(read)?
+                read_ahead(writing, self.batches.next(&self.job, true)).await?
             };
         }
         Ok(())
@@ -168,4 +168,40 @@ async fn write(
     job.permissions.check_inputs(&job.pipe)?;
     let _wait = job.report.wait_for_destination();
     sink.write(batch).await
+}
+
+/// Runs both futures, and returns the result of `reading` once `writing` has succeeded.
+///
+/// A failed write cancels the read, which may wait long for a partition. A failed read does not
+/// cancel the write, whose error is about earlier records and whose sink is still used for recovery.
+async fn read_ahead<T, E>(
+    writing: impl Future<Output = Result<(), E>>,
+    reading: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let ((), read) = try_join(writing, reading.map(Ok::<_, E>)).await?;
+    read
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use futures_util::FutureExt as _;
+
+    use super::read_ahead;
+
+    #[test]
+    fn a_read_ahead_waits_for_the_write_and_ends_if_that_fails() {
+        for read in [Ok(1), Err("read")] {
+            assert_eq!(read_ahead(pending(), ready(read)).now_or_never(), None);
+            assert_eq!(read_ahead(ready(Ok(())), ready(read)).now_or_never(), Some(read));
+            assert_eq!(
+                read_ahead(ready(Err("write")), ready(read)).now_or_never(),
+                Some(Err("write"))
+            );
+        }
+
+        let stalled = pending::<Result<(), &str>>();
+        assert_eq!(read_ahead(ready(Err("write")), stalled).now_or_never(), Some(Err("write")));
+    }
 }

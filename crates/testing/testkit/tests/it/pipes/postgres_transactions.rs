@@ -136,6 +136,25 @@ fn transactions_are_applied_whole_and_in_commit_order() {
     test.await_copies(&tables);
 }
 
+#[test]
+fn a_batch_that_was_read_during_a_failed_write_is_read_again() {
+    let schema = "CREATE TABLE bulk (id int PRIMARY KEY)";
+    let test = Fixture::without_source(schema, "INSERT INTO bulk VALUES (0)", &[]);
+    test.database.follow(&test.node, "db", &["source.transactions=true"]);
+    test.database.script("copy", "ALTER TABLE bulk ADD CONSTRAINT gap CHECK (id <> 7)");
+    test.copy("copy", &["bulk"], &["sink.transactions=true"]);
+    test.await_copies(&["bulk"]);
+
+    // A batch has 5,000 records.
+    test.database.sql("INSERT INTO bulk SELECT generate_series(1, 5010)");
+    test.await_status("copy", "failed", "so its transaction is not applied");
+    assert_eq!(test.database.ask_in("copy", "SELECT count(*) FROM bulk"), Ok("1\n".to_owned()));
+
+    test.database.script("copy", "ALTER TABLE bulk DROP CONSTRAINT gap");
+    test.restart("copy");
+    test.await_copies(&["bulk"]);
+}
+
 /// Copies one transaction of `rows` rows, with each pipe in its own process.
 fn measure_memory(rows: u64) {
     let schema = "CREATE TABLE bulk (id int PRIMARY KEY, n int)";
