@@ -131,9 +131,10 @@ pub struct Layout {
     is_legacy: bool,
     may_rewrite: bool,
     partition_column: &'static str,
-    /// The IDs of the Iceberg fields that the table's partition specs, sort orders or identifier
-    /// fields refer to.
-    pinned: BTreeSet<i32>,
+    /// The IDs of the Iceberg fields that the table's partition specs refer to.
+    partition_sources: BTreeSet<i32>,
+    /// The IDs of the identifier fields, and of the fields in the table's sort orders.
+    key_fields: BTreeSet<i32>,
     /// A hash of the table's columns.
     version: [u8; 16],
     column_without_unit: OnceLock<String>,
@@ -225,7 +226,8 @@ impl Layout {
             is_legacy,
             may_rewrite: is_small && (rules.mode == Mode::Upsert || !table.has_deletes()),
             partition_column: partition_column(table.schema()),
-            pinned: table.pinned_ids(),
+            partition_sources: table.partition_source_ids(),
+            key_fields: table.key_field_ids(),
             version: hash.as_ref().first_chunk().copied().unwrap_or_default(),
             column_without_unit: OnceLock::new(),
             rules: Arc::clone(rules),
@@ -337,6 +339,8 @@ impl Layout {
             return Ok(row);
         }
 
+        // Only Keld's sources repeat a snapshot. Another producer's bad value must not retype a key.
+        let may_retype_keys = row.change.as_ref().is_some_and(|change| change.snapshot.id > 0);
         let mut exact_fields = 0;
         let mut needs_other = false;
         let mut check = |column: &Field| {
@@ -350,21 +354,20 @@ impl Layout {
             self.note_unit(column, value, hint);
             let is_inherited = || row.change.iter().any(|it| it.unchanged.contains(&column.name));
             let outcome = match Datum::of_json(value, &column.kind, hint, &mut is_partial) {
-                Some(Datum::Null) if column.is_required && !is_inherited() => Err(""),
+                Some(Datum::Null) if column.is_required && !is_inherited() => {
+                    return Err(RecordError::Required(column.name.clone()));
+                }
                 Some(datum) => {
                     exact_fields += usize::from(present.is_some() && !is_partial && column.id != 0);
                     needs_other |= any_primitive(value, &column.kind, hint, has_nanoseconds);
                     Ok(datum)
                 }
-                None => self.widen(column, value, hint).map(|_| Datum::Null),
+                None => self.widen(column, value, hint, may_retype_keys).map(|_| Datum::Null),
             };
             match outcome {
-                Err(_) if column.is_required => Err(RecordError::Required(column.name.clone())),
-                Err(advice) if !is_lenient => Err(RecordError::Mismatch {
-                    field: column.name.clone(),
-                    column_type: column.kind.to_string(),
-                    advice,
-                }),
+                Err(advice) if column.is_required || !is_lenient => {
+                    Err(self.mismatch(column, advice))
+                }
                 _ => Ok(outcome.unwrap_or_default()),
             }
         };
@@ -388,6 +391,38 @@ impl Layout {
         Ok(row)
     }
 
+    /// The error for a value that does not fit `column`. In a copy, it names the settings that fix
+    /// the column's type, because a resync cannot succeed against them.
+    fn mismatch(&self, column: &Field, advice: &str) -> RecordError {
+        let field = column.name.clone();
+        let column_type = column.kind.to_string();
+
+        let mut settings = Vec::new();
+        let declared = self.rules.declared.get(&field);
+        if declared.is_some_and(|hint| hint.column_type().to_string() == column_type) {
+            settings.push(format!("sink.column.{field}"));
+        }
+        if self.rules.partitioning.iter().any(|(_, name)| *name == field) {
+            settings.push("sink.partition.column".to_owned());
+        }
+        let advice = if self.rules.mode == Mode::Append || settings.is_empty() {
+            advice.to_owned()
+        } else {
+            let names = settings.join(" and ");
+            format!("correct the value, or change {names} and resync if the source has a new type")
+        };
+
+        if column.is_required {
+            RecordError::RequiredMismatch { field, advice }
+        } else {
+            RecordError::Mismatch { field, column_type, advice }
+        }
+    }
+
+    fn is_partition_source(&self, column: &Field) -> bool {
+        column.any(&|it| self.partition_sources.contains(&it.id))
+    }
+
     /// The result of [`Self::admit`], unless the columns have changed or the row inherits values.
     pub(crate) fn fitted<'a>(&self, pending: &'a PendingRow) -> Option<&'a Fitted> {
         let fitted = pending.row.fitted.as_ref();
@@ -405,6 +440,7 @@ impl Layout {
         column: &Field,
         value: &Value,
         hint: Option<&TypeHint>,
+        may_retype_keys: bool,
     ) -> Result<ColumnType, &'static str> {
         const FIX_VALUE: &str = "correct the value";
         const REPLACE_COLUMN: &str = "correct the value, or resync if the source has a new type";
@@ -425,6 +461,11 @@ impl Layout {
             inference.adapt(&mut kind, value, hint, 0);
         }
         let Some(committed) = self.table.schema().find(&column.name) else { return Ok(kind) };
+        let is_key = committed.any(&|it| self.key_fields.contains(&it.id));
+        // With `sink.mismatch=other`, an optional key keeps its type, and `_other` gets the value.
+        let is_strict = !self.rules.keeps_mismatches || committed.is_required;
+        let is_pinned = self.is_partition_source(committed)
+            || is_key && !(is_copy && is_strict && may_retype_keys);
         match schema_evolution::cost(&committed.kind, &kind) {
             // A field that another engine made required cannot be supplied.
             _ if Datum::of_json(value, &kind, hint, &mut false).is_none() => Err(FIX_VALUE),
@@ -433,9 +474,8 @@ impl Layout {
             WideningCost::Impossible => Err(FIX_VALUE),
             // One bad record must not turn a column of an event table into text.
             WideningCost::RewriteAsText if self.rules.mode == Mode::Append => Err(FIX_VALUE),
-            _ if self.is_legacy || committed.any(&|it| self.pinned.contains(&it.id)) => {
-                Err(FIX_VALUE)
-            }
+            _ if is_pinned && is_copy => Err(REPLACE_COLUMN),
+            _ if is_pinned || self.is_legacy => Err(FIX_VALUE),
             _ if !self.may_rewrite => Err("raise sink.rewrite.bytes so that the column is widened"),
             _ => Ok(kind),
         }
@@ -537,7 +577,7 @@ impl Layout {
             }
             if let Some(column) = positions.get(name).and_then(|index| columns.get_mut(*index))
                 && !fits(value, &column.kind, hint)
-                && let Ok(kind) = self.widen(column, value, hint)
+                && let Ok(kind) = self.widen(column, value, hint, true)
             {
                 is_changed |= column.kind != kind;
                 column.kind = kind;
@@ -586,11 +626,7 @@ impl Layout {
         transform: TimeTransform,
         name: &str,
     ) -> Result<PartitionSpec, TableError> {
-        let is_valid = |column: &&Field| {
-            is_time(&column.kind)
-                && (column.kind != ColumnType::Date || transform != TimeTransform::Hour)
-        };
-        let column = schema.find(name).filter(is_valid).ok_or_else(|| {
+        let column = schema.find(name).filter(|it| transform.accepts(&it.kind)).ok_or_else(|| {
             TableError::Unsupported(format!(
                 "{} cannot be partitioned by the {} of `{name}`: set sink.partition.column to a \
                  timestamp column",

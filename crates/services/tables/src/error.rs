@@ -38,7 +38,15 @@ pub enum RecordError {
         /// The Iceberg type of the column.
         column_type: String,
         /// The suggested fix.
-        advice: &'static str,
+        advice: String,
+    },
+    /// Like [`Self::Mismatch`], but the column cannot be null, so `sink.mismatch` does not help.
+    #[error("column `{field}` is required, but the record has no value that fits it: {advice}")]
+    RequiredMismatch {
+        /// The name of the top-level field.
+        field: String,
+        /// The suggested fix.
+        advice: String,
     },
     /// The record lacks a value that the table requires.
     #[error("column `{0}` is required, but the record has no value that fits it")]

@@ -249,6 +249,18 @@ impl Schema {
         self.position(name).is_some()
     }
 
+    /// The new column that has taken the name of the column `id` of the schema `old`, in any case.
+    pub(crate) fn replacement(&self, old: &Self, id: i32) -> Option<&Field> {
+        let name = &old.fields.iter().find(|field| field.id == id)?.name;
+        let mut new = self.fields.iter().filter(|field| field.id > old.last_id);
+        new.find(|field| field.name.eq_ignore_ascii_case(name))
+    }
+
+    /// Whether a column, or a field nested in one, has this ID.
+    pub(crate) fn has_id(&self, id: i32) -> bool {
+        self.fields.iter().any(|column| column.any(&|field| field.id == id))
+    }
+
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
         self.fields.iter().position(|field| field.name == name)
     }

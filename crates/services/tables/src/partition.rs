@@ -51,6 +51,12 @@ impl TimeTransform {
         }
     }
 
+    /// Whether Iceberg defines the transform for a column of this type.
+    pub(crate) fn accepts(self, kind: &ColumnType) -> bool {
+        matches!(kind, ColumnType::Timestamp | ColumnType::Timestamptz)
+            || *kind == ColumnType::Date && self != Self::Hour
+    }
+
     fn apply(self, value: i64, kind: &ColumnType) -> i32 {
         let days = if *kind == ColumnType::Date { value } else { value.div_euclid(DAY_US) };
         let units = match self {

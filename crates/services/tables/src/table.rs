@@ -277,14 +277,18 @@ impl Table {
         self.snapshot()?.summary_value("total-files-size")?.parse().ok()
     }
 
-    /// Returns the IDs of the Iceberg fields that the table's partition specs, sort orders or
-    /// identifier fields refer to.
-    pub(crate) fn pinned_ids(&self) -> BTreeSet<i32> {
-        let specs = self.document.partition_specs.iter().flat_map(|spec| &spec.fields);
+    /// The IDs of the Iceberg fields that the table's partition specs refer to.
+    pub(crate) fn partition_source_ids(&self) -> BTreeSet<i32> {
+        let fields = self.document.partition_specs.iter().flat_map(|spec| &spec.fields);
+        fields.filter_map(|field| field.source_id).collect()
+    }
+
+    /// The IDs of the identifier fields, and of the fields in the table's sort orders.
+    pub(crate) fn key_field_ids(&self) -> BTreeSet<i32> {
         let orders = self.document.sort_orders.iter().flat_map(|order| &order.fields);
         let identifiers =
             self.document.current_schema().and_then(|it| it.identifier_field_ids.clone());
-        let sources = specs.chain(orders).filter_map(|field| field.source_id);
+        let sources = orders.filter_map(|field| field.source_id);
         sources.chain(identifiers.unwrap_or_default()).collect()
     }
 
@@ -330,13 +334,53 @@ impl Table {
         if let Some(spec) = specs.iter().filter_map(StoredSpec::parse).find(is_wanted) {
             return spec;
         }
+        self.spec_with(vec![self.new_partition_field(schema, column, transform)])
+    }
+
+    /// Returns `spec` with its fields moved to the columns that replace their sources in `schema`.
+    /// A field is left out if its transform does not fit the new type.
+    pub(crate) fn migrated_spec(&self, spec: &PartitionSpec, schema: &Schema) -> PartitionSpec {
+        let mut fields = Vec::new();
+        let mut added = 0;
+        for field in &spec.fields {
+            match schema.replacement(&self.schema, field.source_id) {
+                None => fields.push(field.clone()),
+                Some(column) if field.transform.accepts(&column.kind) => {
+                    let new = self.new_partition_field(schema, column, field.transform);
+                    fields.push(PartitionField { id: new.id + added, ..new });
+                    added += 1;
+                }
+                Some(_) => {}
+            }
+        }
+        if fields == spec.fields { spec.clone() } else { self.spec_with(fields) }
+    }
+
+    /// The spec with these fields. Like a catalog, it reuses the ID of an equal spec.
+    fn spec_with(&self, fields: Vec<PartitionField>) -> PartitionSpec {
+        let specs = &self.document.partition_specs;
+        let equal = specs.iter().filter_map(StoredSpec::parse).find(|it| it.fields == fields);
+        let last_id = specs.iter().map(|spec| spec.spec_id).max().unwrap_or_default();
+        equal.unwrap_or(PartitionSpec { id: last_id + 1, fields })
+    }
+
+    fn new_partition_field(
+        &self,
+        schema: &Schema,
+        column: &Field,
+        transform: TimeTransform,
+    ) -> PartitionField {
+        // Iceberg's metadata tables have the fields of all specs in one struct.
+        let is_taken = |name: &str| {
+            let fields = self.document.partition_specs.iter().flat_map(|spec| &spec.fields);
+            let others = fields.filter(|it| it.source_id != Some(column.id));
+            others.filter_map(|it| it.name.as_deref()).any(|it| it.eq_ignore_ascii_case(name))
+        };
         let mut name = format!("{}_{}", column.name, transform.name());
-        while !is_free(&schema.fields, &name) {
+        while !is_free(&schema.fields, &name) || is_taken(&name) {
             name.push('_');
         }
-        let field_id = self.document.last_partition_id.unwrap_or(NO_PARTITION_ID) + 1;
-        let last_id = specs.iter().map(|spec| spec.spec_id).max();
-        let fields = vec![PartitionField { id: field_id, name, source_id: column.id, transform }];
-        PartitionSpec { id: last_id.unwrap_or_default() + 1, fields }
+        let id = self.document.last_partition_id.unwrap_or(NO_PARTITION_ID) + 1;
+        PartitionField { id, name, source_id: column.id, transform }
     }
 }

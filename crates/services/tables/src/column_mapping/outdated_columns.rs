@@ -10,7 +10,7 @@ use keld_pipes::postgres::Column;
 use super::{Layout, is_time};
 use crate::copy_defects::CopyDefects;
 use crate::error::TableError;
-use crate::iceberg_schema::{ColumnType, Field};
+use crate::iceberg_schema::{ColumnType, Field, Schema, is_free};
 use crate::row_stages::Record;
 use crate::source_snapshot::{SOURCE_SNAPSHOT, SourceSnapshot};
 use crate::table::{CommitContext, TableChange};
@@ -30,7 +30,7 @@ pub struct MigratedSource<'a> {
 
 impl Layout {
     /// The first column whose name has changed its case in `source`, or whose type has changed
-    /// between a time and another type.
+    /// between a time and another type, or from a date to a timestamp in a partition spec.
     pub fn outdated_column(&self, source: MigratedSource<'_>) -> Option<&str> {
         let mut fields = self.table.schema().fields.iter();
         fields.find(|field| self.is_outdated(field, source)).map(|field| field.name.as_str())
@@ -53,10 +53,7 @@ impl Layout {
         sample: Record,
         context: CommitContext,
     ) -> Result<Option<TableChange>, TableError> {
-        let mut kept = self.table.schema().clone();
-        kept.fields.retain(|field| {
-            !self.is_outdated(field, source) || field.any(&|it| self.pinned.contains(&it.id))
-        });
+        let kept = self.without_outdated_columns(source);
         if kept == *self.table.schema() || !self.precedes_snapshot(snapshot) {
             return Ok(None);
         }
@@ -64,10 +61,39 @@ impl Layout {
         let reduced = Arc::new(self.table.with_schema(&kept, context).table);
         let schema = Self::new(&self.rules, &reduced)?.with_columns_of(sample).unwrap_or(kept);
         let mut change = self.change(schema)?;
+        change.spec = self.table.migrated_spec(&change.spec, &change.schema);
         let begun = SourceSnapshot::begin(snapshot).to_string();
         change.properties.insert(SOURCE_SNAPSHOT.to_owned(), begun);
         change.properties.extend(CopyDefects::of(&self.table, snapshot).property(&self.table));
         Ok(Some(change))
+    }
+
+    /// The table's schema, in which the names of the outdated columns are free.
+    ///
+    /// The source of a partition field is only renamed: readers and position deletes need its type
+    /// for the files of earlier specs.
+    fn without_outdated_columns(&self, source: MigratedSource<'_>) -> Schema {
+        let partition_names = self.table.partition_names();
+        let mut schema = self.table.schema().clone();
+        schema.fields.retain_mut(|field| {
+            // No new column may have the name of an identity partition field.
+            if !self.is_outdated(field, source)
+                || partition_names.contains(&field.name.to_lowercase())
+            {
+                return true;
+            }
+            if !self.is_partition_source(field) {
+                return false;
+            }
+
+            field.name = format!("_replaced_{}_{}", field.id, field.name);
+            while !is_free(self.columns(), &field.name) {
+                field.name.push('_');
+            }
+            field.is_required = false;
+            true
+        });
+        schema
     }
 
     fn is_outdated(&self, field: &Field, source: MigratedSource<'_>) -> bool {
@@ -80,12 +106,24 @@ impl Layout {
                 && source.columns.iter().any(|it| it.name.eq_ignore_ascii_case(name));
         };
 
+        // Other date columns are widened by a rewrite, which keeps each file in its partition.
+        let declared = self.declared_type(name, None);
+        if *kind == ColumnType::Date
+            && self.is_partition_source(field)
+            && column.of.debezium_time_name().is_some_and(|it| it.ends_with("Timestamp"))
+        {
+            return source.has_times
+                && !self.rules.keeps_mismatches
+                && declared.as_ref() != Some(kind);
+        }
+
         let differs = match column.of.debezium_time_name() {
             // Events have a `timestamptz` as text, and the other times as numbers.
             Some(_) if *kind == ColumnType::String => column.of.is_temporal(),
             Some(_) => source.has_times && !self.is_legacy && !is_time(kind),
             None => is_time(kind),
         };
-        differs && source.retyped.contains(name) && self.declared_type(name, None).is_none()
+        let is_allowed = declared.is_none_or(|it| is_time(&it) != is_time(kind));
+        differs && source.retyped.contains(name) && is_allowed
     }
 }

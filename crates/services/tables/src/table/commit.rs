@@ -192,7 +192,8 @@ impl Table {
             document.metadata_log.push(MetadataLogEntry { timestamp_ms, metadata_file });
         }
         if *schema != self.schema {
-            document.set_schema(schema);
+            document.set_schema(&self.schema, schema);
+            document.migrate_sort_order(&self.schema, schema);
         }
         (next.version, next.schema) = (self.version.map(|version| version + 1), schema.clone());
         next

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::iceberg_schema::{Schema, fields_json};
+use crate::iceberg_schema::{ColumnType, Schema, fields_json};
 use crate::partition::{PartitionField, PartitionSpec, TimeTransform};
 
 /// The branch to which Keld commits.
@@ -66,7 +66,7 @@ pub(super) struct StoredSpec {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(super) struct SortOrder {
-    order_id: i64,
+    pub(super) order_id: i64,
     pub(super) fields: Vec<TransformField>,
 }
 
@@ -158,9 +158,9 @@ impl Metadata {
         self.schemas.iter().find(|schema| schema.schema_id == self.current_schema_id)
     }
 
-    /// Makes `schema` the current one. Like a catalog, it reuses the ID of an equal schema.
-    pub(super) fn set_schema(&mut self, schema: &Schema) {
-        let identifiers = self.current_schema().and_then(|it| it.identifier_field_ids.clone());
+    /// Makes `schema` the current one after `old`. Like a catalog, it reuses the ID of an equal schema.
+    pub(super) fn set_schema(&mut self, old: &Schema, schema: &Schema) {
+        let identifiers = self.migrated_identifiers(old, schema);
         let equal = self.schemas.iter().find(|known| {
             known.identifier_field_ids == identifiers
                 && Schema::of_fields(&known.fields, 0).is_ok_and(|it| it.fields == schema.fields)
@@ -179,6 +179,52 @@ impl Metadata {
             identifier_field_ids: identifiers,
             other: Map::from_iter([("type".to_owned(), "struct".into())]),
         });
+    }
+
+    /// The identifier fields of `schema`, which follows `old`. There are none if Iceberg does not
+    /// allow a replaced column among them, because the others alone do not identify a row.
+    fn migrated_identifiers(&self, old: &Schema, schema: &Schema) -> Option<Vec<i32>> {
+        let migrate = |id: &i32| {
+            let Some(column) = schema.replacement(old, *id) else {
+                return schema.has_id(*id).then_some(*id);
+            };
+            let is_float = matches!(column.kind, ColumnType::Float | ColumnType::Double);
+            (column.is_required && !is_float && !column.kind.is_nested()).then_some(column.id)
+        };
+        self.current_schema()?.identifier_field_ids.as_ref()?.iter().map(migrate).collect()
+    }
+
+    /// Moves the default sort order to the columns of `schema` that replace those of `old`. It ends
+    /// before the first field whose transform may not fit the new type.
+    pub(super) fn migrate_sort_order(&mut self, old: &Schema, schema: &Schema) {
+        let migrate = |field: &TransformField| {
+            let Some(id) = field.source_id else { return Some(field.clone()) };
+            let Some(column) = schema.replacement(old, id) else {
+                return schema.has_id(id).then(|| field.clone());
+            };
+            let fits = field.transform == "identity" && !column.kind.is_nested()
+                || TimeTransform::parse(&field.transform)
+                    .is_some_and(|it| it.accepts(&column.kind));
+            fits.then(|| TransformField { source_id: Some(column.id), ..field.clone() })
+        };
+        let orders = &self.sort_orders;
+        let Some(order) = orders.iter().find(|it| it.order_id == self.default_sort_order_id) else {
+            return;
+        };
+        let fields: Vec<TransformField> = order.fields.iter().map_while(migrate).collect();
+        if fields == order.fields {
+            return;
+        }
+        if let Some(equal) = orders.iter().find(|it| it.fields == fields) {
+            self.default_sort_order_id = equal.order_id;
+            return;
+        }
+
+        // Iceberg reserves the ID 0 for an unsorted table.
+        let last_id = orders.iter().map(|it| it.order_id).max().unwrap_or_default();
+        let order_id = if fields.is_empty() { 0 } else { last_id + 1 };
+        self.sort_orders.push(SortOrder { order_id, fields });
+        self.default_sort_order_id = order_id;
     }
 
     /// Makes `spec` the default partition spec.

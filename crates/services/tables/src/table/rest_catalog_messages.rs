@@ -85,6 +85,20 @@ impl Table {
             updates.push(json!({ "action": "set-default-spec", "spec-id": id }));
         }
 
+        // The catalog binds a sort order to the current schema, so this follows the schema's update.
+        let orders = added(&old.sort_orders, &new.sort_orders, |order| order.order_id);
+        for order in &orders {
+            updates.push(json!({ "action": "add-sort-order", "sort-order": order }));
+        }
+        if old.default_sort_order_id != new.default_sort_order_id {
+            requirements.push(json!({
+                "type": "assert-default-sort-order-id",
+                "default-sort-order-id": old.default_sort_order_id,
+            }));
+            let id = selected(new.default_sort_order_id, orders.last().map(|it| it.order_id));
+            updates.push(json!({ "action": "set-default-sort-order", "sort-order-id": id }));
+        }
+
         for snapshot in
             new.snapshots.iter().filter(|it| it.sequence_number > old.last_sequence_number)
         {
@@ -127,7 +141,7 @@ fn added<'a, T>(old: &[T], new: &'a [T], id: fn(&T) -> i64) -> Vec<&'a T> {
     new.iter().filter(|entry| old.iter().all(|known| id(known) != id(entry))).collect()
 }
 
-/// The ID by which an update request refers to the schema or partition spec `wanted`. The catalog
+/// The ID by which an update request refers to the schema, spec or order `wanted`. The catalog
 /// may renumber one that the same request adds, so -1 stands for the `last_added`.
 fn selected(wanted: i64, last_added: Option<i64>) -> i64 {
     if last_added == Some(wanted) { -1 } else { wanted }

@@ -7,9 +7,10 @@ use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES, UNCHANGED};
 use keld_pipes::postgres::{Column, Type};
 use serde_json::{Value, json};
 
-use super::{MemoryTable, record, rules};
+use super::{LOCATION, MemoryTable, record, rules};
 use crate::data_file::Content;
-use crate::{MigratedSource, Mode, Record, TypeHint, committable_rows};
+use crate::partition::TimeTransform;
+use crate::{ColumnRules, MigratedSource, Mode, Record, Table, TypeHint, committable_rows};
 
 /// A source table whose changes go to a topic with three partitions.
 #[derive(Default)]
@@ -348,5 +349,81 @@ fn a_snapshot_replaces_a_column_that_a_migration_has_outdated() {
         assert!(table.write([row]).is_empty());
         let values: Vec<Value> = table.rows().iter().map(|row| row[name].clone()).collect();
         assert_eq!(values, [value]);
+    }
+}
+
+fn snapshot_row(type_id: u32, at: Value) -> Record {
+    let headers = vec![(SNAPSHOT.into(), Some("7".into()))];
+    Record { headers, time_ms: 7, ..typed_insert(1, type_id, at) }
+}
+
+fn metadata(table: &MemoryTable) -> Value {
+    serde_json::from_slice(&table.table.metadata()).expect("JSON")
+}
+
+/// Begins the snapshot of `row`, after the source's column `at` has changed to `type_id`.
+fn replace_column(table: &mut MemoryTable, type_id: u32, row: &Record) {
+    let columns = [column("at", type_id)];
+    let names = BTreeSet::from(["at".to_owned()]);
+    let source =
+        MigratedSource { columns: &columns, retyped: &names, former: &names, has_times: true };
+    let change = table.layout().replace_outdated_columns(source, 7, row.clone(), table.context());
+    if let Some(change) = change.expect("valid") {
+        table.commit(&change);
+    }
+    assert_eq!(table.layout().outdated_column(source), None);
+}
+
+#[test]
+fn a_snapshot_retypes_an_identifier_field_that_is_in_the_sort_order() {
+    // A rewrite fills the new column, so only then is it required.
+    for (old, kind, stays_identifier) in [(INT, "long", true), (DATE, "date", false)] {
+        let field = json!({ "id": 1, "name": "at", "type": kind, "required": true });
+        let document = json!({
+            "format-version": 2, "location": LOCATION, "last-column-id": 1,
+            "schemas": [{ "fields": [field], "identifier-field-ids": [1] }],
+            "partition-specs": [{ "spec-id": 0 }],
+            "sort-orders": [{ "order-id": 1, "fields": [{ "source-id": 1, "transform": "identity" }] }],
+            "default-sort-order-id": 1,
+        });
+        let base = Table::read(LOCATION, 0, document.to_string().as_bytes()).expect("metadata");
+        let mut table = MemoryTable::new(rules(Mode::Upsert));
+        table.table = Arc::new(base.clone());
+        let errors =
+            table.write([typed_insert(1, old, json!(1)), typed_insert(2, TEXT, json!("a"))]);
+        assert!(errors[0].to_string().contains("or resync"), "{errors:?}");
+
+        let row = snapshot_row(TEXT, json!("a"));
+        replace_column(&mut table, TEXT, &row);
+        assert!(table.write([row]).is_empty());
+        assert_eq!(table.rows(), [json!({ "at": "a", "_key": key(1) })]);
+
+        let id = table.table.schema().find("at").expect("a column").id;
+        let stored = metadata(&table);
+        let schema = stored["schemas"].as_array().and_then(|it| it.last()).expect("a schema");
+        assert_eq!(schema["identifier-field-ids"], json!(stays_identifier.then_some([id])));
+        assert_eq!(stored["default-sort-order-id"], 2);
+        assert_eq!(stored["sort-orders"][1]["fields"][0]["source-id"], id);
+        let request = String::from_utf8(table.table.update_request(&base)).expect("text");
+        assert!(request.contains("add-sort-order") && request.contains("set-default-sort-order"));
+    }
+}
+
+#[test]
+fn a_snapshot_replaces_a_partition_column_once_the_settings_allow_it() {
+    for (new, value, spec_id) in [(TEXT, json!("soon"), 0), (TIMESTAMP, json!(5), 2)] {
+        let partitioning = Some((TimeTransform::Day, "at".to_owned()));
+        let mut table = MemoryTable::new(ColumnRules { partitioning, ..rules(Mode::Upsert) });
+        let errors =
+            table.write([typed_insert(1, DATE, json!(1)), typed_insert(2, TEXT, json!("a"))]);
+        assert!(errors[0].to_string().contains("change sink.partition.column"), "{errors:?}");
+
+        table.rules = Arc::new(rules(Mode::Upsert));
+        let row = snapshot_row(new, value.clone());
+        replace_column(&mut table, new, &row);
+        assert!(table.write([row]).is_empty());
+        assert_eq!(table.rows(), [json!({ "at": value, "_key": key(1) })]);
+        assert_eq!(table.column_type("_replaced_6_at"), "date");
+        assert_eq!(metadata(&table)["default-spec-id"], spec_id);
     }
 }

@@ -49,7 +49,9 @@ pub(super) fn migrated<'a>(
     source: &'a CapturedTable,
 ) -> Option<MigratedSource<'a>> {
     let is_copy = settings.rules.mode == Mode::Upsert && source.topic.has_same_columns;
-    let is_migrated = !source.retyped_columns.is_empty() || !source.former_columns.is_empty();
+    let is_migrated = !source.retyped_columns.is_empty()
+        || !source.former_columns.is_empty()
+        || !source.earlier.is_empty();
     (is_copy && is_migrated).then_some(MigratedSource {
         columns: &source.columns,
         retyped: &source.retyped_columns,

@@ -511,3 +511,53 @@ fn a_migration_that_rejects_no_record_is_followed_or_named() {
         });
     }
 }
+
+#[test]
+fn resync_retypes_the_key_and_the_partition_column_of_an_iceberg_table() {
+    let test = Fixture::without_source(
+        "CREATE TABLE visits (id int PRIMARY KEY, day date)",
+        "INSERT INTO visits VALUES (1, '2026-01-02'), (2, '2026-01-03')",
+        &[],
+    );
+    test.database.follow(&test.node, "db", &["source.transactions=true"]);
+
+    // Only other engines create identifier fields and sort orders.
+    let directory = test.directory("visits");
+    let id = json!({ "id": 1, "name": "id", "type": "long", "required": true });
+    let order = json!({
+        "source-id": 1, "transform": "identity", "direction": "asc", "null-order": "nulls-first",
+    });
+    let metadata = json!({
+        "format-version": 2, "table-uuid": "00000000-0000-0000-0000-000000000001",
+        "location": directory, "last-column-id": 1, "last-partition-id": 999,
+        "schemas": [{ "type": "struct", "fields": [id], "identifier-field-ids": [1] }],
+        "partition-specs": [{ "spec-id": 0, "fields": [] }],
+        "sort-orders": [{ "order-id": 1, "fields": [order] }], "default-sort-order-id": 1,
+    });
+    std::fs::create_dir_all(directory.join("metadata")).expect("created");
+    std::fs::write(directory.join("metadata/v1.metadata.json"), metadata.to_string())
+        .expect("written");
+
+    let location = format!("sink.location={}", test.root.path().display());
+    let configure = |more: &str| {
+        let common = "from=db.public.visits sink=table sink.mode=upsert sink.interval.ms=200 \
+                      sink.transactions=true sink.source.times=true";
+        let mut words = vec!["pipe", "create", "lake", "--replace", "-c", &location];
+        words.extend(common.split(' ').chain(more.split(' ')).flat_map(|it| ["-c", it]));
+        test.keld(&words);
+    };
+    await_table(&test.node, ("db", "public.visits"), "current", "");
+    configure("sink.column.day=date sink.partition=day sink.partition.column=day");
+    test.await_lake(&["visits"]);
+
+    test.database.sql(
+        "ALTER TABLE visits ALTER id TYPE text USING 'v' || id, ALTER day TYPE text USING 'soon'",
+    );
+    test.keld(&["pipe", "resync", "visits"]);
+    test.await_status("lake", "failed", "change sink.column.day and sink.partition.column");
+
+    configure("sink.column.day=text");
+    test.keld(&["pipe", "resync", "visits"]);
+    test.await_lake(&["visits"]);
+    test.await_status("lake", "running", "");
+}
