@@ -33,8 +33,8 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(plan.transform_up_with_subqueries(|node| correct_expressions(node, &[correct]))?.data)
 }
 
-/// The values that `plan` compares with 0. In `x <> 0 AND y / x > 1` and below an aggregate's
-/// `FILTER`, DataFusion also divides in the rows that the condition excludes.
+/// The values that `plan` compares with 0. In `x <> 0 AND y / x > 1`, DataFusion also divides
+/// in the rows that the first condition excludes.
 fn guarded_values(plan: &LogicalPlan) -> Result<Vec<Expr>> {
     use Operator::{Eq, Gt, Lt, NotEq};
     let mut values = Vec::new();
