@@ -35,6 +35,24 @@ fn views_say_why_they_differ_from_their_source() {
 }
 
 #[test]
+fn forty_shop_reports_are_views_that_equal_postgresql() {
+    let options = NodeOptions::default().with("keld.pipes.enable", "true");
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    let port = free_port().expect("a port").to_string();
+    run(&node, &["test_shop_reports"], &[("POSTGRES_PORT", port), psql()]);
+}
+
+#[test]
+fn a_lagging_view_raises_an_alert() {
+    let http = format!("127.0.0.1:{}", free_port().expect("a port"));
+    let options = NodeOptions::default()
+        .with("keld.http.listeners", &http)
+        .with("keld.metrics.health.interval.ms", "1000");
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    run(&node, &["test_view_alerts"], &[("METRICS_ADDRESS", http)]);
+}
+
+#[test]
 fn three_nodes_keep_views_equal_to_postgresql() {
     run_on_cluster("test_view_histories");
 }
