@@ -8,7 +8,6 @@ import tempfile
 import unittest
 from pathlib import Path
 
-import psycopg
 from support import TIMEOUT_S, Server, create, flush, send
 
 ORDERS = [
@@ -37,21 +36,43 @@ class Tool(unittest.TestCase):
 
 
 class Metabase(Tool):
+    def replay(self, script):
+        """The rows of each statement that has any, as text."""
+        java = ["java", "-XX:TieredStopAtLevel=1", "-Duser.timezone=UTC", "-cp", os.environ["JDBC_CLASS_PATH"]]
+        program = Path(__file__).parents[2] / "java/MetabaseReplay.java"
+        url = f"jdbc:postgresql://127.0.0.1:{self.server.port}/keld"
+        results = {}
+        for line in self.run_tool([*java, program, url, script], LC_ALL="C.UTF-8").splitlines():
+            name, *row = line.split("\t")
+            results.setdefault(name, []).append(tuple(row))
+        return results
+
     def test_a_sync_and_a_question(self):
         create("orders", ORDERS)
-        results = {}
-        for section in Path(__file__).with_name("metabase.sql").read_text().split("\n-- ")[1:]:
-            name, _, query = section.partition("\n")
-            parameters = ["public"] if "$1" in query else []
-            results[name] = psycopg.RawCursor(self.connection).execute(query, parameters).fetchall()
+        self.connection.execute("create view large as select city from orders where total > 100")
+        self.connection.execute("create materialized view revenue as select sum(total) as total from orders")
+        results = self.replay(Path(__file__).with_name("metabase.sql"))
 
-        self.assertIn(("public", "orders", True), [row[1:4] for row in results["privileges"]])
-        self.assertIn(("public", "orders"), [row[:2] for row in results["tables"]])
-        fields = [row[:3] for row in results["fields"] if row[4] == "orders"]
-        self.assertEqual(fields[:3], [("city", "text", 0), ("total", "int8", 1), ("placed", "timestamptz", 2)])
-        self.assertEqual([results[name] for name in ("enums", "foreign keys", "indexes", "probe")], [[]] * 4)
-        self.assertEqual(results["fingerprint"], [("Gdańsk",), ("Oslo",)])
-        self.assertEqual(results["question"], [(datetime.date(2026, 6, 28), 5100)])
+        for name in "errors", "enums", "foreign_keys", "indexes", "probe":
+            self.assertIsNone(results.get(name), name)
+        self.assertEqual(results["valid"] + results["connection"], [("true",), ("1",)])
+        self.assertEqual(results["default_zone"], [("UTC",)])
+        self.assertEqual({row[0] for row in results["schemas"]} - {"information_schema", "pg_catalog"}, {"public"})
+
+        for table, columns in {
+            "orders": [("city", "text", "0"), ("total", "int8", "1"), ("placed", "timestamptz", "2")],
+            "large": [("city", "text", "0")],
+            "revenue": [("total", "int8", "0")],
+        }.items():
+            self.assertIn(("public", table, "true"), [row[1:4] for row in results["privileges"]])
+            # With an estimate of the row count, Metabase would use TABLESAMPLE for fingerprints.
+            self.assertIn(("public", table, "null"), [(*row[:2], row[4]) for row in results["tables"]])
+            fields = [row[:3] for row in results["fields"] if row[4] == table and not row[0].startswith("_")]
+            self.assertEqual(fields, columns)
+
+        sample = [("Gdańsk", "100", "2026-06-30 10:00:00.0"), ("Oslo", "5000", "2026-06-30 23:00:00.0")]
+        self.assertEqual([row[:3] for row in results["fingerprint"]], sample)
+        self.assertEqual(results["question"], [("2026-06-28", "5100")])
 
 
 class Superset(Tool):

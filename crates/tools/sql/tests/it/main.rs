@@ -33,6 +33,13 @@ fn psql() -> (&'static str, String) {
     ("PSQL", setup::postgres().expect("PostgreSQL").join("psql").display().to_string())
 }
 
+fn jdbc() -> (&'static str, String) {
+    let class_path =
+        [setup::debezium_jars().expect("jars").join("*"), setup::sql_jdbc().expect("classes")];
+    let class_path = std::env::join_paths(class_path).expect("a class path");
+    ("JDBC_CLASS_PATH", class_path.display().to_string())
+}
+
 #[test]
 fn queries_read_topics() {
     run(&keld(), &["test_queries", "test_command_line"], &[]);
@@ -115,15 +122,8 @@ fn ordinary_and_random_queries_give_postgresqls_results() {
 
 #[test]
 fn postgresql_clients_list_tables_and_run_queries() {
-    let class_path =
-        [setup::debezium_jars().expect("jars").join("*"), setup::sql_jdbc().expect("classes")];
-    let class_path = std::env::join_paths(class_path).expect("a class path");
     let pgx = setup::go_drivers().expect("Go programs").join("postgres");
-    let variables = [
-        ("JDBC_CLASS_PATH", class_path.display().to_string()),
-        ("PGX", pgx.display().to_string()),
-        psql(),
-    ];
+    let variables = [jdbc(), ("PGX", pgx.display().to_string()), psql()];
     run(&keld(), &["test_postgres"], &variables);
 }
 
@@ -140,13 +140,14 @@ fn days_and_amounts_equal_postgresqls() {
 
 #[test]
 fn a_rollback_is_true_and_metabases_statements_run() {
-    run(&keld(), &["test_transactions", "test_reporting_tools.Metabase"], &[]);
+    run(&keld(), &["test_transactions", "test_reporting_tools.Metabase"], &[jdbc()]);
 }
 
 #[test]
 fn superset_dbt_and_metabase_report_on_views() {
     let python = |tool| setup::reporting_python(tool).expect("Python").display().to_string();
-    let variables = [("DBT_PYTHON", python("dbt")), ("SUPERSET_PYTHON", python("superset"))];
+    let variables =
+        [("DBT_PYTHON", python("dbt")), ("SUPERSET_PYTHON", python("superset")), jdbc()];
     run(&keld(), &["test_reporting_tools"], &variables);
 }
 
