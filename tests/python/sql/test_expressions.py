@@ -43,6 +43,7 @@ SOURCE_QUERIES = [
     """select count(*) from kinds where j = '{"a":1.1}' and u = 'A0EEBC999C0B4EF8BB6D6BB9BD380A11' and id > 1""",
     "select ts, ts at time zone 'UTC' at time zone 'Europe/Warsaw' as local from kinds",
     "select json_build_object('j', j)::text from kinds",
+    "select sum(id) / count(*), sum(id + 1::bigint) / count(*) from kinds",
     "with renamed as (select c as m, m::text as c from kinds) select max(c) from renamed where m = 'PL'",
 ]
 
@@ -353,6 +354,8 @@ class Expressions(unittest.TestCase):
         totals = "with t as (select n, sum(m) as total, count(*) as orders from sales group by n)"
         for query in [
             means,
+            "select sum(v) / count(*) from (values (1), (2)) t (v)",
+            "select sum(v) / count(*) from (select unnest(array[1, 2]) as v) t",
             "select n, sum(m::int) / count(*) from sales group by n",
             "select n from sales group by n having sum(id) / 10000 > 0",
             "select id, round(100 * m / (select sum(m) from sales), 4) from sales",
@@ -511,6 +514,7 @@ class Expressions(unittest.TestCase):
         keld.execute("create materialized view polish as select count(*) from copied where country = 'PL'")
         keld.execute("wait for copied; wait for polish")
         self.assertEqual(keld.execute("select * from polish").fetchall(), [(2,)])
+        self.assertEqual(keld.execute("select sum(id) / count(*) from copied").fetchall(), [(2,)])
 
         notices.clear()
         for query in SOURCE_QUERIES:

@@ -128,6 +128,23 @@ class SourceTypes(unittest.TestCase):
         create("nested", [{"schema": schema, "payload": {"lines": [inner["payload"]]}}])
         self.assertEqual(rows("select lines from nested"), [([{"total": 125.94, "at": second}],)])
 
+    def test_a_quotient_of_a_sum_needs_the_width_of_its_source_column(self):
+        fields = [{"field": "small", "type": "int32"}, {"field": "big", "type": "int64"}]
+        schema = {"type": "struct", "fields": [{"field": "after", "type": "struct", "fields": fields}]}
+        change = event({"small": 3, "big": 3}, "3.0")
+        for topic, value in ("widths", {"schema": schema, "payload": change}), ("no_widths", change):
+            create(topic)
+            send(topic, value, "1")
+        flush()
+
+        select = "set edition = 5; select"
+        self.assertEqual(rows(f"{select} sum(small) / 2, sum(big) / 2 from latest(widths)"), [(1, 1.5)])
+        for query in "sum(small) / 2 from latest(no_widths)", "sum(after['small']) / 2 from no_widths":
+            self.assertIn("sum(n)::bigint", error(f"{select} {query}"))
+        casts = "sum(small)::bigint / 2, sum(big)::numeric / 2, max(big) / 2"
+        self.assertEqual(rows(f"{select} {casts} from latest(no_widths)"), [(1, 1.5, 1)])
+        self.assertEqual(rows("select sum(big) / 2 from latest(no_widths)"), [(1,)])
+
     def test_the_decimals_of_any_connect_map_are_numbers(self):
         decimal = {"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}}
         number, text = {"type": "int32"}, {"type": "string"}

@@ -12,6 +12,7 @@ use crate::table::{RowSource, TableSpec};
 use crate::types::{Column, ColumnType, type_at};
 use crate::{ErrorKind, Result, StatementContext, numerals};
 
+mod integer_widths;
 mod local_times;
 mod retyping;
 mod sample;
@@ -78,6 +79,7 @@ pub(crate) async fn resolve(
         Some(Definition { topic, columns, view: Some(view), .. }) if view.copies_values => {
             let mut table = of_topic(context, topic, is_latest, None).await?;
             add_known_columns(&mut table, columns);
+            integer_widths::mark_unknown_in_events(&mut table);
             table
         }
         Some(Definition { columns, plain_query: Some(_), .. }) => TableSpec {
@@ -87,7 +89,7 @@ pub(crate) async fn resolve(
             ..TableSpec::default()
         },
         Some(Definition { topic, columns, view: Some(view), .. }) => {
-            with_debezium_rows(TableSpec {
+            let mut table = with_debezium_rows(TableSpec {
                 topic: topic.clone(),
                 columns: columns.clone(),
                 rows: match (view.is_materialized, is_latest) {
@@ -99,7 +101,10 @@ pub(crate) async fn resolve(
                 has_registry_values: view.output.is_some(),
                 source_kinds: view.source_kinds.clone(),
                 ..TableSpec::default()
-            })
+            });
+            // Release 0.4 stored no widths, and its view may have read change events.
+            integer_widths::mark_unknown(&mut table);
+            table
         }
         Some(Definition { topic, columns, .. }) => {
             of_topic(context, topic, is_latest, Some(columns)).await?
@@ -146,6 +151,7 @@ fn keep_fitting_kinds(table: &mut TableSpec) {
     source_kinds.retain(|name, kind| {
         columns.iter().any(|it| it.name == *name && kind.fits(&it.column_type))
     });
+    integer_widths::mark_unknown_in_events(table);
 }
 
 /// Makes `latest()` of change events return the rows in them.

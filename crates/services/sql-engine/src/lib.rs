@@ -49,7 +49,7 @@ pub use semantics::array_literals::{array_parameters, parse_array};
 pub use semantics::value_texts::print_intervals;
 pub use session::{Engine, Planned, Rows, Session};
 pub use settings::{SERVER_VERSION, Settings};
-pub use source_kinds::{SourceKind, SourceKinds};
+pub use source_kinds::{IntegerWidth, SourceKind, SourceKinds};
 pub use time_zone::keep_zones;
 
 /// The stack size that threads need to plan a statement within the limits of [`statement`].

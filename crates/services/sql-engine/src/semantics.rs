@@ -45,7 +45,7 @@ mod lists;
 pub(crate) mod local_times;
 mod mode;
 mod places;
-mod quotients;
+pub(crate) mod quotients;
 mod rounding;
 mod row_comparisons;
 mod set_operations;

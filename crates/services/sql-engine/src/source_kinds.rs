@@ -17,7 +17,7 @@ use datafusion::error::Result as PlanResult;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use serde::{Deserialize, Serialize};
 
-use crate::semantics::json_objects;
+use crate::semantics::{json_objects, quotients};
 use crate::table::Tables;
 use crate::types::ColumnType;
 use crate::{Planned, Result, Semantics, StatementContext};
@@ -65,6 +65,24 @@ pub enum SourceKind {
     JsonList,
     /// `uuid`, as text in lower case with hyphens.
     Uuid,
+    /// An integer, or the integers in a list or a struct. Only quotients depend on the width.
+    Integer(IntegerWidth),
+}
+
+/// PostgreSQL's type of a value that is an integer here. Arithmetic has its operands' greatest width.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IntegerWidth {
+    /// `smallint` or `integer`.
+    Integer,
+    /// A column whose source type is unknown.
+    IntegerOrBigInt,
+    /// `bigint`.
+    BigInt,
+    /// The `sum` of a column whose source type is unknown.
+    BigIntOrNumeric,
+    /// `numeric`, whose quotient keeps its fraction.
+    Numeric,
 }
 
 impl SourceKind {
@@ -81,7 +99,15 @@ impl SourceKind {
             Self::JsonList => matches!(column_type, ColumnType::List(_)),
             Self::Real => *column_type == ColumnType::Double,
             Self::Bytes => *column_type == ColumnType::Bytes,
+            Self::Integer(_) => matches!(
+                column_type,
+                ColumnType::BigInt | ColumnType::List(_) | ColumnType::Struct(_)
+            ),
         }
+    }
+
+    pub(crate) fn width(self) -> Option<IntegerWidth> {
+        if let Self::Integer(width) = self { Some(width) } else { None }
     }
 
     /// This kind without the comparisons of `jsonb`, if it has JSON.
@@ -187,7 +213,9 @@ impl KindLookup<'_> {
         let column = Column::from(self.node.schema().iter().nth(index)?);
         match self.node {
             LogicalPlan::TableScan(scan) => {
-                self.tables.get(scan.table_name.table())?.source_kinds.get(&column.name).copied()
+                // `quotients` follows the widths, which arithmetic changes.
+                let kinds = &self.tables.get(scan.table_name.table())?.source_kinds;
+                kinds.get(&column.name).copied().filter(|it| it.width().is_none())
             }
             LogicalPlan::Projection(projection) => self.of_expression(projection.expr.get(index)?),
             LogicalPlan::Distinct(Distinct::On(on)) => {
@@ -231,7 +259,15 @@ impl KindLookup<'_> {
 impl Planned {
     /// The kinds of the result's columns, which a view passes on to its readers.
     pub fn source_kinds(&self) -> SourceKinds {
-        KindLookup { node: &self.plan, tables: &self.tables, outer: &[] }.of_outputs()
+        let mut kinds =
+            KindLookup { node: &self.plan, tables: &self.tables, outer: &[] }.of_outputs();
+        let widths = quotients::outputs(&self.plan).into_iter().map(SourceKind::Integer);
+        for (field, kind) in self.plan.schema().fields().iter().zip(widths) {
+            if ColumnType::of_arrow(field.data_type()).is_some_and(|it| kind.fits(&it)) {
+                kinds.entry(field.name().clone()).or_insert(kind);
+            }
+        }
+        kinds
     }
 }
 
@@ -246,7 +282,7 @@ pub(crate) fn apply(
     if semantics == Semantics::V6 {
         plan = json_columns::correct_operators(plan, tables)?;
     }
-    if tables.values().all(|it| it.source_kinds.is_empty()) {
+    if tables.values().flat_map(|it| it.source_kinds.values()).all(|it| it.width().is_some()) {
         return Ok(plan);
     }
 

@@ -22,15 +22,10 @@ pub(super) fn mark(context: &StatementContext, table: &mut TableSpec, sample: &[
         LogicalType::of_connect_name(name).is_some_and(is_local)
             && (has_events || name != CONNECT_TIMESTAMP)
     };
-    let mut records: Vec<&Record> = sample.iter().collect();
-    records.sort_by_key(|record| record.timestamp);
 
     let reader = table.reader_schema.and_then(|id| context.schemas().get(id));
     if table.has_connect_envelope {
-        let newest = records.iter().rev().find_map(|record| {
-            let (schema, _) = envelope::connect_parts(record.value.as_deref()?)?;
-            serde_json::from_slice(schema).ok().filter(Value::is_object)
-        });
+        let newest = newest_connect_schema(sample);
         mark_local_times(&mut table.columns, row, &|path| {
             connect_field(newest.as_ref()?, path)?["name"].as_str().map(is_local_name)
         });
@@ -41,8 +36,8 @@ pub(super) fn mark(context: &StatementContext, table: &mut TableSpec, sample: &[
         });
     } else if table.has_record_types {
         let mut reader = RecordTypes::default();
-        let types = records
-            .iter()
+        let types = by_time(sample)
+            .into_iter()
             .filter_map(|it| Some(reader.of(it.value.as_deref()?, &it.headers, None).clone()));
         let mut versions: Vec<TypeTree> = types.collect();
         versions.dedup();
@@ -52,12 +47,25 @@ pub(super) fn mark(context: &StatementContext, table: &mut TableSpec, sample: &[
     }
 }
 
+fn by_time(sample: &[Record]) -> Vec<&Record> {
+    let mut records: Vec<&Record> = sample.iter().collect();
+    records.sort_by_key(|record| record.timestamp);
+    records
+}
+
+pub(super) fn newest_connect_schema(sample: &[Record]) -> Option<Value> {
+    by_time(sample).into_iter().rev().find_map(|record| {
+        let (schema, _) = envelope::connect_parts(record.value.as_deref()?)?;
+        serde_json::from_slice(schema).ok().filter(Value::is_object)
+    })
+}
+
 fn is_local(of: LogicalType) -> bool {
     matches!(of, LogicalType::LocalTimestamp(_))
 }
 
 /// The JSON parser's depth limit bounds this recursion and those below.
-fn connect_field<'s>(schema: &'s Value, path: &[&str]) -> Option<&'s Value> {
+pub(super) fn connect_field<'s>(schema: &'s Value, path: &[&str]) -> Option<&'s Value> {
     if let Some(items) = schema.get("items") {
         return connect_field(items, path);
     }
@@ -65,7 +73,11 @@ fn connect_field<'s>(schema: &'s Value, path: &[&str]) -> Option<&'s Value> {
     connect_field(schema["fields"].as_array()?.iter().find(|it| it["field"] == *name)?, rest)
 }
 
-fn avro_field<'s>(schema: &'s AvroSchema, of: &'s Type, path: &[&str]) -> Option<&'s Type> {
+pub(super) fn avro_field<'s>(
+    schema: &'s AvroSchema,
+    of: &'s Type,
+    path: &[&str],
+) -> Option<&'s Type> {
     match (&of.kind, path) {
         (Kind::Array(item), _) => avro_field(schema, schema.get(*item), path),
         (Kind::Union(branches), _) => {

@@ -14,7 +14,7 @@ use keld_schemas::change_event::is_keld_source;
 use keld_schemas::{Leaf, Schema, TypeTree};
 use keld_transport::timer;
 
-use super::local_times;
+use super::{integer_widths, local_times};
 use crate::decode::logical_types::{avro_types, connect_types};
 use crate::decode::record_types::RecordTypes;
 use crate::decode::source_table::{SourceTable, SourceType};
@@ -45,6 +45,7 @@ pub(super) async fn apply(
     }
 
     apply_schema(context, table, sample).await?;
+    integer_widths::mark(context, table, sample);
     local_times::mark(context, table, sample);
     if table.has_record_types {
         context.has_source_types.store(true, Ordering::Relaxed);

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::table::{FieldEncoding, TableSpec};
 use crate::types::{ColumnType, UNSCALED_DECIMAL};
-use crate::{SourceKind, SourceKinds};
+use crate::{IntegerWidth, SourceKind, SourceKinds};
 
 /// The OIDs of `cidr`, `money`, `inet`, `timetz`, `pg_lsn` and the range types.
 const OWN_ORDER_TYPES: [u32; 11] = [650, 790, 869, 1266, 3220, 3904, 3906, 3908, 3910, 3912, 3926];
@@ -77,6 +77,8 @@ impl SourceTable {
             let is_enum = || self.definition["columns"][name.to_lowercase()]["kind"] == "enum";
             let kind = match of.id {
                 17 => SourceKind::Bytes,
+                20 => SourceKind::Integer(IntegerWidth::BigInt),
+                21 | 23 => SourceKind::Integer(IntegerWidth::Integer),
                 114 => SourceKind::JsonText,
                 700 => SourceKind::Real,
                 // The modifier is 4 more than the length.

@@ -9,23 +9,17 @@ use std::sync::{Mutex, PoisonError};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator, TableScan};
 
 use super::decimals::unscaled;
+use super::lists::item_type;
 use super::type_of;
-use crate::ErrorKind;
 use crate::types::UNSCALED_PLACES;
-
-/// PostgreSQL's type of a value that is an integer here.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Width {
-    Integer,
-    BigInt,
-    Numeric,
-}
+use crate::{ErrorKind, IntegerWidth as Width, TopicTable};
 
 type Widths = HashMap<Column, Width>;
 
@@ -58,18 +52,26 @@ impl RelationWidths {
     }
 }
 
-/// Refuses a quotient whose operands had an ambiguous name or no type when it was planned.
+/// Refuses a quotient whose operands had an unknown width, an ambiguous name or no type in planning.
 pub(super) fn check(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
     let schema = merge_schema(&node.inputs());
     node.apply_expressions(|root| {
         root.apply(|expr| {
             if matches!(expr, Expr::BinaryExpr(it) if it.op == Operator::Divide)
                 && type_of(expr, &schema).is_integer()
-                && width(expr, &inputs(node), &schema) == Width::Numeric
             {
-                let error = ErrorKind::Unsupported
-                    .error("dividing this result of extract or sum would drop the fraction");
-                let hint = "write x::numeric / y to keep it, or x::bigint / y to drop it";
+                let message = match width(expr, &inputs(node), &schema) {
+                    Width::Numeric => {
+                        "dividing this result of extract or sum would drop the fraction"
+                    }
+                    Width::BigIntOrNumeric => {
+                        "the source type of a sum in this quotient is unknown: PostgreSQL keeps \
+                         the fraction for a bigint column, and drops it for an integer column"
+                    }
+                    _ => return Ok(TreeNodeRecursion::Continue),
+                };
+                let error = ErrorKind::Unsupported.error(message);
+                let hint = "use a cast: sum(n)::numeric to keep it, or sum(n)::bigint to drop it";
                 return Err(error.with_hint(hint).into());
             }
             Ok(TreeNodeRecursion::Continue)
@@ -78,7 +80,7 @@ pub(super) fn check(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
 }
 
 fn of_type(data_type: &DataType) -> Width {
-    match data_type {
+    match item_type(data_type) {
         DataType::Null | DataType::Int8 | DataType::Int16 | DataType::Int32 => Width::Integer,
         _ => Width::BigInt,
     }
@@ -87,21 +89,29 @@ fn of_type(data_type: &DataType) -> Width {
 fn width(expr: &Expr, columns: &Widths, schema: &DFSchema) -> Width {
     let of = |it: &Expr| width(it, columns, schema);
     let of_call = |name: &str, arguments: &[Expr]| match name {
-        "abs" | "coalesce" | "first_value" | "greatest" | "lag" | "last_value" | "lead"
-        | "least" | "max" | "min" | "nullif" => arguments.iter().map(of).max(),
-        "sum" if arguments.first().map(of) == Some(Width::Integer) => Some(Width::BigInt),
-        "date_part" | "sum" => Some(Width::Numeric),
+        "abs" | "coalesce" | "first_value" | "generate_series" | "greatest" | "lag"
+        | "last_value" | "lead" | "least" | "make_array" | "max" | "min" | "nullif" => {
+            arguments.iter().map(of).max()
+        }
+        "array_agg" | "array_element" | "get_field" | "nth_value" => arguments.first().map(of),
+        "sum" => arguments.first().map(|it| match of(it) {
+            Width::Integer => Width::BigInt,
+            Width::IntegerOrBigInt => Width::BigIntOrNumeric,
+            _ => Width::Numeric,
+        }),
+        "date_part" => Some(Width::Numeric),
         "array_length" | "cardinality" | "jsonb_array_length" => Some(Width::Integer),
         _ => None,
     };
     let found = match expr {
         Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => {
-            columns.get(column).copied()
+            Some(columns.get(column).copied().unwrap_or(Width::IntegerOrBigInt))
         }
         Expr::Literal(ScalarValue::Int64(Some(value)), _) => {
             i32::try_from(*value).is_ok().then_some(Width::Integer)
         }
         Expr::Alias(it) => Some(of(&it.expr)),
+        Expr::Cast(it) if matches!(it.field.data_type(), DataType::Struct(_)) => Some(of(&it.expr)),
         Expr::Negative(operand) => Some(of(operand)),
         Expr::BinaryExpr(it)
             if it.op == Operator::Minus && type_of(&it.right, schema) == DataType::Date32 =>
@@ -128,20 +138,47 @@ fn inputs(node: &LogicalPlan) -> Widths {
 }
 
 /// The width of each column of `node`.
-fn outputs(node: &LogicalPlan) -> Vec<Width> {
+pub(crate) fn outputs(node: &LogicalPlan) -> Vec<Width> {
     match node {
         LogicalPlan::Subquery(it) => outputs(&it.subquery),
-        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) => {
-            let mut widths = vec![Width::Integer; node.schema().fields().len()];
-            for branch in node.inputs() {
-                for (widest, own) in widths.iter_mut().zip(outputs(branch)) {
-                    *widest = own.max(*widest);
-                }
-            }
-            widths
+        LogicalPlan::TableScan(scan) => of_table(scan),
+        LogicalPlan::RecursiveQuery(it) => outputs(&it.static_term),
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
+            widest(node, node.inputs().into_iter().map(outputs))
+        }
+        LogicalPlan::Values(rows) => {
+            let of = |it: &Expr| width(it, &Widths::new(), &rows.schema);
+            widest(node, rows.values.iter().map(|row| row.iter().map(of).collect::<Vec<_>>()))
+        }
+        LogicalPlan::Unnest(unnest) => {
+            let widths = outputs(&unnest.input);
+            let of = |index: &usize| widths.get(*index).copied().unwrap_or(Width::IntegerOrBigInt);
+            unnest.dependency_indices.iter().map(of).collect()
         }
         _ => outputs_by_name(node),
     }
+}
+
+fn widest(node: &LogicalPlan, branches: impl Iterator<Item = Vec<Width>>) -> Vec<Width> {
+    let mut widths = vec![Width::Integer; node.schema().fields().len()];
+    for branch in branches {
+        for (common, own) in widths.iter_mut().zip(branch) {
+            *common = own.max(*common);
+        }
+    }
+    widths
+}
+
+/// A table function such as `generate_series` does not show the widths of its arguments.
+fn of_table(scan: &TableScan) -> Vec<Width> {
+    let provider = source_as_provider(&scan.source).ok();
+    let table = provider.as_ref().and_then(|it| it.downcast_ref::<TopicTable>());
+    let widths = scan.projected_schema.fields().iter().map(|field| {
+        let Some(table) = table else { return Width::IntegerOrBigInt };
+        let kind = table.spec().source_kinds.get(field.name());
+        kind.and_then(|it| it.width()).unwrap_or_else(|| of_type(field.data_type()))
+    });
+    widths.collect()
 }
 
 fn outputs_by_name(node: &LogicalPlan) -> Vec<Width> {
