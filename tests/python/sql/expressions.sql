@@ -167,5 +167,7 @@ row(n, price) <> row(5, price)
 (price, other) is null
 (price, other) is not null
 (array[n, m])[n - 3]
+(array[n, m])[cardinality(array[n, m])]
+(array[n, m])[array_length(array[n, m], 1) - 1]
 ('[null, "x"]'::jsonb->(n::int % 3)) is null
 ('[null, "x"]'::jsonb->(n::int % 3))::text

@@ -8,6 +8,9 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::functions::core::greatest;
 use datafusion::logical_expr::{Expr, cast, lit};
+use datafusion::sql::sqlparser::ast::{self, AccessExpr, BinaryOperator, Subscript};
+
+use super::calls;
 
 pub(super) fn item_type(data_type: &DataType) -> &DataType {
     match data_type {
@@ -32,6 +35,34 @@ pub(super) fn map_items(
     let items = map_items(lists.values(), convert)?;
     let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));
     Ok(Arc::new(ListArray::try_new(field, lists.offsets().clone(), items, lists.nulls().cloned())?))
+}
+
+/// Allows `list[cardinality(list)]`. DataFusion's lengths are unsigned, and its subscripts signed.
+pub(super) fn sign_subscripts(expr: &mut ast::Expr) {
+    let ast::Expr::CompoundFieldAccess { access_chain, .. } = expr else { return };
+    for access in access_chain {
+        if let AccessExpr::Subscript(Subscript::Index { index }) = access {
+            sign_lengths(index);
+        }
+    }
+}
+
+/// The depth of the expression bounds the recursion.
+fn sign_lengths(index: &mut ast::Expr) {
+    use BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
+    const UNSIGNED: [&str; 3] = ["array_length", "array_position", "cardinality"];
+    match index {
+        ast::Expr::Nested(inner) => sign_lengths(inner),
+        ast::Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right } => {
+            sign_lengths(left);
+            sign_lengths(right);
+        }
+        other => {
+            if calls::parts(other).is_some_and(|(name, _)| UNSIGNED.contains(&name.as_str())) {
+                *other = calls::cast(calls::take(other), ast::DataType::BigInt(None));
+            }
+        }
+    }
 }
 
 /// Makes the item at a negative subscript null, like that at 0. DataFusion counts from the end.

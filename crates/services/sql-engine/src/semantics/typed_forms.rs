@@ -19,8 +19,8 @@ use super::decimals::{self, AVERAGED_SCALE, scale_of};
 use super::local_times;
 use super::quotients::RelationWidths;
 use super::{
-    branch_types, constant_text, epochs, intervals, json_objects, mode, sort_aliases, text_casts,
-    type_of,
+    branch_types, constant_text, epochs, intervals, json_objects, lists, mode, sort_aliases,
+    text_casts, type_of,
 };
 use crate::types::{LOCAL_TIME, PRECISION_MAX, UNSCALED_PLACES, UTC};
 use crate::{ErrorKind, time_zone};
@@ -52,6 +52,7 @@ pub(crate) fn mark(statement: &mut ast::Statement, has_postgres_types: bool) {
     }
 
     let ControlFlow::<Infallible>::Continue(()) = ast::visit_expressions_mut(statement, |expr| {
+        lists::sign_subscripts(expr);
         if let ast::Expr::Cast {
             data_type: it @ (ast::DataType::JSON | ast::DataType::JSONB),
             ..
