@@ -93,6 +93,10 @@ FROM (
 SELECT TRUE AS "_" FROM "public"."orders" WHERE 1 <> 1 LIMIT 0
 --- report_zone
 SET SESSION TIMEZONE TO 'UTC';
+--- nested_fingerprint
+-- Metabase
+SELECT SUBSTRING("public"."carts"."buyer", 1, 1234) AS "substring1", SUBSTRING("public"."carts"."items", 1, 1234) AS "substring2"
+FROM "public"."carts" LIMIT 10000
 --- fingerprint
 -- Metabase
 SELECT SUBSTRING("public"."orders"."city", 1, 1234) AS "substring1", "public"."orders"."total" AS "total", "public"."orders"."placed" AS "placed",

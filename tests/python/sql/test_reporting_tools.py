@@ -48,6 +48,7 @@ class Metabase(Tool):
         return results
 
     def test_a_sync_and_a_question(self):
+        create("carts", [{"buyer": {"id": 1}, "items": [{"n": 2}]}, {"buyer": None, "items": None}])
         create("orders", ORDERS)
         self.connection.execute("create view large as select city from orders where total > 100")
         self.connection.execute("create materialized view revenue as select sum(total) as total from orders")
@@ -72,6 +73,8 @@ class Metabase(Tool):
 
         sample = [("Gdańsk", "100", "2026-06-30 10:00:00.0"), ("Oslo", "5000", "2026-06-30 23:00:00.0")]
         self.assertEqual([row[:3] for row in results["fingerprint"]], sample)
+        nested = [[json.loads(text) for text in row] for row in results["nested_fingerprint"]]
+        self.assertCountEqual(nested, [[{"id": 1}, [{"n": 2}]], [None, None]])
         self.assertEqual(results["question"], [("2026-06-28", "5100")])
 
 

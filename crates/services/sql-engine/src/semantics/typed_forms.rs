@@ -34,6 +34,7 @@ const INSTANT_OF_DATE: &str = "instant of date";
 const JSON: &str = "json";
 const MODE: &str = "mode";
 const NUMERIC: &str = "numeric";
+const TEXT_OF_NESTED: &str = "text of nested";
 const TO_JSON: &str = "to json";
 
 #[derive(Debug)]
@@ -60,6 +61,8 @@ pub(crate) fn mark(statement: &mut ast::Statement, has_postgres_types: bool) {
         {
             *it = ast::DataType::Text;
             *expr = unary(JSON, expr);
+        } else if let ast::Expr::Substring { expr: operand, .. } = expr {
+            **operand = unary(TEXT_OF_NESTED, operand);
         } else if let Some(marked) = added_function(expr) {
             *expr = marked;
         } else if has_postgres_types {
@@ -226,7 +229,9 @@ impl Planner {
             (EPOCH, _) => epochs::exact(left, &own),
             (intervals::JUSTIFY_HOURS, _) => intervals::justify_hours(left),
             (INSTANT_OF_DATE, DataType::Date32) => cast(left, self.timestamp.clone()),
-            (AVERAGED | INSTANT_OF_DATE, _) => left,
+            // The catalog lists these columns as `text`, and clients receive them as JSON.
+            (TEXT_OF_NESTED, _) if is_sent_as_json(&own) => json_objects::to_json(left, &own),
+            (AVERAGED | INSTANT_OF_DATE | TEXT_OF_NESTED, _) => left,
             (sort_aliases::FORM, _) => sort_aliases::choose(left, right, schema),
             (JSON, _) => json_objects::mark_cast(left),
             (MODE, DataType::List(item)) => mode::most_frequent(left, right, item.data_type()),
@@ -263,6 +268,13 @@ impl Planner {
         let has_zone = time_zone::of_type(&self.timestamp).is_some();
         (has_zone && intervals::has_time(interval, &interval_type))
             .then(|| cast(sum, self.timestamp.clone()))
+    }
+}
+
+fn is_sent_as_json(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::List(item) => item.data_type().is_nested(),
+        other => matches!(other, DataType::Struct(_)),
     }
 }
 
