@@ -376,11 +376,18 @@ class Expressions(unittest.TestCase):
         keld = self.connect(5)
         query = "select max(x / (id - 5)::float8 * x) from sales"
         self.assertRaisesRegex(psycopg.Error, "division by zero", keld.execute, query)
+        self.assertRaisesRegex(psycopg.Error, "division by zero", keld.execute, f"{query} where id > 0 and id < 9")
         self.assertEqual(self.connect(4).execute(query).fetchone(), (float("inf"),))
         for query in [
             "select x / n, x / nullif(id - 5, 0), nullif(x, x) / (id - 5) from sales order by id",
             "select count(*) from sales where id - 5 <> 0 and x / (id - 5) > 1",
             "select max(x / (id - 5)) filter (where id - 5 > 0) from sales",
+            "select count(*) from sales where id <> 5 and x / (id - 5) > 1",
+            "select count(*) from sales where id = 5 or x / (id - 5) > 1",
+            "select count(*) from (select x / (id - 5) as r from sales where id <> 5) t where r > 1",
+            "select count(*) from (select id, x / (id - 5) as r from sales) t where id <> 5 and r > 1",
+            "select max(x / (id - 5)) from sales where id <> 5",
+            "select max(x / (id - 5)) filter (where id > 5) from sales",
         ]:
             with self.subTest(query):
                 self.assertIsNone(self.difference(keld, query))

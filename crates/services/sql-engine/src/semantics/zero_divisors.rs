@@ -16,7 +16,7 @@ use crate::ErrorKind;
 
 /// Must run after the rules that look for quotients.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let guarded = guarded_values(&plan)?;
+    let guarded = guarded_divisors(&plan)?;
     let correct = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
         let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Divide, right }) = expr else {
             return Ok(None);
@@ -33,24 +33,62 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(plan.transform_up_with_subqueries(|node| correct_expressions(node, &[correct]))?.data)
 }
 
-/// The values that `plan` compares with 0. In `x <> 0 AND y / x > 1`, DataFusion also divides
-/// in the rows that the first condition excludes.
-fn guarded_values(plan: &LogicalPlan) -> Result<Vec<Expr>> {
-    use Operator::{Eq, Gt, Lt, NotEq};
-    let mut values = Vec::new();
+/// The divisors that a condition may guard. DataFusion also divides in the rows that the condition
+/// excludes, so an error could fail a valid statement. Any condition can imply a nonzero divisor.
+fn guarded_divisors(plan: &LogicalPlan) -> Result<Vec<Expr>> {
+    let (mut divisors, mut filters) = (Vec::new(), Vec::new());
     plan.apply_with_subqueries(|node| {
+        if matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Join(_) | LogicalPlan::Subquery(_))
+        {
+            filters.push(node.clone());
+        }
         node.apply_expressions(|root| {
             root.apply(|expr| {
-                if let Expr::BinaryExpr(BinaryExpr { left, op: Eq | NotEq | Lt | Gt, right }) = expr
-                    && constant(right) == Some(0.0)
-                {
-                    values.push(uncast(left).clone());
+                if !has_guard(expr) {
+                    return Ok(TreeNodeRecursion::Continue);
                 }
-                Ok(TreeNodeRecursion::Continue)
+                add_divisors(expr, &mut divisors)?;
+                Ok(TreeNodeRecursion::Jump)
             })
         })
     })?;
-    Ok(values)
+
+    // The optimizer merges and reorders filters, and inlines the expressions of their inputs.
+    let is_compound = |node: &LogicalPlan| match node {
+        LogicalPlan::Filter(it) => it.predicate.exists(|expr| Ok(has_guard(expr))),
+        _ => Ok(matches!(node, LogicalPlan::Join(_))),
+    };
+    if filters.len() > 1 || filters.first().map_or(Ok(false), is_compound)? {
+        for filter in &filters {
+            // A correlated subquery also aggregates the groups that no outer row has.
+            let is_subquery = matches!(filter, LogicalPlan::Subquery(_));
+            filter.apply_with_subqueries(|node| {
+                node.apply_expressions(|root| match root {
+                    Expr::AggregateFunction(_) if !is_subquery => Ok(TreeNodeRecursion::Continue),
+                    _ => add_divisors(root, &mut divisors),
+                })
+            })?;
+        }
+    }
+    Ok(divisors)
+}
+
+fn has_guard(expr: &Expr) -> bool {
+    match expr {
+        Expr::BinaryExpr(it) => matches!(it.op, Operator::And | Operator::Or),
+        Expr::AggregateFunction(it) => it.params.filter.is_some(),
+        Expr::WindowFunction(it) => it.params.filter.is_some(),
+        _ => false,
+    }
+}
+
+fn add_divisors(root: &Expr, divisors: &mut Vec<Expr>) -> Result<TreeNodeRecursion> {
+    root.apply(|expr| {
+        if let Expr::BinaryExpr(BinaryExpr { op: Operator::Divide, right, .. }) = expr {
+            divisors.push(uncast(right).clone());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })
 }
 
 fn may_be_zero(divisor: &Expr) -> bool {
