@@ -164,6 +164,18 @@ class Registry(unittest.TestCase):
         }
         self.assertEqual(objects("select * from visits"), [expected])
 
+    def test_a_quotient_of_a_sum_follows_the_protobuf_width(self):
+        file = text_format.Parse(
+            """name: "counts.proto" syntax: "proto3" message_type { name: "Counts"
+              field { name: "small" number: 1 type: TYPE_INT32 label: LABEL_OPTIONAL }
+              field { name: "big" number: 2 type: TYPE_INT64 label: LABEL_OPTIONAL } }""",
+            descriptor_pb2.FileDescriptorProto(),
+        )
+        descriptor = descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
+        counts = message_factory.GetMessageClass(descriptor.message_types_by_name["Counts"])
+        create("tallies", [serialized(ProtobufSerializer(counts, registry), "tallies", counts(small=3, big=3))])
+        self.assertEqual(rows("set edition = 5; select sum(small) / 2, sum(big) / 2 from tallies"), [(1, 1.5)])
+
     def test_json_schema_types_fields_that_no_record_has(self):
         properties = {"price": {"type": "number"}, "paid": {"$ref": "#/definitions/time"}}
         schema = {

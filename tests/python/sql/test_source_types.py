@@ -145,6 +145,12 @@ class SourceTypes(unittest.TestCase):
         self.assertEqual(rows(f"{select} {casts} from latest(no_widths)"), [(1, 1.5, 1)])
         self.assertEqual(rows("select sum(big) / 2 from latest(no_widths)"), [(1,)])
 
+    def test_a_quotient_of_a_sum_follows_the_declared_width(self):
+        create("sized", [{"small": 3, "big": 3}])
+        rows("create table sized (small integer, big bigint)")
+        self.assertEqual(rows("set edition = 5; select sum(small) / 2, sum(big) / 2 from sized"), [(1, 1.5)])
+        self.assertRegex(rows("show create table sized")[0][1], "small.? integer, .?big.? bigint")
+
     def test_the_decimals_of_any_connect_map_are_numbers(self):
         decimal = {"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}}
         number, text = {"type": "int32"}, {"type": "string"}

@@ -79,6 +79,9 @@ pub(crate) async fn resolve(
         Some(Definition { topic, columns, view: Some(view), .. }) if view.copies_values => {
             let mut table = of_topic(context, topic, is_latest, None).await?;
             add_known_columns(&mut table, columns);
+            for input in view.tables.values() {
+                integer_widths::inherit(&mut table, input);
+            }
             integer_widths::mark_unknown_in_events(&mut table);
             table
         }
@@ -142,6 +145,7 @@ async fn of_topic(
         .encodings
         .retain(|path, encoding| type_at(&table.columns, path).is_some_and(|it| encoding.fits(it)));
     keep_fitting_kinds(&mut table);
+    integer_widths::mark_declared(&mut table);
     Ok(table)
 }
 

@@ -72,6 +72,7 @@ impl Declaration {
                         name.find(std::iter::once(column.name.as_str())).is_some()
                             && declared.column_type == column.column_type
                             && declared.is_local == column.is_local
+                            && column.width.is_none_or(|it| declared.width == Some(it))
                     })
             }
             (Statement::CreatePlainView(view), _, Some(text)) => is_same(&view.query, text),

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::sql::sqlparser::ast;
 use serde::{Deserialize, Serialize};
 
-use crate::{ErrorKind, Result};
+use crate::{ErrorKind, IntegerWidth, Result};
 
 pub(crate) mod from_json;
 pub(crate) mod from_schema;
@@ -50,6 +50,9 @@ pub struct Column {
     /// its source. It is decoded as if it were in UTC.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_local: bool,
+    /// The declared width of this integer, or of each one in this list. A struct's fields have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub width: Option<IntegerWidth>,
 }
 
 /// The type of a column.
@@ -83,7 +86,7 @@ pub enum ColumnType {
 impl Column {
     /// Creates a column.
     pub fn new(name: impl Into<String>, column_type: ColumnType) -> Self {
-        Self { name: name.into(), column_type, zone: None, is_local: false }
+        Self { name: name.into(), column_type, zone: None, is_local: false, width: None }
     }
 
     /// The column that a `CREATE TABLE` statement declares.
@@ -95,7 +98,17 @@ impl Column {
         }
 
         let is_local = matches!(item, Sql::Timestamp(_, Zone::None | Zone::WithoutTimeZone));
-        Ok(Self { is_local, ..Self::new(name, ColumnType::declared(declared)?) })
+        let width = match item {
+            Sql::TinyInt(_)
+            | Sql::SmallInt(_)
+            | Sql::Int(_)
+            | Sql::Integer(_)
+            | Sql::Int2(_)
+            | Sql::Int4(_) => Some(IntegerWidth::Integer),
+            Sql::BigInt(_) | Sql::Int8(_) => Some(IntegerWidth::BigInt),
+            _ => None,
+        };
+        Ok(Self { is_local, width, ..Self::new(name, ColumnType::declared(declared)?) })
     }
 
     /// The Arrow field of the column.
@@ -184,6 +197,7 @@ impl ColumnType {
                 let column = |field: &ast::StructField| {
                     let name = field.field_name.as_ref().ok_or_else(unsupported)?;
                     Column::declared(&name.value, &field.field_type)
+                        .map(|it| Column { width: None, ..it })
                 };
                 Self::Struct(distinct(fields.iter().map(column).collect::<Result<_>>()?)?)
             }

@@ -107,6 +107,14 @@ pub(super) async fn infer(
         let schema = latest.and_then(|id| schemas.get(id));
         described.splice(..0, schema.map(|schema| from_schema::columns(&schema, &indexes)));
         table.reader_schema = latest.or(seen.last().map(|(id, _)| *id));
+
+        let reader = table.reader_schema.and_then(|id| schemas.get(id));
+        if let Some(Schema::Protobuf(schema)) = reader.as_deref()
+            && let Ok(message) = schema.descriptor_of(&indexes)
+            && described.iter().all(|it| envelope::debezium_columns(it).is_none())
+        {
+            super::integer_widths::mark_protobuf(&mut table, &message);
+        }
     }
     table.has_registry_values = !described.is_empty();
     let mut all = Inference::default();

@@ -8,7 +8,7 @@ use keld_sql_engine::definitions::{Definition, OutputFormat, View};
 use keld_sql_engine::statement::Name;
 use keld_sql_engine::types::{Column, ColumnType};
 use keld_sql_engine::windows::interval_ms;
-use keld_sql_engine::{Result, Rows, StatementContext};
+use keld_sql_engine::{IntegerWidth, Result, Rows, StatementContext};
 
 use super::{DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, find, unknown};
 
@@ -85,16 +85,16 @@ fn with_clause(options: &BTreeMap<String, String>) -> String {
 }
 
 fn column_list(columns: &[Column]) -> String {
-    let column = |it: &Column| {
-        format!("{} {}", identifier(&it.name), type_name(&it.column_type, it.is_local))
-    };
+    let column =
+        |it: &Column| format!("{} {}", identifier(&it.name), type_name(&it.column_type, it));
     columns.iter().map(column).collect::<Vec<_>>().join(", ")
 }
 
-fn type_name(column_type: &ColumnType, is_local: bool) -> String {
+fn type_name(column_type: &ColumnType, column: &Column) -> String {
     match column_type {
-        ColumnType::List(item) => format!("{}[]", type_name(item, is_local)),
-        ColumnType::Timestamp if !is_local => "timestamptz".to_owned(),
+        ColumnType::List(item) => format!("{}[]", type_name(item, column)),
+        ColumnType::BigInt if column.width == Some(IntegerWidth::Integer) => "integer".to_owned(),
+        ColumnType::Timestamp if !column.is_local => "timestamptz".to_owned(),
         ColumnType::Struct(fields) => format!("struct<{}>", column_list(fields)),
         other => other.to_string(),
     }
