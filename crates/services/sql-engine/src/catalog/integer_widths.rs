@@ -74,7 +74,7 @@ pub(super) fn mark_declared(table: &mut TableSpec) {
     mark_unknown(table);
 }
 
-/// Gives a filtering stream the declared widths of its input, which its records do not show.
+/// Copies the declared widths of `input`, which the records of `table` do not show.
 pub(super) fn inherit(table: &mut TableSpec, input: &TableSpec) {
     for column in table.columns.iter().filter(|_| input.is_declared) {
         if let Some(width) = input.source_kinds.get(&column.name).and_then(|it| it.width()) {

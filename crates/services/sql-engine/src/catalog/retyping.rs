@@ -44,7 +44,9 @@ pub async fn retyped(
         }
         _ => {
             let declared = old.is_declared.then_some(&old.columns[..]);
-            of_topic(context, &old.topic, is_latest, declared).await?
+            let mut table = of_topic(context, &old.topic, is_latest, declared).await?;
+            super::integer_widths::inherit(&mut table, old);
+            table
         }
     };
     now.name.clone_from(&old.name);
