@@ -56,6 +56,9 @@ class ViewAlerts(unittest.TestCase):
         self.assertRegex(keld("cluster", "health"), r"SQL view clicked has a lag of \d{5} offsets")
         self.assertEqual(objects("show views")[0]["state"], "lagging")
 
+        lag = objects("show views")[0]["lag"]
+        eventually("progress under the quota", lambda: objects("show views")[0]["lag"] < lag)
+
         set_quota("--delete-config", "consumer_byte_rate")
         self.assertEqual(rows("wait for clicked; select * from clicked"), [(20_001,)])
         self.assertEqual(objects("show views")[0]["state"], "running")

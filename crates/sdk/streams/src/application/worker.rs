@@ -208,6 +208,8 @@ pub(super) struct Worker {
     topic_check_at: Monotonic,
     /// The earliest time at which the worker of an application with a host sleeps.
     idle_at: Monotonic,
+    /// The positions at which the input watcher last woke this worker.
+    woken_positions: BTreeMap<TopicPartition, Offset>,
     /// A topic of the application that was missing from the cluster at the last periodic check. If
     /// the next check misses the same topic, the application fails.
     missing: Option<TopicName>,
@@ -341,6 +343,7 @@ impl Worker {
             save_at: now + SAVE_INTERVAL,
             topic_check_at: now + TOPIC_CHECK_INTERVAL,
             idle_at: now + IDLE_AFTER,
+            woken_positions: BTreeMap::new(),
             missing: None,
             tasks: BTreeMap::new(),
             standbys: BTreeMap::new(),

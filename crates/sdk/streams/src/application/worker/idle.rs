@@ -16,6 +16,10 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two saves of a sleeping worker, which only keep its snapshots from expiring.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 
+/// How long a worker stays awake if it is woken again for records that it has not received. This
+/// spans several quota windows, so that the watcher's fetches leave room for the worker's.
+const STALLED_AWAKE_TIME: Duration = Duration::from_secs(60);
+
 impl Worker {
     /// Notes that this thread has had work. Watermark records are none, because idle tasks send them.
     pub(super) fn note_work(&mut self) {
@@ -81,6 +85,7 @@ impl Worker {
 
         self.idle_at = clock.monotonic() + ATTEMPT_INTERVAL;
         let Some(inputs) = self.watched_inputs().await? else { return Ok(()) };
+        let positions = inputs.positions.clone();
         let mut changed = host.watcher().changed(inputs);
         self.purge_at = clock.monotonic();
         self.purge();
@@ -90,13 +95,20 @@ impl Worker {
         let mut woken = pin!(process.idleness.woken());
         // The first timeout is short, to close the connections that the purge opens.
         let mut timeout_max = ATTEMPT_INTERVAL;
+        let mut awake_time = IDLE_AFTER;
         while let Some(rest) = self.watermark_rest().filter(|_| !process.is_stopping()) {
             let timeout = rest.min(self.until_punctuation()).min(timeout_max);
             timeout_max = SAVE_INTERVAL;
             self.client.close_connections();
             tokio::select! {
                 biased;
-                _ = &mut changed => break,
+                _ = &mut changed => {
+                    if self.woken_positions == positions {
+                        awake_time = STALLED_AWAKE_TIME;
+                    }
+                    self.woken_positions = positions;
+                    break;
+                }
                 () = self.consumer.idle() => break,
                 () = &mut woken => break,
                 () = process.call(self.thread) => break,
@@ -114,7 +126,7 @@ impl Worker {
 
         self.save_at = self.save_at.min(clock.monotonic() + SAVE_INTERVAL);
         // The next turn fetches the records that woke the worker, so it must not sleep again first.
-        self.idle_at = clock.monotonic() + IDLE_AFTER;
+        self.idle_at = clock.monotonic() + awake_time;
         Ok(())
     }
 
