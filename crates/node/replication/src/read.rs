@@ -181,7 +181,10 @@ impl State {
         if bounds.with_aborted
             && let Some((base_offset, position)) = end
         {
-            data.aborted_transactions = Some(log.aborted_in(base_offset, offset, position)?);
+            data.aborted_transactions = Some(match waiting {
+                Blocking::Allowed => log.aborted_in(base_offset, offset, position),
+                Blocking::Refused => log.aborted_in_now(base_offset, offset, position),
+            }?);
         }
         if let (Some(range), Some((base, end))) = (data.ranges.first(), end) {
             log.note_served(ServedRange { base, offset, bytes: range.position..end }, 1);

@@ -67,7 +67,7 @@ impl PartitionLog {
         now_ms: &dyn Fn() -> i64,
     ) -> Option<Box<AppendPreparation>> {
         let (_, active) = self.segments.last_key_value()?;
-        let is_cold = self.is_cold(active);
+        let is_cold = self.is_cold(active) || self.overwrites_epochs(epoch);
         let has_backlog =
             self.config.flush_sealed && self.unsynced.sealed.len() >= UNSYNCED_SEALED_MAX;
         let waits_to_roll = (has_backlog || !self.has_durable_entry(active.base_offset))
@@ -156,6 +156,13 @@ impl PartitionLog {
         matches!(active.offsets, Index::File)
             || (self.is_idle
                 && self.active_file.get().is_none_or(|file| !file.is_in_memory(last_byte, 1)))
+    }
+
+    /// Whether an append in `epoch` overwrites `leader-epoch-checkpoint`. The file was last used at
+    /// the previous leader change, so it may be evicted even in a busy log.
+    fn overwrites_epochs(&self, epoch: LeaderEpoch) -> bool {
+        (self.metadata_files.lacks_epochs || epoch > self.latest_epoch())
+            && self.log_end > Offset::ZERO
     }
 
     fn may_roll(

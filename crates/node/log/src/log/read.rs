@@ -358,6 +358,17 @@ impl PartitionLog {
         self.aborted_transactions(offset, upper)
     }
 
+    /// Like [`Self::aborted_in`], but fails with [`LogError::Cold`] instead of blocking on the disk.
+    pub fn aborted_in_now(
+        &mut self,
+        base: Offset,
+        offset: Offset,
+        end: u64,
+    ) -> Result<Vec<AbortedTransaction>, LogError> {
+        let found = self.nonblocking(|log| log.aborted_in(base, offset, end));
+        self.report_cache_miss_errors(found)
+    }
+
     fn upper_bound(&mut self, base: Offset, end: u64) -> Result<Offset, LogError> {
         let next = self.segments.range(base.next()..).next().map(|(next, _)| *next);
         let fallback = next.unwrap_or(self.log_end);

@@ -13,6 +13,7 @@ mod disk_faults;
 mod durability;
 mod epoch_recovery;
 mod erasing;
+mod evicted_pages;
 mod file_descriptors;
 mod index_spill;
 mod journal;
