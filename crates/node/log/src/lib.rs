@@ -48,10 +48,10 @@ pub use keld_record::AppendOrigin;
 pub use log::{
     AppendInfo, AppendPreparation, Compactable, DamagedRange, EndMark, ErasureStart, ExpectedFiles,
     ExportedSegment, FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend,
-    LocalSegment, LocalTrim, LogStartCheckpoint, PartitionLog, Patch, PeerBatches, PreparedAppend,
-    PrependedSegment, ReadBounds, RemoteState, ReplicaExtent, Retention, ScrubStep, SegmentExport,
-    SegmentRemoval, SegmentRewrite, SegmentScrub, ServedRange, Shutdown, Supply, Suspicion,
-    TimestampOffset, TruncatedRecords,
+    LocalSegment, LocalTrim, LogStartCheckpoint, MarkWriter, PartitionLog, Patch, PeerBatches,
+    PreparedAppend, PrependedSegment, ReadBounds, RemoteState, ReplicaExtent, Retention, ScrubStep,
+    SegmentExport, SegmentRemoval, SegmentRewrite, SegmentScrub, ServedRange, Shutdown, Supply,
+    Suspicion, TimestampOffset, TruncatedRecords,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

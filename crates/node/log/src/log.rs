@@ -40,6 +40,7 @@ mod retention;
 mod roll;
 mod scrub;
 mod segment_export;
+mod staged_marks;
 mod suspicions;
 mod tiering;
 mod timestamps;
@@ -65,6 +66,7 @@ use retention::PendingDeletions;
 pub use retention::{Retention, SegmentRemoval};
 pub use scrub::{ScrubStep, SegmentScrub};
 pub use segment_export::{ExportedSegment, SegmentExport};
+pub use staged_marks::MarkWriter;
 pub use suspicions::{ServedRange, Suspicion};
 pub use tiering::{LocalSegment, LocalTrim, RemoteState};
 pub use timestamps::TimestampOffset;
@@ -165,6 +167,7 @@ pub struct PartitionLog {
     unusable: Option<missing_segments::UnusableFile>,
     /// The offset ranges whose files were removed or truncated externally.
     lost: Vec<lost_ranges::LostRange>,
+    marks: staged_marks::StagedMarks,
     recovery_state: recovery_state::RecoveryStateFile,
     /// Whether another replica's batches were found not to fit the first damaged range.
     is_patch_refused: bool,

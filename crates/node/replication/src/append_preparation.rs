@@ -103,6 +103,7 @@ impl Partition {
     fn finish_preparation(&self, preparation: AppendPreparation) {
         let prepared = preparation.run();
         self.with_log(|log| log.complete_preparation(&prepared));
+        self.write_marks();
     }
 }
 

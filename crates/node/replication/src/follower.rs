@@ -138,12 +138,12 @@ impl Partition {
         if appended.is_ok() {
             log.set_high_watermark(fetched.high_watermark);
             let start = fetched.log_start.min(log.high_watermark());
-            log.increment_log_start_offset(start)?;
+            log.increment_log_start_now(start)?;
         } else if let Err(AppendError::Log(LogError::Full { .. } | LogError::NoSpace { .. })) =
             appended
         {
             // Only the leader's deletions free a follower's full disk.
-            log.increment_log_start_offset(fetched.log_start.min(before))?;
+            log.increment_log_start_now(fetched.log_start.min(before))?;
         }
         let has_moved = log.high_watermark() != before;
         state.note_failure();

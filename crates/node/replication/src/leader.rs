@@ -295,7 +295,7 @@ impl Partition {
         if offset < Offset::ZERO {
             return Err(PartitionError::InvalidOffset { partition: partition(), offset });
         }
-        let moved = log.increment_log_start_offset(offset)?;
+        let moved = log.increment_log_start_now(offset)?;
         let low_watermark = state.low_watermark();
         if moved {
             state.wake_all();

@@ -130,7 +130,7 @@ impl Partition {
             && fetched.log_start > log.log_start_offset()
         {
             let start = fetched.log_start.min(log.high_watermark());
-            if log.increment_log_start_offset(start)? {
+            if log.increment_log_start_now(start)? {
                 state.wake_all();
             }
         }

@@ -380,7 +380,9 @@ impl Partition {
     pub fn check_files(&self) -> Result<(), LogError> {
         let expected = self.peek(|state| state.log.as_ref().map(PartitionLog::expected_files));
         for base in expected.iter().flat_map(ExpectedFiles::suspects) {
-            self.with_log(|log| log.check_segment(base)).transpose()?;
+            let checked = self.with_log(|log| log.staging_marks(|log| log.check_segment(base)));
+            self.write_marks();
+            checked.transpose()?;
         }
         Ok(())
     }

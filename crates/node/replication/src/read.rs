@@ -264,6 +264,9 @@ impl Partition {
                 && !InjectedBug::AbortedNotReported.is_injected(),
         };
         let data = state.read_data(request.offset, &bounds, waiting);
+        if data.is_err() {
+            self.start_mark_write(state);
+        }
         state.note_failure();
         Ok(Read { offsets, seen, data: Some(data?), diverging: None, throttled: Throttled::No })
     }

@@ -3,6 +3,7 @@
 use crate::error::PartitionError;
 use crate::follower::{Fetched, FollowerPosition};
 use crate::partition::Partition;
+use crate::partition_state::State;
 use keld_log::{DamagedRange, PartitionLog, Patch, SegmentRewrite, Suspicion};
 use keld_types::Offset;
 
@@ -10,6 +11,22 @@ impl Partition {
     /// Reports that a reader has found the batch at `offset` corrupt, which starts its repair.
     pub fn report_damage(&self, offset: Offset) {
         self.with_log(|log| log.report_damage(offset));
+    }
+
+    /// Writes the log's staged damage marks, without the partition lock. Blocks on I/O.
+    pub fn write_marks(&self) {
+        let writer = self.locked().log.as_mut().and_then(PartitionLog::take_mark_writer);
+        if let Some(writer) = writer {
+            writer.write();
+        }
+    }
+
+    /// Starts writing the marks that a failed read has staged, ahead of the next maintenance round.
+    #[cold]
+    pub(crate) fn start_mark_write(&self, state: &mut State) {
+        if let Some(writer) = state.log.as_mut().and_then(PartitionLog::take_mark_writer) {
+            drop(self.env.spawn.blocking("mark damage", Box::new(move || writer.write())));
+        }
     }
 
     /// See [`PartitionLog::poll_suspicions`]. Never waits, and returns `None` if the partition is locked.

@@ -161,7 +161,7 @@ impl Partition {
     ) -> Result<bool, PartitionError> {
         let mut state = self.state();
         let (log, _) = state.leader(Some(leader_epoch))?;
-        let moved = log.increment_log_start_offset(offset.min(log.high_watermark()))?;
+        let moved = log.increment_log_start_now(offset.min(log.high_watermark()))?;
         if moved {
             state.wake_all();
         }

@@ -203,6 +203,7 @@ impl Maintenance {
     fn keep(&self, partition: &Arc<Partition>, checks: Checks, now_ms: i64) -> Option<DueTimes> {
         let expiry = ReplicaExpiry::new(&self.parts.node_context, partition);
         let look = partition.keep(|log| self.inspect_log(log, &expiry, checks, now_ms))?;
+        partition.write_marks();
         let name = partition.topic_partition();
         match look.deleted {
             Ok(0) => {}

@@ -183,6 +183,39 @@ fn a_removed_segment_file_affects_only_its_partition() {
     assert_eq!(world.node.troubled_partitions(), []);
 }
 
+#[test]
+fn no_worker_waits_while_damage_is_marked_and_deleted() {
+    for is_found_by_append in [false, true] {
+        let (world, _) = world();
+        let disk = world.process.disk();
+        let is_marked = || disk.content(&dir("/data/bad-0/.keld-damaged")).is_ok();
+        disk.remove_file(&dir(SEGMENT)).unwrap();
+        disk.take_worker_wait();
+
+        let refusal = if is_found_by_append {
+            let response = world.talk(|env| async move {
+                Client::connect(&env).await.call(named("bad", batch(&["new"])), 9).await
+            });
+            response.responses[0].partition_responses[0].error_code
+        } else {
+            code(&read(&world, "bad", 0))
+        };
+        assert_eq!(refusal, ErrorCode::KAFKA_STORAGE_ERROR);
+        world.run_for(std::time::Duration::from_millis(1));
+        assert!(is_marked());
+
+        let partitions = vec![DeleteRecordsPartition { offset: -1, ..Default::default() }];
+        let topics =
+            vec![DeleteRecordsTopic { name: "bad".into(), partitions, ..Default::default() }];
+        let request = DeleteRecordsRequest { topics, timeout_ms: 1000, ..Default::default() };
+        let deleted =
+            world.talk(|env| async move { Client::connect(&env).await.call(request, 2).await });
+        assert_eq!(deleted.topics[0].partitions[0].low_watermark, 3);
+        assert!(!is_marked());
+        assert_eq!(disk.take_worker_wait(), None, "found by an append: {is_found_by_append}");
+    }
+}
+
 /// A partition whose log cannot be opened at all is reported as unhealthy, with the name of the
 /// faulty file.
 #[test]

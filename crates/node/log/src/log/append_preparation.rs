@@ -44,6 +44,8 @@ pub struct PreparedAppend {
     syncs_parent: bool,
     /// The append's leader epoch, if `leader-epoch-checkpoint` must be rewritten before it.
     reused_epoch: Option<LeaderEpoch>,
+    /// Whether the active segment has records, but no file.
+    is_file_missing: bool,
 }
 
 /// An active segment whose files may not be cached.
@@ -98,6 +100,7 @@ impl PartitionLog {
                 synced_segment: waits_to_roll.then_some((active.base_offset, self.truncations)),
                 syncs_parent: self.names.is_own_unsynced,
                 reused_epoch: reuses_epoch.then_some(epoch),
+                is_file_missing: false,
             },
         }))
     }
@@ -125,6 +128,7 @@ impl PartitionLog {
                 synced_segment: segment,
                 syncs_parent: self.names.is_own_unsynced,
                 reused_epoch: None,
+                is_file_missing: false,
             },
         }))
     }
@@ -134,6 +138,9 @@ impl PartitionLog {
         // The replica may have been reopened or moved meanwhile.
         if !Arc::ptr_eq(&self.dir, &prepared.dir) || self.is_failed() {
             return;
+        }
+        if prepared.is_file_missing && self.active_file.get().is_none() {
+            self.staging_marks(Self::forget_missing).ok();
         }
         if prepared.synced_segment.is_some() {
             self.names.synced_segment = prepared.synced_segment;
@@ -201,7 +208,9 @@ impl AppendPreparation {
     /// Loads the pages that the append needs, and syncs the directories for a roll. Blocks on I/O.
     pub fn run(mut self) -> PreparedAppend {
         if let Some(segment) = &self.cold_segment {
-            self.load(segment).ok();
+            let loaded = self.load(segment);
+            self.result.is_file_missing = segment.size > 0
+                && loaded.is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         }
         if self.result.synced_segment.is_some() {
             let is_synced =

@@ -172,6 +172,7 @@ impl PartitionLog {
             txn_index: None,
             unusable: None,
             lost: Vec::new(),
+            marks: Default::default(),
             recovery_state: Default::default(),
             is_patch_refused: false,
             scrub_findings: Vec::new(),

@@ -379,18 +379,15 @@ impl PartitionLog {
         }
     }
 
-    fn store_losses(&self) -> Result<(), LogError> {
+    fn store_losses(&mut self) -> Result<(), LogError> {
         let path = self.dir.join(FILE_NAME);
         let text: String =
             self.lost.iter().filter(|it| it.is_stored).map(LostRange::line).collect();
-        if text.is_empty() {
-            return self.shared.remove_if_there(&path).map(|_| ());
-        }
-        self.shared.replace_file(&path, text.as_bytes())
+        self.store_mark(path, text)
     }
 
     /// A stale file only repeats a repair, and without one the loss is suspected again.
-    fn store_losses_or_warn(&self) {
+    fn store_losses_or_warn(&mut self) {
         if let Err(error) = self.store_losses() {
             tracing::warn!(partition = %self.partition, %error, "cannot store the lost offsets");
         }

@@ -56,6 +56,8 @@ impl PartitionLog {
         let path = SegmentFile::Log.path(&self.dir, base);
         // An empty segment's file is created with its first batch.
         let file = if self.segment_size(base) == 0 {
+            // Without its mark, a loss before this segment would look like a gap of compaction.
+            self.marks.flush();
             self.names.inside.made += 1;
             self.shared.open(&path, OpenMode::Create)?
         } else {

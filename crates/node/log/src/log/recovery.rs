@@ -503,6 +503,7 @@ impl PartitionLog {
         let path = self.dir.join(DAMAGE_MARK);
         if self.damaged.is_empty() {
             self.is_patch_refused = false;
+            self.marks.flush();
             if self.shared.remove_if_there(&path)? {
                 self.shared.sync_dir(&self.dir)?;
             }
@@ -511,7 +512,7 @@ impl PartitionLog {
         let from = self.damaged.first().map_or(self.durable, |range| range.from);
         // Reuse the format of the leader epoch checkpoint.
         let entries = [(LeaderEpoch::new(0), from), (LeaderEpoch::new(1), self.durable)];
-        self.shared.replace_file(&path, checkpoint::encode_epochs(&entries).as_bytes())
+        self.store_mark(path, checkpoint::encode_epochs(&entries))
     }
 
     /// Loads the `.keld-damaged` file, which marks the log as corrupt, and returns whether it

@@ -73,6 +73,7 @@ impl PartitionLog {
     /// Blocks on I/O.
     pub fn patch(&mut self, from: Offset, records: &[u8], now_ms: i64) -> Result<Patch, LogError> {
         self.check_usable()?;
+        self.marks.flush();
         let result = match self.repair_offset() == Some(from) {
             true => self.patch_damage(records, now_ms),
             false => self.patch_scrub_finding(from, records),

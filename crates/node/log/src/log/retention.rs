@@ -47,6 +47,13 @@ impl PartitionLog {
         Ok(true)
     }
 
+    /// Like [`Self::increment_log_start_offset`], but stages the damage marks. Blocks on I/O only if
+    /// it deletes the last damaged range.
+    #[inline]
+    pub fn increment_log_start_now(&mut self, offset: Offset) -> Result<bool, LogError> {
+        self.staging_marks(|log| log.increment_log_start_offset(offset))
+    }
+
     /// Forgets the corrupt ranges below `offset`, because deleting those records accepts their
     /// loss.
     fn clear_damage_below(&mut self, offset: Offset) -> Result<(), LogError> {

@@ -45,6 +45,7 @@ impl PartitionLog {
         );
         self.truncations += 1;
         self.origin.is_unchanged = false;
+        self.marks.flush();
         self.revoke_leases()?;
         // Finish pending renames first, because a new segment may reuse a removed one's base
         // offset.
@@ -212,6 +213,7 @@ impl PartitionLog {
     /// and ends at `offset`. The caller must then call `start_first_segment`.
     pub(super) fn clear(&mut self, offset: Offset) -> Result<(), LogError> {
         self.origin.is_unchanged = false;
+        self.marks.flush();
         self.revoke_leases()?;
         self.removal().run()?;
         self.lower_recovery_point(Offset::ZERO)?;

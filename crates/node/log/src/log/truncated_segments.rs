@@ -111,6 +111,8 @@ impl PartitionLog {
         }
         if length < HEADER_LENGTH as u64 {
             self.note_loss(base, base, "was emptied");
+            // Until the mark is durable, the empty file is the only evidence of the loss.
+            self.marks.flush();
             self.shared.remove_if_there(path)?;
             return self.forget_missing();
         }

@@ -32,6 +32,7 @@ mod repair;
 mod retention;
 mod segment_rewrite;
 mod shutdown_manifest;
+mod staged_marks;
 mod support;
 mod tiering;
 mod truncating;

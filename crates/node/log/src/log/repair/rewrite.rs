@@ -259,6 +259,7 @@ impl PartitionLog {
         now_ms: i64,
     ) -> Result<bool, LogError> {
         self.check_usable()?;
+        self.marks.flush();
         let is_valid = rewrite.version == (self.identity(), self.revision)
             && rewrite.dir == self.dir
             && rewrite.can_complete()
