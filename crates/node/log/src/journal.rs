@@ -40,6 +40,9 @@ pub struct Journal {
     file_bytes_max: u64,
     next_lease: AtomicU64,
     writer: Mutex<Writer>,
+    /// The entry tables of the records that became durable since the last record began. They have
+    /// their own lock, because a worker must not wait for `writer`.
+    durable_tables: Mutex<Vec<u8>>,
     pool: Mutex<Pool>,
     /// The segments whose newest bytes are in the write-ahead journal but not yet synced in the
     /// segment file. Each is represented by its journal lease.
@@ -95,6 +98,7 @@ impl Journal {
             file_bytes_max: file::size_limit(bytes_max / 2),
             next_lease: AtomicU64::new(LeaseId::first(seed).0),
             writer: Mutex::default(),
+            durable_tables: Mutex::default(),
             pool: Mutex::new(Pool { spent, ..Pool::default() }),
             unsynced: Mutex::default(),
             background: Mutex::default(),

@@ -68,12 +68,17 @@ impl Journal {
             return Ok(());
         }
         let covered = std::mem::take(&mut background.covered_files);
-        let mut files: Vec<_> = locked(&self.pool).spent.drain(..covered).collect();
+        let mut files: Vec<JournalFile> = locked(&self.pool).spent.drain(..covered).collect();
 
         let bytes_max = file_bytes_max.min(self.file_bytes_max);
         let is_costly = background.segments > CHEAP_SEGMENTS_MAX && bytes_max > SMALL_FILE_BYTES;
         let growth = if is_costly { FAST_GROWTH } else { GROWTH };
         let result = self.sync_pending(&mut background).and_then(|()| {
+            // A late write would land on a newer record, so its file awaits the next checkpoint.
+            let (busy, idle): (Vec<_>, Vec<_>) =
+                std::mem::take(&mut files).into_iter().partition(JournalFile::has_write_in_flight);
+            locked(&self.pool).spent.extend(busy);
+            files = idle;
             files.iter_mut().try_for_each(|file| file.renew(&self.shared, growth, bytes_max))
         });
 

@@ -20,6 +20,7 @@ impl Journal {
         background.covered_files = 0;
 
         *writer = Writer::default();
+        locked(&self.durable_tables).clear();
         let mut pool = locked(&self.pool);
         pool.ready.clear();
         pool.usable = 0;

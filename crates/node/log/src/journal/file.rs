@@ -88,6 +88,11 @@ impl JournalFile {
         self.room() < self.size / 2
     }
 
+    /// Whether a [`RecordWrite`] for this file still exists. Only those share its path.
+    pub(super) fn has_write_in_flight(&self) -> bool {
+        Arc::strong_count(&self.path) > 1
+    }
+
     /// Assigns the next position to an encoded journal record. `None` if the file has not been
     /// created.
     pub(super) fn place(&mut self, bytes: Bytes) -> Option<RecordWrite> {

@@ -6,13 +6,13 @@
 //! | 4 | CRC-32C of the next three fields and both tables |
 //! | 4 | length of the data |
 //! | 4 | length of the entry table |
-//! | 4 | length of the previous record's entry table |
+//! | 4 | length of the copied entry tables |
 //! | variable | data: the segment bytes of each entry, in the table's order |
 //! | variable | entry table |
-//! | variable | copy of the previous record's entry table |
+//! | variable | copy of the entry tables of the records that became durable since the last copy |
 //!
-//! A record is written only after the previous one is durable. The copied table therefore tells a
-//! damaged record from a torn one, and names the logs that the damage affects.
+//! The table of a record in flight is never copied. A copy therefore tells a damaged record from a
+//! torn one, and names the logs that the damage affects.
 
 use super::entry::{ENTRY_BYTES, Entry};
 use bytes::{Buf, Bytes, BytesMut};
@@ -51,7 +51,9 @@ pub(super) struct Record<'a> {
 }
 
 impl RecordBuilder {
-    pub(super) fn begin(&mut self) {
+    /// Starts a record, and takes the tables that it copies out of `durable_tables`.
+    pub(super) fn begin(&mut self, durable_tables: &mut Vec<u8>) {
+        self.previous_table.append(durable_tables);
         if let Some(lent) = self.lent.take() {
             self.buffer = lent.try_into_mut().unwrap_or_default();
             self.start = aligned_start(&self.buffer);
@@ -87,9 +89,9 @@ impl RecordBuilder {
         true
     }
 
-    /// Finishes the journal record and returns its encoded bytes, padded for direct I/O. The record
-    /// must have at least one entry.
-    pub(super) fn finish(&mut self) -> Bytes {
+    /// Finishes the journal record and returns its encoded bytes, padded for direct I/O, and its
+    /// entry table. The record must have at least one entry.
+    pub(super) fn finish(&mut self) -> (Bytes, Bytes) {
         let size = self.size_with(0) as usize;
         let (header, body) = self.buffer[self.start..self.start + size].split_at_mut(HEADER_BYTES);
         let (table, rest) = body[self.data_bytes..].split_at_mut(self.table.len());
@@ -104,9 +106,12 @@ impl RecordBuilder {
         let crc = crc32c_of_parts(&[&header[LENGTHS_AT..], table, previous_table]);
         header[..MAGIC.len()].copy_from_slice(MAGIC);
         header[MAGIC.len()..LENGTHS_AT].copy_from_slice(&crc.to_be_bytes());
-        std::mem::swap(&mut self.table, &mut self.previous_table);
+        self.previous_table.clear();
+
         let lent = self.lent.insert(std::mem::take(&mut self.buffer).freeze());
-        lent.slice(self.start..self.start + size)
+        let table_start = self.start + HEADER_BYTES + self.data_bytes;
+        let table = lent.slice(table_start..table_start + self.table.len());
+        (lent.slice(self.start..self.start + size), table)
     }
 
     /// Grows the buffer to hold a journal record of `size` bytes, keeping the data added so far.
@@ -166,9 +171,7 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// Returns the entries of the previous journal record, from the copy that each record keeps of
-    /// them. They are known to have been durable, because a record is written only after the
-    /// previous one is durable.
+    /// Returns the copied entries of earlier records, which were durable before this one began.
     pub(super) fn previous_entries(&self) -> impl Iterator<Item = Entry> + use<'a> {
         Entry::decode_all(self.previous_table)
     }

@@ -238,12 +238,11 @@ fn replay_segment(
     let mut found = vec![0; size.saturating_sub(first.position).min(REWRITE_BYTES as u64) as usize];
     file.read_at(&mut found, first.position).map_err(unreadable)?;
     for (entry, data) in entries.values() {
-        found.resize(entry.length as usize, 0);
-        let read = file.read_at(&mut found, entry.position).map_err(unreadable)?;
-        if read == found.len() && crc32c(&found) == entry.crc {
-            match matching.last_mut().filter(|last| last.end == entry.position) {
-                Some(last) => last.end += u64::from(entry.length),
-                None => matching.push(entry.position..entry.position + u64::from(entry.length)),
+        if has_entry(file.as_ref(), entry, &mut found).map_err(unreadable)? {
+            let end = entry.position + u64::from(entry.length);
+            match matching.last_mut().filter(|last| last.end >= entry.position) {
+                Some(last) => last.end = last.end.max(end),
+                None => matching.push(entry.position..end),
             }
             continue;
         }
@@ -262,23 +261,42 @@ fn replay_segment(
             Err(error) => return Err(error),
         }
     }
+
+    let mut restored_end = 0;
+    let mut damaged = Vec::new();
     for (entry, data) in missing {
         if entry.position > size {
             // The segment is older than the journal, as in a copy of a running node's files.
             tracing::warn!(path = %path.display(), "the segment ends before its journal entries");
             break;
         }
-        size = size.max(entry.position + u64::from(entry.length));
+        let end = entry.position + u64::from(entry.length);
+        size = size.max(end);
         let Some(data) = data else {
-            replayed.lost_end = Some(entry.end);
+            damaged.push(entry);
             continue;
         };
         file.write_all_at(&mut [IoSlice::new(data)], entry.position)
             .map_err(|error| shared.failure("write", &path, error))?;
-        replayed.restored_bytes += u64::from(entry.length);
+        replayed.restored_bytes += end.saturating_sub(entry.position.max(restored_end));
+        restored_end = end.max(restored_end);
+    }
+
+    // An overlapping entry may have restored the bytes of a damaged one.
+    for entry in damaged {
+        if !has_entry(file.as_ref(), entry, &mut found).map_err(unreadable)? {
+            replayed.lost_end = Some(entry.end);
+        }
     }
     sync()?;
     Ok(replayed)
+}
+
+/// Whether the segment `file` has the bytes that `entry` describes.
+fn has_entry(file: &dyn File, entry: &Entry, buffer: &mut Vec<u8>) -> io::Result<bool> {
+    buffer.resize(entry.length as usize, 0);
+    let read = file.read_at(buffer, entry.position)?;
+    Ok(read == buffer.len() && crc32c(buffer) == entry.crc)
 }
 
 /// Writes a byte range of `file` over itself, so that the next sync writes it to the disk.

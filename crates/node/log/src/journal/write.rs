@@ -9,6 +9,7 @@ use super::lease::Lease;
 use super::record::RECORD_BYTES_MAX;
 use super::{Journal, Writer, locked};
 use crate::error::LogError;
+use bytes::Bytes;
 use keld_env::{BoxFuture, File};
 use std::io;
 use std::sync::{Arc, MutexGuard, TryLockError};
@@ -28,13 +29,14 @@ pub struct JournalWrite<'a> {
     is_short_of_room: bool,
 }
 
-/// A complete journal record with its place in a journal file. It must be written before the next
-/// record begins.
+/// A complete journal record with its place in a journal file. Several may be in flight, and
+/// complete in any order.
 #[derive(Debug)]
 #[must_use = "nothing is durable before the record is written"]
 pub struct FinishedRecord {
     /// `None` if the record is empty.
     write: Result<Option<RecordWrite>, LogError>,
+    table: Bytes,
     is_short_of_room: bool,
 }
 
@@ -67,6 +69,12 @@ impl Journal {
         }
     }
 
+    /// Records that [`FinishedRecord::start_write`] has succeeded. A replay may then report the
+    /// record's loss as damage.
+    pub fn confirm_write(&self, record: &FinishedRecord) {
+        locked(&self.durable_tables).extend_from_slice(&record.table);
+    }
+
     fn begin_with<'a>(&'a self, mut writer: MutexGuard<'a, Writer>) -> JournalWrite<'a> {
         let mut pool = locked(&self.pool);
         if writer.active.is_none() {
@@ -76,7 +84,7 @@ impl Journal {
         let room = files.map(JournalFile::room).max().unwrap_or(0);
         drop(pool);
 
-        writer.record.begin();
+        writer.record.begin(&mut locked(&self.durable_tables));
         JournalWrite { journal: self, writer, room, is_short_of_room: false }
     }
 
@@ -105,6 +113,8 @@ impl Journal {
 
         if result.is_err() {
             self.shared.go_offline();
+        } else {
+            locked(&self.durable_tables).extend_from_slice(&record.table);
         }
         result
     }
@@ -128,10 +138,10 @@ impl JournalWrite<'_> {
         let is_short_of_room = self.is_short_of_room;
         let writer = &mut *self.writer;
         if writer.record.is_empty() {
-            return FinishedRecord { write: Ok(None), is_short_of_room };
+            return FinishedRecord { write: Ok(None), table: Bytes::new(), is_short_of_room };
         }
 
-        let bytes = writer.record.finish();
+        let (bytes, table) = writer.record.finish();
         if writer.active.as_ref().is_some_and(|active| active.room() < bytes.len() as u64) {
             journal.retire_active(writer);
         }
@@ -139,7 +149,7 @@ impl JournalWrite<'_> {
         let offline = || LogError::Offline { path: journal.shared.path.clone() };
         let placed = writer.active.as_mut().and_then(|active| active.place(bytes));
         let write = journal.shared.check().and_then(|()| placed.ok_or_else(offline));
-        FinishedRecord { write: write.map(Some), is_short_of_room }
+        FinishedRecord { write: write.map(Some), table, is_short_of_room }
     }
 
     /// Adds the bytes that `entry` describes to this record: `copy` if the log has kept them, and
@@ -187,8 +197,9 @@ impl FinishedRecord {
     }
 
     /// Starts writing the record on a worker thread, without blocking. It is durable when the
-    /// future succeeds, and an error must go to [`Journal::recover_write`]. `None` means that only
-    /// [`Journal::write`] can write this record.
+    /// future succeeds. Keep the record until then, and pass it to [`Journal::confirm_write`], or
+    /// after an error to [`Journal::recover_write`]. `None` means that only [`Journal::write`] can
+    /// write this record.
     pub fn start_write(&self) -> Option<BoxFuture<io::Result<()>>> {
         match &self.write {
             Ok(_) if self.is_short_of_room => None,

@@ -1,6 +1,8 @@
 //! Tests of replaying the write-ahead journal after a crash: which records are restored, and which
 //! logs must not be modified.
 
+mod overlap;
+
 use crate::support::*;
 use keld_env::sim::{Crash, DiskFault, DiskOperation, FaultEffect, SimDisk};
 use keld_env::{Disk, OpenMode};

@@ -28,7 +28,10 @@ impl Committer {
             if let Err(error) = write.await {
                 return self.finish_on_thread(shared, round, error);
             }
-            self.finish_journal_round(&shared, round, |_| Ok(()));
+            self.finish_journal_round(&shared, round, |record| {
+                shared.journal.confirm_write(&record);
+                Ok(())
+            });
 
             if !self.is_round_due() {
                 return;
