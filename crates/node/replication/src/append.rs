@@ -106,7 +106,7 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let now_ms = self.env.clock.wall_ms();
         let (settings, epoch, time_ms) = {
-            let mut state = self.state();
+            let mut state = self.state_now();
             let settings = Arc::clone(&state.settings);
             let epoch = state.leader(append.leader_epoch)?.1.epoch;
             (settings, epoch, state.append_time_ms(now_ms))
@@ -133,7 +133,7 @@ impl Partition {
         let origin = AppendOrigin::Client;
         let now_ms = self.env.clock.wall_ms();
         let (settings, epoch, time_ms) = {
-            let state = self.state();
+            let state = self.state_now();
             (Arc::clone(&state.settings), state.role.epoch(), state.append_time_ms(now_ms))
         };
         let options = settings.log.validate_options(self.topic_partition(), origin, epoch, time_ms);
@@ -152,7 +152,7 @@ impl Partition {
             });
         }
         let by = AppendContext { settings: &settings, origin, epoch, now_ms };
-        let mut state = self.state();
+        let mut state = self.state_now();
         let mut appended: Vec<_> = match state.append_together(&mut valid, &acks, by) {
             Some(appended) => appended.into_iter().map(Ok).collect(),
             None => {
@@ -469,7 +469,7 @@ impl Future for Committed {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
-        let mut state = this.partition.state();
+        let mut state = this.partition.state_now();
         let not_leader = |state: &crate::partition_state::State| PartitionError::NotLeader {
             partition: state.partition.clone(),
             broker: state.local,

@@ -19,7 +19,7 @@ const RECOMPRESSED_BYTES_MIN: usize = 16 << 10;
 impl Partition {
     /// Whether the leader can append these batches without holding up a worker thread.
     pub fn can_append_now(&self, headers: impl Iterator<Item = BatchHeader> + Clone) -> bool {
-        self.peek(|state| {
+        self.peek_now(|state| {
             !headers.clone().any(|header| state.recompresses(&header))
                 && self.preparation(state, &mut headers.clone(), state.role.epoch()).is_none()
         })
@@ -27,7 +27,7 @@ impl Partition {
 
     /// Whether the topic's `compression.type` makes this batch's append too slow for a worker.
     pub fn recompresses(&self, header: &BatchHeader) -> bool {
-        self.peek(|state| state.recompresses(header))
+        self.peek_now(|state| state.recompresses(header))
     }
 
     /// Prepares the leader's append of a batch. Without `header`, it is a small one with the current
@@ -69,7 +69,7 @@ impl Partition {
     }
 
     fn leader_preparation(&self, header: Option<BatchHeader>) -> Option<Box<AppendPreparation>> {
-        self.peek(|state| self.preparation(state, &mut header.into_iter(), state.role.epoch()))
+        self.peek_now(|state| self.preparation(state, &mut header.into_iter(), state.role.epoch()))
     }
 
     fn preparation(

@@ -24,7 +24,7 @@ use keld_log::{AppendError, AppendInfo, EpochEndOffset, LogError, PartitionLog};
 use keld_record::BatchHeader;
 use keld_types::{BrokerId, InjectedBug, LeaderEpoch, Offset};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 /// The position from which a follower fetches.
@@ -133,7 +133,18 @@ impl Partition {
         let settings = Arc::clone(&state.settings);
         let Some(log) = &mut state.log else { return Ok(None) };
         let before = log.high_watermark();
-        let appended = append(log, &fetched.records, asked.leader_epoch, now_ms);
+        let work =
+            |log: &mut PartitionLog| append(log, &fetched.records, asked.leader_epoch, now_ms);
+        let restarts =
+            asked.fetch_offset == asked.log_start && fetched.starts_before(asked.log_start);
+        let appended = if restarts {
+            let (relocked, appended) = self.with_detached_log(state, work)?;
+            state = relocked;
+            appended
+        } else {
+            work(log)
+        };
+        let Some(log) = &mut state.log else { return Ok(None) };
         let (end, durable) = (log.log_end_offset(), log.durable_offset());
         if appended.is_ok() {
             log.set_high_watermark(fetched.high_watermark);
@@ -188,14 +199,14 @@ impl Partition {
         asked: &FollowerPosition,
         diverging: EpochEndOffset,
     ) -> Result<Option<Truncated>, PartitionError> {
-        let mut state = self.state();
+        let state = self.state();
         if !state.is_at(asked)? {
             return Ok(None);
         }
         let Some(target) = state.diverges_at(asked.last_fetched_epoch, diverging)? else {
             return Ok(None);
         };
-        state.cut(target, false, self.env.clock.wall_ms()).map(Some)
+        self.cut_detached(state, target, false).map(Some)
     }
 
     /// Truncates or restarts this follower's log after the leader answered a fetch with
@@ -216,7 +227,6 @@ impl Partition {
             let reason = format!("invalid offset range [{leader_start}, {leader_end})");
             return Err(state.refused(reason));
         }
-        let now_ms = self.env.clock.wall_ms();
         let Some(log) = &mut state.log else { return Ok(None) };
         let log_end = log.log_end_offset();
         if asked.is_repair {
@@ -232,10 +242,10 @@ impl Partition {
             }));
         }
         if leader_end < log_end {
-            return state.cut(leader_end, false, now_ms).map(Some);
+            return self.cut_detached(state, leader_end, false).map(Some);
         }
         if leader_start > log_end {
-            return state.cut(leader_start, true, now_ms).map(Some);
+            return self.cut_detached(state, leader_start, true).map(Some);
         }
         Ok(Some(Truncated { log_end, is_below_high_watermark: false }))
     }
@@ -268,7 +278,20 @@ impl Partition {
         );
         // The leader has these records, so this is not the data loss that `cut` reports.
         log.set_high_watermark(from.min(log.high_watermark()));
-        state.cut(from, false, self.env.clock.wall_ms()).map(Some)
+        self.cut_detached(state, from, false).map(Some)
+    }
+
+    /// Like [`State::cut`] for a follower, but without the partition lock.
+    fn cut_detached(
+        &self,
+        state: MutexGuard<'_, State>,
+        target: Offset,
+        is_full: bool,
+    ) -> Result<Truncated, PartitionError> {
+        let now_ms = self.env.clock.wall_ms();
+        let (_state, cut) =
+            self.with_detached_log(state, |log| cut_log(log, target, is_full, now_ms))?;
+        Ok(cut?)
     }
 
     /// Returns a future that completes when all records below the offset `required` are synced to
@@ -276,6 +299,32 @@ impl Partition {
     pub fn durable(self: &Arc<Self>, required: Offset, leader_epoch: LeaderEpoch) -> Durable {
         Durable { partition: Arc::clone(self), required, leader_epoch, slot: None }
     }
+}
+
+/// Truncates `log` to `target`, or restarts it there if `is_full` is set. Blocks on I/O.
+fn cut_log(
+    log: &mut PartitionLog,
+    target: Offset,
+    is_full: bool,
+    now_ms: i64,
+) -> Result<Truncated, LogError> {
+    // Read the high watermark before the truncation lowers it (KAFKA-19474).
+    let high_watermark = log.high_watermark();
+    let is_below_high_watermark = !is_full && target < high_watermark;
+    if is_below_high_watermark {
+        tracing::error!(
+            partition = %log.partition(), %target, %high_watermark, log_end = %log.log_end_offset(),
+            "truncating committed records after an unclean leader election"
+        );
+        log.keep_committed_from(target, now_ms);
+    }
+    let cut = if is_full {
+        log.truncate_fully_and_start_at(target, now_ms)
+    } else {
+        log.truncate_to(target, now_ms).map(|_| ())
+    };
+    let log_end = log.log_end_offset();
+    cut.map(|()| Truncated { log_end, is_below_high_watermark })
 }
 
 /// Appends fetched batches with one write, or batch by batch if they exceed the segment size.
@@ -416,29 +465,14 @@ impl State {
         let Some(log) = &mut self.log else {
             return Err(PartitionError::Offline { partition: partition.clone() });
         };
-        // Read the high watermark before the truncation lowers it (KAFKA-19474).
         let high_watermark = log.high_watermark();
-        let is_below_high_watermark = !is_full && target < high_watermark;
-        if is_below_high_watermark {
-            tracing::error!(
-                %partition, %target, %high_watermark, log_end = %log.log_end_offset(),
-                "truncating committed records after an unclean leader election"
-            );
-            log.keep_committed_from(target, now_ms);
-        }
-        let cut = if is_full {
-            log.truncate_fully_and_start_at(target, now_ms)
-        } else {
-            log.truncate_to(target, now_ms).map(|_| ())
-        };
-        let log_end = log.log_end_offset();
+        let cut = cut_log(log, target, is_full, now_ms);
         if log.high_watermark() != high_watermark {
             // Consumers fetching from this replica are now waiting beyond the log end.
             self.waiters.complete();
         }
         self.note_failure();
-        cut?;
-        Ok(Truncated { log_end, is_below_high_watermark })
+        Ok(cut?)
     }
 }
 

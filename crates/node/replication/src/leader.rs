@@ -56,7 +56,7 @@ impl Partition {
     ) -> Result<Read, PartitionError> {
         let mut woken = Vec::new();
         let (read, proposal) = {
-            let mut state = self.state();
+            let mut state = self.state_now();
             state.check_follower(request, fetch)?;
             let (request, throttled) = state.throttle(request, fetch.id, allowance);
             let mut read = self.read_in(&mut state, &request, ServedBy::Leader, waiting)?;
@@ -96,7 +96,7 @@ impl Partition {
         follower: BrokerId,
         seen: ObservedState,
     ) -> bool {
-        let mut state = self.locked();
+        let mut state = self.locked_now();
         let (Role::Leader(leadership), Some(log)) = (&state.role, &state.log) else { return false };
         let end = log.log_end_offset();
         let is_calm = seen == ObservedState { end, leader_epoch: leadership.epoch }
@@ -113,12 +113,12 @@ impl Partition {
     /// Returns the leader's view of each follower's replication progress. Empty unless this node is
     /// the leader.
     pub fn remote_replicas(&self) -> Vec<RemoteReplica> {
-        self.peek(|state| state.followers.replicas().to_vec())
+        self.peek_now(|state| state.followers.replicas().to_vec())
     }
 
     /// The change of the ISR that is in flight.
     pub fn pending_isr_change(&self) -> Option<Arc<IsrChange>> {
-        self.peek(|state| state.followers.pending.clone())
+        self.peek_now(|state| state.followers.pending.clone())
     }
 
     /// Proposes removing lagging replicas from the ISR. Call it every `replica.lag.time.max.ms` /
@@ -126,10 +126,10 @@ impl Partition {
     pub fn shrink_isr(self: &Arc<Self>) {
         let may_shrink =
             |state: &State| !state.followers.is_empty() && state.followers.pending.is_none();
-        if !self.peek(may_shrink) {
+        if !self.peek_now(may_shrink) {
             return;
         }
-        let mut state = self.state();
+        let mut state = self.state_now();
         if !may_shrink(&state) {
             return;
         }
@@ -143,7 +143,7 @@ impl Partition {
     /// but it sends no fetch that would trigger the update.
     pub fn look_again(&self) {
         let mut woken = Vec::new();
-        let mut state = self.state();
+        let mut state = self.state_now();
         state.advance_for_followers(&mut woken);
         state.advance_deletions(&mut woken);
         drop(state);
@@ -154,7 +154,7 @@ impl Partition {
     /// Without this call the proposal would wait for the replica's next fetch, which the leader may
     /// be delaying.
     pub fn expand_isr(self: &Arc<Self>, id: BrokerId) {
-        let mut state = self.state();
+        let mut state = self.state_now();
         let proposal = self.propose_expansion(&mut state, id);
         drop(state);
         self.send(proposal);
@@ -167,7 +167,7 @@ impl Partition {
         change: &Arc<IsrChange>,
         result: Result<AlterPartitionResult, ErrorCode>,
     ) -> IsrOutcome {
-        let mut state = self.state();
+        let mut state = self.state_now();
         let is_pending =
             state.followers.pending.as_ref().is_some_and(|held| Arc::ptr_eq(held, change));
         let Role::Leader(leadership) = &mut state.role else { return IsrOutcome::Settled };
@@ -283,7 +283,7 @@ impl Partition {
     /// Handles DeleteRecords on the leader: deletes the records below `offset`, or all records
     /// below the high watermark if `offset` is `None`.
     pub fn delete_records(&self, offset: Option<Offset>) -> Result<Deleted, PartitionError> {
-        let mut state = self.state();
+        let mut state = self.state_now();
         let settings = Arc::clone(&state.settings);
         let (log, leadership) = state.leader(None)?;
         let leader_epoch = leadership.epoch;
@@ -417,7 +417,7 @@ impl Future for LowWatermarkWait {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
-        let mut state = this.partition.state();
+        let mut state = this.partition.state_now();
         match state.leader(None) {
             Err(error) => return Poll::Ready(Err(error)),
             Ok((_, leadership)) if leadership.epoch != this.deleted.leader_epoch => {

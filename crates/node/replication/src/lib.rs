@@ -11,6 +11,7 @@
 mod append;
 mod append_preparation;
 mod delayed_fetch;
+mod detached_log;
 mod error;
 mod fetch_session_notifier;
 mod follower;

@@ -84,7 +84,7 @@ impl Partition {
     /// Returns the offset and epochs with which to fetch from the source cluster, or `None` unless
     /// this node is the leader of a mirror partition.
     pub fn mirror_position(&self) -> Option<MirrorPosition> {
-        self.peek(State::mirror_position)
+        self.peek_now(State::mirror_position)
     }
 
     /// Appends records that were fetched from the source cluster to this mirror partition. Returns
@@ -194,7 +194,7 @@ impl Partition {
     /// The list is empty if this node is not the leader, or if the partition is still a mirror of
     /// another cluster.
     pub fn left_open(&self, epoch_min: LeaderEpoch) -> Vec<InheritedTransaction> {
-        self.peek(|state| {
+        self.peek_now(|state| {
             let is_own = state.settings.mirror.is_none() && matches!(state.role, Role::Leader(_));
             let Some(log) = state.log.as_ref().filter(|_| is_own) else { return Vec::new() };
             let own = log.epoch_entries().iter().find(|(epoch, _)| *epoch >= epoch_min);

@@ -15,7 +15,7 @@ use keld_types::{
     BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicId, TopicIdPartition, TopicPartition,
 };
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 
 pub use crate::settings::{AckPolicy, Mirror, Settings};
 
@@ -33,6 +33,8 @@ pub struct Partition {
     /// The replica's mutable state. Lock it through [`Self::state`], which also marks the partition
     /// as needing background maintenance.
     state: Mutex<State>,
+    /// Notified when a truncation has returned the log.
+    pub(crate) reattached: Condvar,
 }
 
 /// The local replica's role after it has applied the partition's latest metadata (leader, epochs
@@ -81,6 +83,7 @@ impl Partition {
                 partition_epoch: PartitionEpoch::new(-1),
             },
             log,
+            detached: None,
             is_deleted: false,
             settings: Arc::new(settings),
             pending_epoch: None,
@@ -112,6 +115,7 @@ impl Partition {
             topic_partition,
             topic_id,
             state: Mutex::new(state),
+            reattached: Condvar::new(),
         })
     }
 
@@ -144,7 +148,28 @@ impl Partition {
     }
 
     /// Locks the partition's state without marking the partition as needing background maintenance.
+    /// Blocks while a truncation has the log.
     pub(crate) fn locked(&self) -> MutexGuard<'_, State> {
+        self.reattached
+            .wait_while(self.locked_now(), |state| state.detached.is_some())
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Like [`state`](Self::state), for the callers that [`locked_now`](Self::locked_now) allows.
+    pub(crate) fn state_now(&self) -> MutexGuard<'_, State> {
+        let mut state = self.locked_now();
+        state.dirty.set(|| self.id());
+        state
+    }
+
+    /// Like [`peek`](Self::peek), for the callers that [`locked_now`](Self::locked_now) allows.
+    pub(crate) fn peek_now<T>(&self, look: impl FnOnce(&State) -> T) -> T {
+        look(&self.locked_now())
+    }
+
+    /// Locks the state without waiting for a truncation. The caller must not change a follower's
+    /// role or settings, or take its missing log for an offline one.
+    pub(crate) fn locked_now(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -158,7 +183,7 @@ impl Partition {
     /// to a hung disk can hold.
     pub(crate) fn try_peek<T>(&self, look: impl FnOnce(&State) -> T) -> Option<T> {
         let state = self.state.try_lock().ok()?;
-        Some(look(&state))
+        state.detached.is_none().then(|| look(&state))
     }
 
     /// Runs background maintenance on the log and clears the partition's dirty flag. `work` runs
@@ -185,12 +210,12 @@ impl Partition {
 
     /// Whether this node leads or follows the partition, with the current epochs.
     pub fn role(&self) -> Role {
-        self.peek(|state| state.role.clone())
+        self.peek_now(|state| state.role.clone())
     }
 
     /// The leader as far as this replica knows, and its epoch.
     pub fn leader_and_epoch(&self) -> (BrokerId, LeaderEpoch) {
-        self.peek(|state| match &state.role {
+        self.peek_now(|state| match &state.role {
             Role::Leader(leadership) => (state.local, leadership.epoch),
             Role::Follower { leader, epoch, .. } => (*leader, *epoch),
         })
@@ -274,7 +299,7 @@ impl Partition {
 
     /// Whether the metadata lists this replica outside the ISR.
     pub fn is_out_of_sync(&self) -> bool {
-        self.peek(|state| state.is_out_of_sync)
+        self.peek_now(|state| state.is_out_of_sync)
     }
 
     /// Connects the partition to broker metadata and the controller, which enables replication.
@@ -324,7 +349,7 @@ impl Partition {
 
     /// The current topic settings.
     pub fn settings(&self) -> Arc<Settings> {
-        self.peek(|state| Arc::clone(&state.settings))
+        self.peek_now(|state| Arc::clone(&state.settings))
     }
 
     /// Runs `work` on the partition's log under the partition lock, so `work` must not block.
@@ -335,7 +360,10 @@ impl Partition {
 
     /// The number of producers whose state this replica keeps in memory.
     pub fn producer_count(&self) -> usize {
-        self.peek(|state| state.log.as_ref().map_or(0, PartitionLog::producer_count))
+        self.peek_now(|state| match &state.detached {
+            Some(log) => log.producer_count,
+            None => state.log.as_ref().map_or(0, PartitionLog::producer_count),
+        })
     }
 
     /// Whether [`log_dir`](Self::log_dir) is `dir`. Never waits: `false` if the partition is locked.
@@ -345,12 +373,17 @@ impl Partition {
 
     /// The replica's log directory, or `None` while it is offline.
     pub fn log_dir(&self) -> Option<PathBuf> {
-        self.peek(|state| state.log.as_ref().map(|log| log.log_dir().to_owned()))
+        self.peek_now(|state| match &state.detached {
+            Some(log) => Some(log.log_dir.clone()),
+            None => state.log.as_ref().map(|log| log.log_dir().to_owned()),
+        })
     }
 
     /// Whether the replica's log is available for reads and writes.
     pub fn is_online(&self) -> bool {
-        self.peek(|state| state.log.as_ref().is_some_and(|log| !log.is_failed()))
+        self.peek_now(|state| {
+            state.detached.is_some() || state.log.as_ref().is_some_and(|log| !log.is_failed())
+        })
     }
 
     /// Records why the log could not be opened.
@@ -445,7 +478,7 @@ impl Partition {
 
     /// Wakes all waiting requests, for example at shutdown.
     pub fn wake(&self) {
-        self.state().wake_all();
+        self.state_now().wake_all();
     }
 }
 

@@ -20,6 +20,7 @@ use keld_env::{Clock, Monotonic};
 use keld_log::PartitionLog;
 use keld_record::Validated;
 use keld_types::{BrokerId, InjectedBug, LeaderEpoch, Offset, PartitionEpoch, TopicPartition};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
@@ -79,6 +80,8 @@ pub(crate) struct State {
     /// The replica's log. `None` while the log directory is offline, and after the partition is
     /// deleted.
     pub(crate) log: Option<PartitionLog>,
+    /// Set while a truncation has taken `log`. The role is then `Follower`, and does not change.
+    pub(crate) detached: Option<Box<DetachedLog>>,
     pub(crate) is_deleted: bool,
     pub(crate) settings: Arc<Settings>,
     /// A new leader epoch and its start offset that are not yet in the log's leader epoch cache.
@@ -131,6 +134,21 @@ pub(crate) struct State {
     pub(crate) unerased_end: Option<Offset>,
     /// Why the log could not be opened.
     pub(crate) offline_reason: Option<String>,
+}
+
+/// Describes a follower's log as it was when a truncation took it (`detached_log.rs`).
+#[derive(Debug)]
+pub(crate) struct DetachedLog {
+    pub(crate) log_dir: PathBuf,
+    pub(crate) log_start: Offset,
+    pub(crate) last_stable: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) log_end: Offset,
+    pub(crate) size_bytes: u64,
+    pub(crate) segment_count: usize,
+    pub(crate) producer_count: usize,
+    /// One waker for each task that awaits the log's return.
+    pub(crate) wakers: Vec<Waker>,
 }
 
 /// Holds the waker of a request that waits until one of the partition's offsets, such as the high
@@ -214,8 +232,8 @@ impl State {
         if self.is_deleted {
             return Err(PartitionError::Deleted { partition: partition.clone() });
         }
-        if epoch == LeaderEpoch::NONE || self.is_suspended() {
-            // There is no registration yet, or the current one may be outdated.
+        if epoch == LeaderEpoch::NONE || self.is_suspended() || self.detached.is_some() {
+            // The registration is missing or may be outdated, or the log is being truncated.
             let broker = self.local;
             return Err(PartitionError::NotLeader { partition: partition.clone(), broker });
         }

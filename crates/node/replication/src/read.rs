@@ -196,7 +196,7 @@ impl State {
 impl Partition {
     /// Reads records from the partition. Fails unless this node is the leader.
     pub fn read(&self, request: &ReadRequest, waiting: Blocking) -> Result<Read, PartitionError> {
-        self.read_in(&mut self.state(), request, ServedBy::Leader, waiting)
+        self.read_in(&mut self.state_now(), request, ServedBy::Leader, waiting)
     }
 
     /// Reads records for a consumer from this replica, leader or not, up to the replica's own high
@@ -209,7 +209,17 @@ impl Partition {
         request: &ReadRequest,
         waiting: Blocking,
     ) -> Result<Read, PartitionError> {
-        self.read_in(&mut self.state(), request, ServedBy::AnyReplica, waiting)
+        let mut state = self.state_for(ServedBy::AnyReplica, request.from);
+        self.read_in(&mut state, request, ServedBy::AnyReplica, waiting)
+    }
+
+    /// Locks the state for a read. Only a repair's query of a follower waits for a truncation, because
+    /// a refusal could count as a lack of the records.
+    fn state_for(&self, served_by: ServedBy, from: ReadFrom) -> MutexGuard<'_, State> {
+        match (served_by, from) {
+            (ServedBy::AnyReplica, ReadFrom::Replica) => self.state(),
+            _ => self.state_now(),
+        }
     }
 
     /// Refuses consumers' reads below `end`, where this replica may still have erased records.
@@ -296,7 +306,7 @@ impl Partition {
         from: ReadFrom,
         seen: ObservedState,
     ) -> bool {
-        let mut state = self.state();
+        let mut state = self.state_for(served_by, from);
         let Ok((log, leader_epoch)) = state.serving(served_by, None) else { return false };
         let now = ObservedState { end: end_for(&offsets_of(log), from), leader_epoch };
         if now != seen || log.is_failed() {
@@ -323,7 +333,15 @@ impl Partition {
     /// Returns the partition's log start offset, last stable offset, high watermark and log end
     /// offset, or `None` while the log directory is offline.
     pub fn offsets(&self) -> Option<Offsets> {
-        self.peek(|state| state.log.as_ref().map(offsets_of))
+        self.peek_now(|state| match &state.detached {
+            Some(log) => Some(Offsets {
+                log_start: log.log_start,
+                last_stable: log.last_stable,
+                high_watermark: log.high_watermark,
+                log_end: log.log_end,
+            }),
+            None => state.log.as_ref().map(offsets_of),
+        })
     }
 
     /// Answers a ListOffsets query as the leader.
@@ -347,7 +365,7 @@ impl Partition {
         current_leader_epoch: Option<LeaderEpoch>,
         waiting: Blocking,
     ) -> Result<ListOffsetsResult, PartitionError> {
-        let mut state = self.state();
+        let mut state = self.state_for(served_by, from);
         let pending = state.begun_epoch();
         let epoch_start = match &state.role {
             Role::Leader(leadership) => leadership.epoch_start,
@@ -403,7 +421,7 @@ impl Partition {
     /// are committed. A producer with `acks=1` may already have been acknowledged for those
     /// records.
     pub fn pending_sync(self: &Arc<Self>) -> Option<Committed> {
-        self.pending_sync_below(self.state(), Offset::new(i64::MAX))
+        self.pending_sync_below(self.state_now(), Offset::new(i64::MAX))
     }
 
     /// Like [`pending_sync`](Self::pending_sync), but only for records that were produced with
@@ -412,7 +430,7 @@ impl Partition {
     /// `seen` is the high watermark that the caller's read observed. If such records have been
     /// committed since that read, the returned future is already complete.
     pub fn pending_acknowledged_sync(self: &Arc<Self>, seen: Offset) -> Option<Committed> {
-        let state = self.state();
+        let state = self.state_now();
         let (limit, epoch) = (state.acknowledged_end, state.role.epoch());
         let committed = state.log.as_ref()?.high_watermark().min(limit);
         let pending = self.pending_sync_below(state, limit);
@@ -446,7 +464,7 @@ impl Partition {
     /// offset of its leader epoch. Returns `false` if the high watermark has reached that offset or
     /// this node is no longer the leader.
     pub fn watch_catching_up(&self, waiter: &Arc<Waiter>) -> bool {
-        let mut state = self.state();
+        let mut state = self.state_now();
         let Ok((log, leadership)) = state.leader(None) else { return false };
         let is_behind = leadership.epoch_start > log.high_watermark();
         if is_behind {
@@ -461,7 +479,7 @@ impl Partition {
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<EpochEndOffset>, PartitionError> {
-        let mut state = self.state();
+        let mut state = self.state_now();
         let pending = state.begun_epoch();
         let (log, _) = state.leader(current_leader_epoch)?;
         Ok(end_of_epoch(log, pending, epoch))

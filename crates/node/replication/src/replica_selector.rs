@@ -34,7 +34,7 @@ impl Partition {
         request: &ReadRequest,
         is_near: impl Fn(BrokerId) -> bool,
     ) -> Result<Option<PreferredReplica>, PartitionError> {
-        let mut state = self.state();
+        let mut state = self.state_now();
         let Role::Leader(leadership) = &state.role else { return Ok(None) };
         if state.followers.is_empty() || is_near(state.local) {
             return Ok(None);

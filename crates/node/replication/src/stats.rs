@@ -43,7 +43,7 @@ impl Partition {
     /// Returns the partition's current offsets, size and replication state, or `None` unless this
     /// node is the leader and its log is usable.
     pub fn glance(&self) -> Option<PartitionStats> {
-        self.peek(|state| {
+        self.peek_now(|state| {
             let log = state.log.as_ref().filter(|log| !log.is_failed())?;
             let Role::Leader(leadership) = &state.role else { return None };
             let now_ms = state.brokers.as_ref().map(|brokers| brokers.now_ms());
@@ -67,9 +67,20 @@ impl Partition {
         })
     }
 
+    /// The number of local segments, in any role. Zero while the log's directory is offline.
+    pub fn segment_count(&self) -> usize {
+        self.peek_now(|state| match &state.detached {
+            Some(log) => log.segment_count,
+            None => state.log.as_ref().map_or(0, PartitionLog::segment_count),
+        })
+    }
+
     /// Size of the local log in bytes, in any role. Zero while its directory is offline.
     pub fn size_bytes(&self) -> u64 {
-        self.peek(|state| state.log.as_ref().map_or(0, PartitionLog::size_bytes))
+        self.peek_now(|state| match &state.detached {
+            Some(log) => log.size_bytes,
+            None => state.log.as_ref().map_or(0, PartitionLog::size_bytes),
+        })
     }
 }
 

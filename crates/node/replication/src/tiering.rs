@@ -67,7 +67,7 @@ impl Partition {
     /// Whether the topic has `remote.storage.enable=true`, or may still have remote segments from
     /// when it had.
     pub fn is_tiered(&self) -> bool {
-        self.peek(|state| state.settings.log.tiered)
+        self.peek_now(|state| state.settings.log.tiered)
     }
 
     /// Whether some of the replica's records are only in remote storage.
@@ -191,7 +191,7 @@ impl Partition {
 
     /// Whether [`Self::await_remote_end`] is in effect.
     pub fn awaits_remote_end(&self) -> bool {
-        self.peek(|state| state.awaits_remote_end)
+        self.peek_now(|state| state.awaits_remote_end)
     }
 
     /// Ends [`Self::await_remote_end`], unless the replica has left `leader_epoch`. If `remote` ends
@@ -239,11 +239,14 @@ impl Partition {
         asked: &FollowerPosition,
         remote: &RemoteState,
     ) -> Result<Option<Truncated>, PartitionError> {
-        let mut state = self.state();
+        let state = self.state();
         if !state.is_at(asked)? || remote.end <= asked.fetch_offset {
             return Ok(None);
         }
-        state.reset_to_remote(remote, self.env.clock.wall_ms())?;
+        let now_ms = self.env.clock.wall_ms();
+        let (mut state, reset) =
+            self.with_detached_log(state, |log| log.reset_to_remote(remote, now_ms))?;
+        reset?;
         state.wake_all();
         Ok(Some(Truncated { log_end: remote.end, is_below_high_watermark: false }))
     }

@@ -45,7 +45,7 @@ impl Partition {
         &self,
         first: FirstBatch,
     ) -> Result<Option<VerificationGuard>, PartitionError> {
-        let mut state = self.state();
+        let mut state = self.state_now();
         state.check_writable()?;
         let (log, leadership) = state.leader(None)?;
         let epoch = leadership.epoch;
@@ -108,7 +108,7 @@ impl Partition {
         let record = record.to_control_record();
         let builder = BatchBuilder::new(Compression::None).producer(producer);
         let mut builder = builder.transactional(true).control(true);
-        let time_ms = self.state().append_time_ms(self.env.clock.wall_ms());
+        let time_ms = self.state_now().append_time_ms(self.env.clock.wall_ms());
         let batch = builder
             .append_control(time_ms, &record)
             .and_then(|()| builder.finish_batch())

@@ -181,6 +181,7 @@ impl Publisher {
         let touched = by_topic(&loaded.delta);
         let undeleted = self.undelete_topics(after, &touched).await;
         self.open_partitions(after, &touched, progress).await;
+        self.await_truncations(&touched).await;
         self.drop_replicas(after, &touched).await;
         self.parts.tiering.iter().for_each(|tiering| tiering.hold_doubtful_leaders(loaded));
         let applied = self.apply_registrations(after, &touched);
@@ -268,6 +269,7 @@ impl Publisher {
                 tracing::info!(topic = %entry.name, topic_id = %id, "topic deleted");
                 for partition in entry.partitions.values() {
                     self.parts.fetchers.stop(partition);
+                    partition.truncation_ended().await;
                     logs.extend(partition.delete());
                 }
             }
@@ -318,6 +320,18 @@ impl Publisher {
         let this = Arc::clone(self);
         let work = move || this.parts.logs.delete(logs);
         self.node_context.env.block("delete", work).await;
+    }
+
+    /// Awaits the running truncations in `touched`, which would block this worker in a role change.
+    async fn await_truncations(&self, touched: &BTreeMap<TopicId, BTreeSet<PartitionIndex>>) {
+        for (id, indexes) in touched {
+            let Some(topic) = self.parts.partitions.topic_by_id(*id) else { continue };
+            for index in indexes {
+                if let Some(partition) = topic.partition(*index) {
+                    partition.truncation_ended().await;
+                }
+            }
+        }
     }
 
     /// Deletes the local replicas that are no longer assigned to this broker.

@@ -159,11 +159,8 @@ impl Node {
                 Role::Leader(leadership) => Some((leadership.isr.len(), leadership.replicas)),
                 Role::Follower { .. } => None,
             };
-            let log = partition.with_log(|log| {
-                let ends = (log.log_start_offset().get(), log.log_end_offset().get());
-                (ends, log.size_bytes(), log.segment_count())
-            });
-            let ((start, end), bytes, segments) = log.unwrap_or_default();
+            let (start, end) =
+                partition.offsets().map_or((0, 0), |it| (it.log_start.get(), it.log_end.get()));
             ReplicaStats {
                 name: partition.topic_partition().clone(),
                 led,
@@ -175,8 +172,8 @@ impl Node {
                 is_online: partition.is_online(),
                 start,
                 end,
-                bytes,
-                segments,
+                bytes: partition.size_bytes(),
+                segments: partition.segment_count(),
             }
         };
         let config = self.node_context.config();
