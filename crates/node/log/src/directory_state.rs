@@ -247,6 +247,12 @@ impl DirectoryState {
         })
     }
 
+    /// Identifies the directory's disk. 0 if that is unknown.
+    pub(crate) fn device_id(&self) -> u64 {
+        let device = self.volume.as_ref().and_then(|volume| volume.device());
+        device.map_or(0, |device| device.id())
+    }
+
     /// Allocates a log ID that is unique within this directory.
     pub(crate) fn next_log(&self) -> u64 {
         self.next_log.fetch_add(1, Ordering::Relaxed)

@@ -3,10 +3,10 @@
 //! A task awaits the future that a `prepare_` method returns, if any, and then appends as usual.
 
 use crate::partition::{AckPolicy, Partition};
-use crate::partition_state::State;
+use crate::partition_state::{Role, State};
 use keld_env::{BoxFuture, ThreadPool};
 use keld_log::{AppendPreparation, PartitionLog};
-use keld_record::{BatchHeader, CompressionTarget};
+use keld_record::{BatchHeader, CompressionTarget, TimestampType};
 use keld_types::LeaderEpoch;
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ impl Partition {
         self.peek_now(|state| {
             !headers.clone().any(|header| state.recompresses(&header))
                 && self.preparation(state, &mut headers.clone(), state.role.epoch()).is_none()
+                && !self.creates_files(state, headers.clone())
         })
     }
 
@@ -56,6 +57,26 @@ impl Partition {
         self.env.spawn.spawn("roll", self.run_preparation(preparation));
     }
 
+    /// The threads on which the leader must append this batch, if that creates files.
+    pub fn append_pool(&self, header: &BatchHeader) -> Option<ThreadPool> {
+        self.peek(|state| {
+            let log = state.log.as_ref()?;
+            self.creates_files(state, std::iter::once(*header)).then(|| disk_pool(log.disk()))
+        })
+    }
+
+    /// The threads on which a follower or a mirror must append `records`, if that creates files. That
+    /// includes an empty log's restart inside the first batch.
+    pub fn fetched_pool(&self, records: &[u8]) -> Option<ThreadPool> {
+        let first = BatchHeader::parse_stored(records).ok()?;
+        self.peek(|state| {
+            let log = state.log.as_ref()?;
+            let creates_files = first.base_offset < log.log_start_offset()
+                || log.may_create_files(records.len() as u64, first.max_timestamp);
+            creates_files.then(|| disk_pool(log.disk()))
+        })
+    }
+
     /// Prepares the append of the `records` that a follower or a mirror has fetched.
     pub fn prepare_fetched(self: &Arc<Self>, mut records: &[u8]) -> Option<BoxFuture<()>> {
         let epoch = BatchHeader::parse_stored(records).ok()?.partition_leader_epoch;
@@ -82,6 +103,20 @@ impl Partition {
         state.log.as_ref()?.prepare_append(headers, epoch, &time_ms)
     }
 
+    fn creates_files(&self, state: &State, headers: impl Iterator<Item = BatchHeader>) -> bool {
+        let (Role::Leader(_), Some(log)) = (&state.role, &state.log) else { return false };
+        let mut bytes = 0;
+        let mut max_timestamp = -1;
+        for header in headers {
+            bytes += header.size() as u64;
+            max_timestamp = header.max_timestamp.max(max_timestamp);
+        }
+        if state.settings.log.append.timestamp_type == TimestampType::LogAppendTime {
+            max_timestamp = state.append_time_ms(self.env.clock.wall_ms());
+        }
+        log.may_create_files(bytes, max_timestamp)
+    }
+
     fn run_preparation(self: &Arc<Self>, preparation: Box<AppendPreparation>) -> BoxFuture<()> {
         let this = Arc::clone(self);
         Box::pin(async move {
@@ -90,11 +125,7 @@ impl Partition {
                 this.durable(end, this.leader_and_epoch().1).await.ok();
             }
 
-            let pool = ThreadPool {
-                name: "keld-append",
-                disk: preparation.disk(),
-                threads_max: THREADS_MAX,
-            };
+            let pool = disk_pool(preparation.disk());
             let spawn = Arc::clone(&this.env.spawn);
             spawn.blocking_in(pool, Box::new(move || this.finish_preparation(*preparation))).await;
         })
@@ -114,4 +145,8 @@ impl State {
         };
         header.size() >= RECOMPRESSED_BYTES_MIN && header.compression() != Some(target.codec())
     }
+}
+
+fn disk_pool(disk: u64) -> ThreadPool {
+    ThreadPool { name: "keld-append", disk, threads_max: THREADS_MAX }
 }

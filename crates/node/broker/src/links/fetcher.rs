@@ -214,12 +214,12 @@ impl Fetcher {
             log_start: Offset::new(data.log_start_offset),
         };
         let now = self.shared.node_context.env.clock.monotonic();
-        let result = if fetched.starts_before(fetch.position.log_start) {
+        let result = if let Some(pool) = fetch.partition.fetched_pool(&fetched.records) {
             let mirror = Arc::clone(&fetch.partition);
             let position = fetch.position;
             let response = fetched.clone();
             let work = move || mirror.append_mirrored(&position, &response);
-            self.shared.node_context.env.block("truncate", work).await.unwrap_or(Ok(None))
+            self.shared.node_context.env.block_in(pool, work).await.unwrap_or(Ok(None))
         } else {
             fetch.partition.append_mirrored(&fetch.position, &fetched)
         };

@@ -267,8 +267,11 @@ fn pipelined_produce_requests_get_individual_responses_in_order() {
         let other = |value: &str| produce("t", TopicId::ZERO, 1, batch(&[value]), 1);
         let mut both = named("t", batch(&["e"]));
         both.topic_data.extend(other("z").topic_data);
+        // A partition's first append is not coalesced.
+        client.call(named("t", batch(&["a"])), 9).await;
+        client.call(other("w"), 9).await;
         let requests = [
-            named("t", batch(&["a", "b"])),
+            named("t", batch(&["b"])),
             named("t", corrupt.into()),
             by(0, "c"),
             other("y"),
@@ -292,10 +295,10 @@ fn pipelined_produce_requests_get_individual_responses_in_order() {
         }
         let none = ErrorCode::NONE;
         let expected = [
-            (none, 0),
+            (none, 1),
             (ErrorCode::CORRUPT_MESSAGE, -1),
             (none, 2),
-            (none, 0),
+            (none, 1),
             (ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1),
             (none, 3),
             (none, 2),
@@ -307,7 +310,7 @@ fn pipelined_produce_requests_get_individual_responses_in_order() {
         assert_eq!(answers, expected);
         let found = client.call(fetch("t", vec![partition(0, 0), partition(1, 0)]), 11).await;
         assert_eq!(values(&found, 0, 0), ["a", "b", "c", "d", "e", "f", "g"]);
-        assert_eq!(values(&found, 0, 1), ["y", "z"]);
+        assert_eq!(values(&found, 0, 1), ["w", "y", "z"]);
     });
 }
 

@@ -168,11 +168,30 @@ fn a_small_batch_does_not_overtake_one_that_another_thread_recompresses() {
     let slow_threads = |env: &keld_env::Env| SlowReads::wrap(env, "/t-0/", LATENCY).0;
     let world = World::try_in(disk, &["/data"], &[], slow_threads).unwrap();
     world.create("t", 1, &[("compression.type", "zstd")]);
+    pipeline(&world, &["creates the files"]);
     let began = world.simulation.clock().monotonic();
 
-    assert_eq!(pipeline(&world, &["a", &"x".repeat(100_000), "b", "c"]), [0, 1, 2, 3]);
+    assert_eq!(pipeline(&world, &["a", &"x".repeat(100_000), "b", "c"]), [1, 2, 3, 4]);
 
     assert!(world.simulation.clock().monotonic() - began >= LATENCY, "it ran on the worker");
+}
+
+#[test]
+fn only_the_appends_that_create_files_run_on_another_thread() {
+    let disk = SimDisk::new();
+    format(&disk, &["/data"]);
+    let slow_threads = |env: &keld_env::Env| SlowReads::wrap(env, "/t-0/", LATENCY).0;
+    let world = World::try_in(disk, &["/data"], &[], slow_threads).unwrap();
+    world.create("t", 1, &[("segment.bytes", "1048576"), ("keld.durability", "fsync")]);
+    let value = "x".repeat(400_000);
+
+    let used_thread = [0, 1, 2, 3].map(|offset: i64| {
+        let began = world.simulation.clock().monotonic();
+        assert_eq!(pipeline(&world, &[&value]), [offset]);
+        world.simulation.clock().monotonic() - began >= LATENCY
+    });
+
+    assert_eq!(used_thread, [true, false, true, false], "the first append and the roll");
 }
 
 #[test]

@@ -201,8 +201,7 @@ impl AppendPreparation {
 
     /// Identifies the log's disk. 0 if that is unknown.
     pub fn disk(&self) -> u64 {
-        let device = self.shared.volume.as_ref().and_then(|volume| volume.device());
-        device.map_or(0, |device| device.id())
+        self.shared.device_id()
     }
 
     /// Loads the pages that the append needs, and syncs the directories for a roll. Blocks on I/O.

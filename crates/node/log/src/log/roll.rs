@@ -24,6 +24,27 @@ impl PartitionLog {
         self.note(result)
     }
 
+    /// Whether an append of `bytes` with `max_timestamp` is likely to create files, because it rolls
+    /// or is the log's first.
+    #[inline]
+    pub fn may_create_files(&self, bytes: u64, max_timestamp: i64) -> bool {
+        let Some((_, active)) = self.segments.last_key_value() else { return false };
+        // The segment is empty, or its age is unknown until the append reads it.
+        if active.first_timestamp.is_none() {
+            return self.damaged.is_empty() && !self.is_failed();
+        }
+
+        // Only records without timestamps need the time, which is not worth a clock read.
+        let now_ms = active.created_ms;
+        let growth = PendingAppend { bytes, last_offset: self.log_end, max_timestamp, now_ms };
+        active.must_roll(&growth, &self.config)
+    }
+
+    /// Identifies the log's disk. 0 if that is unknown.
+    pub fn disk(&self) -> u64 {
+        self.shared.device_id()
+    }
+
     /// Rolls if the append would exceed a size, age or index limit of the active segment.
     pub(super) fn maybe_roll(
         &mut self,
@@ -44,11 +65,13 @@ impl PartitionLog {
 
     /// Makes sure that the active segment's indexes are in memory.
     pub(super) fn prepare_active(&mut self) -> Result<(), LogError> {
-        let base = self.active_base();
-        let Some(active) = self.segments.get(&base) else { return Ok(()) };
+        let Some((&base, active)) = self.segments.last_key_value() else { return Ok(()) };
         let in_memory = matches!(active.offsets, Index::Memory(_))
             && matches!(active.times, Index::Memory(_))
             && active.max_timestamp.is_some();
+        if in_memory && active.first_timestamp.is_some() {
+            return Ok(());
+        }
         if !in_memory {
             self.load_active_indexes(base)?;
         }

@@ -610,12 +610,12 @@ impl Task {
         data: PartitionData,
     ) {
         let fetched = request::fetched(data);
-        let result = if fetched.starts_before(asked.log_start) {
+        let result = if let Some(pool) = partition.fetched_pool(&fetched.records) {
             let replica = Arc::clone(partition);
             let position = *asked;
             let response = fetched.clone();
             let work = move || replica.append_fetched(&position, &response);
-            self.node_context.env.block("truncate", work).await.unwrap_or(Ok(None))
+            self.node_context.env.block_in(pool, work).await.unwrap_or(Ok(None))
         } else {
             partition.append_fetched(asked, &fetched)
         };

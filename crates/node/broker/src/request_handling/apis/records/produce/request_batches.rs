@@ -217,6 +217,15 @@ impl WaitingRequest {
         }
     }
 
+    /// The threads on which to append, if a batch needs a recompression or new files.
+    fn pool(&self) -> Option<ThreadPool> {
+        if self.batches.valid().any(|ready| ready.held.recompresses(ready.batch.header())) {
+            let threads_max = self.api.node_context.env.spawn.workers();
+            return Some(ThreadPool { name: "keld-codec", disk: 0, threads_max });
+        }
+        self.batches.valid().find_map(|ready| ready.held.append_pool(ready.batch.header()))
+    }
+
     fn append(self, verified: Vec<VerificationResult>) -> Reply {
         let has_transactional_id = self.batches.transactional_id.is_some();
         let producer = Producer {
@@ -243,12 +252,9 @@ impl DeferredRequest for WaitingRequest {
         // Even after `prepare`, because the earlier requests may have filled a segment.
         self.await_schemas_and_disks().await;
         let verified = self.verify().await;
-        if !self.batches.valid().any(|ready| ready.held.recompresses(ready.batch.header())) {
-            return self.append(verified);
-        }
+        let Some(pool) = self.pool() else { return self.append(verified) };
 
         let env = self.api.node_context.env.clone();
-        let pool = ThreadPool { name: "keld-codec", disk: 0, threads_max: env.spawn.workers() };
         env.block_in(pool, move || self.append(verified)).await.unwrap_or(Reply::Close)
     }
 }
