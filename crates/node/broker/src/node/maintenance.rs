@@ -129,7 +129,8 @@ impl Maintenance {
             return;
         }
         for partition in self.parts.partitions.partitions() {
-            if !partition.is_online() {
+            // This runs once per failure, and `is_online` cannot see a log that is being truncated.
+            if partition.with_log(|log| log.is_failed()) != Some(false) {
                 drop(partition.take_log());
             }
         }
