@@ -248,7 +248,10 @@ impl Participant for Partition {
             state.was_handed_over = true;
         } else {
             state.is_submitted = false;
-            state.bytes_in_round = std::mem::take(&mut state.bytes_appended);
+            let earlier = if state.rounds_in_flight > 0 { state.bytes_in_round } else { 0 };
+            let appended = std::mem::take(&mut state.bytes_appended);
+            state.bytes_in_round = earlier.saturating_add(appended);
+            state.rounds_in_flight += usize::from(matches!(prepared, Some(Ok(Some(_)))));
         }
         match prepared? {
             Ok(Some(prepared)) => Some(prepared),
@@ -271,12 +274,13 @@ impl Participant for Partition {
     /// group commit round are complete.
     fn complete_commit(&self, outcome: FlushOutcome, now_ms: i64, woken: &mut Vec<Waker>) {
         let mut state = self.state();
-        let again = state.is_submitted;
         let is_here = |log: &PartitionLog| log.log_dir() == outcome.log_dir();
         if !state.log.as_ref().is_some_and(is_here) {
             return;
         }
-        let bytes = std::mem::take(&mut state.bytes_in_round);
+        state.rounds_in_flight = state.rounds_in_flight.saturating_sub(1);
+        let again = state.is_submitted || state.rounds_in_flight > 0;
+        let bytes = state.bytes_in_round;
         let Some(log) = &mut state.log else { return };
         match log.complete_flush(outcome, now_ms) {
             Ok(durable) => {
@@ -292,7 +296,8 @@ impl Participant for Partition {
                 state.note_synced(durable, &*self.env.clock);
                 state.take_durable(woken);
                 // A truncation during the flush invalidates it, so flush again.
-                let is_overtaken = !again && state.awaits_durability();
+                let is_overtaken =
+                    !again && (state.awaits_durability() || !state.durables.is_empty());
                 drop(state);
                 if is_overtaken {
                     self.start_flush();

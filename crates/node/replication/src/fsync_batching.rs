@@ -19,14 +19,18 @@
 //!    └────────────↑
 //! ```
 //!
-//! Invariants: a committer has at most one round in flight, a partition is queued at most once, and
-//! the phase is not `Idle` while any partition is queued.
+//! On a slow disk, additional journal rounds run beside these regular ones ([`overlapping_rounds`]).
+//!
+//! Invariants: a committer has at most one regular round in flight, a partition is queued at most
+//! once, and the phase is not `Idle` while any partition is queued.
 
 mod checkpoints;
 mod journal_bypass;
 mod journal_linger;
 mod journal_routing;
 mod linger;
+mod overlap_policy;
+mod overlapping_rounds;
 mod running_rounds;
 mod segment_syncs;
 mod worker_choice;
@@ -39,6 +43,7 @@ use keld_log::{
     FlushJob, FlushOutcome, Journal, JournalWrite, JournaledFlush, LogError, PartitionLog,
 };
 use linger::Linger;
+use overlap_policy::WRITES_MAX;
 use segment_syncs::{SYNC_THREADS_MAX, SyncCosts};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -180,8 +185,8 @@ impl GroupCommitters {
         let committer = Committer::new(&self.env, volume.ok());
         by_dir.insert(dir.to_owned(), Arc::clone(&committer));
         self.has_several_dirs.store(by_dir.len() > 1, Ordering::Relaxed);
-        // Each directory also has a journal round, and a timer for each committer.
-        self.env.spawn.reserve_urgent(by_dir.len() * (SYNC_THREADS_MAX + 3));
+        // Each directory also has its journal rounds, and a timer for each committer.
+        self.env.spawn.reserve_urgent(by_dir.len() * (SYNC_THREADS_MAX + WRITES_MAX + 2));
         committer
     }
 
@@ -273,7 +278,10 @@ impl Committer {
             queue.is_gathering = false;
             self.wakeup.ring();
         }
-        if queue.waiting.is_empty() || queue.phase == Phase::Running {
+        if queue.phase == Phase::Running {
+            return self.overlap_if_due(queue);
+        }
+        if queue.waiting.is_empty() {
             return;
         }
         if self.enter_next_phase(queue) && !self.start_on_worker() {
@@ -350,8 +358,7 @@ impl Committer {
                 let all_came = self.wait(self.env.clock.monotonic() + linger_time);
                 locked(&shared.linger).note_wait(all_came);
             }
-            let round = self.prepare_journal_round(shared.journal.begin());
-            self.finish_journal_round(shared, round, |record| shared.journal.write(record));
+            self.run_journal_round(shared);
             return true;
         }
 

@@ -94,6 +94,7 @@ impl Partition {
             was_handed_over: false,
             bytes_appended: 0,
             bytes_in_round: 0,
+            rounds_in_flight: 0,
             waiters: Waiters::default(),
             tail: TailCache::default(),
             commits: Vec::new(),
@@ -398,6 +399,7 @@ impl Partition {
         log.set_config(state.settings.log_config());
         state.committer = Some(self.committers.of(log.log_dir()));
         state.log = Some(log);
+        state.rounds_in_flight = 0;
         state.offline_reason = None;
         state.role = Role::Follower {
             leader: BrokerId::NONE,
@@ -466,6 +468,7 @@ impl Partition {
         state.committer = Some(self.committers.of(&now));
         // A round of the old directory's committer does not sync the new log.
         state.is_submitted = false;
+        state.rounds_in_flight = 0;
         state.advance_high_watermark();
         state.wake_all();
         let must_commit = state.held_at.is_some() || state.awaits_durability();

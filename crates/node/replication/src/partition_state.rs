@@ -103,9 +103,11 @@ pub(crate) struct State {
     /// queued partition to the other.
     pub(crate) was_handed_over: bool,
     /// The bytes appended to the log since the partition's last disk sync was started.
-    /// `bytes_in_round` counts the bytes that become readable when that sync completes.
+    /// `bytes_in_round` is at least the bytes that become readable when a sync in flight completes.
     pub(crate) bytes_appended: usize,
     pub(crate) bytes_in_round: usize,
+    /// The number of group commit rounds that are syncing this log. They complete in any order.
+    pub(crate) rounds_in_flight: usize,
     pub(crate) waiters: Waiters,
     pub(crate) tail: TailCache,
     /// Requests waiting for the high watermark to reach an offset.
@@ -379,9 +381,12 @@ impl State {
     }
 
     /// Marks the partition as queued for the next group commit round and returns the committer to
-    /// submit it to. Returns `None` if the partition is already queued.
+    /// submit it to. Returns `None` if the partition is already queued, or needs no further round.
     pub(crate) fn submission(&mut self) -> Option<Arc<Committer>> {
         let committer = self.committer.as_ref().filter(|_| !self.is_submitted)?;
+        if self.log.as_ref().is_some_and(PartitionLog::is_covered_by_journal_write) {
+            return None;
+        }
         self.is_submitted = true;
         Some(Arc::clone(committer))
     }

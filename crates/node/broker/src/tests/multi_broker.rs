@@ -28,6 +28,7 @@ mod repair;
 mod replication;
 mod reported_damage;
 mod sick_disks;
+mod steady_writes;
 mod storage_queries;
 mod strays;
 mod throttles;

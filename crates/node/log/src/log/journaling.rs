@@ -34,6 +34,12 @@ impl PartitionLog {
         u32::try_from(bytes).ok().filter(|bytes| *bytes > 0)
     }
 
+    /// Whether a journal record in flight will make the whole log durable.
+    pub fn is_covered_by_journal_write(&self) -> bool {
+        self.unsynced.journaled_end == Some((self.log_end, self.truncations))
+            && self.journal_bytes().is_some()
+    }
+
     /// Whether the active segment has a journal lease: the marker file that permits crash recovery
     /// to replay the write-ahead journal into the segment.
     pub fn has_journal_lease(&self) -> bool {
@@ -71,6 +77,7 @@ impl PartitionLog {
 
         let position = position + u64::from(length);
         self.unsynced.kept = Some(KeptAppends { lease: entry.lease, position, bytes: Vec::new() });
+        self.unsynced.journaled_end = Some((self.log_end, self.truncations));
         true
     }
 

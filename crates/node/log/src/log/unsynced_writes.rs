@@ -27,6 +27,8 @@ pub(super) struct Unsynced {
     /// The base offset of the segment in which the last flush ended, and the file position there.
     /// `None` before the first flush and after a truncation.
     pub(super) durable_position: Option<(Offset, u64)>,
+    /// The end offset of the last journal entry, with the log's truncation count at that time.
+    pub(super) journaled_end: Option<(Offset, u64)>,
     /// The journal leases of the log's segments, oldest first. A lease permits crash recovery to
     /// replay the write-ahead journal into one segment.
     pub(super) leases: Vec<Arc<Lease>>,

@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-/// The write latency from which rounds linger.
-const LATENCY_MIN: Duration = Duration::from_micros(800);
+/// The write latency from which rounds linger and overlap.
+pub(super) const LATENCY_MIN: Duration = Duration::from_micros(800);
 /// The duration of a larger write shows the disk's bandwidth more than its latency.
 const RECORD_BYTES_MAX: u64 = 128 << 10;
 /// A round lingers for at most this part of a write's latency.

@@ -4,6 +4,7 @@
 use super::checkpoints::Checkpoints;
 use super::journal_bypass::JournalBypass;
 use super::journal_linger::JournalLinger;
+use super::overlap_policy::{OverlapPolicy, StartedWrite};
 use super::worker_choice::WorkerChoice;
 use super::write_cost::WriteCost;
 use super::{Committer, PreparedFlush, PreparedRound, locked};
@@ -25,6 +26,9 @@ pub(super) struct SharedJournal {
     cost: Mutex<WriteCost>,
     bypass: Mutex<JournalBypass>,
     pub(super) linger: Mutex<JournalLinger>,
+    pub(super) overlap: Mutex<OverlapPolicy>,
+    /// A copy of [`OverlapPolicy::is_active`], so that an append on a fast disk takes no lock for it.
+    pub(super) may_overlap: AtomicBool,
     device: Option<Arc<Device>>,
     /// The most bytes of one log that a round writes to the journal. From `cost` and `bypass`.
     entry_bytes_max: AtomicU32,
@@ -47,6 +51,8 @@ pub(super) enum CommitterRole {
 pub(super) struct JournalRound {
     pub(super) record: FinishedRecord,
     pub(super) begun: Monotonic,
+    /// `None` if the record is empty.
+    started: Option<StartedWrite>,
     partitions: PreparedRound,
 }
 
@@ -62,15 +68,28 @@ impl Committer {
     /// How long the next journal round should wait for the appends that it expects, if at all.
     pub(super) fn journal_linger(&self, shared: &SharedJournal) -> Option<Duration> {
         let linger_time = locked(&shared.linger).linger_time()?;
-        (!locked(&self.queue).is_complete()).then_some(linger_time)
+        let is_idle = locked(&shared.overlap).oldest_write().is_none();
+        (is_idle && !locked(&self.queue).is_complete()).then_some(linger_time)
+    }
+
+    /// Runs one round on this thread. Blocks on I/O.
+    pub(super) fn run_journal_round(self: &Arc<Self>, shared: &SharedJournal) {
+        let round = self.prepare_journal_round(shared, shared.journal.begin());
+        self.finish_journal_round(shared, round, |record| shared.journal.write(record));
     }
 
     pub(super) fn prepare_journal_round(
         self: &Arc<Self>,
+        shared: &SharedJournal,
         mut record: JournalWrite<'_>,
     ) -> JournalRound {
         let partitions = self.prepare(Some(&mut record));
-        JournalRound { record: record.finish(), begun: self.env.clock.monotonic(), partitions }
+        let record = record.finish();
+
+        let begun = self.env.clock.monotonic();
+        let bytes = record.bytes();
+        let started = (bytes > 0).then(|| locked(&shared.overlap).note_start(begun, bytes));
+        JournalRound { record, begun, started, partitions }
     }
 
     /// Completes a round with the result of `write`, which makes its record durable.
@@ -80,10 +99,9 @@ impl Committer {
         round: JournalRound,
         write: impl FnOnce(FinishedRecord) -> Result<(), LogError>,
     ) {
-        let JournalRound { record, begun, partitions } = round;
-        let bytes = record.bytes();
+        let JournalRound { record, begun, started, partitions } = round;
         let result = write(record);
-        shared.note_write(bytes, partitions.journaled.len(), begun);
+        shared.note_write(started, partitions.journaled.len());
 
         let done = |(partition, flush): (_, JournaledFlush)| (partition, flush.finish(&result));
         let outcomes = partitions.journaled.into_iter().map(done).collect();
@@ -112,6 +130,8 @@ impl SharedJournal {
             is_in_use: AtomicBool::new(false),
             bypass: Mutex::default(),
             linger: Mutex::default(),
+            overlap: Mutex::default(),
+            may_overlap: AtomicBool::new(false),
             device: segments.volume.as_ref().and_then(|volume| volume.device()).cloned(),
         });
         writer
@@ -126,12 +146,11 @@ impl SharedJournal {
             && locked(&self.worker_choice).is_allowed(self.env.clock.monotonic())
     }
 
-    /// Records the end of a write that started at `begun`, with `bytes` from a number of `logs`.
-    fn note_write(&self, bytes: u64, logs: usize, begun: Monotonic) {
+    /// Records the end of a round's write, which has the bytes of a number of `logs`.
+    fn note_write(&self, started: Option<StartedWrite>, logs: usize) {
         self.is_in_use.store(true, Ordering::Relaxed);
-        if bytes == 0 {
-            return;
-        }
+        let Some(started) = started else { return };
+        let StartedWrite { begun, bytes, .. } = started;
 
         let now = self.env.clock.monotonic();
         let latency = now - begun;
@@ -142,6 +161,10 @@ impl SharedJournal {
         if let Some(device) = &self.device {
             device.note_write(latency);
         }
+
+        let mut overlap = locked(&self.overlap);
+        overlap.note_end(started, latency);
+        self.may_overlap.store(overlap.is_active(), Ordering::Relaxed);
     }
 
     fn update_bypass(&self, update: impl FnOnce(&mut JournalBypass)) {

@@ -7,7 +7,8 @@ use std::path::Path;
 
 impl GroupCommitters {
     /// Identifies the round that each of the two committers of log directory `dir` is running, by
-    /// the time at which its previous round ended. `None` for a committer that runs none.
+    /// the start of its oldest journal write in flight, or else the end of its previous round.
+    /// `None` for a committer that runs none.
     pub fn running_rounds(&self, dir: &Path) -> [Option<Monotonic>; 2] {
         let segments = locked(&self.by_dir).get(dir).cloned();
         let journal = segments.as_ref().and_then(|it| it.role.get()).and_then(CommitterRole::other);
@@ -17,7 +18,8 @@ impl GroupCommitters {
 
 impl Committer {
     fn running_round(&self) -> Option<Monotonic> {
+        let write = self.journal().and_then(|shared| locked(&shared.overlap).oldest_write());
         let queue = locked(&self.queue);
-        (queue.phase == Phase::Running).then_some(queue.last_round)
+        write.or((queue.phase == Phase::Running).then_some(queue.last_round))
     }
 }

@@ -2,6 +2,7 @@
 //! shared their rounds.
 
 mod checkpoints;
+mod overlap;
 mod write_paths;
 
 use super::segment_syncs::VOLUME_SYNCS_MIN;
@@ -250,8 +251,16 @@ fn enumerate(partitions: usize, appends: usize, burst: usize, seed: u64) -> usiz
 }
 
 fn enumerate_in(world: &World, appends: usize, burst: usize, seed: u64) -> usize {
+    check_every_crash(world, &run(world, appends, burst, seed), appends * burst, seed)
+}
+
+fn check_every_crash(
+    world: &World,
+    known: &[(usize, Vec<i64>)],
+    records: usize,
+    seed: u64,
+) -> usize {
     let partitions = world.partitions.len();
-    let known = run(world, appends, burst, seed);
     let disk = world.process.disk();
     let mut states = 0;
     for changes in 0..=disk.recorded() {
@@ -268,7 +277,7 @@ fn enumerate_in(world: &World, appends: usize, burst: usize, seed: u64) -> usize
         }
     }
     let all: i64 = known.last().unwrap().1.iter().sum();
-    assert_eq!(all, i64::try_from(appends * burst).unwrap(), "everything is committed");
+    assert_eq!(all, i64::try_from(records).unwrap(), "everything is committed");
     states
 }
 

@@ -21,30 +21,47 @@ impl Committer {
 
     async fn run_on_worker(self: Arc<Self>, shared: Arc<SharedJournal>) {
         while let Some(round) = self.try_prepare(&shared) {
-            let Some(write) = round.record.start_write() else {
-                locked(&shared.worker_choice).note_refusal(round.begun);
-                return self.finish_on_thread(shared, round, io::ErrorKind::WouldBlock.into());
-            };
-            if let Err(error) = write.await {
-                return self.finish_on_thread(shared, round, error);
-            }
-            self.finish_journal_round(&shared, round, |record| {
-                shared.journal.confirm_write(&record);
-                Ok(())
-            });
-
-            if !self.is_round_due() {
+            let is_complete = self.write_on_worker(&shared, round, Self::run_due_rounds).await;
+            if !is_complete || !self.is_round_due() {
                 return;
             }
         }
         self.start_on_thread();
     }
 
-    fn try_prepare(self: &Arc<Self>, shared: &SharedJournal) -> Option<JournalRound> {
+    /// Writes and completes a round. Returns `false` if a thread has taken over, which then also
+    /// runs `continuation`.
+    pub(super) async fn write_on_worker(
+        self: &Arc<Self>,
+        shared: &Arc<SharedJournal>,
+        round: JournalRound,
+        continuation: fn(Arc<Self>),
+    ) -> bool {
+        let write = round.record.start_write();
+        let result = match write {
+            Some(write) => write.await,
+            None => {
+                locked(&shared.worker_choice).note_refusal(round.begun);
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+        };
+        if let Err(error) = result {
+            self.finish_on_thread(Arc::clone(shared), round, error, continuation);
+            return false;
+        }
+
+        self.finish_journal_round(shared, round, |record| {
+            shared.journal.confirm_write(&record);
+            Ok(())
+        });
+        true
+    }
+
+    pub(super) fn try_prepare(self: &Arc<Self>, shared: &SharedJournal) -> Option<JournalRound> {
         // A worker's timers are too coarse for lingering.
         let is_allowed = shared.allows_worker() && self.journal_linger(shared).is_none();
         let record = is_allowed.then(|| shared.journal.try_begin())??;
-        Some(self.prepare_journal_round(record))
+        Some(self.prepare_journal_round(shared, record))
     }
 
     fn finish_on_thread(
@@ -52,12 +69,13 @@ impl Committer {
         shared: Arc<SharedJournal>,
         round: JournalRound,
         error: io::Error,
+        continuation: fn(Arc<Self>),
     ) {
         let this = Arc::clone(self);
         let work = move || {
             let write = |record| shared.journal.recover_write(record, error);
             this.finish_journal_round(&shared, round, write);
-            this.run_due_rounds();
+            continuation(this);
         };
         self.env.spawn.urgent("commit", Box::new(work));
     }

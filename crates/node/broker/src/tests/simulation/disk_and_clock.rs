@@ -15,6 +15,8 @@ pub(in crate::tests) struct Machine {
     disk_ms: AtomicU64,
     /// The delay that is added only to each round of partition syncs, in milliseconds.
     sync_ms: AtomicU64,
+    /// The duration of each journal write that a worker starts, in milliseconds.
+    write_ms: AtomicU64,
     /// Whether the next disk operation of a repair never ends.
     hangs_next_repair: AtomicBool,
     /// How far the simulated machine's wall clock is shifted from the true time, in milliseconds.
@@ -59,6 +61,12 @@ impl Machine {
 
     pub(in crate::tests) fn slow_sync(&self, each: Duration) {
         self.sync_ms.store(u64::try_from(each.as_millis()).unwrap(), Ordering::Relaxed);
+    }
+
+    /// Like `slow_sync`, but also delays each further round of a worker's task.
+    pub(in crate::tests) fn slow_writes(&self, each: Duration) {
+        self.slow_sync(each);
+        self.write_ms.store(u64::try_from(each.as_millis()).unwrap(), Ordering::Relaxed);
     }
 
     pub(in crate::tests) fn hang_next_repair(&self) {
@@ -113,7 +121,19 @@ impl Spawn for SlowSpawn {
         self.spawn.workers()
     }
 
-    fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
+    fn spawn(&self, name: &'static str, mut task: BoxFuture<()>) {
+        let latency = Duration::from_millis(self.machine.write_ms.load(Ordering::Relaxed));
+        if name == "commit" && !latency.is_zero() {
+            let clock = Arc::clone(&self.clock);
+            let delayed = async move {
+                // A simulated write yields twice: before and after it reaches the disk.
+                while task.as_mut().now_or_never().is_none() {
+                    clock.sleep_until(clock.monotonic() + latency / 2).await;
+                }
+            };
+            return self.spawn.spawn(name, Box::pin(delayed));
+        }
+
         // Only a round of group commit waits for the disk.
         let Some(wait) = (name == "commit").then(|| self.wait(name)).flatten() else {
             return self.spawn.spawn(name, task);

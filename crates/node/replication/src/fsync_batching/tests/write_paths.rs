@@ -11,6 +11,8 @@ pub(super) struct CountingSpawn {
     spawn: Arc<dyn Spawn>,
     tasks: AtomicUsize,
     threads: AtomicUsize,
+    /// Once set, the clock and randomness with which the workers' journal writes are delayed.
+    pub(super) delays: OnceLock<Env>,
 }
 
 /// The starts of group commit since they were last taken.
@@ -22,7 +24,12 @@ pub(super) struct Starts {
 
 impl CountingSpawn {
     pub(super) fn new(spawn: Arc<dyn Spawn>) -> Arc<Self> {
-        Arc::new(Self { spawn, tasks: AtomicUsize::new(0), threads: AtomicUsize::new(0) })
+        Arc::new(Self {
+            spawn,
+            tasks: AtomicUsize::new(0),
+            threads: AtomicUsize::new(0),
+            delays: OnceLock::new(),
+        })
     }
 
     pub(super) fn take(&self) -> Starts {
@@ -38,7 +45,10 @@ impl Spawn for CountingSpawn {
 
     fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
         self.tasks.fetch_add(usize::from(name == "commit"), Ordering::Relaxed);
-        self.spawn.spawn(name, task);
+        match self.delays.get().filter(|_| name == "commit") {
+            Some(env) => self.spawn.spawn(name, overlap::delayed(env.clone(), task)),
+            None => self.spawn.spawn(name, task),
+        }
     }
 
     fn spawn_on(&self, worker: usize, name: &'static str, task: BoxFuture<()>) {

@@ -1,0 +1,78 @@
+//! Counts the disk writes for which a steady stream of small `acks=all` requests waits.
+
+use super::replication::{ALL, produce_request};
+use super::{Address, Arc, Cluster, Duration, ErrorCode, Node, host, properties};
+use crate::tests::simulation::disk_and_clock::Machine;
+use crate::tests::support::{Client, formatted};
+use futures_util::future::join_all;
+use keld_replication::Partition;
+
+const WRITE: Duration = Duration::from_millis(20);
+/// The producers take turns, so that one of them sends a request at this interval.
+const INTERVAL: Duration = Duration::from_millis(6);
+const PRODUCERS: u32 = 10;
+
+/// One partition that broker 1 leads, with a replica on a disk of each of the `latencies`.
+fn cluster(latencies: &[Duration]) -> Cluster {
+    let mut cluster = Cluster::new(0);
+    for (id, latency) in (1..).zip(latencies) {
+        let machine = Arc::new(Machine::default());
+        let process = cluster.simulation.process_on(&host(id), formatted(id));
+        let mut options = properties(id);
+        options.set("replica.lag.time.max.ms", "1000");
+        let starting = Node::start(options, machine.env(&process));
+        let node = cluster.simulation.run(&process, starting).unwrap().unwrap();
+        cluster.brokers.insert(id, (process, node));
+        machine.slow_writes(*latency);
+    }
+
+    cluster.wait("all are active", |cluster| cluster.active().len() == latencies.len());
+    cluster.create(1, &[cluster.active().as_slice()]);
+    cluster.simulation.run_for(Duration::from_millis(200)).unwrap();
+    cluster
+}
+
+/// Sends `turns` requests from each producer, and returns the median latency of the later half, in
+/// writes. Every acknowledged record must be durable on all replicas.
+fn median_waits(cluster: &Cluster, turns: u32) -> f64 {
+    let replicas: Vec<Arc<Partition>> =
+        cluster.brokers.keys().map(|id| cluster.replica(*id).unwrap()).collect();
+    let start = cluster.client.env().clock.monotonic() + WRITE;
+    let producer = |index: u32| {
+        let env = cluster.client.env().clone();
+        let replicas = replicas.clone();
+        async move {
+            let address = Address { host: host(1), port: 9092 };
+            let mut client = Client::over(env.network.connect(address).await.unwrap());
+            let mut latencies = Vec::new();
+            for turn in 0..turns {
+                let due = start + INTERVAL * (turn * PRODUCERS + index);
+                env.clock.sleep_until(due).await;
+                let response = client.call(produce_request("value", ALL), 11).await;
+                if turn >= turns / 2 {
+                    latencies.push(env.clock.monotonic() - due);
+                }
+
+                let result = &response.responses[0].partition_responses[0];
+                assert_eq!(result.error_code, ErrorCode::NONE);
+                for replica in &replicas {
+                    let durable = replica.with_log(|log| log.durable_offset()).unwrap();
+                    assert!(durable.get() > result.base_offset, "acknowledged before the sync");
+                }
+            }
+            latencies
+        }
+    };
+
+    let producers = join_all((0..PRODUCERS).map(producer));
+    let latencies: Vec<Vec<Duration>> = cluster.simulation.run(&cluster.client, producers).unwrap();
+    let mut latencies = latencies.concat();
+    latencies.sort_unstable();
+    latencies[latencies.len() / 2].div_duration_f64(WRITE)
+}
+
+#[test]
+fn steady_writes_to_one_node_wait_for_little_more_than_one_disk_write() {
+    let waits = median_waits(&cluster(&[WRITE]), 20);
+    assert!((1.0..=1.3).contains(&waits), "{waits}");
+}
