@@ -123,7 +123,8 @@ impl Spawn for SlowSpawn {
 
     fn spawn(&self, name: &'static str, mut task: BoxFuture<()>) {
         let latency = Duration::from_millis(self.machine.write_ms.load(Ordering::Relaxed));
-        if name == "commit" && !latency.is_zero() {
+        let has_fault = self.machine.disk_ms.load(Ordering::Relaxed) > 0;
+        if name == "commit" && !latency.is_zero() && !has_fault {
             let clock = Arc::clone(&self.clock);
             let delayed = async move {
                 // A simulated write yields twice: before and after it reaches the disk.

@@ -155,6 +155,12 @@ impl World {
             journal: String::new(),
             plan,
         };
+        // One seed in eight has disks that are slow enough for journal writes to overlap.
+        if seed % 8 == 5 {
+            for slot in &world.slots {
+                slot.machine.slow_writes(Duration::from_millis(4 + world.random.below(12)));
+            }
+        }
         let plan = format!("{:?}", world.plan);
         world.note(format_args!("{plan}"));
         world
