@@ -41,7 +41,7 @@ pub struct FollowerPosition {
     /// The follower's log start offset, which the leader tracks to complete DeleteRecords.
     pub log_start: Offset,
     /// Whether the follower must wait until its log is synced to disk ([`Partition::durable`])
-    /// before it sends this position to the leader in a fetch.
+    /// before the leader may count this position.
     pub awaits_durability: bool,
     /// Whether the log is damaged at `fetch_offset`. The response then goes to
     /// [`Partition::repair_fetched`].
@@ -102,6 +102,24 @@ impl Partition {
     /// `None` if this replica is not a follower.
     pub fn follower_position(&self) -> Result<Option<FollowerPosition>, PartitionError> {
         self.state().follower_position()
+    }
+
+    /// Whether this replica is in the ISR, and its next sync need not wait for the one in flight.
+    pub fn can_fetch_ahead(&self) -> bool {
+        self.peek(|state| {
+            !state.is_out_of_sync && state.committer.as_ref().is_some_and(|it| it.overlaps_rounds())
+        })
+    }
+
+    /// Whether the records below an earlier fetch position are durable and undamaged, and the leader
+    /// epoch is still the same.
+    pub fn has_synced(&self, position: &FollowerPosition) -> bool {
+        self.peek(|state| {
+            let current = state.follower_position().ok().flatten();
+            let durable = state.log.as_ref().map(PartitionLog::durable_offset);
+            current.is_some_and(|it| it.leader_epoch == position.leader_epoch && !it.is_repair)
+                && durable >= Some(position.fetch_offset)
+        })
     }
 
     /// Whether `follower.replication.throttled.replicas` covers this partition, so that its fetches

@@ -59,6 +59,9 @@ pub struct FollowerFetch {
     /// reads again for a request that has been waiting, so that each request updates the follower's
     /// progress only once.
     pub arrived_ms: Option<i64>,
+    /// Whether the request only reports that an earlier fetch offset has become durable. It uses
+    /// another connection than the fetches, so they can overtake it.
+    pub is_sync_report: bool,
 }
 
 /// The followers of a partition. Empty with a replication factor of one or if this node is not the
@@ -129,6 +132,10 @@ impl RemoteReplica {
         leader_end: Offset,
         now_ms: i64,
     ) -> bool {
+        if fetch.is_sync_report && (offset < self.log_end || fetch.log_start < self.log_start) {
+            return false;
+        }
+
         let caught_up_ms = if offset >= leader_end {
             now_ms
         } else if offset >= self.last_fetch_leader_end {
@@ -137,8 +144,11 @@ impl RemoteReplica {
             self.last_caught_up_ms
         };
         self.last_caught_up_ms = self.last_caught_up_ms.max(caught_up_ms);
-        self.last_fetch_leader_end = self.last_fetch_leader_end.max(leader_end);
-        self.last_fetch_ms = now_ms;
+        // Reports trail the log end by several fetches, so they would never reach a moving target.
+        if !fetch.is_sync_report || offset >= self.last_fetch_leader_end {
+            self.last_fetch_leader_end = self.last_fetch_leader_end.max(leader_end);
+            self.last_fetch_ms = now_ms;
+        }
         self.log_start = fetch.log_start;
         self.broker_epoch = Some(fetch.broker_epoch);
         std::mem::replace(&mut self.log_end, offset) != offset
@@ -351,5 +361,33 @@ impl Followers {
             self.uncommitted.pop_front();
         }
         bytes.max(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trailing_sync_reports_keep_a_follower_in_sync_and_never_move_it_back() {
+        let id = BrokerId::new(2);
+        let report = FollowerFetch {
+            id,
+            broker_epoch: NO_EPOCH,
+            log_start: Offset::ZERO,
+            arrived_ms: None,
+            is_sync_report: true,
+        };
+        let mut replica = RemoteReplica::new(id);
+        for now_ms in 0..100 {
+            replica.note_fetch(&report, Offset::new(now_ms), Offset::new(now_ms + 3), now_ms);
+        }
+        assert!(replica.is_caught_up(Offset::new(103), 100, 10));
+
+        for offset in [99, 50] {
+            assert!(!replica.note_fetch(&report, Offset::new(offset), Offset::new(103), 200));
+        }
+        assert_eq!(replica.log_end, Offset::new(99));
+        assert!(!replica.is_caught_up(Offset::new(103), 200, 10));
     }
 }

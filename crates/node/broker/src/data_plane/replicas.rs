@@ -15,5 +15,6 @@ pub(crate) mod retention;
 pub(crate) mod scrubber;
 pub(crate) mod settings;
 pub(crate) mod storage_queries;
+pub(crate) mod sync_status;
 pub(crate) mod task_runs;
 pub(crate) mod throttles;

@@ -278,6 +278,7 @@ impl Cluster {
             broker_epoch,
             log_start: asked.log_start,
             arrived_ms: Some(i64::try_from(now.as_millis()).unwrap()),
+            is_sync_report: false,
         };
         let Read { offsets, data, diverging, .. } =
             leader.read_as_follower(&request, &fetch, Allowance::Unlimited, Blocking::Allowed)?;

@@ -76,3 +76,29 @@ fn steady_writes_to_one_node_wait_for_little_more_than_one_disk_write() {
     let waits = median_waits(&cluster(&[WRITE]), 20);
     assert!((1.0..=1.3).contains(&waits), "{waits}");
 }
+
+#[test]
+fn steady_writes_to_three_nodes_wait_for_little_more_and_keep_the_isr() {
+    let cluster = cluster(&[WRITE; 3]);
+    let epoch = cluster.known(1, 0).partition_epoch;
+
+    // Over twice `replica.lag.time.max.ms`.
+    let waits = median_waits(&cluster, 40);
+
+    assert!((1.0..=1.4).contains(&waits), "{waits}");
+    assert_eq!(cluster.known(1, 0).partition_epoch, epoch);
+}
+
+#[test]
+fn a_follower_that_fetches_ahead_holds_back_acks_until_its_sync() {
+    let waits = median_waits(&cluster(&[Duration::ZERO, WRITE]), 20);
+    assert!((1.0..=1.4).contains(&waits), "{waits}");
+}
+
+#[cfg(debug_assertions)]
+#[test]
+#[should_panic(expected = "acknowledged before the sync")]
+fn fetching_ahead_without_listing_the_unsynced_partitions_is_caught() {
+    keld_types::InjectedBug::plant(Some(keld_types::InjectedBug::FollowerTellsUnsynced));
+    median_waits(&cluster(&[Duration::ZERO, WRITE]), 20);
+}

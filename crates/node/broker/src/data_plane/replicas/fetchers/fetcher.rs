@@ -4,14 +4,18 @@
 //! fsync, the log is flushed before each request, so the fetch offset means "flushed". A stale or
 //! corrupt response changes nothing. Adding a partition interrupts a pending long poll, so it need
 //! not wait for other partitions. Between requests, only partitions that changed are examined.
+//!
+//! On a slow disk, the fetcher may instead report its flushes separately ([`fetch_ahead`]).
 
 mod bulk;
+mod fetch_ahead;
 mod fetch_plan;
 mod move_pacing;
 mod repair;
 mod truncation;
 
 use self::bulk::FetchSizes;
+use self::fetch_ahead::FetchAhead;
 use self::move_pacing::{MovePacing, Progress};
 use super::bootstrap::{BootstrapReason, Bootstraps};
 use super::request::{self, FetchLimits};
@@ -163,6 +167,7 @@ struct Task {
     misplaced: Vec<Key>,
     tiered: TieredFollowers,
     pacing: MovePacing,
+    ahead: FetchAhead,
     interrupted_at: Monotonic,
     /// Whether the leader refused the replica fetcher's last connection attempt.
     is_refused: bool,
@@ -173,7 +178,7 @@ enum Outcome {
     Answered(Box<FetchResponse>),
     Failed(PeerError),
     /// The replica fetcher abandoned its pending fetch request in order to include newly added
-    /// partitions.
+    /// partitions, or because a sync report failed.
     Interrupted,
     Stopping,
 }
@@ -203,6 +208,7 @@ pub(super) async fn run(
         misplaced: Vec::new(),
         tiered,
         pacing: MovePacing::default(),
+        ahead: FetchAhead::default(),
         interrupted_at,
         is_refused: false,
     };
@@ -238,6 +244,7 @@ impl Task {
             self.fetcher.is_waiting.store(false, Ordering::Relaxed);
         }
         if !self.refetches.is_empty() {
+            self.ahead.forbid();
             Box::pin(self.truncate_damaged()).await;
         }
         if !self.moved_starts.is_empty() {
@@ -247,12 +254,19 @@ impl Task {
             self.hand_over_misplaced();
             return true;
         }
-        if !self.flush().await {
-            return true;
+        if !self.plan_fetch_ahead() {
+            self.ahead.stop(&self.node_context).await;
+            if !self.flush().await {
+                return true;
+            }
         }
         let now = self.now();
         let peer = self.peer();
         if self.session.is_new() {
+            if self.ahead.is_active() {
+                // The leader of a new session might count unsynced offsets.
+                return true;
+            }
             self.unsettled = self.tracked.keys().copied().collect();
         }
         let mut wanted = self.wanted(now);
@@ -504,12 +518,17 @@ impl Task {
         let wait = Duration::from_millis(u64::try_from(limits.max_wait_ms).unwrap_or(0));
         let timeout = self.answer_timeout() + wait;
         let unsupported = || PeerError::Unsupported { peer: peer.address().clone(), api: "Fetch" };
+        let sync_status = self.ahead.sync_status(self.session.is_new());
         let call = async {
             let versions = peer.versions(keld_wire::ApiKey::Fetch).await?;
             if versions.max < request::FETCH_VERSION_MIN {
                 return Err(unsupported());
             }
-            let build = |version| -> FetchRequest { request::fetch(&limits, &update, version) };
+            let build = |version| -> FetchRequest {
+                let mut fetch = request::fetch(&limits, &update, version);
+                sync_status.write(&mut fetch.unknown_tagged_fields);
+                fetch
+            };
             peer.call_with(timeout, build).await
         };
         let clock = Arc::clone(&self.node_context.env.clock);
@@ -523,9 +542,13 @@ impl Task {
             // Wait briefly, because more partitions may follow.
             clock.sleep_until(may_interrupt.max(clock.monotonic())).await;
         };
+        let leader = (self.fetcher.leader, peer.address());
         tokio::select! {
             biased;
             () = self.node_context.stopped() => Outcome::Stopping,
+            () = self.ahead.report_syncs(&self.node_context, leader, &limits) => {
+                Outcome::Interrupted
+            }
             answer = call => match answer {
                 Ok(response) => Outcome::Answered(Box::new(response)),
                 Err(error) => Outcome::Failed(error),
@@ -538,6 +561,7 @@ impl Task {
     }
 
     async fn handle_response(&mut self, peer: &Peer, response: FetchResponse) {
+        self.ahead.note_response(&response, self.session.is_new());
         if !self.session.take(response.error_code, response.session_id) {
             let code = response.error_code;
             if !session::is_lost(code) {

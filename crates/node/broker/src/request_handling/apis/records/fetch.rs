@@ -14,6 +14,7 @@ use super::leader_hint::{LeaderEndpoints, LeaderHint};
 use super::pending_syncs::await_syncs;
 use crate::common::error_codes::{error_code, missing_partition_code};
 use crate::data_plane::replicas::peer_fetch;
+use crate::data_plane::replicas::sync_status::SyncStatus;
 use crate::network::reply::{FileBackedResponse, FileRange, Reply};
 use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::WaitKind;
@@ -61,6 +62,7 @@ struct Fetch {
     rack: Option<Str>,
     /// The details of the follower that sent this fetch. `None` if a consumer sent it.
     follower: Option<FollowerFetch>,
+    sync_status: SyncStatus,
     /// Whether another replica sent this fetch, to repair its log or to coordinate compaction.
     is_from_peer: bool,
     /// Notified when one of the fetch session's idle partitions, which fetches skip, changes.
@@ -88,6 +90,14 @@ pub(crate) fn handle(
         None if request.topics.is_empty() => IsolationLevel::ReadUncommitted,
         // Kafka also fails on an unknown isolation level.
         None => return failed(&request, version, ErrorCode::UNKNOWN_SERVER_ERROR).into(),
+    };
+    let sync_status = if replica_id >= 0 {
+        SyncStatus::read(&request.unknown_tagged_fields)
+    } else {
+        Some(SyncStatus::Synced)
+    };
+    let Some(sync_status) = sync_status else {
+        return failed(&request, version, ErrorCode::INVALID_REQUEST).into();
     };
     let session_request = SessionRequest {
         session_id: request.session_id,
@@ -135,7 +145,9 @@ pub(crate) fn handle(
             }),
             log_start: Offset::NONE,
             arrived_ms: i64::try_from(api.node_context.env.clock.monotonic().as_millis()).ok(),
+            is_sync_report: sync_status == SyncStatus::Report,
         }),
+        sync_status,
         is_from_peer: replica_id < CONSUMER && peer_fetch::asks_for_extent(&request),
         bytes_min: bound(request.min_bytes).min(bytes_max),
         bytes_max,
@@ -371,7 +383,7 @@ impl Fetch {
         let request = ReadRequest {
             offset: params.fetch_offset,
             bytes_max: wanted.min(room.left),
-            min_one_batch: room.is_first,
+            min_one_batch: room.is_first && !matches!(self.sync_status, SyncStatus::Report),
             from: self.from,
             current_leader_epoch: params.current_leader_epoch,
             last_fetched_epoch: params.last_fetched_epoch,
@@ -390,7 +402,11 @@ impl Fetch {
         }
         let read = match (self.follower, self.served_by) {
             (Some(fetch), _) => {
-                let fetch = FollowerFetch { log_start: params.fetcher_log_start, ..fetch };
+                // Without an arrival time, the read records no progress.
+                let arrived_ms =
+                    fetch.arrived_ms.filter(|_| !self.sync_status.is_unsynced(partition));
+                let fetch =
+                    FollowerFetch { log_start: params.fetcher_log_start, arrived_ms, ..fetch };
                 partition.read_as_follower(&request, &fetch, room.allowance, waiting)
             }
             (None, ServedBy::AnyReplica) => partition.read_anywhere(&request, waiting),
@@ -650,13 +666,16 @@ impl Fetch {
                 }
             }
         }
-        let response = FetchResponse {
+        let mut response = FetchResponse {
             error_code: answer.error_code,
             session_id: answer.session_id,
             responses,
             node_endpoints: endpoints.named(),
             ..FetchResponse::default()
         };
+        if matches!(self.sync_status, SyncStatus::Probe) {
+            SyncStatus::Probe.write(&mut response.unknown_tagged_fields);
+        }
         api.node_context.traffic.fetched(&response, self.follower.is_some() || self.is_from_peer);
         FileBackedResponse { response: response.into(), ranges, waited }
     }
