@@ -39,7 +39,7 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: FetchRequest,
 ) -> Reply {
-    if request.unknown_tagged_fields.is_empty() {
+    if request.sought().is_none() {
         return fetch::handle(api, context, request);
     }
     let (api, context) = (Arc::clone(api), context.clone());
