@@ -538,7 +538,7 @@ fn load_checkpoints(shared: &DirectoryState) -> Result<(), LogError> {
         recovery_points: read_offsets(shared, file_names::RECOVERY_POINTS)?,
         log_starts: read_offsets(shared, file_names::LOG_STARTS)?,
         high_watermarks: read_offsets(shared, file_names::HIGH_WATERMARKS)?,
-        changed: [false; 3],
+        ..Checkpoints::default()
     });
     Ok(())
 }

@@ -38,7 +38,11 @@ pub(crate) struct DirectoryState {
     offline: AtomicBool,
     cache: Mutex<VecDeque<(FileKey, Arc<dyn File>)>>,
     next_log: AtomicU64,
+    /// Taken under partition locks, and therefore never held during I/O.
     checkpoints: Mutex<Checkpoints>,
+    /// Held while the checkpoint files are written, so that an older state never replaces a newer
+    /// one. Taken before `checkpoints`.
+    checkpoint_writer: Mutex<()>,
     /// The inaccessible partition files for which an error message has already been logged.
     logged_files: Mutex<BTreeSet<PathBuf>>,
     pub(crate) space: FreeSpace,
@@ -56,6 +60,8 @@ pub(crate) struct Checkpoints {
     /// Whether the recovery point, log start offset and high watermark checkpoints, in that order,
     /// have changed since they were last written.
     pub(crate) changed: [bool; 3],
+    /// Whether the file may have a higher recovery point than `recovery_points`.
+    pub(crate) has_lowered_point: bool,
 }
 
 /// Key of the cache of open segment files: the log's ID and the file name.
@@ -76,6 +82,7 @@ impl DirectoryState {
             cache: Mutex::new(VecDeque::new()),
             next_log: AtomicU64::new(0),
             checkpoints: Mutex::new(Checkpoints::default()),
+            checkpoint_writer: Mutex::default(),
             logged_files: Mutex::default(),
             space: FreeSpace::default(),
             cleaned: CleanerOffsets::default(),
@@ -116,8 +123,11 @@ impl DirectoryState {
         high_watermark: Offset,
     ) {
         let mut held = self.checkpoints();
+        let previous = held.recovery_points.insert(partition.clone(), durable);
+        // A roll lowers the recovery point until the rolled segment is synced.
+        held.has_lowered_point |= previous > Some(durable);
         let changed = [
-            held.recovery_points.insert(partition.clone(), durable) != Some(durable),
+            previous != Some(durable),
             match log_start {
                 Some(start) => held.log_starts.insert(partition.clone(), start) != Some(start),
                 None => held.log_starts.remove(partition).is_some(),
@@ -164,44 +174,50 @@ impl DirectoryState {
         partition: &TopicPartition,
         offset: Offset,
     ) -> Result<(), LogError> {
-        let is_above = {
-            let mut held = self.checkpoints();
-            match held.recovery_points.get_mut(partition) {
-                Some(point) if *point > offset => {
-                    *point = offset;
-                    held.changed[0] = true;
-                    true
-                }
-                Some(_) | None => false,
-            }
-        };
-        if is_above { self.write_checkpoints() } else { Ok(()) }
+        // A write in flight has cleared `has_lowered_point`, but may not have replaced the file.
+        let writer = self.checkpoint_writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.checkpoints();
+        if let Some(point) = held.recovery_points.get_mut(partition).filter(|it| **it > offset) {
+            *point = offset;
+            held.changed[0] = true;
+            held.has_lowered_point = true;
+        }
+        let must_write = held.has_lowered_point;
+        drop((held, writer));
+
+        if must_write { self.write_checkpoints() } else { Ok(()) }
     }
 
-    /// Writes the offset checkpoint files that changed. The lock on the checkpoints is held during
-    /// the write, so that an older state never overwrites a newer one.
+    /// Writes the offset checkpoint files that changed. On success, all offsets that were staged
+    /// before the call are durable.
     pub(crate) fn write_checkpoints(&self) -> Result<(), LogError> {
+        let _writer = self.checkpoint_writer.lock().unwrap_or_else(PoisonError::into_inner);
         let mut held = self.checkpoints();
-        self.write_txn_lengths()?;
-
-        let files =
-            [file_names::RECOVERY_POINTS, file_names::LOG_STARTS, file_names::HIGH_WATERMARKS];
-        for (index, name) in files.into_iter().enumerate() {
-            if !held.changed.get(index).is_some_and(|changed| *changed) {
-                continue;
-            }
-            let offsets = match index {
-                0 => &held.recovery_points,
-                1 => &held.log_starts,
-                _ => &held.high_watermarks,
-            };
-            let text = checkpoint::encode_offsets(offsets);
-            self.replace_file(&self.path.join(name), text.as_bytes())?;
-            if let Some(changed) = held.changed.get_mut(index) {
-                *changed = false;
+        let changed = std::mem::take(&mut held.changed);
+        let had_lowered_point = std::mem::take(&mut held.has_lowered_point);
+        let files = [
+            (file_names::RECOVERY_POINTS, &held.recovery_points),
+            (file_names::LOG_STARTS, &held.log_starts),
+            (file_names::HIGH_WATERMARKS, &held.high_watermarks),
+        ];
+        let mut contents = Vec::new();
+        for ((name, offsets), is_changed) in files.into_iter().zip(changed) {
+            if is_changed {
+                contents.push((self.path.join(name), checkpoint::encode_offsets(offsets)));
             }
         }
-        Ok(())
+        drop(held);
+
+        // The lengths are read after the recovery points, so they cover every abort below those.
+        let result = self.write_txn_lengths().and_then(|()| {
+            contents.iter().try_for_each(|(path, text)| self.replace_file(path, text.as_bytes()))
+        });
+        if result.is_err() {
+            let mut held = self.checkpoints();
+            held.changed.iter_mut().zip(changed).for_each(|(slot, changed)| *slot |= changed);
+            held.has_lowered_point |= had_lowered_point;
+        }
+        result
     }
 
     /// The lengths are redundant, so an unreadable file does not stop a start.

@@ -33,7 +33,7 @@ impl LogStartCheckpoint {
 }
 
 impl PartitionLog {
-    /// Stages the log start offset. Blocks while the checkpoint is being written.
+    /// Stages the log start offset, without waiting for a checkpoint write in flight.
     pub fn stage_log_start(&self) -> LogStartCheckpoint {
         self.shared.note_log_start(&self.partition, self.log_start);
         if !self.segments.contains_key(&self.log_start) {

@@ -235,3 +235,24 @@ fn a_segment_sealed_during_a_flush_is_synced_by_the_next() {
     assert_eq!(log.log_end_offset(), offset(4));
     assert_eq!(read_values(&mut log).unwrap().len(), 3);
 }
+
+#[test]
+fn a_truncation_lowers_the_stored_recovery_point_if_only_the_staged_one_is_below_it() {
+    let (disk, directory, mut log) = fresh(&config());
+    for _ in 0..3 {
+        append(&mut log, &[b"a"]);
+    }
+    log.flush(NOW).unwrap();
+    directory.note_offsets(&log);
+    directory.write_checkpoints().unwrap();
+    log.roll(NOW).unwrap();
+    assert_eq!(log.recovery_point(), offset(0));
+    directory.note_offsets(&log);
+
+    log.truncate_to(offset(1), NOW).unwrap();
+
+    let directory = open_directory(&disk.crashed(Crash::PowerLossAll));
+    let log = open_log(&directory, &config()).unwrap();
+    assert!(log.damaged().is_empty());
+    assert_eq!(log.log_end_offset(), offset(1));
+}

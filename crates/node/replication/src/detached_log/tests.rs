@@ -1,8 +1,8 @@
-//! Tests of a follower in the middle of a truncation. They use threads, because the simulator runs
-//! blocking work in one step.
+//! Tests of a partition in the middle of a truncation or a checkpoint write. They use threads,
+//! because the simulator runs blocking work in one step.
 
 use crate::partition::tests::{append, batch_of_sizes, registration, settings, world};
-use crate::{Blocking, PartitionError, ReadFrom, ReadRequest, Role};
+use crate::{Blocking, Partition, PartitionError, ReadFrom, ReadRequest, Role};
 use keld_env::sim::{SimDisk, WALL_START_MS};
 use keld_env::{DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume};
 use keld_log::{DirectoryKind, EpochEndOffset, LogConfig, LogDirectory, MetaProperties, OpenLog};
@@ -74,10 +74,8 @@ impl Disk for PausingDisk {
     }
 }
 
-#[test]
-fn requests_do_not_wait_for_a_truncation_but_an_election_does() {
-    let world = world(settings(i64::MAX, 1));
-    let partition = &world.partition;
+/// Gives `partition` an empty log on a disk that can pause.
+fn use_pausing_disk(partition: &Partition) -> (Arc<PausingDisk>, LogDirectory) {
     let disk = Arc::new(PausingDisk::default());
     let meta = MetaProperties {
         cluster_id: ClusterId::new("cluster"),
@@ -94,6 +92,43 @@ fn requests_do_not_wait_for_a_truncation_but_an_election_does() {
         now_ms: WALL_START_MS,
     });
     partition.set_online(log.unwrap());
+    (disk, directory)
+}
+
+#[test]
+fn offsets_are_staged_during_a_checkpoint_write_and_stored_by_the_next() {
+    let world = world(settings(i64::MAX, 1));
+    let partition = &world.partition;
+    let (disk, directory) = use_pausing_disk(partition);
+    partition.apply(&registration(1, 0, 0, &[1]));
+    append(partition, &batch_of_sizes(&[1, 1, 1])).unwrap();
+    let stage = |start: i64| {
+        partition.delete_records(Some(Offset::new(start))).unwrap();
+        partition.with_log(|log| directory.note_offsets(log));
+        partition.with_log(|log| log.stage_log_start()).unwrap()
+    };
+    let first = stage(1);
+
+    let (start, started) = channel();
+    let (release, released) = channel();
+    *disk.pause.lock().unwrap() = Some((start, released));
+    std::thread::scope(|scope| {
+        scope.spawn(move || first.write().unwrap());
+        started.recv_timeout(TIMEOUT).unwrap();
+        let second = stage(2);
+        release.send(()).unwrap();
+        second.write().unwrap();
+    });
+
+    let stored = disk.read_file(Path::new("/d/log-start-offset-checkpoint"), 100).unwrap();
+    assert!(stored.ends_with(b"t 0 2\n"));
+}
+
+#[test]
+fn requests_do_not_wait_for_a_truncation_but_an_election_does() {
+    let world = world(settings(i64::MAX, 1));
+    let partition = &world.partition;
+    let (disk, _directory) = use_pausing_disk(partition);
 
     let batch = batch_of_sizes(&[1]);
     partition.apply(&registration(1, 0, 0, &[1]));
