@@ -5,22 +5,49 @@ use super::{Address, Arc, Cluster, Duration, ErrorCode, Node, host, properties};
 use crate::tests::simulation::disk_and_clock::Machine;
 use crate::tests::support::{Client, formatted};
 use futures_util::future::join_all;
+use keld_env::{BoxFuture, Env, Listener, Network, Stream};
 use keld_replication::Partition;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const WRITE: Duration = Duration::from_millis(20);
 /// The producers take turns, so that one of them sends a request at this interval.
 const INTERVAL: Duration = Duration::from_millis(6);
 const PRODUCERS: u32 = 10;
 
+/// Fails the next connection to broker 1 once `is_armed` is set.
+#[derive(Debug)]
+struct FailingNetwork {
+    network: Arc<dyn Network>,
+    is_armed: Arc<AtomicBool>,
+}
+
+impl Network for FailingNetwork {
+    fn listen(&self, address: Address, backlog: u32) -> BoxFuture<io::Result<Box<dyn Listener>>> {
+        self.network.listen(address, backlog)
+    }
+
+    fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
+        if address.host == host(1) && self.is_armed.swap(false, Ordering::Relaxed) {
+            return Box::pin(async { Err(io::Error::from(io::ErrorKind::ConnectionReset)) });
+        }
+        self.network.connect(address)
+    }
+}
+
 /// One partition that broker 1 leads, with a replica on a disk of each of the `latencies`.
 fn cluster(latencies: &[Duration]) -> Cluster {
+    cluster_in(latencies, |env| env)
+}
+
+fn cluster_in(latencies: &[Duration], wrap: impl Fn(Env) -> Env) -> Cluster {
     let mut cluster = Cluster::new(0);
     for (id, latency) in (1..).zip(latencies) {
         let machine = Arc::new(Machine::default());
         let process = cluster.simulation.process_on(&host(id), formatted(id));
         let mut options = properties(id);
         options.set("replica.lag.time.max.ms", "1000");
-        let starting = Node::start(options, machine.env(&process));
+        let starting = Node::start(options, wrap(machine.env(&process)));
         let node = cluster.simulation.run(&process, starting).unwrap().unwrap();
         cluster.brokers.insert(id, (process, node));
         machine.slow_writes(*latency);
@@ -93,6 +120,28 @@ fn steady_writes_to_three_nodes_wait_for_little_more_and_keep_the_isr() {
 fn a_follower_that_fetches_ahead_holds_back_acks_until_its_sync() {
     let waits = median_waits(&cluster(&[Duration::ZERO, WRITE]), 20);
     assert!((1.0..=1.4).contains(&waits), "{waits}");
+}
+
+#[test]
+fn a_failed_sync_report_suspends_fetching_ahead_and_keeps_the_isr() {
+    let is_armed = Arc::new(AtomicBool::new(false));
+    let cluster = cluster_in(&[Duration::ZERO, WRITE], |mut env| {
+        let is_armed = Arc::clone(&is_armed);
+        env.network = Arc::new(FailingNetwork { network: env.network, is_armed });
+        env
+    });
+    let epoch = cluster.known(1, 0).partition_epoch;
+
+    // The fetcher is connected, so the next connection is that of the first report.
+    is_armed.store(true, Ordering::Relaxed);
+    let suspended = median_waits(&cluster, 20);
+    assert!(!is_armed.load(Ordering::Relaxed), "no report was sent");
+
+    cluster.simulation.run_for(Duration::from_secs(30)).unwrap();
+    let resumed = median_waits(&cluster, 20);
+
+    assert!(resumed + 0.1 < suspended && suspended < 2.5, "{suspended}, then {resumed}");
+    assert_eq!(cluster.known(1, 0).partition_epoch, epoch);
 }
 
 #[cfg(debug_assertions)]
