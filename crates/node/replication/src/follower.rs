@@ -43,7 +43,7 @@ pub struct FollowerPosition {
     /// Whether the follower must wait until its log is synced to disk ([`Partition::durable`])
     /// before the leader may count this position.
     pub awaits_durability: bool,
-    /// Whether the log is damaged at `fetch_offset`. The response then goes to
+    /// Whether the log is damaged at or after `fetch_offset`. The response then goes to
     /// [`Partition::repair_fetched`].
     pub is_repair: bool,
 }
@@ -313,7 +313,7 @@ impl Partition {
     }
 
     /// Returns a future that completes when all records below the offset `required` are synced to
-    /// disk, or when the partition's leader epoch changes.
+    /// disk, when the partition's leader epoch changes, or when the log is found damaged.
     pub fn durable(self: &Arc<Self>, required: Offset, leader_epoch: LeaderEpoch) -> Durable {
         Durable { partition: Arc::clone(self), required, leader_epoch, slot: None }
     }
@@ -401,7 +401,14 @@ impl State {
         let Some(log) = self.log.as_ref().filter(|log| !log.is_failed()) else {
             return Err(PartitionError::Offline { partition: self.partition.clone() });
         };
-        if let Some(from) = log.repair_offset() {
+
+        let only_durable = self.settings.ack_policy == AckPolicy::Durable
+            && !InjectedBug::FollowerTellsUnsynced.is_injected();
+        if let Some(mut from) = log.repair_offset() {
+            // The leader counts this offset, and the records before a lost tail may be unsynced.
+            if only_durable && !self.is_out_of_sync && log.lost_tail().is_some() {
+                from = from.min(log.durable_offset().max(log.local_start_offset()));
+            }
             let has_previous = from > log.log_start_offset();
             return Ok(Some(FollowerPosition {
                 leader: *leader,
@@ -414,8 +421,6 @@ impl State {
             }));
         }
         let last = log.latest_epoch();
-        let only_durable = self.settings.ack_policy == AckPolicy::Durable
-            && !InjectedBug::FollowerTellsUnsynced.is_injected();
         Ok(Some(FollowerPosition {
             leader: *leader,
             leader_epoch: *epoch,
@@ -506,7 +511,8 @@ impl Future for Durable {
         };
         let end = log.log_end_offset();
         let has_moved_on = state.role.epoch() != this.leader_epoch || end < this.required;
-        if has_moved_on || log.durable_offset() >= this.required {
+        // A damaged log is never flushed, and its repair needs the fetcher that waits here.
+        if has_moved_on || log.durable_offset() >= this.required || log.repair_offset().is_some() {
             return Poll::Ready(Ok(()));
         }
         let submission = state.submission();

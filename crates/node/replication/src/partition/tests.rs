@@ -468,3 +468,29 @@ fn list_offsets_and_delete_records_return_the_expected_offsets() {
     assert!(partition.delete_records(Some(Offset::new(-7))).is_err());
     assert_eq!(partition.delete_records(None).unwrap().low_watermark, Offset::new(4));
 }
+
+#[test]
+fn a_damaged_follower_neither_awaits_nor_reports_its_unsynced_records() {
+    let world = world(Settings { ack_policy: AckPolicy::Durable, ..settings(i64::MAX, 1) });
+    let partition = &world.partition;
+    partition.apply(&registration(1, 0, 0, &[1]));
+    append(partition, &batch_of_sizes(&[1])).unwrap();
+    partition.with_log(|log| log.roll(NOW)).unwrap().unwrap();
+    append(partition, &batch_of_sizes(&[1])).unwrap();
+    let mut following = registration(2, 1, 1, &[1, 2]);
+    following.isr.push(LOCAL);
+    partition.apply(&following);
+    let asked = partition.follower_position().unwrap().unwrap();
+    assert!(asked.awaits_durability);
+
+    let segment = Path::new("/d/t-0/00000000000000000001.log");
+    world.process.env().disk.remove_file(segment).unwrap();
+    partition.with_log(|log| log.check_segment(Offset::new(1))).unwrap().unwrap();
+
+    let durable = std::pin::pin!(partition.durable(asked.fetch_offset, asked.leader_epoch));
+    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+    assert!(durable.poll(&mut context).is_ready());
+    assert!(!partition.has_synced(&asked));
+    let repair = partition.follower_position().unwrap().unwrap();
+    assert_eq!((repair.is_repair, repair.fetch_offset), (true, Offset::ZERO));
+}

@@ -158,7 +158,7 @@ impl FetchAhead {
                 !has_synced
             });
             if synced.is_empty() {
-                // The log has failed, or has a new leader epoch.
+                // The log has failed, is damaged or has a new leader epoch.
                 self.unreported.pop_front();
             } else {
                 self.start_report(node_context, leader, limits, synced);
