@@ -1,13 +1,15 @@
 //! Turns the row change in a record into the fields of a table's row.
 
+use std::fmt;
 use std::sync::Arc;
 
 use keld_pipes::change_event::{
     ChangeEvent, ChangeKind, LiteralColumns, source_lsn, unwrap_payload,
 };
 use keld_pipes::lossless_text;
+use keld_schemas::json::ROOT_CAPACITY;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::{Map, Value};
 
 use crate::error::RecordError;
@@ -47,7 +49,7 @@ pub(crate) struct RowChange {
 #[derive(Deserialize)]
 struct Envelope<'a> {
     op: &'a str,
-    after: Value,
+    after: RowObject,
     source: SourcePosition,
 }
 
@@ -55,6 +57,30 @@ struct Envelope<'a> {
 struct SourcePosition {
     lsn: Option<i64>,
     literals: Option<IgnoredAny>,
+}
+
+/// The fields of a row. A `Value` starts without capacity, and so rehashes them as it grows.
+struct RowObject(Map<String, Value>);
+
+impl<'de> Deserialize<'de> for RowObject {
+    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
+        reader.deserialize_map(Self(Map::with_capacity(ROOT_CAPACITY)))
+    }
+}
+
+impl<'de> Visitor<'de> for RowObject {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a row")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut row: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = row.next_entry::<String, Value>()? {
+            self.0.insert(name, value);
+        }
+        Ok(self)
+    }
 }
 
 /// Takes a record's value apart, and finds its LSN. Returns `None` if it is not JSON.
@@ -68,7 +94,7 @@ fn read_event(value: Option<&[u8]>) -> Option<(ChangeEvent, Option<i64>)> {
     {
         let kind = if op == "u" { ChangeKind::Update } else { ChangeKind::Insert };
         return Some((
-            ChangeEvent { kind, row: after, ..ChangeEvent::new(Value::Null) },
+            ChangeEvent { kind, row: Value::Object(after.0), ..ChangeEvent::new(Value::Null) },
             source.lsn,
         ));
     }
@@ -189,6 +215,15 @@ mod tests {
             };
             assert!(parse(b"a").is_ok());
             assert!(parse(b"\xff").is_err());
+        }
+    }
+
+    #[test]
+    fn an_event_has_the_same_row_with_and_without_spaces() {
+        for after in [r#"{"b":1.10,"\u0061":{"x":[1]},"b":2}"#, "{}", "null", "[1]", "7"] {
+            let event = format!(r#"{{"before":null,"after":{after},"source":{{}},"op":"c"}}"#);
+            let parse = |text: &str| format!("{:?}", RowChange::parse(Some(text.as_bytes()), None));
+            assert_eq!(parse(&event), parse(&format!(" {event}")));
         }
     }
 

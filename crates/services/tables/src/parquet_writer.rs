@@ -89,7 +89,13 @@ impl FileWriter {
         self.buffered_bytes += shred_all(&self.fields, row, Levels::default(), &mut self.leaves)?;
         self.rows += 1;
         if self.buffered_bytes >= ROW_GROUP_BYTES_MAX {
+            let counts: Vec<usize> = self.leaves.iter().map(|leaf| leaf.values.len()).collect();
             self.end_row_group()?;
+
+            // The next row group is probably alike, and a growing buffer is copied to new pages.
+            for (leaf, count) in self.leaves.iter_mut().zip(counts) {
+                leaf.values.reserve_exact(count + count / 16);
+            }
         }
         Ok(())
     }
