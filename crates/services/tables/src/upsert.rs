@@ -63,10 +63,11 @@ impl Truncation {
 /// The net effect of the changes in one commit.
 #[derive(Debug, Default)]
 pub struct ChangeSet {
-    rows: Vec<PendingRow>,
-    /// The sorted hashes of the keys whose existing rows in the Iceberg table are replaced or
-    /// deleted.
+    rows: Arc<Vec<PendingRow>>,
+    /// The hashes of the keys whose existing rows in the Iceberg table are deleted.
+    /// [`Self::hash_keys`] adds those of `rows`, and sorts them.
     changed: Vec<KeyHash>,
+    is_hashed: bool,
     /// The last buffered `TRUNCATE` of each partition.
     truncations: Vec<Truncation>,
     /// The state of the source table's repeated snapshot, if this commit changes it.
@@ -225,16 +226,17 @@ impl ChangeSet {
         }
         let truncations = last.iter().map(|(truncation, _)| *truncation).collect();
         let snapshot = Some(snapshot).filter(|snapshot| *snapshot != earlier);
-        let mut set =
-            Self { rows: fold.keyless, truncations, snapshot, replaced_before, ..Self::default() };
+        let mut set = Self { truncations, snapshot, replaced_before, ..Self::default() };
+        let mut rows = fold.keyless;
+        rows.reserve_exact(fold.versions.len());
         for (key, version) in fold.versions {
-            set.changed.push(key_hash(key.as_bytes()));
-            if let Version::Pending(row) = version {
-                set.rows.push(row);
+            match version {
+                Version::Pending(row) => rows.push(row),
+                _ => set.changed.push(key_hash(key.as_bytes())),
             }
         }
-        set.changed.sort_unstable();
-        set.rows.sort_by_key(|pending| (pending.row.record.partition, pending.row.offset()));
+        rows.sort_by_key(|pending| (pending.row.record.partition, pending.row.offset()));
+        set.rows = Arc::new(rows);
         for (name, origin) in set.rows.iter().flat_map(|pending| &pending.inherited) {
             if let Origin::Stored(stored) = origin {
                 set.inherited_columns.insert(name.clone());
@@ -250,6 +252,23 @@ impl ChangeSet {
     /// The rows to write.
     pub fn rows(&self) -> &[PendingRow] {
         &self.rows
+    }
+
+    /// The rows to write, if none takes a value from the table. They can then be encoded before
+    /// [`Self::read`].
+    pub fn independent_rows(&self) -> Option<Arc<Vec<PendingRow>>> {
+        self.origins.is_empty().then(|| Arc::clone(&self.rows))
+    }
+
+    /// Hashes the keys of the rows, which the first [`Self::search`] does otherwise.
+    pub fn hash_keys(&mut self) {
+        if std::mem::replace(&mut self.is_hashed, true) {
+            return;
+        }
+        let keys = self.rows.iter().filter_map(|it| it.row.change.as_ref()?.key.as_deref());
+        self.changed.reserve_exact(self.rows.len());
+        self.changed.extend(keys.map(|key| key_hash(key.as_bytes())));
+        self.changed.sort_unstable();
     }
 
     /// Returns the unchanged column values that [`Self::read`] has read from the table's existing
@@ -285,6 +304,7 @@ impl ChangeSet {
         index: &RowIndex,
         schema: &Schema,
     ) -> Option<Projection> {
+        self.hash_keys();
         let mut replaced = keys.positions(&self.changed);
         replaced.retain(|position| !index.is_deleted(file, *position));
         self.deletes.insert(file.path.clone(), replaced);

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use keld_env::Monotonic;
 use keld_tables::{
-    ChangeSet, CopyDefects, Evolution, Layout, Mode, PendingRow, Row, RowIndex, StoredValues,
-    TableChange, write_data_files,
+    ChangeSet, CopyDefects, EncodedFile, Evolution, Layout, Mode, PendingRow, Row, RowIndex,
+    StoredValues, TableChange, write_data_files,
 };
 use keld_types::TopicPartition;
 
@@ -267,23 +268,31 @@ impl TableWriter {
             }
         };
         change.properties.extend(offsets.clone());
-        let rows = match rows {
-            PendingRows::Upsert(set) => PendingRows::Upsert(self.search(set, &change).await?),
-            rows @ PendingRows::Append(_) => rows,
+        let token = self.settings.token();
+        let (rows, encoded) = match rows {
+            PendingRows::Upsert(set) => {
+                let (set, encoded) = self.search_and_encode(set, &layout, &change, &token).await?;
+                (PendingRows::Upsert(set), encoded)
+            }
+            rows @ PendingRows::Append(_) => (rows, None),
         };
         if let PendingRows::Upsert(set) = &rows {
             defects.incomplete_rows = defects.incomplete_rows.saturating_add(set.incomplete_rows());
         }
         change.properties.extend(defects.property(&change.base));
-        let (index, token) = (self.index.clone(), self.settings.token());
+        let index = self.index.clone();
         let encode = move || {
             let files = match rows {
                 PendingRows::Append(rows) => {
                     write_data_files(&layout, &change, &rows, &StoredValues::default(), &token)?
                 }
                 PendingRows::Upsert(set) => {
-                    let mut files =
-                        write_data_files(&layout, &change, set.rows(), set.stored(), &token)?;
+                    let mut files = match encoded {
+                        Some(files) => files,
+                        None => {
+                            write_data_files(&layout, &change, set.rows(), set.stored(), &token)?
+                        }
+                    };
                     files.extend(set.finish(&mut change, &index, &token)?);
                     files
                 }
@@ -303,6 +312,30 @@ impl TableWriter {
         Ok(true)
     }
 
+    /// Runs [`Self::search`], and meanwhile encodes the data files unless they need its result.
+    async fn search_and_encode(
+        &mut self,
+        set: Box<ChangeSet>,
+        layout: &Layout,
+        change: &TableChange,
+        token: &str,
+    ) -> Result<(Box<ChangeSet>, Option<Vec<EncodedFile>>), PipeError> {
+        let Some(rows) = set.independent_rows() else {
+            return Ok((self.search(set, change).await?, None));
+        };
+        let encode = {
+            let layout = layout.clone();
+            let change = change.clone();
+            let token = token.to_owned();
+            move || write_data_files(&layout, &change, &rows, &StoredValues::default(), &token)
+        };
+
+        let settings = Arc::clone(&self.settings);
+        let both = Box::pin(join(settings.compute(encode), self.search(set, change)));
+        let (files, set) = both.await;
+        Ok((set?, Some(files??)))
+    }
+
     /// Searches the table's data files for the rows that the change set `set` replaces, and for the
     /// unchanged TOAST values that its new rows take from them.
     async fn search(
@@ -310,6 +343,12 @@ impl TableWriter {
         mut set: Box<ChangeSet>,
         change: &TableChange,
     ) -> Result<Box<ChangeSet>, PipeError> {
+        let hash = move || {
+            set.hash_keys();
+            set
+        };
+        let mut set = self.settings.compute(hash).await?;
+
         self.compactor().load_deletes(&change.base).await?;
         let files: Vec<_> = change.base.data_files().cloned().collect();
         for file in files {
