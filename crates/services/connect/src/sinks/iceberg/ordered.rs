@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use keld_tables::unfinished_key_change;
+use keld_tables::{Mode, unfinished_key_change};
 use keld_types::{Offset, TopicName, TopicPartition};
 
-use super::TableSink;
+use super::{BUFFER_BYTES_MAX, TableSink};
 use crate::connector_traits::{Batch, Sink, SinkContext};
 use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError, rejection};
 use crate::pipe_error::PipeError;
@@ -69,11 +69,24 @@ impl OrderedTables {
                 self.commit(true).await?;
             }
             self.whole_bytes = self.sink.buffered_bytes();
-        } else if bytes.saturating_sub(self.whole_bytes) > self.transaction_bytes_max {
+        } else if bytes.saturating_sub(self.whole_bytes) > self.part_bytes_max() {
             self.commit(false).await?;
             self.whole_bytes = 0;
         }
         Ok(())
+    }
+
+    /// The size at which a part of a transaction is staged. The first part of a new copy is small,
+    /// because rows are parsed three times until it has created the columns. After a transform,
+    /// their types may be inferred from the values, so that part stays as large as the others.
+    fn part_bytes_max(&self) -> usize {
+        let is_copy = self.sink.settings.rules.mode == Mode::Upsert && !self.sink.has_transforms;
+        let mut written = self.sink.tables.values().filter(|table| table.since.is_some());
+        let is_new = written.any(|table| table.partitions.values().all(|it| it.stored == 0));
+        if is_copy && is_new && !self.is_split {
+            return self.transaction_bytes_max.min(BUFFER_BYTES_MAX);
+        }
+        self.transaction_bytes_max
     }
 
     /// Writes the buffered rows of every table, and commits them if they end a unit.

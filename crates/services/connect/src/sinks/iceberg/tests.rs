@@ -259,6 +259,33 @@ fn a_large_transaction_holds_back_only_the_key_change_at_the_end_of_a_part() {
 }
 
 #[test]
+fn a_new_copy_stages_one_small_part_and_commits_the_transaction_whole() {
+    with_writers(|mut writer, _, directory| async move {
+        let (sink, partition) = upsert_sink(&writer, &directory).await;
+        let mut sink = OrderedTables::new(sink, usize::MAX);
+        // An unchanged value counts as 16 KiB, so 1,100 of these rows exceed `BUFFER_BYTES_MAX`.
+        let row = json!({ "id": 1, "text": keld_pipes::change_event::UNCHANGED });
+        let value = json!({ "before": null, "after": row, "op": "u", "source": {} }).to_string();
+
+        for (end, ends_unit, stored) in
+            [(1100, false, 1100), (2200, false, 1100), (3300, true, 3300)]
+        {
+            let mut items = Vec::new();
+            for offset in end - 1100..end {
+                let value = Payload::Bytes(value.clone().into());
+                items.push((Item { value, ..event(offset, "u", 1) }, None));
+            }
+            let records = [(partition.topic.clone(), items)].into();
+            let positions = vec![(partition.clone(), Offset::new(end))];
+            sink.write(OrderedBatch { records, positions, ends_unit }).await.expect("written");
+
+            assert_eq!(sink.stored(&partition), stored);
+            assert_eq!(writer.metadata().await.expect("loaded").has_snapshot(), ends_unit);
+        }
+    });
+}
+
+#[test]
 fn a_buffered_row_does_not_keep_filtered_records_in_memory() {
     with_writers(|writer, _, directory| async move {
         let (mut sink, partition) = upsert_sink(&writer, &directory).await;
