@@ -21,6 +21,10 @@ use crate::status::PipeState;
 /// The poll timeout of the consumer whose group membership elects the leader.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The poll timeout during a sink's first [`POLL_TIMEOUT`], because an assignment does not end a
+/// poll. A source gives the previous leader that time to release its slot or port.
+const JOIN_POLL_TIMEOUT: Duration = Duration::from_millis(20);
+
 /// Runs the future that `start` returns for as long as this node is the leader, and commits each
 /// new value of `commits` to the group. Returns the error, or `None` if the pipe was cancelled.
 pub(crate) async fn run_as_leader<'a>(
@@ -44,7 +48,11 @@ pub(crate) async fn run_as_leader<'a>(
     };
     let mut running: Option<BoxFuture<'a, Result<Infallible, PipeError>>> = None;
     let mut group_wait = GroupWait::new(&job.report);
+    let clock = &*job.worker.env.clock;
+    let join_deadline = clock.monotonic() + POLL_TIMEOUT;
     let ended = loop {
+        let is_joining = commits.is_some() && clock.monotonic() < join_deadline;
+        let timeout = if is_joining { JOIN_POLL_TIMEOUT } else { POLL_TIMEOUT };
         let run = async {
             match &mut running {
                 Some(run) => run.await,
@@ -55,7 +63,7 @@ pub(crate) async fn run_as_leader<'a>(
             biased;
             () = job.end.cancelled() => break None,
             Err(reason) = run => break Some(reason),
-            polled = consumer.poll(POLL_TIMEOUT) => {
+            polled = consumer.poll(timeout) => {
                 if let Err(error) = polled {
                     break Some(error.into());
                 }
@@ -73,7 +81,7 @@ pub(crate) async fn run_as_leader<'a>(
                 running = Some(start());
             }
         }
-        if running.is_none() {
+        if running.is_none() && clock.monotonic() >= join_deadline {
             job.report.stands_by();
         }
 
