@@ -38,6 +38,9 @@ pub(crate) struct CapturedTable {
     /// The names of the columns that may have changed between a time and another type.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) retyped_columns: BTreeSet<String>,
+    /// Those of `retyped_columns` and `former_columns` that were a time, and no longer are.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) former_times: BTreeSet<String>,
     /// When the `postgres` source recorded this list of columns, in milliseconds since the Unix
     /// epoch.
     pub(crate) since_ms: i64,
@@ -125,6 +128,7 @@ impl CapturedTable {
         Self {
             name: Some(name),
             former_columns,
+            former_times: known.map(|it| it.times_lost_in(&columns)).unwrap_or_default(),
             retyped_columns: known.map(|it| it.retyped_among(&columns)).unwrap_or_default(),
             extends_snapshot: known
                 .is_some_and(|it| it.fits_snapshot() && is_extension(&it.columns, &columns)),
@@ -160,6 +164,15 @@ impl CapturedTable {
     /// The position that stores this description of `topic`.
     pub(crate) fn position(&self, topic: &str) -> (String, Option<Value>) {
         (format!("{KEY_PREFIX}{topic}"), Some(serde_json::json!(self)))
+    }
+
+    /// The value of `former_times` for a description with `columns` that replaces this one.
+    fn times_lost_in(&self, columns: &[Column]) -> BTreeSet<String> {
+        let is_time = |column: &&Column| column.of.debezium_time_name().is_some();
+        let mut names = self.former_times.clone();
+        names.extend(self.columns.iter().filter(is_time).map(|it| it.name.clone()));
+        names.retain(|name| columns.iter().filter(is_time).all(|it| it.name != *name));
+        names
     }
 
     /// The value of `retyped_columns` for a description with `columns` that replaces this one.

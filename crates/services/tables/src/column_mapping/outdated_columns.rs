@@ -36,6 +36,25 @@ impl Layout {
         fields.find(|field| self.is_outdated(field, source)).map(|field| field.name.as_str())
     }
 
+    /// The settings that would store the numbers of the source's `column` as times, if any.
+    pub fn settings_forcing_time(&self, column: &Column) -> Option<String> {
+        let Column { name, of, .. } = column;
+        let is_number = of.debezium_time_name().is_none()
+            && (of.sample().is_number() || of.precision_and_scale().is_some());
+        if !is_number || self.is_own(name) || !is_time(&self.declared_type(name, None)?) {
+            return None;
+        }
+
+        let mut settings = Vec::new();
+        if self.rules.declared.contains_key(name) {
+            settings.push(format!("sink.column.{name}"));
+        }
+        if self.rules.partitioning.iter().any(|(_, it)| it == name) {
+            settings.push("sink.partition.column".to_owned());
+        }
+        Some(settings.join(" and "))
+    }
+
     /// Whether the table has yet to begin the source's repeated snapshot `id`.
     pub fn precedes_snapshot(&self, id: i64) -> bool {
         let stored = self.table.property(SOURCE_SNAPSHOT).and_then(SourceSnapshot::parse);

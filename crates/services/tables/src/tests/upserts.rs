@@ -352,6 +352,21 @@ fn a_snapshot_replaces_a_column_that_a_migration_has_outdated() {
     }
 }
 
+#[test]
+fn settings_that_store_a_number_as_a_time_are_named() {
+    let partitioning = Some((TimeTransform::Month, "at".to_owned()));
+    let table = MemoryTable::new(ColumnRules { partitioning, ..rules(Mode::Upsert) });
+    for (name, type_id, expected) in [
+        ("at", INT, Some("sink.partition.column")),
+        ("at", DATE, None),
+        ("at", TEXT, None),
+        ("other", INT, None),
+    ] {
+        let settings = table.layout().settings_forcing_time(&column(name, type_id));
+        assert_eq!(settings.as_deref(), expected);
+    }
+}
+
 fn snapshot_row(type_id: u32, at: Value) -> Record {
     let headers = vec![(SNAPSHOT.into(), Some("7".into()))];
     Record { headers, time_ms: 7, ..typed_insert(1, type_id, at) }

@@ -67,7 +67,19 @@ pub(super) fn outdated_status(
     topic: &str,
     source: &CapturedTable,
 ) -> Option<(TableState, String)> {
-    let name = layout.outdated_column(migrated(settings, source)?)?;
+    let migration = migrated(settings, source)?;
+    for column in source.columns.iter().filter(|it| source.former_times.contains(&it.name)) {
+        if let Some(names) = layout.settings_forcing_time(column) {
+            let reason = format!(
+                "column {} of {topic} has changed from a time to a number in the source: change \
+                 {names}, then run `keld pipe resync {topic}`",
+                column.name
+            );
+            return Some((TableState::Failed, reason));
+        }
+    }
+
+    let name = layout.outdated_column(migration)?;
     let cause =
         format!("column {name} of the copy of {topic} has another type or spelling in the source");
     Some(match source.fits_snapshot() && layout.precedes_snapshot(source.snapshot) {
