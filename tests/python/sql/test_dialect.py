@@ -161,6 +161,7 @@ class Dialect(unittest.TestCase):
             ("id = (select id from o i where i.qty = o.qty order by id limit 1)", "kind of subquery"),
             ("exists (select 1 from o a join (o b full join o c using (id)) on true)", "USING in parentheses"),
             ("to_char(at, 'DD MON') = ''", "unsupported pattern at 'MON'"),
+            ("to_char(at - at, 'HH24:MI') = ''", "format to an interval"),
             ("name similar to name", "must be a constant"),
             ("id = any('{1,{2}}')", "one-dimensional array"),
         ]:

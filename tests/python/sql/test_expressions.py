@@ -396,6 +396,10 @@ class Expressions(unittest.TestCase):
         query = "select id, generate_series(1, n) * 2 as even from sales where id < 4 order by 1, 2"
         self.assertIsNone(self.difference(self.connect(5), query))
 
+    def test_count_includes_json_null(self):
+        query = "select count('[null, 1]'::jsonb->(n::int % 3)) as result from sales"
+        self.assertIsNone(self.difference(self.connect(5), query))
+
     def test_edition_4_keeps_its_lists_and_nulls(self):
         query = """select generate_series(1, 2), (array[1, 2])[-1], (n, price) = (n, price),
             ('[null]'::jsonb->0) is null from sales where price is null"""

@@ -26,6 +26,14 @@ class Statements(unittest.TestCase):
         self.assertEqual(dict(zip(expected, found, strict=True)), expected)
         self.assertEqual(rows(f"{zone} reset timezone; select at::date from nights"), [("2026-07-01",)])
 
+    def test_only_a_view_with_times_warns_of_utc(self):
+        create("naps", [{"at": "2026-07-01T22:30:00Z", "n": 1}])
+        for name, key, warns in ("by_n", "n", False), ("by_day", "at::date", True):
+            view = f"materialized view naps_{name}"
+            query = f"select {key} k, count(*) c from naps group by 1"
+            found = warnings(f"set timezone = 'Europe/Warsaw'; create {view} as {query}; drop {view}")
+            self.assertEqual("evaluated in UTC" in found, warns)
+
     def test_a_plain_view_runs_inside_its_readers_query(self):
         create("trips", [{"cityId": 1, "km": 5}, {"cityId": 1, "km": 50}, {"cityId": 2, "km": 70}])
         output("create view Far as select * from trips where km > 10")

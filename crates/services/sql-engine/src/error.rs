@@ -143,6 +143,9 @@ impl From<DataFusionError> for SqlError {
                 "DESCRIBE lists a table's columns. If the sample missed a field, declare it with \
                  CREATE TABLE, or read it as _value->>'name'",
             ),
+            DataFusionError::Plan(_) if message.contains("'to_char(Interval") => ErrorKind::Invalid
+                .error("to_char cannot apply this format to an interval")
+                .with_hint(crate::semantics::time_formats::TO_CHAR_HINT),
             // DataFusion starts the message for a wrong argument by asking for a bug report.
             DataFusionError::Plan(_) => ErrorKind::Invalid
                 .error(&message[message.find("No function matches").unwrap_or(0)..]),

@@ -55,7 +55,7 @@ mod subqueries;
 mod sum;
 pub(crate) mod syntax;
 mod text_casts;
-mod time_formats;
+pub(crate) mod time_formats;
 mod timestamps;
 pub(crate) mod typed_forms;
 pub(crate) mod value_texts;

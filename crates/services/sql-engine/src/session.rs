@@ -66,6 +66,13 @@ pub struct Planned {
     pub semantics: Semantics,
 }
 
+impl Planned {
+    /// Refuses `to_char` formats that would be ignored. Stored views are exempt, to keep running.
+    pub fn check_formats(&self) -> Result<()> {
+        Ok(semantics::time_formats::check_durations(&self.plan)?)
+    }
+}
+
 /// The result of a statement. Dropping it stops the reading.
 pub struct Rows {
     batches: SendableRecordBatchStream,
@@ -268,6 +275,9 @@ impl Session {
             plan = semantics::correct_days_and_amounts(plan, rules)?;
         }
         let plan = source_kinds::apply(context, plan, &tables, rules)?;
+        if !query.is_view {
+            semantics::time_formats::check_durations(&plan)?;
+        }
         numerals::warn(context, &plan, &tables)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;

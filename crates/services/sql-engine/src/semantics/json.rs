@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion_functions_json::functions::json_union_to_text;
 use serde_json::Value;
 
-use super::calls::{call, expressions};
+use super::calls::{call, expressions, parts};
 use super::{array_literals, constant_text, convert_compared, json_objects, json_order, type_of};
 use crate::ErrorKind;
 
@@ -148,9 +148,16 @@ pub(super) fn rewrite_value_comparison(expr: &mut Expr, has_postgres_types: bool
     }
 }
 
-/// Reads the result of `->` as JSON text in a test for null, and in a cast to text or JSON.
+/// Reads the result of `->` as JSON text in `count`, a test for null, and a cast to text or JSON.
 pub(super) fn keep_nulls_and_quotes(expr: &mut Expr) {
     use ast::DataType::{JSON, JSONB, Text, Varchar};
+    if let Some((name, arguments)) = parts(expr)
+        && name == "count"
+    {
+        for argument in arguments.into_iter().filter(|it| is_extraction(it)) {
+            *argument = json_text(argument);
+        }
+    }
     if let Expr::IsNull(operand)
     | Expr::IsNotNull(operand)
     | Expr::Cast { expr: operand, data_type: JSON | JSONB | Text | Varchar(_), .. } = expr

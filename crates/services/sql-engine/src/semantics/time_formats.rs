@@ -1,11 +1,12 @@
 //! Translates PostgreSQL's date and time formats, such as `YYYY-MM-DD`, into the `strftime` formats
 //! that DataFusion expects. A format with `%` is already one.
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 
-use super::constant_text;
+use super::{constant_text, correct_expressions, type_of};
 use crate::ErrorKind;
 
 /// Numeric patterns, which match in any case, with their translation without and with `FM`. A
@@ -55,6 +56,28 @@ pub(super) fn correct(expr: &Expr, _schema: &DFSchema) -> Result<Option<Expr>> {
     let mut call = call.clone();
     call.args[1] = lit(translate(format)?);
     Ok(Some(Expr::ScalarFunction(call)))
+}
+
+pub(crate) const TO_CHAR_HINT: &str = "for an interval from 0 to under 24 hours, write \
+    to_char(timestamp '2000-01-01' + (x), 'HH24:MI'); otherwise cast the value to text";
+
+/// Refuses the formats that DataFusion ignores for a duration.
+pub(crate) fn check_durations(plan: &LogicalPlan) -> Result<()> {
+    let is_ignored =
+        |text: &str| !["pretty", "iso8601"].iter().any(|it| it.eq_ignore_ascii_case(text));
+    let check = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
+        if let Expr::ScalarFunction(call) = expr
+            && let ("to_char", [value, format]) = (call.name(), &call.args[..])
+            && matches!(type_of(value, schema), DataType::Duration(_))
+            && constant_text(format).is_some_and(is_ignored)
+        {
+            let error = ErrorKind::Invalid.error("to_char cannot apply this format to an interval");
+            return Err(error.with_hint(TO_CHAR_HINT).into());
+        }
+        Ok(None)
+    };
+    plan.clone().transform_up_with_subqueries(|node| correct_expressions(node, &[check]))?;
+    Ok(())
 }
 
 fn translate(format: &str) -> crate::Result<String> {

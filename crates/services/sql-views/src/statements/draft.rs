@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan};
 use keld_client::{Offset, Producer, ProducerRecord, SharedLog, TopicName};
 use keld_sql_engine::definitions::{OutputFormat, OutputSchema, View};
 use keld_sql_engine::statement::{CreateView, Query};
@@ -38,6 +41,7 @@ pub(super) struct Draft {
     /// Whether no other view depends on the columns of the query that this one replaces.
     pub(super) may_change_columns: bool,
     has_windows: bool,
+    has_times: bool,
 }
 
 /// A new application ID for the view `name`.
@@ -77,7 +81,7 @@ impl Draft {
                 "the option {option} has no effect on a stream that does not aggregate windows"
             )));
         }
-        if session.settings.time_zone() != UTC {
+        if draft.has_times && session.settings.time_zone() != UTC {
             draft.notices.push(format!(
                 "{name} is evaluated in UTC, not in the session's time zone: use AT TIME ZONE"
             ));
@@ -112,6 +116,7 @@ impl Draft {
             }
         }
 
+        planned.check_formats()?;
         if refresh_ms.is_none() {
             planned = with_oldest_rules(session, &context, &query, planned).await;
         }
@@ -137,6 +142,7 @@ impl Draft {
             notices: Vec::new(),
             may_change_columns: false,
             has_windows: false,
+            has_times: has_times(&planned.plan),
         };
         if draft.view.refresh_ms.is_some() {
             super::warn_about_views(context, &planned.tables).await;
@@ -207,6 +213,20 @@ impl Draft {
         }
         Ok(())
     }
+}
+
+/// Whether an expression of `plan` is a date, a time or an interval.
+fn has_times(plan: &LogicalPlan) -> bool {
+    let mut found = false;
+    let visited = plan.apply_with_subqueries(|node| {
+        let schema = merge_schema(&node.inputs());
+        let is_time = |expr: &Expr| expr.get_type(&schema).is_ok_and(|it| it.is_temporal());
+        node.apply_expressions(|root| {
+            found |= root.exists(|it| Ok(is_time(it)))?;
+            Ok(TreeNodeRecursion::Continue)
+        })
+    });
+    found || visited.is_err()
 }
 
 /// Adds the statement that works to `error`, if the query is valid as an ordinary one.
