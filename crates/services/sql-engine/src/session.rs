@@ -275,7 +275,7 @@ impl Session {
             plan = semantics::correct_days_and_amounts(plan, rules)?;
         }
         let plan = source_kinds::apply(context, plan, &tables, rules)?;
-        if !query.is_view {
+        if !query.is_view && !query.is_scheduled {
             semantics::time_formats::check_durations(&plan)?;
         }
         numerals::warn(context, &plan, &tables)?;

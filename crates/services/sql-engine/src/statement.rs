@@ -146,6 +146,8 @@ pub struct Query {
     pub(crate) is_catalog: bool,
     /// Whether it defines a view, whose rows have no order.
     pub(crate) is_view: bool,
+    /// Whether it defines a scheduled view.
+    pub(crate) is_scheduled: bool,
     pub(crate) semantics: Semantics,
 }
 
@@ -211,7 +213,7 @@ impl Query {
                 ErrorKind::Unsupported.error("a view cannot use EXPLAIN or the system catalog")
             );
         }
-        Ok(Self { is_view: false, ..query })
+        Ok(Self { is_view: false, is_scheduled: true, ..query })
     }
 
     /// The query of a view as a statement of its own.
@@ -264,6 +266,7 @@ impl Query {
             syntax: Box::new(syntax),
             is_catalog: false,
             is_view: false,
+            is_scheduled: false,
             semantics: Semantics::default(),
         })
     }
