@@ -550,6 +550,11 @@ fn resync_retypes_the_key_and_the_partition_column_of_an_iceberg_table() {
     configure("sink.column.day=date sink.partition=day sink.partition.column=day");
     test.await_lake(&["visits"]);
 
+    // The number would fit a date column, as a count of days.
+    test.database.sql("ALTER TABLE visits ALTER day TYPE int USING 202601");
+    test.keld(&["pipe", "resync", "visits"]);
+    await_table(&test.node, ("lake", "public.visits"), "failed", "from a time to a number");
+
     test.database.sql(
         "ALTER TABLE visits ALTER id TYPE text USING 'v' || id, ALTER day TYPE text USING 'soon'",
     );
