@@ -146,6 +146,15 @@ class MySqlWorkload(Workload):
     def source_settings(self):
         return super().source_settings() | {"source.database": self.spelled_database()}
 
+    def migration(self):
+        # On MySQL 9.6, these transactions can leave an item without its order. The server then
+        # refuses to rebuild the table, unless the check is off.
+        statements = super().migration()
+        orphans = "SELECT id FROM items WHERE of_order NOT IN (SELECT id FROM orders)"
+        if self.server.sql(self.database, orphans):
+            return f"SET foreign_key_checks = 0; {statements}; SET foreign_key_checks = 1"
+        return statements
+
     def transaction(self, unit):
         # `IGNORE` skips each row that would violate a constraint.
         statements = (it.replace(" ", " IGNORE ", 1) for part in unit for it in part)
