@@ -16,7 +16,7 @@ use datafusion_functions_json::functions::json_union_to_text;
 use serde_json::Value;
 
 use super::calls::{call, expressions, parts};
-use super::{array_literals, constant_text, convert_compared, json_objects, json_order, type_of};
+use super::{array_literals, constant_text, convert_compared, json_order, type_of};
 use crate::ErrorKind;
 
 /// The functions that return a row per item, without `json_` or `jsonb_`. Their implementations
@@ -137,13 +137,17 @@ pub(super) fn rewrite_column_comparison(expr: &mut Expr) {
 
 /// Compares as `jsonb` with built JSON. With `postgres_types`, a constant such as `'1.5'` beside
 /// the result of `->` is JSON too.
-pub(super) fn rewrite_value_comparison(expr: &mut Expr, has_postgres_types: bool) {
+pub(super) fn rewrite_value_comparison(
+    expr: &mut Expr,
+    has_postgres_types: bool,
+    is_built: fn(&mut Expr) -> bool,
+) {
     let mut operands = compared(expr);
     let is_constant = |it: &Expr| matches!(it, Expr::Value(_)) && is_json(it);
     let has_constants = has_postgres_types
         && operands.iter().any(|it| is_extraction(it))
         && operands.iter().all(|it| is_extraction(it) || is_json_cast(it) || is_constant(it));
-    if has_constants || operands.iter_mut().any(|it| json_objects::is_built(it)) {
+    if has_constants || operands.iter_mut().any(|it| is_built(it)) {
         use_sort_keys(operands);
     }
 }

@@ -164,7 +164,8 @@ impl VisitorMut for Rewriter {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         if self.semantics >= Semantics::V5 {
             json_objects::rewrite(expr);
-            json::rewrite_value_comparison(expr, self.semantics == Semantics::V6);
+            let has_postgres_types = self.semantics == Semantics::V6;
+            json::rewrite_value_comparison(expr, has_postgres_types, json_objects::is_built);
         }
         if self.semantics == Semantics::V6 {
             json::keep_nulls_and_quotes(expr);

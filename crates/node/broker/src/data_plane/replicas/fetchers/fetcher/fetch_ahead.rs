@@ -5,7 +5,10 @@
 //! to a leader that has confirmed the probe of that session. A request without such a list is sent
 //! only after the last report has ended.
 
-use super::{FetchLimits, Key, NodeContext, SessionUpdate, Task, key_of, request};
+use crate::common::node_context::NodeContext;
+use crate::data_plane::replicas::fetchers::request::{self, FetchLimits};
+use crate::data_plane::replicas::fetchers::session::SessionUpdate;
+use crate::data_plane::replicas::fetchers::shared::{Key, key_of};
 use crate::data_plane::replicas::sync_status::SyncStatus;
 use keld_env::{Address, Monotonic};
 use keld_replication::{FollowerPosition, Partition};
@@ -34,65 +37,22 @@ pub(super) struct FetchAhead {
     is_supported: bool,
     /// Whether the last response lets the next request fetch ahead.
     is_allowed: bool,
-    suspended_until: Monotonic,
+    pub(super) suspended_until: Monotonic,
     /// The partitions whose offsets in the current request are not durable.
-    unsynced: BTreeSet<Key>,
+    pub(super) unsynced: BTreeSet<Key>,
     /// The positions that were sent before they were durable, oldest first.
-    unreported: VecDeque<(Arc<Partition>, FollowerPosition)>,
+    pub(super) unreported: VecDeque<(Arc<Partition>, FollowerPosition)>,
     report_peer: Option<Peer>,
     /// Receives whether the report in flight succeeded.
     report: Option<oneshot::Receiver<bool>>,
 }
 
-impl Task {
-    /// Returns whether the next request fetches ahead. If not, the caller must call
-    /// [`FetchAhead::stop`] and wait for the syncs.
-    pub(super) fn plan_fetch_ahead(&mut self) -> bool {
-        let is_allowed = std::mem::take(&mut self.ahead.is_allowed);
-        if !is_allowed || self.ahead.unreported.len() >= UNREPORTED_MAX {
-            return false;
-        }
-        let Some(candidates) = self.partitions_ahead() else { return false };
-
-        // Some have become durable since their last response, or have a new leader epoch.
-        for key in &candidates {
-            self.refresh(key, Duration::ZERO);
-        }
-        let Some(unsynced) = self.partitions_ahead() else { return false };
-
-        self.ahead.unreported.retain(|(partition, _)| unsynced.contains(&key_of(partition)));
-        for key in &unsynced {
-            if let Some(tracked) = self.tracked.get(key)
-                && self.session.sent(key) != Some(&tracked.position)
-            {
-                self.ahead.unreported.push_back((Arc::clone(&tracked.partition), tracked.position));
-            }
-        }
-        self.ahead.unsynced = unsynced;
-        true
-    }
-
-    /// The partitions that await a sync, if there are some and all of them can fetch ahead.
-    fn partitions_ahead(&self) -> Option<BTreeSet<Key>> {
-        let mut keys = BTreeSet::new();
-        for key in &self.unsettled {
-            let Some(tracked) = self.tracked.get(key) else { continue };
-            if tracked.position.is_repair {
-                return None;
-            }
-            if tracked.position.awaits_durability {
-                let is_healthy = tracked.is_in_sync && tracked.failures == 0;
-                if !is_healthy || !tracked.partition.can_fetch_ahead() {
-                    return None;
-                }
-                keys.insert(*key);
-            }
-        }
-        (!keys.is_empty() && self.now() >= self.ahead.suspended_until).then_some(keys)
-    }
-}
-
 impl FetchAhead {
+    /// Whether the last response lets one request fetch ahead, within the limit of unreported ones.
+    pub(super) fn take_permission(&mut self) -> bool {
+        std::mem::take(&mut self.is_allowed) && self.unreported.len() < UNREPORTED_MAX
+    }
+
     pub(super) fn is_active(&self) -> bool {
         !self.unsynced.is_empty()
     }

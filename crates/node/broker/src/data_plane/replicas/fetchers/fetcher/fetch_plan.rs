@@ -2,10 +2,11 @@
 //! pacing of moved replicas. Replicas in the ISR are neither throttled nor paced.
 
 use super::move_pacing::{self, Pace};
-use super::{FetchLimits, Key, Task, Tracked};
+use super::{FetchLimits, Key, Task, Tracked, key_of};
 use keld_env::Monotonic;
 use keld_replication::{Allowance, FollowerPosition, Partition};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The plan for a replica fetcher's next request: which partitions to fetch from which position,
@@ -44,6 +45,51 @@ impl FetchPlan {
 }
 
 impl Task {
+    /// Returns whether the next request fetches ahead. If not, the caller must call
+    /// `FetchAhead::stop` and wait for the syncs.
+    pub(super) fn plan_fetch_ahead(&mut self) -> bool {
+        if !self.ahead.take_permission() {
+            return false;
+        }
+        let Some(candidates) = self.partitions_ahead() else { return false };
+
+        // Some have become durable since their last response, or have a new leader epoch.
+        for key in &candidates {
+            self.refresh(key, Duration::ZERO);
+        }
+        let Some(unsynced) = self.partitions_ahead() else { return false };
+
+        self.ahead.unreported.retain(|(partition, _)| unsynced.contains(&key_of(partition)));
+        for key in &unsynced {
+            if let Some(tracked) = self.tracked.get(key)
+                && self.session.sent(key) != Some(&tracked.position)
+            {
+                self.ahead.unreported.push_back((Arc::clone(&tracked.partition), tracked.position));
+            }
+        }
+        self.ahead.unsynced = unsynced;
+        true
+    }
+
+    /// The partitions that await a sync, if there are some and all of them can fetch ahead.
+    fn partitions_ahead(&self) -> Option<BTreeSet<Key>> {
+        let mut keys = BTreeSet::new();
+        for key in &self.unsettled {
+            let Some(tracked) = self.tracked.get(key) else { continue };
+            if tracked.position.is_repair {
+                return None;
+            }
+            if tracked.position.awaits_durability {
+                let is_healthy = tracked.is_in_sync && tracked.failures == 0;
+                if !is_healthy || !tracked.partition.can_fetch_ahead() {
+                    return None;
+                }
+                keys.insert(*key);
+            }
+        }
+        (!keys.is_empty() && self.now() >= self.ahead.suspended_until).then_some(keys)
+    }
+
     /// Plans the next replica fetch request. To keep the ISR intact, only out-of-sync partitions
     /// are throttled. They share the bytes that the throttle allows, or are omitted if it allows
     /// none.
