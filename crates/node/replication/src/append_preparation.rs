@@ -59,7 +59,7 @@ impl Partition {
 
     /// The threads on which the leader must append this batch, if that creates files.
     pub fn append_pool(&self, header: &BatchHeader) -> Option<ThreadPool> {
-        self.peek(|state| {
+        self.peek_now(|state| {
             let log = state.log.as_ref()?;
             self.creates_files(state, std::iter::once(*header)).then(|| disk_pool(log.disk()))
         })

@@ -159,6 +159,8 @@ fn requests_do_not_wait_for_a_truncation_but_an_election_does() {
         scope.spawn(|| partition.apply(&registration(1, 2, 2, &[1])));
 
         assert!(partition.can_append_now(std::iter::once(*batch.header())));
+        assert!(partition.append_pool(batch.header()).is_none());
+        assert!(partition.prepare_append(Some(*batch.header())).is_none());
         assert!(matches!(append(partition, &batch), Err(PartitionError::NotLeader { .. })));
         let read = partition.read_anywhere(&request, Blocking::Refused);
         assert!(matches!(read, Err(PartitionError::NotLeader { .. })));
