@@ -155,6 +155,11 @@ fn conditions_decode_schemas_and_group_id_joins_a_group() {
     // A condition that needs no decoding leaves the bytes as they are.
     assert_eq!(ok(&dev, "consume orders --where offset=1 -f %S", ""), "6");
 
+    // The newest records do not show that the topic has a schema.
+    ok(&dev, "produce orders -K : -Z", &"k:\n".repeat(50));
+    assert_eq!(ok(&dev, "consume orders --where .id=7", ""), "{\"id\":7}\n");
+    assert_eq!(ok(&dev, "consume orders --grep 7 -f %o", ""), "1");
+
     ok(&dev, "consume orders -o beginning -c 1 -X group.id=bil\x1b[35mling", "");
     let readers = ok(&dev, "topic readers orders", "");
     assert!(readers.contains("bil\\u001b[35mling") && !readers.contains('\x1b'), "{readers:?}");

@@ -45,7 +45,7 @@ const GROWTH: i64 = 8;
 const YIELD_INTERVAL: usize = 200;
 
 /// The number of newest records sampled to detect schema-encoded data.
-const SAMPLED: i64 = 5;
+const SAMPLED: usize = 5;
 
 /// The scan state of one partition.
 #[derive(Debug)]
@@ -171,15 +171,7 @@ impl Source {
     async fn sample_encoding(&self, parts: &[PartitionScan]) -> Result<Encoding, Failure> {
         let mut encoding = Encoding::Plain;
         for part in parts.iter().filter(|part| !part.left.is_empty()).take(CONNECTIONS) {
-            let end = part.left.end;
-            let left = end.saturating_sub(SAMPLED).max(part.left.start)..end;
-            let sample = PartitionScan {
-                name: part.name.clone(),
-                left,
-                length: SAMPLED,
-                found: VecDeque::new(),
-            };
-            for record in self.scan_window(sample).await?.0.found {
+            for record in self.sample(part).await? {
                 if has_type_header(&record) {
                     return Ok(Encoding::Schema);
                 }
@@ -202,6 +194,44 @@ impl Source {
             }
         }
         Ok(encoding)
+    }
+
+    /// Reads some of a partition's newest records. Tombstones and transaction markers do not show
+    /// the format of values, so the sample reaches back until it has a value.
+    async fn sample(&self, part: &PartitionScan) -> Result<Vec<ConsumerRecord>, Failure> {
+        let (Some(log), Some(connection)) = (self.log(&part.name), self.connections.first()) else {
+            return Ok(Vec::new());
+        };
+
+        let mut sample = Vec::new();
+        let mut end = part.left.end;
+        let mut length = SAMPLED as i64;
+        while end > part.left.start {
+            let window = end.saturating_sub(length).max(part.left.start)..end;
+            end = window.start;
+            length = length.saturating_mul(GROWTH);
+
+            let place = (part.name.clone(), window);
+            let mut fetches =
+                scan_range(connection.env(), log.clone(), self.isolation, &self.search, place);
+            let mut value_count = 0;
+            while value_count < SAMPLED
+                && let Some(fetch) = fetches.next().await
+            {
+                for record in fetch?.result.found {
+                    let has_value = record.value.is_some();
+                    // A tombstone's key can have a schema.
+                    if (has_value && value_count < SAMPLED) || sample.is_empty() {
+                        value_count += usize::from(has_value);
+                        sample.push(record);
+                    }
+                }
+            }
+            if value_count > 0 {
+                break;
+            }
+        }
+        Ok(sample)
     }
 }
 
