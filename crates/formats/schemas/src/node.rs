@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::change_event::leading_wrapper_parts;
 use crate::decimal::DecimalType;
 use crate::typed_value::TIMESTAMP_SECONDS;
-use crate::{BinaryForm, Leaf, LogicalType, Segment, TimeUnit, TypeTree, decimal};
+use crate::{BinaryForm, Leaf, LogicalType, SchemaId, Segment, TimeUnit, TypeTree, decimal};
 
 const SECOND_NS: i128 = 1_000_000_000;
 const DAY_NS: i128 = 86_400 * SECOND_NS;
@@ -148,8 +148,14 @@ impl<'a> Node<'a> {
         part("seconds").zip(part("nanos")).filter(|_| is_exact)
     }
 
-    /// Compares a decimal with a number, a duration with one such as `1.5s`, or a date or time with
-    /// one in ISO 8601. Returns `None` for other values and literals.
+    /// The text of the UUID that 16 bytes stand for, as in Avro's `fixed` UUID.
+    pub fn uuid(self) -> Option<String> {
+        let Leaf::Bytes(_) = self.types.leaf()? else { return None };
+        Some(SchemaId::Guid(self.bytes()?.try_into().ok()?).to_string())
+    }
+
+    /// Compares a decimal with a number, a duration with one such as `1.5s`, 16 bytes with a UUID, or a
+    /// date or time with one in ISO 8601. Returns `None` for other values and literals.
     pub fn compare(self, literal: &str) -> Option<Ordering> {
         if let Some(digits) = self.decimal() {
             return decimal::compare(&digits, literal);
@@ -165,11 +171,17 @@ impl<'a> Node<'a> {
             return Some(own.nanos.cmp(&(i128::from(seconds) * SECOND_NS + i128::from(nanos))));
         }
 
-        // As text, two instants would be ordered by their local times and their separators.
-        let has_zone = |text: &str| text.get(16..).is_some_and(|it| it.contains(['Z', '+', '-']));
-        let time = match self.value.as_str() {
-            Some(text) if has_zone(literal) && has_zone(text) => TimeValue::parse(text),
-            Some(text) if text.ends_with('Z') && literal.contains(':') => TimeValue::parse(text),
+        if let Some(own) = self.uuid().filter(|it| it.len() == literal.len()) {
+            return Some(own.cmp(&literal.to_ascii_lowercase()));
+        }
+
+        // As text, two instants would be ordered by their local times and their separators. A literal
+        // without a zone is in the zone of the text.
+        let time = match self.value.as_str().and_then(|it| Some((it, local_part(it)?))) {
+            Some((text, _)) if local_part(literal).is_some() => TimeValue::parse(text),
+            Some((text, local)) if literal.contains(':') => {
+                TimeValue::parse(text).and(TimeValue::parse(local))
+            }
             _ => self.time(),
         };
         time?.compare(literal)
@@ -276,6 +288,12 @@ impl NodeMut<'_> {
     }
 }
 
+/// The part of an ISO 8601 timestamp before its zone. `None` if it has no zone.
+fn local_part(text: &str) -> Option<&str> {
+    const MINUTES_END: usize = "2026-01-02T12:30".len();
+    text.get(..MINUTES_END + text.get(MINUTES_END..)?.find(['Z', '+', '-'])?)
+}
+
 /// Makes `value` readable, and returns its new types. The JSON parser's depth limit bounds the
 /// recursion.
 fn rewrite(value: &mut Value, types: &TypeTree, scope: Readable) -> TypeTree {
@@ -309,7 +327,7 @@ impl TimeValue {
         let days = nanos / DAY_NS;
         match of {
             // PostgreSQL has 24:00:00.
-            LogicalType::Time(_) => nanos > DAY_NS,
+            LogicalType::Time(_) => !(0..=DAY_NS).contains(&nanos),
             _ => days > LAST_DAY || (days < 365 && count >= RECENT_SECONDS_MIN),
         }
     }
@@ -359,6 +377,29 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_literal_without_a_zone_is_in_the_zone_of_the_text() {
+        let value = json!("2026-01-01T01:00:00+01:00");
+        for (literal, expected) in [
+            ("2026-01-01 01:30", Ordering::Less),
+            ("2026-01-01T01:30", Ordering::Less),
+            ("2026-01-01 01:00", Ordering::Equal),
+            ("2026-01-01 00:30", Ordering::Greater),
+            ("2026-01-01T00:30:00Z", Ordering::Less),
+        ] {
+            assert_eq!(Node::untyped(&value).compare(literal), Some(expected), "{literal}");
+        }
+    }
+
+    #[test]
+    fn sixteen_bytes_equal_their_uuid() {
+        let value = json!("\u{ab}".repeat(16));
+        let node = Node { value: &value, types: &TypeTree::Leaf(Leaf::Bytes(BinaryForm::Latin1)) };
+        assert_eq!(node.compare("ABABABAB-abab-abab-abab-abababababab"), Some(Ordering::Equal));
+        assert_eq!(node.compare("abababab-abab-abab-abab-abababababac"), Some(Ordering::Less));
+        assert_eq!(node.compare("abab"), None);
+    }
 
     #[test]
     fn seconds_and_nanos_are_a_timestamp_only_if_their_type_says_so() {
