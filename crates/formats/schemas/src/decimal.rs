@@ -68,6 +68,12 @@ pub fn compare(one: &str, other: &str) -> Option<Ordering> {
     Some(rounded.then_with(|| parse(one).cmp(&parse(other))))
 }
 
+/// Whether the nearest double is another number than `digits`, as it is printed.
+pub fn exceeds_double(digits: &str) -> bool {
+    let nearest = digits.parse::<f64>().map(|it| it.to_string());
+    nearest.is_ok_and(|it| compare(&it, digits).is_some_and(Ordering::is_ne))
+}
+
 /// The binary form of a decimal: its unscaled integer in big-endian two's complement.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DecimalType {

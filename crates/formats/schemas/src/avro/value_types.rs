@@ -52,10 +52,15 @@ impl AvroSchema {
     /// The types that all values have. `None` if they depend on a union's branch or on recursion.
     pub fn shared_types(&self) -> Option<&TypeTree> {
         let build = || match self.has_leaf(|_| true) {
-            true => self.declared_types(self.root, 0, &mut { SHARED_TYPES_MAX }),
+            true => self.shared_types_of(self.root),
             false => Some(TypeTree::Plain),
         };
         self.shared_types.get_or_init(build).as_ref()
+    }
+
+    /// Like [`Self::shared_types`] for the values of the type `id`, without a cache.
+    pub fn shared_types_of(&self, id: TypeId) -> Option<TypeTree> {
+        self.declared_types(id, 0, &mut { SHARED_TYPES_MAX })
     }
 
     /// The types of `value`, which this schema has decoded.

@@ -49,7 +49,8 @@ impl UnitConverter<'_> {
         types: &TypeTree,
     ) -> Result<(), String> {
         let is_union = matches!(self.schema.get(id).kind, Kind::Union(_));
-        let branches = self.schema.branches(&id).iter().map(|it| self.schema.get(*it));
+        let all_branches = self.schema.branches(&id);
+        let branches = all_branches.iter().map(|it| self.schema.get(*it));
         if value.is_string()
             || value.is_number()
             || value.as_object().is_some_and(|it| it.len() <= 2)
@@ -69,7 +70,7 @@ impl UnitConverter<'_> {
             }
         }
 
-        for (branch, id) in branches.zip(self.schema.branches(&id)) {
+        for (branch, id) in branches.zip(all_branches) {
             match (&branch.kind, &mut *value) {
                 (Kind::Array(item), Value::Array(items)) => {
                     let mut items = items.iter_mut().enumerate();
@@ -85,6 +86,9 @@ impl UnitConverter<'_> {
                 (Kind::Record(_, record), Value::Object(fields))
                     if fields.keys().all(|key| record.fields.iter().any(|it| it.name == *key)) =>
                 {
+                    if is_union && !types.has_leaves() {
+                        self.check_record(all_branches, *id, name, fields);
+                    }
                     return record.fields.iter().try_for_each(|field| {
                         let value = fields.get_mut(&field.name);
                         value.map_or(Ok(()), |it| {
@@ -145,11 +149,24 @@ impl UnitConverter<'_> {
             _ => node.time().or(node.duration()),
         };
         if let Some(time) = time {
-            return in_unit(branches, time, value);
+            if let Some((to, count)) = in_unit(branches, time, value)? {
+                self.check_time_of_day(to, name, &count);
+                return Ok(Some((to, count)));
+            }
+        } else if let Some(count) = value.as_i64()
+            && let Some(to) = branches.iter().find(|it| holds(it, count))
+        {
+            self.check_count(to, name, count);
+            // A schema's plain integer belongs in a plain branch.
+            if let Some((first, other)) = competing_counts(branches.iter().copied(), count)
+                && (*types == TypeTree::Unknown || first.leaf().is_some())
+            {
+                self.report_ambiguity(name, first, other);
+            }
         }
 
-        if let Some((to, count)) = to_number.zip(value.as_i64()) {
-            self.check_count(to, name, count);
+        if let Some((to, text)) = find(is_uuid_string).zip(node.uuid()) {
+            return Ok(Some((to, text.into())));
         }
 
         let is_untyped = *types == TypeTree::Unknown;
@@ -157,12 +174,22 @@ impl UnitConverter<'_> {
         match (node.bytes(), value, to_decimal) {
             // A string keeps the characters or the Base64.
             (Some(bytes), ..) => {
+                if let (None, None, Some(to)) = (to_bytes, to_text, to_decimal) {
+                    self.check_unscaled(to, name, &bytes)?;
+                }
                 let bytes = characters(&bytes);
                 let is_needed = bytes != *value && to_text.is_none();
                 Ok(to_bytes.or(to_decimal).filter(|_| is_needed).map(|to| (to, bytes)))
             }
             (_, Value::Number(number), Some(to)) if to_number.is_none() => {
                 scaled(to, number.as_str())
+            }
+            // The encoder would prefer a double to a decimal that keeps every digit.
+            (_, Value::Number(number), Some(to))
+                if decimal::exceeds_double(number.as_str())
+                    && (!number.is_i64() || find(|it| matches!(it.kind, Kind::Long)).is_none()) =>
+            {
+                Ok(scaled(to, number.as_str()).unwrap_or(None))
             }
             (_, Value::String(text), Some(to))
                 if !is_untyped || is_readable || self.strings == StringInput::Numerals =>
@@ -204,6 +231,78 @@ impl UnitConverter<'_> {
         }
     }
 
+    /// Reports a duration that is stored as a time of day, but is outside a day.
+    fn check_time_of_day(&self, to: &Type, name: &str, count: &Value) {
+        if let Some((of @ LogicalType::Time(_), count)) = to.logical_type().zip(count.as_i64())
+            && TimeValue::is_unlikely(of, count)
+        {
+            self.warning.get_or_init(|| {
+                format!(
+                    "field {name}: {count} is outside a day, so readers may reject it as a time: \
+                     give the field the type long"
+                )
+            });
+        }
+    }
+
+    /// Reports binary data that is stored as a decimal. Fails if the decimal cannot have that value.
+    fn check_unscaled(&self, to: &Type, name: &str, bytes: &[u8]) -> Result<(), String> {
+        let Some(of) = to.decimal() else { return Ok(()) };
+        let digits = decimal::text(bytes, of.scale).ok_or("the bytes are not a decimal")?;
+        of.encode(&digits).map_err(|reason| format!("the bytes are not a decimal: {reason}"))?;
+
+        self.warning.get_or_init(|| {
+            format!(
+                "field {name}: bytes without a scale are stored as the decimal {digits}: if they \
+                 are no number, give the field the type bytes"
+            )
+        });
+        Ok(())
+    }
+
+    /// Reports a record without types that fits `chosen`, and also another of the `branches` in which
+    /// its fields have other units or scales.
+    fn check_record(
+        &self,
+        branches: &[TypeId],
+        chosen: TypeId,
+        name: &str,
+        fields: &Map<String, Value>,
+    ) {
+        let competes = |id: &&TypeId| {
+            let Kind::Record(_, record) = &self.schema.get(**id).kind else { return false };
+            let given = record.fields.iter().filter(|it| fields.contains_key(&it.name)).count();
+            let is_complete = record
+                .fields
+                .iter()
+                .all(|it| it.default.is_some() || fields.contains_key(&it.name));
+            if **id == chosen || given < fields.len() || !is_complete {
+                return false;
+            }
+
+            let types = self.schema.shared_types_of(chosen).zip(self.schema.shared_types_of(**id));
+            types.is_some_and(|(one, other)| {
+                fields.keys().any(|key| one.field(key) != other.field(key))
+            })
+        };
+        if self.warning.get().is_none()
+            && let Some(other) = branches.iter().find(competes)
+        {
+            self.report_ambiguity(name, self.schema.get(chosen), self.schema.get(*other));
+        }
+    }
+
+    fn report_ambiguity(&self, name: &str, first: &Type, other: &Type) {
+        self.warning.get_or_init(|| {
+            let [first, other] = [first, other].map(branch_name);
+            format!(
+                "field {name}: a value fits the union's branches {first} and {other}, which mean \
+                 different things, and is stored as {first}: name the branch, as in \
+                 {{\"{other}\": VALUE}}"
+            )
+        });
+    }
+
     /// Refuses or reports `text` if a person may have typed it, and the encoder would take it for bytes.
     fn check_string(&self, to: &Type, name: &str, text: &str) -> Result<(), String> {
         let remedy = match self.strings {
@@ -228,7 +327,8 @@ impl UnitConverter<'_> {
 pub(super) fn has_unlikely_count(schema: &AvroSchema, id: TypeId, value: &Json) -> bool {
     let has = |id: TypeId, value: &Json| has_unlikely_count(schema, id, value);
     // Only one branch is entered, because a recursive union would take exponential time.
-    let found = schema.branches(&id).iter().map(|it| schema.get(*it)).find_map(|to| {
+    let branches = schema.branches(&id).iter().map(|it| schema.get(*it));
+    let found = branches.clone().find_map(|to| {
         Some(match (&to.kind, value) {
             (Kind::Array(item), Json::Array(items)) => items.iter().any(|it| has(*item, it)),
             (Kind::Map(item), Json::Object(entries)) => entries.values().any(|it| has(*item, it)),
@@ -241,7 +341,10 @@ pub(super) fn has_unlikely_count(schema: &AvroSchema, id: TypeId, value: &Json) 
                     .iter()
                     .any(|field| value.get(&field.name).is_some_and(|it| has(field.of, it)))
             }
-            (Kind::Int | Kind::Long, _) => is_unlikely(to, value.as_i64()?),
+            (Kind::Int | Kind::Long, _) => {
+                let count = value.as_i64().filter(|it| holds(to, *it))?;
+                is_unlikely(to, count) || competing_counts(branches.clone(), count).is_some()
+            }
             _ => return None,
         })
     });
@@ -250,6 +353,30 @@ pub(super) fn has_unlikely_count(schema: &AvroSchema, id: TypeId, value: &Json) 
 
 fn is_unlikely(to: &Type, count: i64) -> bool {
     count_type(to, false).is_some_and(|of| TimeValue::is_unlikely(of, count))
+}
+
+/// The two integer branches of a union, if both hold `count` and give it different meanings.
+fn competing_counts<'s>(
+    branches: impl Iterator<Item = &'s Type>,
+    count: i64,
+) -> Option<(&'s Type, &'s Type)> {
+    let mut integers =
+        branches.filter(|it| matches!(it.kind, Kind::Int | Kind::Long) && holds(it, count));
+    let (first, other) = (integers.next()?, integers.next()?);
+    (first.leaf() != other.leaf()).then_some((first, other))
+}
+
+/// Whether `of` is a number type that takes `count`.
+fn holds(of: &Type, count: i64) -> bool {
+    match of.kind {
+        Kind::Int => i32::try_from(count).is_ok(),
+        _ => matches!(of.kind, Kind::Long | Kind::Float | Kind::Double),
+    }
+}
+
+fn is_uuid_string(of: &Type) -> bool {
+    matches!(of.kind, Kind::String)
+        && of.properties.get("logicalType").and_then(Json::as_str) == Some("uuid")
 }
 
 fn branch_name(branch: &Type) -> String {

@@ -286,3 +286,86 @@ fn a_duration_keeps_its_unit() {
         }
     }
 }
+
+/// Writes the field `a` of `item` with the schema `to`. Returns its plain form and the warning.
+fn written(item: &Item, to: &Arc<Schema>) -> Result<(Value, String), RecordError> {
+    let writer = RegisteredSchema::new(2, Arc::clone(to));
+    let data = writer.serialize(item)?;
+    Ok((plain(to, &data)["a"].take(), writer.warning().unwrap_or_default().to_owned()))
+}
+
+fn untyped(a: &str) -> Item {
+    Item::new(format!(r#"{{"a":{a}}}"#).parse().expect("JSON"), 0)
+}
+
+#[test]
+fn a_value_that_fits_two_meanings_of_a_union_causes_a_warning() {
+    let times = avro(&json!([
+        { "type": "int", "logicalType": "date" },
+        { "type": "long", "logicalType": "timestamp-millis" },
+    ]));
+    let amount = |name: &str, scale: u8| {
+        let of =
+            json!({ "type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale });
+        json!({ "type": "record", "name": name, "fields": [{ "name": "value", "type": of }] })
+    };
+    let amounts = avro(&json!([amount("Price", 2), amount("Weight", 3)]));
+    let same_amounts = avro(&json!([amount("Price", 2), amount("Fee", 2)]));
+
+    for (to, value, remedy) in [
+        (&times, "20000", r#"{"long": VALUE}"#),
+        (&times, r#"{"long":20000}"#, ""),
+        (&times, "1767225600000", ""),
+        (&times, r#""1970-01-01T00:00:20Z""#, ""),
+        (&amounts, r#"{"value":"\u0003è"}"#, r#"{"Weight": VALUE}"#),
+        (&amounts, r#"{"Weight":{"value":"\u0003è"}}"#, ""),
+        (&same_amounts, r#"{"value":"\u0003è"}"#, ""),
+    ] {
+        let (_, warning) = written(&untyped(value), to).expect(value);
+        assert!(warning.ends_with(remedy), "{value}: {warning}");
+        assert_eq!(warning.is_empty(), remedy.is_empty(), "{value}: {warning}");
+    }
+}
+
+#[test]
+fn a_number_that_a_double_would_round_takes_the_decimal_branch() {
+    let decimal = json!({ "type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2 });
+    let to = avro(&json!(["double", decimal]));
+    for (value, branch) in [("12345678901234567890.12", "bytes"), ("19.99", "double")] {
+        let (found, _) = written(&untyped(value), &to).expect(value);
+        assert!(found.get(branch).is_some(), "{value}: {found}");
+    }
+}
+
+#[test]
+fn other_values_do_not_become_the_bytes_of_a_decimal() {
+    let zoned = decoded(&avro(&json!("string")), json!("2026-01-01T00:30:00+01:00"));
+    let error = written(&zoned, &decimal(2)).expect_err("a time");
+    assert!(error.to_string().contains("is not a number"), "{error}");
+
+    let bytes = |text: &str| decoded(&avro(&json!("bytes")), text.into());
+    let error = written(&bytes("sixteen letters."), &decimal(2)).expect_err("too long");
+    assert!(error.to_string().contains("the bytes are not a decimal"), "{error}");
+    let (_, warning) = written(&bytes("\u{3}è"), &decimal(2)).expect("fits");
+    assert!(warning.contains("stored as the decimal 10.00"), "{warning}");
+}
+
+#[test]
+fn a_fixed_uuid_becomes_the_text_of_a_uuid() {
+    let from = avro(&json!({ "type": "fixed", "name": "U", "size": 16, "logicalType": "uuid" }));
+    let to = avro(&json!({ "type": "string", "logicalType": "uuid" }));
+    let (found, _) = written(&decoded(&from, "\u{ab}".repeat(16).into()), &to).expect("valid");
+    assert_eq!(found, "abababab-abab-abab-abab-abababababab");
+}
+
+#[test]
+fn a_duration_outside_a_day_is_a_doubtful_time_of_day() {
+    let from = avro(&json!({ "type": "long", "connect.name": "io.debezium.time.MicroDuration" }));
+    let to = avro(&json!({ "type": "int", "logicalType": "time-millis" }));
+    for (count, is_doubtful) in [(1_500_000, false), (-1_500_000, true), (90_000_000_000_i64, true)]
+    {
+        let (found, warning) = written(&decoded(&from, count.into()), &to).expect("valid");
+        assert_eq!(found, count / 1000);
+        assert_eq!(warning.contains("outside a day"), is_doubtful, "{warning}");
+    }
+}
