@@ -498,6 +498,24 @@ class TypedValues(unittest.TestCase):
         self.check("new column", lambda: table_rows(topic), [{"took": 2 * model.US}])
         self.check("Iceberg", lambda: self.read_table(directory), [{"at": datetime.time(microsecond=3), "took": 2000}])
 
+    def test_a_postgres_column_of_another_type_keeps_the_value_or_is_reported(self):
+        name = f"columns{SEED}"
+        shape = {"id": model.LONG, "span": model.TIME, "label": model.MILLIS, "day": model.MILLIS}
+        write("avro", name, shape, [{"id": 1, "span": 45_000_000_000, "label": 1000, "day": 1000}], [])
+        for suffix, edition, day in ("whole", 5, "timestamptz"), ("stopped", 5, "date"), ("old", 4, "timestamptz"):
+            table = f"{name}_{suffix}"
+            database.execute(f"CREATE TABLE {table} (id int, span interval, label text, day {day})")
+            pipe(table, [f"edition={edition}", f"from={name}", *postgres("sink"), f"sink.table={table}"])
+        database.execute(f"CREATE TABLE {name} (id int, day date)")
+        pipe(f"{name}_rounded", [f"from={name}", *postgres("sink")], ["project .id .day"])
+
+        row = {"span": datetime.timedelta(hours=12.5), "label": "1970-01-01T00:00:01Z"}
+        self.check("PostgreSQL", lambda: table_rows(f"{name}_whole"), [row])
+        self.check_warning(f"{name}_stopped", "would round")
+        self.assertEqual(table_rows(f"{name}_stopped"), [])
+        self.check_warning(f"{name}_old", "a count without its unit")
+        self.check_warning(f"{name}_rounded", "values are rounded")
+
     def test_each_value_of_a_union_keeps_its_own_unit(self):
         name = f"unions{SEED}"
         union = model.Union([model.TEXT, model.DATE, model.MILLIS])

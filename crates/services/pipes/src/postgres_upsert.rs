@@ -66,9 +66,30 @@ pub struct TargetColumn {
     pub checked_type: Option<Type>,
     /// Whether U+FFFD replaces each NUL character, which PostgreSQL would reject.
     pub replaces_nul: bool,
-    /// Receives the first number without a unit that is an unlikely time in this column. `None` if
-    /// the source's column gives the unit.
-    pub unlikely_count: Option<Arc<OnceLock<i64>>>,
+    /// `None` if a source's column gives the type of the values.
+    pub value_checks: Option<ValueChecks>,
+}
+
+/// The rules for a column whose values each have their own type, or none.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ValueChecks {
+    /// Whether a decimal or a time that the column would round stops the sink.
+    pub is_exact: bool,
+    /// Whether a text column gets a time in ISO 8601 instead of its count.
+    pub uses_logical_types: bool,
+    /// Receives the first value that may be stored wrongly.
+    pub doubt: Arc<OnceLock<Doubt>>,
+}
+
+/// Why a stored value may be wrong.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Doubt {
+    /// This number has no unit, and is an unlikely time in its column.
+    UnlikelyCount(i64),
+    /// The column has rounded a decimal or a time.
+    Rounded,
+    /// A text column has the count of a time, which does not show its unit.
+    CountInText,
 }
 
 /// Whether `INSERT` and `UPDATE` statements may set a PostgreSQL column.
@@ -110,26 +131,53 @@ impl TargetColumn {
     /// Avro encode times as numbers, and decimals and bytes as strings.
     fn cell(&self, value: Value, types: &TypeTree) -> Value {
         let node = Node { value: &value, types };
+        let checks = self.value_checks.as_ref();
         let converted = match self.of.is_json() {
             true => {
                 types.has(Leaf::is_binary_decimal).then(|| node.to_readable(Readable::Decimals))
             }
-            false => self.of.convert_logical(node),
+            false => self.time_as_text(node).or_else(|| self.of.convert_logical(node)),
         };
         let value = converted.unwrap_or(value);
-        let count = self.unlikely_count.as_ref().and_then(|slot| Some((slot, value.as_i64()?)));
+        let count = value.as_i64();
         let mut cell = self.of.cell(&value).unwrap_or(value);
 
-        if let Some((slot, count)) = count
+        if let Some((checks, count)) = checks.zip(count)
             && self.of.event_type().is_some_and(|of| TimeValue::is_unlikely(of, count))
             && cell != "infinity"
         {
-            slot.get_or_init(|| count);
+            checks.doubt.get_or_init(|| Doubt::UnlikelyCount(count));
         }
         if self.replaces_nul {
             replacements::replace_nul(self.of, &mut cell);
         }
         cell
+    }
+
+    /// The ISO 8601 of a time for a text column. Returns `None`, and notes it, if the count stays.
+    fn time_as_text(&self, node: Node<'_>) -> Option<Value> {
+        let checks = self.value_checks.as_ref().filter(|_| self.of.is_text())?;
+        let time = node.time().filter(|_| node.value.is_number())?;
+
+        let text = time.text().filter(|_| checks.uses_logical_types);
+        if text.is_none() {
+            checks.doubt.get_or_init(|| Doubt::CountInText);
+        }
+        text.map(Value::String)
+    }
+
+    /// Whether the sink must stop because this column would round `cell`, which has `types`. If it need
+    /// not, the rounding is noted.
+    fn refuses(&self, cell: &Value, types: &TypeTree) -> bool {
+        let Some(checks) = &self.value_checks else {
+            return self.checked_type.is_some_and(|of| of.rounds(cell));
+        };
+
+        let is_rounded = types.has_leaves() && self.of.loses_part_of(cell);
+        if is_rounded && !checks.is_exact {
+            checks.doubt.get_or_init(|| Doubt::Rounded);
+        }
+        is_rounded && checks.is_exact
     }
 }
 
@@ -302,10 +350,10 @@ impl TargetTable {
             }
 
             let cell = column.cell(value, types.field(&name));
-            if column.checked_type.is_some_and(|of| of.rounds(&cell)) {
+            if column.refuses(&cell, types.field(&name)) {
                 return Err(UpsertError::Table(format!(
                     "column {name} of table {} is {}, which would round a value of the source: \
-                     give it the type of the source column",
+                     give it the type of the source column, or set sink.exact=false",
                     self.name, column.sql_type
                 )));
             }

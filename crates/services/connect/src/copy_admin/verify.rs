@@ -26,7 +26,7 @@ use super::{CopyError, SourceTable, read_state, source_tables};
 use crate::connector_types::KINDS;
 use crate::postgres::{PgConfig, PgConnection};
 use crate::sinks::iceberg::table_reader::IcebergReader;
-use crate::sinks::postgres::{find_table, table_name};
+use crate::sinks::postgres::{find_table, stored_name};
 use crate::sources::mysql::MySqlError;
 use crate::sources::mysql::table_reader::TableReader;
 use crate::worker_context::AllowedDirectories;
@@ -220,15 +220,19 @@ impl CopyPair {
                  source is new, repeat in a few seconds; otherwise check `from` and `keld pipe list`",
             ));
         }
-        let target = |topic: &str| table_name(options(&sink).text("table"), topic);
+        let target = |topic: &String| {
+            let source = tables.iter().find(|it| it.topic == *topic).map(|it| &it.captured);
+            stored_name(options(&sink).text("table"), topic, source)
+        };
+        let targets: Vec<String> = from.iter().map(target).collect();
         let mut pairs = Vec::new();
-        for topic in &from {
+        for (topic, target) in from.iter().zip(&targets) {
             let mut found: Vec<_> = tables.extract_if(.., |it| it.topic == *topic).collect();
             if only.is_some_and(|only| only != topic && !found.iter().any(|it| it.is_named(only))) {
                 continue;
             }
             let is_shared = !is_iceberg(&sink)
-                && from.iter().any(|it| it != topic && target(it) == target(topic));
+                && from.iter().zip(&targets).any(|other| other.0 != topic && other.1 == target);
             let source = match found.pop() {
                 None => Err(NoSingleSource::NotCaptured),
                 Some(_) if is_shared || !found.is_empty() => Err(NoSingleSource::SharedCopy),

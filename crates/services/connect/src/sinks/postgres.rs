@@ -20,6 +20,7 @@ mod rebuild;
 mod review;
 mod settings;
 mod source_schema;
+mod table_names;
 mod tables;
 mod target;
 mod transactions;
@@ -42,7 +43,8 @@ use self::copy_state::LockedCopy;
 pub(crate) use self::ordered::open_ordered;
 use self::own_tables::TableRules;
 use self::settings::KIND;
-pub(crate) use self::tables::{check, find_table, table_name};
+pub(crate) use self::table_names::stored_name;
+pub(crate) use self::tables::{check, find_table};
 use self::target::CachedTarget;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
@@ -91,7 +93,7 @@ struct PostgresSink {
     has_stale_rows: bool,
     /// The setting `sink.transactions`.
     is_transactional: bool,
-    is_exact: bool,
+    value_rules: tables::ValueRules,
     replaces_unsupported: bool,
     foreign_key_wait: Duration,
     /// Whether `foreign_key_wait` does not expire, because a table is set aside.
@@ -152,7 +154,10 @@ impl PostgresSink {
             has_moved_rows: false,
             has_stale_rows: false,
             is_transactional: ctx.options.is("transactions"),
-            is_exact: ctx.options.is("exact"),
+            value_rules: tables::ValueRules {
+                is_exact: ctx.options.is("exact"),
+                uses_logical_types: ctx.pipe.uses_logical_types,
+            },
             foreign_key_wait: Duration::from_millis(ctx.options.number("foreign.key.wait.ms")),
             is_wait_suspended: false,
             waiting: BTreeMap::new(),
@@ -187,7 +192,7 @@ impl PostgresSink {
     }
 
     fn table_of(&self, topic: &TopicName) -> String {
-        tables::table_name(&self.table, topic.as_str())
+        table_names::table_name(&self.table, topic.as_str())
     }
 
     /// Keeps the connection after a success. Dropping it rolls its transaction back, and the next
@@ -208,9 +213,15 @@ impl PostgresSink {
 
     /// Whether another topic of the pipe is written to the same table.
     fn shares_table(&self, topic: &TopicName) -> bool {
-        let table = self.table_of(topic);
-        let others = self.from.iter().filter(|other| *other != topic.as_str());
-        others.map(|other| tables::table_name(&self.table, other)).any(|other| other == table)
+        // An existing table with the topic's name wins over the name of the source table.
+        let names = |topic: &str| {
+            let source = self.sources.known(topic);
+            [None, source.as_ref().map(|it| &it.captured)]
+                .map(|source| stored_name(&self.table, topic, source))
+        };
+        let own = names(topic.as_str());
+        let mut others = self.from.iter().filter(|other| *other != topic.as_str());
+        others.any(|other| names(other).iter().any(|name| own.contains(name)))
     }
 
     fn deletes_stale_rows(&self, topic: &TopicName) -> bool {

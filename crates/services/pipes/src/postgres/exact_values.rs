@@ -2,7 +2,7 @@
 //! values that a column would round, and widens columns.
 
 use bigdecimal::BigDecimal;
-use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, Readable, TimeUnit};
+use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, Readable, TimeUnit, decimal};
 use keld_types::base64;
 use serde_json::Value;
 
@@ -87,11 +87,9 @@ impl Type {
             Some(leaf) if leaf.is_binary_decimal() => node.decimal()?,
             Some(Leaf::DurationCount(_)) if self.is_interval() || self.is_time() => {
                 let us = i64::try_from(node.duration()?.nanos.div_euclid(1000)).ok()?;
-                // PostgreSQL rejects an interval's text for a time, which would wrap at midnight.
-                let is_time = self.id == TIME && (0..=DAY_US).contains(&us);
-                return Self::of(if is_time { TIME } else { INTERVAL }).cell(&us.into());
+                return Self::span_text(us, self.id == TIME);
             }
-            Some(_) if !self.is_time() => return None,
+            Some(_) if !self.is_time() && !self.is_interval() => return None,
             Some(_) => return Self::time_text(node),
         };
         Some(text.into())
@@ -108,7 +106,42 @@ impl Type {
         let count = node.value.as_i64();
         let extreme = count.filter(|it| [i64::MIN, i64::MAX].contains(it));
         let us = extreme.or(time.nanos.div_euclid(1000).try_into().ok()).or(count)?;
-        Self::of(if time.of.is_time_of_day() { TIME } else { TIMESTAMP }).cell(&us.into())
+        match time.of.is_time_of_day() {
+            true => Self::span_text(us, true),
+            false => Self::of(TIMESTAMP).cell(&us.into()),
+        }
+    }
+
+    /// The text of `us` microseconds: a time of day if `prefers_time` and it is within a day, and else
+    /// an interval. PostgreSQL rejects an interval's text for a time, which would wrap at midnight.
+    fn span_text(us: i64, prefers_time: bool) -> Option<Value> {
+        let is_time = prefers_time && (0..=DAY_US).contains(&us);
+        Self::of(if is_time { TIME } else { INTERVAL }).cell(&us.into())
+    }
+
+    /// Whether this is `text`, `varchar` or `char`.
+    pub(crate) fn is_text(self) -> bool {
+        matches!(self.id, TEXT | VARCHAR | CHAR)
+    }
+
+    /// Like [`Self::rounds`], for the `cell` of a decimal or a time that may be of any type. That
+    /// includes the items of an array, and a timestamp that loses its date or its time.
+    pub(crate) fn loses_part_of(self, cell: &Value) -> bool {
+        if let Value::Array(items) = cell {
+            let element = ARRAYS.iter().find(|(_, array)| *array == self.id);
+            let element = element.map(|(id, _)| Self { id: *id, ..self });
+            return element.is_some_and(|of| items.iter().any(|item| of.loses_part_of(item)));
+        }
+
+        let text = cell.as_str().or_else(|| cell.as_number().map(|it| it.as_str()));
+        let text = text.unwrap_or_default();
+        let time = text.split(' ').nth(1).filter(|it| it.contains(':'));
+        match self.id {
+            DATE => time.is_some_and(|it| it.bytes().any(|digit| matches!(digit, b'1'..=b'9'))),
+            TIME if time.is_some() => true,
+            DOUBLE => decimal::exceeds_double(text),
+            _ => self.rounds(cell),
+        }
     }
 
     /// Whether PostgreSQL would round `cell`, a result of [`Self::cell`], to store it in this type.
@@ -216,6 +249,34 @@ mod tests {
             Type { id: TIME, modifier: 3 }.convert_logical(node),
             Some(json!("00:00:00.002"))
         );
+    }
+
+    #[test]
+    fn a_time_keeps_its_unit_in_an_interval_and_does_not_wrap() {
+        let convert = |id: u32, of: LogicalType, count: i64| {
+            let types = TypeTree::Leaf(Leaf::Count(of));
+            Type::of(id).convert_logical(Node { value: &count.into(), types: &types })
+        };
+        let [millis, micros] = [TimeUnit::Millis, TimeUnit::Micros].map(LogicalType::Time);
+        assert_eq!(convert(INTERVAL, millis, 45_000_000), Some(json!("12:30:00.000")));
+        assert_eq!(convert(INTERVAL, LogicalType::Date, 20_454), Some(json!("2026-01-01")));
+        assert_eq!(convert(TIME, micros, 90_000_000_000), Some(json!("90000000000 microseconds")));
+        assert_eq!(convert(TIME, millis, -1), Some(json!("-1000 microseconds")));
+    }
+
+    #[test]
+    fn a_column_of_another_kind_loses_a_part() {
+        let noon = json!("2026-01-01 12:30:00.000");
+        for (id, whole, cut) in [
+            (DATE, json!("2026-01-01 00:00:00.000"), noon.clone()),
+            (DATE, json!("0044-03-15 BC"), json!("0044-03-15 12:30:00.000 BC")),
+            (TIME, json!("12:30:00.000"), noon.clone()),
+            (1182, json!(["2026-01-01", null]), json!(["2026-01-01", noon])),
+            (DOUBLE, json!("19.990"), json!("12345678901234567890.12")),
+        ] {
+            assert!(!Type::of(id).loses_part_of(&whole), "{whole}");
+            assert!(Type::of(id).loses_part_of(&cut), "{cut}");
+        }
     }
 
     #[test]

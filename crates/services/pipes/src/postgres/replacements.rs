@@ -11,6 +11,11 @@ const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "
 /// PostgreSQL truncates longer names.
 const NAME_BYTES_MAX: usize = 63;
 
+/// The start of `name` that PostgreSQL keeps.
+pub fn truncated(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
+
 /// The name that replaces `name`, if no column can have that.
 pub fn column_name(name: &str) -> Option<String> {
     if name.len() <= NAME_BYTES_MAX {

@@ -1,7 +1,7 @@
 //! Reads the change that a record makes to the target table, with the logical types of Kafka
 //! Connect's schema decoded.
 
-use keld_schemas::{Leaf, Node, TypeTree};
+use keld_schemas::{Leaf, LogicalType, Node, TypeTree};
 use serde_json::{Map, Value};
 
 use crate::change_event::{ChangeEvent, ChangeKind, LiteralColumns, unwrap_payload};
@@ -62,7 +62,7 @@ pub(super) fn old_row(item: &Item) -> Option<Fields> {
 pub(super) fn operation(item: &Item) -> Result<Operation, EnvelopeError> {
     let ChangeEvent { kind, row, before, row_schema, .. } = event(item)?;
     let types = |part: &str| match &row_schema {
-        Some(schema) => durations(schema),
+        Some(schema) => decoded_types(schema),
         None if kind == ChangeKind::Plain => item.types.clone(),
         None => item.types.field(part).clone(),
     };
@@ -75,11 +75,16 @@ pub(super) fn operation(item: &Item) -> Result<Operation, EnvelopeError> {
     }
 }
 
-/// The types of the durations in a wrapped row. [`decode`] leaves only these as counts, because their
-/// form depends on the column.
-fn durations(schema: &Value) -> TypeTree {
+/// The types of a wrapped row after [`decode`]. Decimals and times are then text, and only durations
+/// are still counts, because their form depends on the column.
+fn decoded_types(schema: &Value) -> TypeTree {
     let fields = schema["fields"].as_array().into_iter().flatten().filter_map(|field| {
-        let leaf = Leaf::of_duration_name(field["name"].as_str()?)?;
+        let leaf = match LogicalType::of_connect(field) {
+            Some(LogicalType::Decimal(scale)) => Leaf::Digits(scale),
+            Some(LogicalType::VariableScaleDecimal) => Leaf::Digits(0),
+            Some(time) => Leaf::Count(time),
+            None => Leaf::of_duration_name(field["name"].as_str()?)?,
+        };
         Some((field["field"].as_str()?, TypeTree::Leaf(leaf)))
     });
     TypeTree::object(fields, &TypeTree::Plain)

@@ -20,7 +20,7 @@ fn target() -> TargetTable {
         writable: Writable::Always,
         checked_type: None,
         replaces_nul: false,
-        unlikely_count: None,
+        value_checks: None,
     };
     TargetTable {
         name: "shop.orders".to_owned(),

@@ -8,8 +8,8 @@ use keld_pipes::postgres::literal;
 use keld_pipes::{TableState, TableStatuses};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
-use super::PostgresSink;
 use super::copy_state::{CopyState, LockedCopy, foreign_keys};
+use super::{PostgresSink, table_names};
 use crate::connector_traits::Review;
 use crate::dead_letters::rejected_changes;
 use crate::pipe_error::PipeError;
@@ -72,6 +72,12 @@ impl PostgresSink {
                 }
             }
         }
+        for (topic, warning) in self.table_clashes() {
+            let is_assigned = self.written.keys().any(|it| it.topic.as_str() == topic);
+            if is_assigned && self.sources.known(&topic).is_some() {
+                self.differing.raise(&topic, TableState::Failed, &warning);
+            }
+        }
         let difference = Some(differences.join("; ")).filter(|text| !text.is_empty());
 
         // This comes last, because an error would lose the rewinds.
@@ -101,8 +107,17 @@ impl PostgresSink {
         let tables = self.incomplete_tables.join(", ");
         let rejected = (!tables.is_empty()).then(|| rejected_changes(&tables));
         let warnings = self.defects.iter().cloned().chain(self.narrow_columns()).chain(rejected);
-        let shared = super::tables::shared_table_warning(&self.table, &self.from);
-        warnings.chain(shared).chain(self.unlikely_time()).reduce(|one, other| one + "; " + &other)
+        let shared = self.table_clashes().into_iter().next().map(|(_, warning)| warning);
+        warnings.chain(shared).chain(self.doubtful_value()).reduce(|one, other| one + "; " + &other)
+    }
+
+    /// The input topics that share a table by accident, each with its warning.
+    fn table_clashes(&self) -> Vec<(String, String)> {
+        let sources: Vec<_> = self.from.iter().map(|topic| self.sources.known(topic)).collect();
+        let sources = sources.iter().map(|source| source.as_ref().map(|it| &it.captured));
+        let inputs = self.from.iter().map(String::as_str).zip(sources);
+        let clashes = table_names::clashes(&self.table, inputs).into_iter();
+        clashes.map(|(topic, warning)| (topic.to_owned(), warning)).collect()
     }
 
     /// Returns the ID of the topic's newest snapshot, if the rows of all partitions are written.

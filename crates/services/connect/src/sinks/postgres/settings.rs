@@ -69,7 +69,7 @@ pub(super) const KIND: Kind = Kind {
             name: "exact",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether the pipe stops at a value of a postgres or mysql source that its column would round, or only warns of the column",
+            about: "whether the pipe stops at a value of a postgres or mysql source, or a decimal or time of a schema, that its column would round, or only warns of the column",
         },
         Setting {
             name: "transactions",

@@ -1,13 +1,12 @@
 //! Describes, creates, alters and checks the target tables of a `postgres` sink.
 
-use std::collections::BTreeMap;
-
 use keld_env::Env;
 use keld_pipes::Options;
 use keld_pipes::postgres::{Column, Type, identifier, literal, quoted, replacements};
-use keld_pipes::postgres_upsert::{TargetColumn, Writable, new_table};
+use keld_pipes::postgres_upsert::{TargetColumn, ValueChecks, Writable, new_table};
 
 use super::bisection::UNIQUE_VIOLATION;
+use super::table_names::{self, source_name, table_name};
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::CapturedTable;
 use crate::postgres::{PgConfig, PgConnection};
@@ -27,6 +26,13 @@ pub(super) struct TableChecks {
     pub(super) triggers: bool,
 }
 
+/// The settings that decide how values are stored.
+#[derive(Clone, Copy)]
+pub(super) struct ValueRules {
+    pub(super) is_exact: bool,
+    pub(super) uses_logical_types: bool,
+}
+
 /// All that the sink checks about a table before each batch.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(super) struct TableVersion {
@@ -35,22 +41,6 @@ pub(super) struct TableVersion {
     structure: String,
     pub(super) is_own: bool,
     pub(super) has_triggers: bool,
-}
-
-/// Returns the table for the records of `topic`, given the setting `sink.table`.
-pub(crate) fn table_name(setting: &str, topic: &str) -> String {
-    match setting {
-        "" => topic.rsplit('.').next().unwrap_or_default().to_owned(),
-        table => table.replace("{topic}", topic),
-    }
-}
-
-/// Returns the name of the `source` table, if it has characters that were replaced in its topic's
-/// name, as in `Order Lines`.
-fn source_name(source: &CapturedTable) -> Option<String> {
-    let is_replaced = |letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter);
-    let name = source.name.clone().map(|(_, name)| name);
-    name.filter(|name| name.contains(is_replaced) && !name.contains(['.', '"']))
 }
 
 pub(super) async fn exists(connection: &mut PgConnection, table: &str) -> Result<bool, PipeError> {
@@ -69,7 +59,7 @@ pub(crate) async fn find_table(
         && setting.is_empty()
         && let Some(source_name) = source.and_then(source_name)
     {
-        name = source_name;
+        name = source_name.to_owned();
         is_found = exists(connection, &name).await?;
     }
     Ok((name, is_found))
@@ -102,7 +92,7 @@ pub(super) async fn columns(
             writable,
             checked_type: None,
             replaces_nul: false,
-            unlikely_count: None,
+            value_checks: None,
         });
     }
     let types: Vec<Type> = columns.iter().map(|column| column.of).collect();
@@ -140,10 +130,15 @@ pub(super) async fn version(
 
 /// Compares `columns` with those of the `source` table. A time column gets the source's precision,
 /// which decides whether the records hold milliseconds or microseconds.
-pub(super) fn adopt_source_types(columns: &mut [TargetColumn], source: &[Column], is_exact: bool) {
+pub(super) fn adopt_source_types(
+    columns: &mut [TargetColumn],
+    source: &[Column],
+    ValueRules { is_exact, uses_logical_types }: ValueRules,
+) {
     for column in columns {
         let Some(captured) = source.iter().find(|it| it.name == column.name) else {
-            column.unlikely_count = column.of.is_temporal().then(Default::default);
+            column.value_checks =
+                Some(ValueChecks { is_exact, uses_logical_types, ..ValueChecks::default() });
             continue;
         };
         column.checked_type = Some(column.of).filter(|of| is_exact && *of != captured.of);
@@ -248,7 +243,9 @@ pub(crate) async fn check(
                   WHERE has_schema_privilege(current_schema(), 'CREATE') IS NOT TRUE";
     let mut grants: Vec<String> =
         connection.texts(schema).await?.into_iter().map(|[it]| it).collect();
-    let mut warnings = Vec::from_iter(shared_table_warning(options.text("table"), topics));
+    let inputs = topics.iter().map(|topic| (topic.as_str(), None));
+    let clashes = table_names::clashes(options.text("table"), inputs);
+    let mut warnings = Vec::from_iter(clashes.into_values().next());
     let mut tables: Vec<String> =
         topics.iter().map(|topic| table_name(options.text("table"), topic)).collect();
     tables.dedup();
@@ -276,35 +273,4 @@ pub(crate) async fn check(
             .push(format!("user {user} lacks privileges: as an administrator, run\n  {grants};"));
     }
     Ok(warnings)
-}
-
-/// Warns of two topics that get the same table by default, such as those of `eu.orders` and
-/// `us.orders`.
-pub(super) fn shared_table_warning(setting: &str, topics: &[String]) -> Option<String> {
-    if !setting.is_empty() {
-        return None;
-    }
-    let mut seen = BTreeMap::new();
-    topics.iter().find_map(|topic| {
-        let table = table_name("", topic);
-        let other = seen.insert(table.clone(), topic).filter(|other| *other != topic)?;
-        Some(format!(
-            "topics {other} and {topic} both write to table {table}, so rows with the same key \
-             overwrite each other: use one pipe for each, with its own sink.table"
-        ))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn topics_that_share_a_default_table_get_a_warning() {
-        let topics = ["s.eu.orders", "s.eu.items", "s.us.orders"].map(String::from);
-        let warning = shared_table_warning("", &topics).expect("a warning");
-        assert!(warning.contains("s.eu.orders and s.us.orders both write to"), "{warning}");
-        assert_eq!(shared_table_warning("", &topics[..2]), None);
-        assert_eq!(shared_table_warning("orders", &topics), None);
-    }
 }

@@ -2,7 +2,7 @@
 
 use keld_pipes::Item;
 use keld_pipes::change_event::SnapshotMark;
-use keld_pipes::postgres_upsert::{TargetColumn, TargetTable, new_table};
+use keld_pipes::postgres_upsert::{Doubt, TargetColumn, TargetTable, new_table};
 use keld_types::TopicName;
 
 use super::defects::UnfitColumns;
@@ -35,16 +35,22 @@ impl PostgresSink {
         })
     }
 
-    /// A warning for the pipe's status if a column seems to get times in another unit than it assumes.
-    pub(super) fn unlikely_time(&self) -> Option<String> {
+    /// A warning for the pipe's status if a column may have stored a value wrongly.
+    pub(super) fn doubtful_value(&self) -> Option<String> {
         self.targets.values().find_map(|CachedTarget { target, .. }| {
             target.columns.iter().find_map(|column| {
-                let count = column.unlikely_count.as_ref()?.get()?;
-                Some(format!(
-                    "column {}.{}: {count} has no unit, and is an unlikely time in a {}: give the \
-                     column the source's precision, or multiply or divide it with `compute`",
-                    target.name, column.name, column.sql_type
-                ))
+                let sql_type = &column.sql_type;
+                let reason = match column.value_checks.as_ref()?.doubt.get()? {
+                    Doubt::UnlikelyCount(count) => format!(
+                        "{count} has no unit, and is an unlikely time in a {sql_type}: give the \
+                         column the source's precision, or multiply or divide it with `compute`"
+                    ),
+                    Doubt::Rounded => format!("values are rounded to fit a {sql_type}: widen it"),
+                    Doubt::CountInText => "a time is stored as a count without its unit: give the \
+                                           column a time type, or set logical.types=true"
+                        .to_owned(),
+                };
+                Some(format!("column {}.{}: {reason}", target.name, column.name))
             })
         })
     }
@@ -149,7 +155,7 @@ impl PostgresSink {
         let narrow: Vec<String> =
             columns.iter().filter(is_narrow).map(|it| format!("{name}.{}", it.name)).collect();
         let unfit = UnfitColumns::new(&columns, &source);
-        tables::adopt_source_types(&mut columns, &source, self.is_exact);
+        tables::adopt_source_types(&mut columns, &source, self.value_rules);
         columns.iter_mut().for_each(|column| column.replaces_nul = self.replaces_unsupported);
 
         // Across partitions, rows that were inserted after the `TRUNCATE` could arrive before it.
