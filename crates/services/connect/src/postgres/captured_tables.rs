@@ -229,6 +229,22 @@ impl CapturedTable {
     }
 }
 
+/// Whether a table cannot use `topic`, because another of the `tables` has it, or has a topic that
+/// differs only in `.` and `_`, which brokers refuse. `is_own` recognizes the table's schema and name.
+pub(crate) fn is_taken(
+    tables: &BTreeMap<String, CapturedTable>,
+    topic: &str,
+    is_own: impl Fn(&(String, String)) -> bool,
+) -> bool {
+    if let Some(owner) = tables.get(topic) {
+        return owner.name.as_ref().is_some_and(|name| !is_own(name));
+    }
+
+    let wanted = TopicName::new(topic);
+    let mut others = tables.keys().filter(|other| other.len() == topic.len());
+    others.any(|other| TopicName::new(other.as_str()).collides_with(&wanted))
+}
+
 /// Whether `new` has the key of `old`, and each of its columns with the same or a wider type.
 pub(crate) fn is_extension(old: &[Column], new: &[Column]) -> bool {
     let is_kept = |old: &Column| {

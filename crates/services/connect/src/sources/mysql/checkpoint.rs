@@ -233,8 +233,7 @@ impl<'a> Checkpoint<'a> {
     /// The topic of `table`. If another table has its usual topic, it ends with a hash of the name.
     pub(super) fn topic(&self, table: &str) -> String {
         let topic = self.capture.envelope.topic(table);
-        let owner = self.descriptions.get(&topic).and_then(|it| it.name.as_ref());
-        if owner.is_none_or(|(_, name)| name == table) {
+        if !captured_tables::is_taken(&self.descriptions, &topic, |(_, name)| name == table) {
             return topic;
         }
         let hash = digest::digest(&digest::SHA256, table.as_bytes());

@@ -208,7 +208,8 @@ impl<'a> Checkpoint<'a> {
     /// Queues the name and columns of `table` to be stored with the next change records.
     ///
     /// If another table already uses the same topic, appends a hash of the table's name to
-    /// `table.topic`. Such collisions happen between non-ASCII names of equal length.
+    /// `table.topic`. Such collisions happen between non-ASCII names of equal length, and between
+    /// `a_b.c` and `a.b_c`.
     ///
     /// Returns whether the topic was in use before.
     pub(super) fn describe_table(&mut self, table: &mut Table) -> bool {
@@ -223,7 +224,7 @@ impl<'a> Checkpoint<'a> {
         table.excluded = excluded.map(|column| column.name).collect();
 
         let name = Some((table.schema.clone(), table.name.clone()));
-        if self.tables.get(&table.topic).is_some_and(|it| it.name.is_some() && it.name != name) {
+        if captured_tables::is_taken(&self.tables, &table.topic, |it| Some(it) == name.as_ref()) {
             let hash = digest::digest(&digest::SHA256, to_value(&name).to_string().as_bytes());
             let hash: String = hash.as_ref().iter().take(4).map(|it| format!("{it:02x}")).collect();
             // A topic name has at most 249 characters.

@@ -1,5 +1,6 @@
 //! PostgreSQL copies with only connection settings and an edition.
 
+use super::await_table;
 use super::postgres_copy_fixture::Fixture;
 use super::postgres_fixture::PASSWORD;
 
@@ -68,10 +69,30 @@ fn a_table_that_two_topics_share_is_reported_and_never_truncated() {
     test.copy("copy", &[], &["edition=5", "from=db.*"]);
     test.await_copies(&["people"]);
     test.await_status("copy", "running", "both write to table people");
+    for table in ["public.people", "eu.people"] {
+        await_table(&test.node, ("copy", table), "failed", "both write to table people");
+    }
 
     test.database.sql("TRUNCATE eu.people");
     test.await_status("copy", "failed", "fills from one topic");
     assert_eq!(in_copy(&test, "SELECT count(*) FROM people"), "2");
+}
+
+#[test]
+fn tables_whose_topics_differ_only_in_dots_and_underscores_are_both_copied() {
+    let rows = format!(
+        "{PEOPLE}; CREATE SCHEMA a; CREATE SCHEMA a_b; \
+         CREATE TABLE a.b_c AS SELECT 1 AS id; ALTER TABLE a.b_c ADD PRIMARY KEY (id); \
+         CREATE TABLE a_b.c AS SELECT 2 AS id; ALTER TABLE a_b.c ADD PRIMARY KEY (id)"
+    );
+    let test = Fixture::without_source("SELECT 1", &rows, &["people"]);
+    test.database.follow(&test.node, "db", &["edition=5"]);
+
+    for table in ["a.b_c", "a_b.c", "public.people"] {
+        await_table(&test.node, ("db", table), "current", "");
+    }
+    let topics = test.keld(&["topic", "list"]);
+    assert_eq!(topics.lines().filter(|it| it.contains("db.a")).count(), 2, "{topics}");
 }
 
 #[test]
