@@ -8,20 +8,21 @@ mod envelope;
 mod key_change;
 pub mod new_table;
 mod stale_rows;
+mod target_column;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
 
-use keld_schemas::{Leaf, Node, Readable, TimeValue, TypeTree};
+use keld_schemas::TypeTree;
 use serde_json::Value;
 
 use self::envelope::{Fields, Operation};
 pub use self::key_change::CREATE_MOVED_ROWS;
 use self::key_change::KeyChange;
 pub use self::stale_rows::{CREATE_STALE_ROWS, Referrer};
+pub use self::target_column::{Doubt, TargetColumn, ValueChecks, Writable};
 use crate::change_event::{ChangeKind, SnapshotMark, is_unchanged};
 use crate::pipe_record::{Item, Payload};
-use crate::postgres::{Type, identifier, literal, quoted, replacements};
+use crate::postgres::{Type, identifier, literal, quoted};
 
 /// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,60 +50,6 @@ pub struct TargetTable {
     pub snapshot: i64,
 }
 
-/// A column of a [`TargetTable`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TargetColumn {
-    /// The column name.
-    pub name: String,
-    /// The column's PostgreSQL data type. For a domain, this is its base type. A time has the
-    /// precision of the source column if that is known, because it decides the unit in records.
-    pub of: Type,
-    /// The name of the column's type in SQL.
-    pub sql_type: String,
-    /// Whether `INSERT` and `UPDATE` statements may set the column.
-    pub writable: Writable,
-    /// The column's own type, if the source column has another. A value that this type would round
-    /// then stops the sink.
-    pub checked_type: Option<Type>,
-    /// Whether U+FFFD replaces each NUL character, which PostgreSQL would reject.
-    pub replaces_nul: bool,
-    /// `None` if a source's column gives the type of the values.
-    pub value_checks: Option<ValueChecks>,
-}
-
-/// The rules for a column whose values each have their own type, or none.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct ValueChecks {
-    /// Whether a decimal or a time that the column would round stops the sink.
-    pub is_exact: bool,
-    /// Whether a text column gets a time in ISO 8601 instead of its count.
-    pub uses_logical_types: bool,
-    /// Receives the first value that may be stored wrongly.
-    pub doubt: Arc<OnceLock<Doubt>>,
-}
-
-/// Why a stored value may be wrong.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Doubt {
-    /// This number has no unit, and is an unlikely time in its column.
-    UnlikelyCount(i64),
-    /// The column has rounded a decimal or a time.
-    Rounded,
-    /// A text column has the count of a time, which does not show its unit.
-    CountInText,
-}
-
-/// Whether `INSERT` and `UPDATE` statements may set a PostgreSQL column.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Writable {
-    /// An ordinary column, which both `INSERT` and `UPDATE` may set.
-    Always,
-    /// A `GENERATED ALWAYS AS IDENTITY` column, which `INSERT` may set but `UPDATE` may not.
-    OnInsert,
-    /// A generated column, which the database computes itself and no statement may set.
-    Never,
-}
-
 /// The reason why a batch cannot be converted to SQL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UpsertError {
@@ -125,61 +72,6 @@ struct NetChange {
 
 /// The combined change of each row in a batch, keyed by the JSON text of its primary key.
 type Changes = BTreeMap<String, NetChange>;
-
-impl TargetColumn {
-    /// Converts a value with `types` for this column to JSON that PostgreSQL accepts. Debezium and
-    /// Avro encode times as numbers, and decimals and bytes as strings.
-    fn cell(&self, value: Value, types: &TypeTree) -> Value {
-        let node = Node { value: &value, types };
-        let checks = self.value_checks.as_ref();
-        let converted = match self.of.is_json() {
-            true => {
-                types.has(Leaf::is_binary_decimal).then(|| node.to_readable(Readable::Decimals))
-            }
-            false => self.time_as_text(node).or_else(|| self.of.convert_logical(node)),
-        };
-        let value = converted.unwrap_or(value);
-        let count = value.as_i64();
-        let mut cell = self.of.cell(&value).unwrap_or(value);
-
-        if let Some((checks, count)) = checks.zip(count)
-            && self.of.event_type().is_some_and(|of| TimeValue::is_unlikely(of, count))
-            && cell != "infinity"
-        {
-            checks.doubt.get_or_init(|| Doubt::UnlikelyCount(count));
-        }
-        if self.replaces_nul {
-            replacements::replace_nul(self.of, &mut cell);
-        }
-        cell
-    }
-
-    /// The ISO 8601 of a time for a text column. Returns `None`, and notes it, if the count stays.
-    fn time_as_text(&self, node: Node<'_>) -> Option<Value> {
-        let checks = self.value_checks.as_ref().filter(|_| self.of.is_text())?;
-        let time = node.time().filter(|_| node.value.is_number())?;
-
-        let text = time.text().filter(|_| checks.uses_logical_types);
-        if text.is_none() {
-            checks.doubt.get_or_init(|| Doubt::CountInText);
-        }
-        text.map(Value::String)
-    }
-
-    /// Whether the sink must stop because this column would round `cell`, which has `types`. If it need
-    /// not, the rounding is noted.
-    fn refuses(&self, cell: &Value, types: &TypeTree) -> bool {
-        let Some(checks) = &self.value_checks else {
-            return self.checked_type.is_some_and(|of| of.rounds(cell));
-        };
-
-        let is_rounded = types.has_leaves() && self.of.loses_part_of(cell);
-        if is_rounded && !checks.is_exact {
-            checks.doubt.get_or_init(|| Doubt::Rounded);
-        }
-        is_rounded && checks.is_exact
-    }
-}
 
 /// The sorted names of the key columns of a change event, or `None` for any other record. The list
 /// is empty if the source table has no key.

@@ -15,7 +15,7 @@ use keld_schemas::{Leaf, Schema, TypeTree};
 use serde_json::{Map, Value};
 
 pub use self::avro_units::StringInput;
-use self::avro_units::{UnitConverter, has_unlikely_count};
+use self::avro_units::{UnitConverter, has_doubtful_count};
 use self::protobuf_bytes::BytesConverter;
 use crate::avro_paths::{ITEMS, child_type, fields_of};
 use crate::change_event::is_keld_source;
@@ -144,7 +144,7 @@ impl RegisteredSchema {
             && self.has_times
             && self.warning().is_none()
             && !item.types.has_leaves()
-            && has_unlikely_count(schema, schema.root(), &value)
+            && has_doubtful_count(schema, schema.root(), &value)
         {
             // This only sets the warning. The encoder reports an error.
             self.prepared(item, true).ok();
