@@ -501,13 +501,19 @@ class TypedValues(unittest.TestCase):
     def test_a_postgres_column_of_another_type_keeps_the_value_or_is_reported(self):
         name = f"columns{SEED}"
         shape = {"id": model.LONG, "span": model.TIME, "label": model.MILLIS, "day": model.MILLIS}
-        write("avro", name, shape, [{"id": 1, "span": 45_000_000_000, "label": 1000, "day": 1000}], [])
+        keld("topic", "create", name)
         for suffix, edition, day in ("whole", 5, "timestamptz"), ("stopped", 5, "date"), ("old", 4, "timestamptz"):
             table = f"{name}_{suffix}"
             database.execute(f"CREATE TABLE {table} (id int, span interval, label text, day {day})")
             pipe(table, [f"edition={edition}", f"from={name}", *postgres("sink"), f"sink.table={table}"])
         database.execute(f"CREATE TABLE {name} (id int, day date)")
         pipe(f"{name}_rounded", [f"from={name}", *postgres("sink")], ["project .id .day"])
+
+        # The record comes last, because `pipe create` fails if its pipe fails at once.
+        schema = model.avro_schema(shape)
+        stored = {"id": 1, "span": 45_000_000_000, "label": 1000, "day": 1000}
+        producer.produce(name, register(name, schema) + model.encode(schema, stored))
+        self.assertEqual(producer.flush(TIMEOUT_S), 0)
 
         row = {"span": datetime.timedelta(hours=12.5), "label": "1970-01-01T00:00:01Z"}
         self.check("PostgreSQL", lambda: table_rows(f"{name}_whole"), [row])
