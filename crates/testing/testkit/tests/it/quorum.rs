@@ -227,6 +227,15 @@ impl Quorum {
         });
     }
 
+    /// Makes a stopped node vote for others long before it requests votes itself.
+    fn delay_candidacy(&mut self, id: usize) {
+        for name in ["controller.quorum.fetch.timeout.ms", "controller.quorum.election.timeout.ms"]
+        {
+            let changed = self.nodes[id - 1].set_property(name, "15000");
+            changed.unwrap_or_else(|error| panic!("{error:#}"));
+        }
+    }
+
     /// The bytes of a node's metadata log.
     #[track_caller]
     fn log(&self, id: usize) -> Vec<u8> {
@@ -311,8 +320,8 @@ fn each_kind_leads(quorum: &mut Quorum, kinds: [Broker; 3]) {
             assert_ne!(leader, next);
             quorum.start(leader);
         } else {
-            // The implementation with the longer timeout rarely wins an election. Start the one
-            // that has not led yet first, so that it requests votes first.
+            // One implementation can win many elections in a row. The one that has not led yet
+            // starts first and has the shorter timeouts, so that it requests votes first.
             let is_late = |id: &usize| match kinds[id - 1] {
                 Broker::Keld => keld_led,
                 Broker::Kafka | Broker::OlderKafka => kafka_led,
@@ -320,6 +329,7 @@ fn each_kind_leads(quorum: &mut Quorum, kinds: [Broker; 3]) {
             let mut ids = [1, 2, 3];
             ids.iter().filter(|id| **id != leader).for_each(|id| quorum.kill(*id));
             ids.sort_by_key(is_late);
+            ids.into_iter().filter(is_late).for_each(|id| quorum.delay_candidacy(id));
             ids.iter().for_each(|id| quorum.start(*id));
             quorum.decided(&value);
         }
