@@ -185,6 +185,8 @@ impl Partition {
             state.waiters.add(usize::MAX >> 2, &mut woken);
         }
         let next = state.follower_position()?;
+        let queued_in = state.committer.as_ref().filter(|_| state.is_submitted);
+        let overlapping = queued_in.filter(|it| bytes > 0 && it.overlaps_rounds()).cloned();
         drop(state);
         woken.into_iter().for_each(Waker::wake);
         let must_flush = durable < end
@@ -192,6 +194,10 @@ impl Partition {
                 || settings.flushes_each_append(end - durable));
         if must_flush {
             self.start_flush();
+            // An additional round may be due by now that was not when the partition was queued.
+            if let Some(committer) = overlapping {
+                committer.expedite();
+            }
         }
         let is_throttled = settings.throttled_following.contains(self.topic_partition().partition);
         Ok(next.map(|next| FollowerAppend { bytes, is_throttled, next }))
