@@ -7,6 +7,7 @@
 //! - The clean shutdown marker is removed before anything is written.
 //! - After a failed write or sync, it stays offline until the process exits.
 
+mod handover;
 mod purge;
 mod rename;
 mod undelete;
@@ -149,14 +150,6 @@ impl LogDirectory {
         })
     }
 
-    /// Replays and removes the journal of a stopped node's log directory, and changes nothing else.
-    /// Afterwards the segments are complete, as Apache Kafka expects them.
-    pub fn recover(disk: Arc<dyn Disk>, path: PathBuf) -> Result<JournalReplay, LogError> {
-        let (shared, _lock, _) = lock_directory(disk, path)?;
-        load_checkpoints(&shared)?;
-        replay::replay(&shared)
-    }
-
     /// The result of replaying the journal when the directory was opened.
     pub fn journal_replay(&self) -> &JournalReplay {
         &self.replayed
@@ -212,22 +205,7 @@ impl LogDirectory {
 
     /// Lists the partition directories in name order, without opening their files.
     pub fn partitions(&self) -> Result<Vec<PartitionDirectory>, LogError> {
-        self.shared.check()?;
-        let path = &self.shared.path;
-        let entries = self.shared.with_descriptor(|| self.shared.disk.list(path));
-        let entries = entries.map_err(|e| self.shared.failure("list", path, e))?;
-        let is_linked_directory = |entry: &DirEntry| {
-            let target = || self.shared.disk.stat(&path.join(&entry.name));
-            entry.kind == FileKind::Other && matches!(target(), Ok(Some((FileKind::Directory, _))))
-        };
-        Ok(entries
-            .into_iter()
-            .filter(|entry| entry.kind == FileKind::Directory || is_linked_directory(entry))
-            .filter_map(|entry| {
-                let (partition, kind) = file_names::parse_directory_name(&entry.name)?;
-                Some(PartitionDirectory { partition, kind, path: path.join(entry.name) })
-            })
-            .collect())
+        list_partitions(&self.shared)
     }
 
     /// Returns the topic ID recorded for a partition directory, if any.
@@ -531,6 +509,25 @@ fn lock_directory(
             reason: "no such file: the directory is not formatted".to_owned(),
         })?;
     Ok((DirectoryState::new(disk, path), lock, meta))
+}
+
+fn list_partitions(shared: &DirectoryState) -> Result<Vec<PartitionDirectory>, LogError> {
+    shared.check()?;
+    let path = &shared.path;
+    let entries = shared.with_descriptor(|| shared.disk.list(path));
+    let entries = entries.map_err(|e| shared.failure("list", path, e))?;
+    let is_linked_directory = |entry: &DirEntry| {
+        let target = || shared.disk.stat(&path.join(&entry.name));
+        entry.kind == FileKind::Other && matches!(target(), Ok(Some((FileKind::Directory, _))))
+    };
+    Ok(entries
+        .into_iter()
+        .filter(|entry| entry.kind == FileKind::Directory || is_linked_directory(entry))
+        .filter_map(|entry| {
+            let (partition, kind) = file_names::parse_directory_name(&entry.name)?;
+            Some(PartitionDirectory { partition, kind, path: path.join(entry.name) })
+        })
+        .collect())
 }
 
 fn load_checkpoints(shared: &DirectoryState) -> Result<(), LogError> {

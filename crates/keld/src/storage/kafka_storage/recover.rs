@@ -25,7 +25,7 @@ pub(super) fn run(
             "DIRECTORY", "JOURNAL", "RESTORED SEGMENTS", "RESTORED BYTES"
         )?;
     }
-    let (mut rows, mut problems) = (Vec::new(), Vec::new());
+    let (mut rows, mut problems, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for dir in dirs {
         let result = LogDirectory::recover(Arc::clone(&env.disk), dir.clone());
         let row = row(dir, &result);
@@ -38,11 +38,12 @@ pub(super) fn run(
         }
         rows.push(row);
         problems.extend(problem(dir, &result));
+        warnings.extend(result.is_ok_and(|it| it.has_no_leases).then(|| no_leases_warning(dir)));
     }
     if is_json {
         writeln!(out, "{:#}", Value::Array(rows))?;
     }
-    problems.iter().try_for_each(|problem| writeln!(errors, "{problem}"))?;
+    warnings.iter().chain(&problems).try_for_each(|line| writeln!(errors, "{line}"))?;
     Ok(u8::from(!problems.is_empty()))
 }
 
@@ -66,6 +67,15 @@ fn damaged(replay: &JournalReplay) -> Vec<String> {
     replay.damaged.iter().map(ToString::to_string).collect()
 }
 
+fn no_leases_warning(dir: &Path) -> String {
+    format!(
+        "warning: {}: nothing was replayed, because another broker has opened the directory or \
+         its .timeindex.deleted files were removed; after a power loss, the newest records can be \
+         missing, so restore its partitions from other replicas",
+        dir.display()
+    )
+}
+
 /// Describes what went wrong in a directory and what the operator should do next.
 fn problem(dir: &Path, result: &Result<JournalReplay, LogError>) -> Option<String> {
     let dir = dir.display();
@@ -78,8 +88,8 @@ fn problem(dir: &Path, result: &Result<JournalReplay, LogError>) -> Option<Strin
             )
         }),
         Ok(replay) => Some(format!(
-            "{dir}: the journal is damaged, and acknowledged records of {} are lost; check the \
-             disk, and restore these partitions from another replica",
+            "{dir}: acknowledged records of {} are lost, because the journal is damaged or files \
+             were removed; check the disk, and restore these partitions from another replica",
             damaged(replay).join(", ")
         )),
         Err(LogError::Locked { .. }) => {

@@ -53,6 +53,8 @@ pub struct JournalReplay {
     /// The partitions that could not be replayed, each with its inaccessible file. The journal is
     /// kept for them, and their logs do not open until a later replay succeeds.
     pub pending: BTreeMap<TopicPartition, PathBuf>,
+    /// Whether the journal had records, but no partition had a lease that permits their replay.
+    pub has_no_leases: bool,
 }
 
 /// The journal entries for one segment, keyed by the position and length of their byte range in the
@@ -88,6 +90,13 @@ pub(crate) fn replay(shared: &DirectoryState) -> Result<JournalReplay, LogError>
     let mut report = JournalReplay { was_found: !contents.is_empty(), ..JournalReplay::default() };
     let by_lease = index(&contents);
     let leased = if by_lease.is_empty() { Vec::new() } else { find_leases(shared, &mut report)? };
+    report.has_no_leases = !by_lease.is_empty() && leased.is_empty() && report.pending.is_empty();
+    if report.has_no_leases {
+        tracing::warn!(
+            dir = %shared.path.display(),
+            "not replaying the journal, because no partition has its .timeindex.deleted file"
+        );
+    }
     let syncs_volume = shared.volume.is_some() && leased.len() >= VOLUME_SYNC_MIN;
     if syncs_volume {
         // Only clean pages can be evicted.

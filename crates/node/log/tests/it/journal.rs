@@ -1,6 +1,7 @@
 //! Tests of replaying the write-ahead journal after a crash: which records are restored, and which
 //! logs must not be modified.
 
+mod handover;
 mod overlap;
 
 use crate::support::*;

@@ -75,6 +75,10 @@ fn after_a_power_loss_keld_and_then_kafka_serve_every_acknowledged_record() {
         "{refused:?}"
     );
     lose_power(&mut node, &second);
+    // A new leader epoch had lengthened this file, but its bytes had not reached the disk.
+    let epochs = node.log_dir().join(format!("{second}-0/leader-epoch-checkpoint"));
+    fs::write(&epochs, [fs::read(&epochs).expect("the epochs"), vec![0; 4]].concat())
+        .expect("torn");
     let recovered = recover(&node, &["--json"]);
     assert!(recovered.status.success(), "{recovered:?}");
     let report: Value = serde_json::from_slice(&recovered.stdout).expect("JSON");
