@@ -181,6 +181,12 @@ pub struct ClientProfile {
     pub quota: String,
     /// The limit of the quota that caused the client's longest throttle.
     pub limit: u64,
+    /// The number of Produce requests with a rejected batch.
+    #[serde(default)]
+    pub rejected: u64,
+    /// The name of the error of the latest such request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejection: Option<String>,
 }
 
 /// The sync latency of one log directory.

@@ -312,13 +312,15 @@ async fn of_client(
         ))
         .with_hint("`keld topic list` and `keld group list` list the names; --watch 10 samples for longer"));
     }
-    let mut causes = diagnose::quotas(samples, history);
+    let mut causes = diagnose::rejections(samples);
+    causes.extend(diagnose::quotas(samples, history));
     if let Some(topic) = samples.slowest_topic() {
         let slowest = Subject::Topic(topic.clone());
         let looked = Samples::take(admin, &slowest, watch.min(2)).await?;
         let cluster = Histories::take(admin, &Subject::Cluster).await;
         let (found, _) = of_topic(admin, &topic, (&looked, true), &cluster).await?;
-        causes.extend(found.into_iter().filter(|cause| cause.kind != "quota"));
+        causes
+            .extend(found.into_iter().filter(|cause| !matches!(cause.kind, "quota" | "rejected")));
     }
     for group in groups {
         let (found, _) = of_group(admin, &group, watch, &Histories::default()).await?;

@@ -112,6 +112,24 @@ fn the_causes_of_a_topics_delay_are_reported() {
 }
 
 #[test]
+fn rejected_writes_are_reported_for_the_topic_the_client_and_the_cluster() {
+    let mut cluster = TestCluster::start(ClusterPlan::keld(3)).expect("a cluster");
+    let bootstrap = cluster.bootstrap();
+    keld(&bootstrap, &["topic", "create", "orders", "-r", "3"], "");
+    keld(&bootstrap, &["config", "set", "topic:orders", "min.insync.replicas=3"], "");
+    cluster.await_in_sync("orders");
+    let leader = cluster.await_leader("orders", 0, None);
+    let follower = cluster.ids().into_iter().find(|id| *id != leader).expect("a follower");
+    cluster.stop(follower);
+
+    let _writer = Writer::start(&bootstrap, "orders");
+    for words in [&["orders"][..], &["loader"], &[]] {
+        let what = named(&bootstrap, words, "rejected");
+        assert!(what.contains("topic orders are rejected with NOT_ENOUGH_REPLICAS"), "{what}");
+    }
+}
+
+#[test]
 fn a_stalled_follower_is_reported() {
     // Long timeouts keep the paused follower in the ISR during the test.
     let plan = ClusterPlan::keld(3)

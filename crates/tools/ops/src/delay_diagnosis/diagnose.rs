@@ -52,6 +52,7 @@ pub(super) struct TopicEvidence<'a> {
 pub(super) fn topic(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
     let mut causes = Vec::new();
     causes.extend(leaderless(evidence.topic));
+    causes.extend(rejections(evidence.samples));
     causes.extend(waits(evidence));
     causes.extend(quotas(evidence.samples, &Histories::default()));
     causes.extend(hot(evidence));
@@ -71,6 +72,44 @@ fn leaderless(topic: &TopicDescription) -> Option<Cause> {
         next: "`keld cluster health` shows which broker has their records".to_owned(),
         since_ms: None,
     })
+}
+
+/// Reports the Produce requests that brokers rejected, once for each error.
+pub(super) fn rejections(samples: &Samples) -> Vec<Cause> {
+    let mut by_error: BTreeMap<&str, (u64, BTreeSet<&str>)> = BTreeMap::new();
+    for client in &samples.clients {
+        let (Some(error), Some(topic)) = (&client.rejection, &client.topic) else { continue };
+        let (requests, topics) = by_error.entry(error).or_default();
+        *requests += client.rejected;
+        topics.insert(topic);
+    }
+
+    let cause = |(error, (requests, topics)): (&str, (u64, BTreeSet<&str>))| {
+        let mut target = format!("topic {}", topics.first().copied().unwrap_or_default());
+        if topics.len() > 1 {
+            target = format!("{target} and {}", plural(topics.len() - 1, "other topic"));
+        }
+        let next = match error {
+            "KAFKA_STORAGE_ERROR" => {
+                "a disk is full or has failed, or a replica is corrupt: `keld cluster health` shows which"
+            }
+            "NOT_ENOUGH_REPLICAS" | "NOT_ENOUGH_REPLICAS_AFTER_APPEND" | "REQUEST_TIMED_OUT" => {
+                "`keld cluster health` shows the cause"
+            }
+            _ => "the producer's log has the details",
+        };
+        Cause {
+            kind: "rejected",
+            what: format!(
+                "writes to {target} are rejected with {error}: {} in {} ms",
+                plural(requests, "request"),
+                samples.watched_ms
+            ),
+            next: next.to_owned(),
+            since_ms: None,
+        }
+    };
+    by_error.into_iter().map(cause).collect()
 }
 
 /// Reports the slow disks and lagging followers that delay the acknowledgement of a topic's produce
@@ -261,7 +300,7 @@ fn out_of_sync(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
 
 /// Returns the cluster-wide causes of delay that the metrics show.
 pub(super) fn cluster(samples: &Samples, history: &Histories) -> Vec<Cause> {
-    let mut causes = Vec::new();
+    let mut causes = rejections(samples);
     let out_of_sync = history.of("out_of_sync").and_then(|day| day.values.last().copied());
     if let Some(partitions) = out_of_sync.filter(|partitions| *partitions > 0) {
         causes.push(Cause {

@@ -1,7 +1,9 @@
 //! Tells from a disk's load whether its IOPS or its bandwidth is the limit.
 //!
 //! A volume does not report its limits. One that has reached them is busy and has a queue, and the
-//! size of its operations shows which limit that is.
+//! size of its operations suggests which limit that is.
+
+use std::ops::Range;
 
 use keld_diagnostics::{DiskLoad, DiskProfile};
 
@@ -14,6 +16,8 @@ const LATENCY_US_MIN: u64 = 3_000;
 const QUEUE_DEPTH_MIN: u64 = 4;
 /// The operation size at which a volume with 3,000 IOPS and 125 MB/s reaches both limits.
 const BALANCED_BYTES: u64 = 42_000;
+/// Other volumes reach both limits at these sizes, such as 16,000 IOPS with 125 MB/s.
+const UNCERTAIN_BYTES: Range<u64> = 7_000..250_000;
 /// A volume splits larger operations, so this many bytes in flight also make a queue.
 const QUEUED_BYTES_MIN: u64 = 256 << 10;
 
@@ -31,7 +35,7 @@ pub(super) fn of(broker: i32, disk: &DiskProfile) -> Option<Cause> {
     let (limit, next) = if operation_bytes < BALANCED_BYTES {
         (
             "IOPS",
-            "provision more IOPS or produce larger batches; with many active partitions, raise `keld.journal.checkpoint.ms` and `keld.journal.bytes`",
+            "provision more IOPS or produce larger batches; many active partitions need a `keld.journal.checkpoint.ms` and `keld.journal.bytes` as in edition 5",
         )
     } else {
         (
@@ -39,15 +43,23 @@ pub(super) fn of(broker: i32, disk: &DiskProfile) -> Option<Cause> {
             "provision more throughput for the volume and the instance, add a log directory, or compress in the producers",
         )
     };
+    let (verb, check) = match UNCERTAIN_BYTES.contains(&operation_bytes) {
+        true => ("is probably", "compare both figures with the volume's limits; then "),
+        false => ("is", ""),
+    };
+    let megabytes = match bytes_per_second / 100_000 {
+        tenths @ ..100 => format!("{}.{}", tenths / 10, tenths % 10),
+        tenths => (tenths / 10).to_string(),
+    };
+
     Some(Cause {
         kind: "disk",
         what: format!(
-            "the disk of {} on broker {broker} is at its {limit} limit: {iops} IOPS and {} MB/s, with {} ms per operation",
+            "the disk of {} on broker {broker} {verb} at its {limit} limit: {iops} IOPS and {megabytes} MB/s, with {} ms per operation",
             disk.disk,
-            bytes_per_second / 1_000_000,
             latency_us / 1_000
         ),
-        next: next.to_owned(),
+        next: format!("{check}{next}"),
         since_ms: None,
     })
 }

@@ -7,7 +7,7 @@
 use super::usage::QuotaDelay;
 use keld_diagnostics::Subject;
 use keld_env::Monotonic;
-use keld_types::TopicName;
+use keld_types::{ErrorCode, TopicName};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,6 +32,8 @@ pub(crate) struct SampledRequest {
     /// Each topic of the sampled request, with the number of record bytes that the request wrote or
     /// read.
     pub(crate) topics: Vec<(TopicName, u64)>,
+    /// The topics for which the broker rejected a produced batch, each with the error.
+    pub(crate) rejections: Vec<(TopicName, ErrorCode)>,
     /// The time from receiving the request's last byte until its response was ready.
     pub(crate) took: Duration,
     /// How long a quota throttled the client for this request, and which quota it was.
@@ -59,9 +61,13 @@ pub(crate) struct SampleTotals {
     /// The total throttle time of the sampled requests. The longest single throttle is in `pause`.
     pub(crate) paused: Duration,
     pub(crate) pause: QuotaDelay,
+    /// The number of requests with a rejected batch, and the error of the latest.
+    pub(crate) rejected: u64,
+    pub(crate) rejection: Option<ErrorCode>,
 }
 
-/// Aggregates the sampled requests of one client or topic for a diagnostics query.
+/// Aggregates the sampled requests of one client or topic for a diagnostics query. For the whole
+/// cluster, it takes only the rejected ones.
 #[derive(Debug)]
 pub(crate) struct Sampler {
     about: Subject,
@@ -90,7 +96,7 @@ impl Sampler {
         let is_client = matches!(&self.about, Subject::Client(name)
             if *name == asked.client || *name == asked.user);
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut add = |topic: Option<&TopicName>, bytes: u64| {
+        let mut add = |topic: Option<&TopicName>, bytes: u64, rejection: Option<ErrorCode>| {
             let kind = SampleKey {
                 client: asked.client.clone(),
                 user: asked.user.clone(),
@@ -108,13 +114,23 @@ impl Sampler {
             sum.longest = sum.longest.max(asked.took);
             sum.paused += asked.pause.wait;
             sum.pause = sum.pause.max(asked.pause);
+            sum.rejected += u64::from(rejection.is_some());
+            sum.rejection = rejection.or(sum.rejection);
         };
         if is_client && asked.topics.is_empty() {
-            add(None, 0);
+            add(None, 0, None);
         }
+        let rejections: BTreeMap<&TopicName, ErrorCode> =
+            asked.rejections.iter().map(|(topic, error)| (topic, *error)).collect();
         for (topic, bytes) in &asked.topics {
-            if is_client || matches!(&self.about, Subject::Topic(name) if name == topic.as_str()) {
-                add(Some(topic), *bytes);
+            let rejection = rejections.get(topic).copied();
+            let is_wanted = match &self.about {
+                Subject::Topic(name) => name == topic.as_str(),
+                Subject::Cluster => rejection.is_some(),
+                Subject::Client(_) | Subject::Group(_) => is_client,
+            };
+            if is_wanted {
+                add(Some(topic), *bytes, rejection);
             }
         }
     }
@@ -196,6 +212,7 @@ mod tests {
             host: IpAddr::from([10, 0, 0, 1]),
             api: "Produce",
             topics: vec![(TopicName::new("a"), 5), (TopicName::new("b"), 7)],
+            rejections: Vec::new(),
             took: Duration::from_millis(3),
             pause,
         }

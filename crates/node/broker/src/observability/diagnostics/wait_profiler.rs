@@ -157,6 +157,8 @@ fn client_profile((key, totals): (SampleKey, SampleTotals)) -> ClientProfile {
         throttled_ms: millis(totals.paused),
         quota: totals.pause.quota.to_owned(),
         limit: totals.pause.limit,
+        rejected: totals.rejected,
+        rejection: totals.rejection.map(|error| error.to_string()),
     }
 }
 

@@ -18,7 +18,7 @@ use keld_diagnostics::{LatencyBreakdown, Request};
 use keld_env::Monotonic;
 use keld_net::{HandlerResponse, Outcome, Session};
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
-use keld_types::{TopicName, Uuid};
+use keld_types::{ErrorCode, TopicName, Uuid};
 use keld_wire::messages::produce_response::TopicProduceResponse;
 use keld_wire::messages::{FetchRequest, ProduceRequest, ProduceResponse};
 use keld_wire::{ApiKey, Decode as _, Decoder, Encode as _, Encoder, Records, Response, Str};
@@ -26,6 +26,16 @@ use std::borrow::Borrow;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+/// The results that a healthy producer gets and handles by itself. An out-of-order sequence mostly
+/// follows another error, and would hide it.
+const ROUTINE_PRODUCE_RESULTS: [ErrorCode; 5] = [
+    ErrorCode::NONE,
+    ErrorCode::NOT_LEADER_OR_FOLLOWER,
+    ErrorCode::CONCURRENT_TRANSACTIONS,
+    ErrorCode::DUPLICATE_SEQUENCE_NUMBER,
+    ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+];
 
 /// First AddPartitionsToTxn version that only brokers send.
 const BATCHED_SINCE: i16 = 4;
@@ -56,6 +66,8 @@ pub(super) struct Metered {
     version: i16,
     /// The bytes per topic that a Fetch returned, for diagnostics.
     read: Mutex<Vec<(TopicName, u64)>>,
+    /// The topics for which a Produce failed, for diagnostics.
+    rejections: Mutex<Vec<(TopicName, ErrorCode)>>,
     began: Monotonic,
     api: ApiKey,
     connection_id: u64,
@@ -193,6 +205,7 @@ impl Dispatch {
             body: produced,
             version,
             read: Mutex::default(),
+            rejections: Mutex::default(),
             began,
             api: key,
             connection_id: context.connection_id,
@@ -340,6 +353,16 @@ impl Metered {
         *self.read.lock().unwrap_or_else(PoisonError::into_inner) = read;
     }
 
+    #[cold]
+    fn note_rejections(&self, answer: &ProduceResponse) {
+        let rejections = answer.responses.iter().filter_map(|topic| {
+            let mut errors = topic.partition_responses.iter().map(|it| it.error_code);
+            let error = errors.find(|error| !ROUTINE_PRODUCE_RESULTS.contains(error))?;
+            Some((self.quotas().topic_name(&topic.name, topic.topic_id), error))
+        });
+        *self.rejections.lock().unwrap_or_else(PoisonError::into_inner) = rejections.collect();
+    }
+
     /// Reports the request to the active diagnostics samplers and, if it was throttled, to the list
     /// of slow requests.
     #[cold]
@@ -364,6 +387,8 @@ impl Metered {
             };
             self.request_metrics.paused(self.api, request);
         }
+        let rejections =
+            std::mem::take(&mut *self.rejections.lock().unwrap_or_else(PoisonError::into_inner));
         self.quotas().report_sample(SampledRequest {
             connection_id: self.connection_id,
             user: user.to_owned(),
@@ -371,6 +396,7 @@ impl Metered {
             host: self.host,
             api: self.api.name(),
             topics,
+            rejections,
             took: self.quotas().now().saturating_sub(self.began),
             pause,
         });
@@ -382,6 +408,9 @@ impl Metered {
         let time = self.time(now);
         let bytes = match (self.what, &mut *response) {
             (MeteredKind::Produce(length), Response::Produce(answer)) => {
+                if self.quotas().is_sampling() {
+                    self.note_rejections(answer);
+                }
                 let topics = self.charge_topics(|batch| is_written(answer, &batch.place));
                 topics.max(self.quota_cache.charge(QuotaKind::Produce, length as f64, now))
             }
