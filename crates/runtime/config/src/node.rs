@@ -186,7 +186,8 @@ impl NodeConfig {
         for name in ["node.id", "broker.id"] {
             given.get(name).map(|id| Value::parse(name, id, Kind::Int)).transpose()?;
         }
-        let given = with_node_id(with_edition(given)?);
+        let written = given;
+        let given = with_node_id(with_edition(written)?);
         check_zookeeper(&given)?;
         let mut parsed = Parsed::new(Scope::Broker, given.as_map())?;
         let mut warnings = cross_option_validation::check_support(&given)?;
@@ -212,6 +213,7 @@ impl NodeConfig {
         warnings.extend(protection.unused_client_auth(&given));
         warnings.extend(crate::kerberos::advice(&given, protection.uses_kerberos()));
         warnings.extend(cross_option_validation::advice(&parsed, &given, roles));
+        warnings.extend(cross_option_validation::journal_advice(&parsed, written));
         warnings.extend(authorization::advice(&given));
         let http = HttpConfig::new(&parsed, &given, "keld.http.listeners")?;
         let registry = HttpConfig::new(&parsed, &given, "keld.registry.listeners")?;

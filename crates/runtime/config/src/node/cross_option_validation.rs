@@ -277,6 +277,27 @@ fn check_cordoned(parsed: &Parsed, log_dirs: &[PathBuf]) -> Result<(), ConfigErr
     })
 }
 
+/// Warns about a journal option that does not have the effect that its value suggests. `written`
+/// has the user's options, without those of the edition.
+pub(super) fn journal_advice(parsed: &Parsed, written: &Properties) -> Option<Warning> {
+    const BYTES: &str = "keld.journal.bytes";
+    const CHECKPOINT: &str = "keld.journal.checkpoint.ms";
+    const BYTES_MIN: i64 = 256 << 10;
+
+    let bytes = parsed.long(BYTES);
+    let is_allowed = parsed.boolean("keld.disk.zeros.ahead");
+    let (name, message) = if bytes > 0 && !is_allowed && written.contains(BYTES) {
+        (BYTES, "has no effect, because keld.disk.zeros.ahead=false turns the journal off")
+    } else if (bytes == 0 || !is_allowed) && written.contains(CHECKPOINT) {
+        (CHECKPOINT, "has no effect, because the journal is turned off")
+    } else if (1..BYTES_MIN).contains(&bytes) {
+        (BYTES, "is in bytes, and counts as the smallest journal of 256 KiB")
+    } else {
+        return None;
+    };
+    Some(Warning { name: name.to_owned(), message: message.to_owned() })
+}
+
 /// Warns about settings that are valid but probably unintended.
 pub(super) fn advice(parsed: &Parsed, given: &Properties, roles: ProcessRoles) -> Vec<Warning> {
     let mut advice = Vec::new();

@@ -273,6 +273,24 @@ fn warned(more: &str) -> Vec<String> {
     warnings.map(|warning| format!("{} {}", warning.name, warning.message)).collect()
 }
 
+#[test]
+fn a_journal_option_without_its_apparent_effect_is_warned_about() {
+    for (lines, expected) in [
+        ("keld.journal.bytes=256", "keld.journal.bytes is in bytes"),
+        ("keld.journal.bytes=268435456\nkeld.disk.zeros.ahead=false", "keld.journal.bytes has no"),
+        (
+            "keld.journal.bytes=0\nkeld.journal.checkpoint.ms=30000",
+            "keld.journal.checkpoint.ms has",
+        ),
+    ] {
+        let warnings = warned(lines);
+        assert!(matches!(&warnings[..], [only] if only.starts_with(expected)), "{warnings:?}");
+    }
+    for off in ["keld.journal.bytes=0", "keld.disk.zeros.ahead=false"] {
+        assert_eq!(warned(&format!("keld.edition=5\n{off}")), [] as [String; 0]);
+    }
+}
+
 /// Returns `server.properties` lines that give the test node its two loopback listeners and a third
 /// one, named `OUTER`, on `host` with the security protocol `protocol`.
 fn outer(protocol: &str, host: &str) -> String {
