@@ -1,7 +1,7 @@
 """Views that are refreshed instead of maintained, and the statements on definitions."""
 
 import psycopg
-from support import create, eventually, flush, send, topics
+from support import create, eventually, flush, send, topics, warnings
 from view_support import ViewTest
 
 
@@ -69,6 +69,20 @@ class ScheduledViews(ViewTest):
         eventually(
             "the deletion", lambda: not any("-best" in topic for topic in topics())
         )
+
+    def test_the_first_rows_wait_for_a_new_input_view(self):
+        create("clicks", [{"n": n} for n in range(50)])
+        self.sql(
+            "create materialized view by_number as select n, count(*) clicks from clicks group by n",
+            "create table number_count as select count(*) n from by_number",
+        )
+        self.assertEqual(self.sql("select n from number_count"), [(50,)])
+
+    def test_a_stored_interval_is_compared_as_an_interval(self):
+        create("trips", [{"days": 4}, {"days": 9}, {"days": 37}])
+        self.sql("create table durations as select (days || ' days')::interval took from trips")
+        self.assertEqual(self.sql("select count(*) from durations where took > '5 days'"), [(2,)])
+        self.assertIn("compared as text", warnings("select max(took) from durations"))
 
     def test_show_create_repeats_a_declaration(self):
         create("typed")

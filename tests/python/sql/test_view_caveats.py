@@ -8,7 +8,7 @@ from test_dialect import start_postgres
 from view_support import ViewTest, keld
 
 PORT = os.environ["POSTGRES_PORT"]
-TABLES = ["trimmed", "moved", "oversized", "dropped", "renamed"]
+TABLES = ["trimmed", "moved", "oversized", "dropped", "renamed", "keyless", "widened", "delayed"]
 
 
 class ViewCaveats(ViewTest):
@@ -138,6 +138,36 @@ class ViewCaveats(ViewTest):
         self.await_state("of_renamed", "incomplete", "was recreated")
         keld("pipe", "resync", "renamed")
         self.assert_right("second", 5002)
+
+    def test_the_rows_of_a_table_that_has_lost_its_key_are_incomplete(self):
+        self.await_row("keyless", 2)
+        self.create("of_keyless", "keyless")
+        self.postgres.execute("alter table keyless drop constraint keyless_pkey")
+        self.await_state("of_keyless", "incomplete", "only inserts are captured")
+
+    def test_a_refresh_beside_a_paused_pipe_stays_incomplete(self):
+        self.await_row("delayed", 2)
+        self.create("of_delayed", "delayed", "with (refresh = 'manual')")
+        keld("pipe", "pause", "shop")
+        self.postgres.execute("insert into delayed values (3, 'z')")
+        self.sql("refresh materialized view of_delayed")
+        keld("pipe", "resume", "shop")
+        self.await_row("delayed", 3)
+
+        self.await_state("of_delayed", "incomplete", "is paused")
+        self.assert_right("of_delayed", 5002)
+
+    def test_a_wider_integer_changes_a_quotient(self):
+        self.await_row("widened", 2)
+        query = "select sum(id) / count(*) mean from latest(shop.public.widened)"
+        self.sql("set postgres_types = on", f"create materialized view means as {query}", "reset postgres_types")
+        self.assertEqual(self.current("means"), [(1,)])
+        self.assertIn("SET postgres_types = on", warnings("show create means"))
+
+        self.postgres.execute("alter table widened alter id type bigint; update widened set body = 'z' where id = 2")
+        self.assertIn("column id of", self.failure("means"))
+        self.sql("alter materialized view means rebuild")
+        self.assertEqual(self.current("means"), [(1.5,)])
 
     def test_a_released_view_with_wrong_days_or_cents_runs_and_says_so(self):
         create("sales", [{"placed": "2026-07-01T10:00:00Z", "price": "0.50"}])

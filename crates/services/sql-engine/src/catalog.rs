@@ -19,7 +19,9 @@ mod sample;
 mod source_types;
 
 pub use retyping::{Retyping, retyped, with_current_format};
-pub use source_types::{changed_source_column, load_source_table, source_column_names};
+pub use source_types::{
+    changed_source_column, load_source_table, source_column_names, with_current_widths,
+};
 
 static NO_DEFINITIONS: Definitions = BTreeMap::new();
 

@@ -174,7 +174,8 @@ impl StatementContext {
         &self.schemas
     }
 
-    pub(crate) fn settings(&self) -> &Settings {
+    /// The settings of the session when the statement began.
+    pub fn settings(&self) -> &Settings {
         &self.settings
     }
 

@@ -1,6 +1,6 @@
 //! Declared tables and views, stored in a compacted topic with one JSON record per name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -69,6 +69,13 @@ pub struct View {
     pub repartition_topics: Vec<String>,
     /// Describes the layout of the state. A version that would lay it out differently stops.
     pub layout: String,
+    /// Whether the view was created with `postgres_types`, although older rules give the same plan
+    /// and so are in `layout`. That can end when an input's types change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wants_postgres_types: bool,
+    /// The topics that earlier queries of the view have read. Its topic can still have their data.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub former_inputs: BTreeSet<String>,
     /// How long a window of a stream accepts records after its end.
     pub grace_ms: i64,
     /// How long an input partition is quiet before it stops holding windows open.
@@ -149,6 +156,19 @@ impl View {
     pub fn keep_owner(&mut self, writer: Owner) {
         if !self.owners.contains(&writer.headers) {
             self.owners.push(writer.headers);
+        }
+    }
+
+    /// Records the inputs of `previous`, the query that this one replaces, which this one lacks.
+    pub fn keep_former_inputs(&mut self, previous: &Self) {
+        let queries =
+            std::iter::once(previous).chain(previous.replacement.as_ref().map(|it| &it.view));
+        for query in queries {
+            self.former_inputs.extend(query.former_inputs.iter().cloned());
+            self.former_inputs.extend(query.tables.values().map(|table| table.topic.clone()));
+        }
+        for table in self.tables.values() {
+            self.former_inputs.remove(&table.topic);
         }
     }
 

@@ -36,7 +36,7 @@ pub mod windows;
 
 pub use catalog::{
     Retyping, changed_source_column, load_source_table, retyped, source_column_names,
-    with_current_format,
+    with_current_format, with_current_widths,
 };
 pub use context::{OffsetRange, Progress, StatementContext, TopicSnapshot};
 pub use declaration::Declaration;

@@ -17,6 +17,7 @@ use datafusion::error::Result as PlanResult;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use serde::{Deserialize, Serialize};
 
+use crate::semantics::intervals::is_interval;
 use crate::semantics::{json_objects, quotients};
 use crate::table::Tables;
 use crate::types::ColumnType;
@@ -265,6 +266,9 @@ impl Planned {
         for (field, kind) in self.plan.schema().fields().iter().zip(widths) {
             if ColumnType::of_arrow(field.data_type()).is_some_and(|it| kind.fits(&it)) {
                 kinds.entry(field.name().clone()).or_insert(kind);
+            } else if is_interval(field.data_type()) {
+                // A scheduled view stores it as text.
+                kinds.insert(field.name().clone(), SourceKind::Interval);
             }
         }
         kinds

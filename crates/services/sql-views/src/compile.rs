@@ -72,6 +72,11 @@ pub(crate) fn version(view: &View) -> (&'static str, Semantics) {
     VERSIONS.into_iter().find(|(name, _)| Some(*name) == stored).unwrap_or(newest)
 }
 
+/// The rules that the creator of `view` asked for. A rebuild plans with them.
+pub(crate) fn wanted_semantics(view: &View) -> Semantics {
+    if view.wants_postgres_types { Semantics::V6 } else { version(view).1 }
+}
+
 /// The version of a new view with `semantics`.
 pub(crate) fn newest_version(semantics: Semantics) -> &'static str {
     VERSIONS.into_iter().rfind(|(_, own)| *own == semantics).map_or("", |(name, _)| name)

@@ -13,6 +13,7 @@ mod operators;
 mod output_formats;
 mod owner_acls;
 mod runner;
+mod source_pipes;
 mod statements;
 mod status;
 

@@ -14,15 +14,15 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::owner_acls::OwnerAcls;
+use crate::source_pipes::SourceWatcher;
 use crate::statements::APPLICATION_PREFIX;
 use repairs::Repairs;
-use source_pipes::SourceWatcher;
 use suspension::InputWatcher;
 use view_task::{Job, StopReason, ViewTask, application_error};
 
+mod integer_widths;
 mod repairs;
 mod resumption;
-mod source_pipes;
 mod start_checks;
 mod suspension;
 mod upstream;

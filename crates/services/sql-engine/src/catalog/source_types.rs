@@ -229,6 +229,31 @@ pub async fn changed_source_column(
     Ok(None)
 }
 
+/// `table` with the widths that its integers now have at the source, as far as they are known. A
+/// source sends no snapshot for a wider integer, because the values stay.
+pub async fn with_current_widths(
+    context: &StatementContext,
+    table: &TableSpec,
+) -> Result<TableSpec> {
+    let mut current = table.clone();
+    if table.is_declared || table.source_columns.is_empty() {
+        return Ok(current);
+    }
+
+    let stored = match stored_table(context, &table.topic).await {
+        Err(error) if error.kind == ErrorKind::Denied => None,
+        stored => stored?,
+    };
+    for (name, kind) in stored.map(|it| it.kinds(table)).unwrap_or_default() {
+        if let Some(known) = current.source_kinds.get_mut(&name)
+            && known.width().and(kind.width()).is_some()
+        {
+            *known = kind;
+        }
+    }
+    Ok(current)
+}
+
 /// The columns that the source of `topic` has now, as far as they are known.
 pub async fn source_column_names(context: &StatementContext, topic: &str) -> Result<Vec<String>> {
     match stored_table(context, topic).await {

@@ -59,7 +59,7 @@ impl Upstream {
             true => InputOffsets::new(),
             false => settled_ends(context, &inputs, &joined).await?,
         };
-        wait_for_inputs(context, name, view).await?;
+        wait_for_inputs(context, name, &view.tables).await?;
 
         // Those views may have been rebuilt in the meantime.
         let definitions = definitions::read(context).await?.valid;

@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::suspension::{Activity, IdleCheck, InputEnds, SUSPENSION_MAX, skip_watermarks};
 use super::upstream::Upstream;
-use super::{Runner, repairs, resumption, start_checks};
+use super::{Runner, integer_widths, repairs, resumption, start_checks};
 use crate::caveat::Caveat;
 use crate::compile::{Compiled, compile, version};
 use crate::lineage;
@@ -175,6 +175,7 @@ impl ViewTask {
                         biased;
                         _ = stop.changed() => break,
                         () = self.suspend(ends, &status) => continue,
+                        _ = integer_widths::await_change(&self.runner, &self.view) => continue,
                     }
                 }
                 Err(error) => error,
@@ -228,6 +229,9 @@ impl ViewTask {
         let ended = tokio::select! {
             ended = application.wait_async() => self.after_exit(ended),
             interruption = guard.interrupted() => self.after_interruption(interruption),
+            cause = integer_widths::await_change(&self.runner, &self.view) => {
+                Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
+            }
             error = self.monitor(context, &started, counted) => Err(error),
             ends = self.await_idle(application, lookups, *hold_ms, activity) => {
                 let status = self.status(&started, counted);
@@ -270,6 +274,9 @@ impl ViewTask {
         }
         if self.view.refresh_ms.is_some() {
             return Ok(None);
+        }
+        if let Some(cause) = integer_widths::change(&self.runner, &self.view).await? {
+            return Ok(Some(Repair::LostState(cause)));
         }
         Ok(resumption::obstacle(context, &self.name, &self.view).await?.map(Repair::LostState))
     }

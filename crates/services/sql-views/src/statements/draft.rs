@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan};
 use keld_client::{Offset, Producer, ProducerRecord, SharedLog, TopicName};
 use keld_sql_engine::definitions::{OutputFormat, OutputSchema, View};
 use keld_sql_engine::statement::{CreateView, Query};
-use keld_sql_engine::table::Tables;
+use keld_sql_engine::table::{RowSource, Tables};
 use keld_sql_engine::types::{Column, ColumnType, UTC};
 use keld_sql_engine::windows::interval_ms;
 use keld_sql_engine::{
@@ -19,6 +19,7 @@ use keld_sql_engine::{
 use super::topic_configs::is_topic_config;
 use super::{
     DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, output_schema, publication, scheduled_query, show_create,
+    wait_for_inputs,
 };
 use crate::compile::{
     Compiled, OutputRecord, compile, is_same_plan, newest_version, repartition_topic,
@@ -106,6 +107,12 @@ impl Draft {
         }
 
         let mut planned = session.plan(&context, &query, &Tables::new()).await?;
+        if refresh_ms.is_some() && planned.tables.values().any(|it| it.rows == RowSource::View) {
+            // The first context has fixed the end offsets from before the wait.
+            wait_for_inputs(&context, &create.name.text, &planned.tables).await?;
+            context = scheduled_query::query_context(&context, &settings)?;
+            planned = session.plan(&context, &query, &Tables::new()).await?;
+        }
         match create.options.get("numbers").map(String::as_str) {
             None | Some("sampled") => {}
             Some("double") => {
@@ -117,10 +124,16 @@ impl Draft {
         }
 
         planned.check_formats()?;
+        let wanted = planned.semantics;
         if refresh_ms.is_none() {
             planned = with_oldest_rules(session, &context, &query, planned).await;
         }
-        let view = View { refresh_ms, settings, ..view_of(create, &planned, application)? };
+        let view = View {
+            refresh_ms,
+            settings,
+            wants_postgres_types: wanted == Semantics::V6 && planned.semantics != wanted,
+            ..view_of(create, &planned, application)?
+        };
         Self::of_plan(session, &context, &create.name.text, view, planned).await
     }
 
@@ -258,7 +271,7 @@ async fn with_scheduled_alternative(
 }
 
 /// Plans with the rules of release 0.4 if they give the same plan, so that it too can run the view.
-async fn with_oldest_rules(
+pub(super) async fn with_oldest_rules(
     session: &mut Session,
     context: &Arc<StatementContext>,
     query: &Query,

@@ -15,11 +15,11 @@ use keld_sql_engine::table::{RowSource, TableSpec, Tables};
 use keld_sql_engine::types::ColumnType;
 use keld_sql_engine::{
     ErrorKind, OffsetRange, Planned, Result, Retyping, Session, StatementContext, retyped,
-    with_current_format,
+    with_current_format, with_current_widths,
 };
 use keld_transport::timer;
 
-use super::draft::{Draft, new_application};
+use super::draft::{Draft, new_application, with_oldest_rules};
 use super::drop::{delete_application, readers};
 use super::replace::materialized;
 use super::stored::Stored;
@@ -28,7 +28,7 @@ use super::{
     add_with_inputs, consumed_inputs, drop_permissions, find_view, has_members, pause,
     scheduled_query,
 };
-use crate::compile::version;
+use crate::compile::{newest_version, wanted_semantics};
 use crate::{claim, lineage, owner_acls};
 
 /// How often a rebuild checks whether those of its inputs have ended.
@@ -143,7 +143,7 @@ pub(super) async fn replan(
 
     let query = match view.refresh_ms {
         Some(_) => Query::parse_scheduled(&view.query)?,
-        None => Query::parse_view(&view.query, version(view).1)?,
+        None => Query::parse_view(&view.query, wanted_semantics(view))?,
     };
     let planned = match session.plan(context, &query, &tables).await {
         // The list of valid fields must have the new name of a renamed column.
@@ -163,15 +163,18 @@ pub(super) async fn replan(
             lineage::rebuild_statement(name, view)
         )));
     }
+    if view.wants_postgres_types {
+        return Ok(with_oldest_rules(session, context, &query, planned).await);
+    }
     Ok(planned)
 }
 
-/// Unasked, a table of change events changes only with a snapshot, and gets no source types that
-/// its view was created without.
+/// Unasked, a table of change events changes its types only with a snapshot, and gets no source types
+/// that its view was created without.
 async fn with_source_changes(context: &StatementContext, old: &TableSpec) -> Result<TableSpec> {
     let now = retyped(context, old, Retyping::KnownColumns).await?;
     if now.snapshot <= old.snapshot || old.is_declared {
-        return Ok(old.clone());
+        return with_current_widths(context, old).await;
     }
     if !old.source_columns.is_empty() || !old.encodings.is_empty() {
         return Ok(now);
@@ -216,11 +219,11 @@ pub(super) async fn draft(
 
     let mut context = Arc::clone(context);
     if view.refresh_ms.is_some() {
-        super::wait_for_inputs(&context, name, view).await?;
+        super::wait_for_inputs(&context, name, &view.tables).await?;
         context = scheduled_query::query_context(&context, &view.settings)?;
     }
     let planned = replan(session, &context, (name.as_str(), view), how).await?;
-    let next = View {
+    let mut next = View {
         application: new_application(&context, name),
         tables: planned.tables.clone(),
         source_kinds: planned.source_kinds(),
@@ -230,6 +233,10 @@ pub(super) async fn draft(
         is_restored: false,
         ..view.clone()
     };
+    next.keep_former_inputs(view);
+    if view.wants_postgres_types {
+        newest_version(planned.semantics).clone_into(&mut next.layout);
+    }
 
     let mut draft = Box::pin(Draft::of_plan(session, &context, name, next, planned)).await?;
     if let Some(output) = draft.view.output.as_mut().filter(|_| draft.columns != *columns) {

@@ -74,7 +74,7 @@ async fn publish(
         return Err(lineage::lost_topic(name, view, name));
     }
 
-    wait_for_inputs(context, name, view).await?;
+    wait_for_inputs(context, name, &view.tables).await?;
     let reader = query_context(context, &view.settings)?;
     let planned = replan(session, &reader, (name, view), Retyping::KnownColumns).await?;
     let memory = session.memory("REFRESH");

@@ -48,6 +48,7 @@ pub(super) async fn replace(
     };
     let mut draft = Draft::new(session, context, create, application).await?;
     draft.may_change_columns = create.may_change_columns;
+    draft.view.keep_former_inputs(view);
     check_no_cycle(context, name, &draft.view).await?;
     draft.view.topic_ids.extend(topic_id.map(|id| (name.clone(), id)));
 

@@ -3,21 +3,25 @@
 //! A row's key is a digest of its values and a number for its duplicates, so an unchanged row keeps
 //! its record.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::execution::memory_pool::MemoryReservation;
 use keld_sql_engine::definitions::View;
+use keld_sql_engine::table::{TableSpec, Tables};
 use keld_sql_engine::types::{Column, ColumnType};
 use keld_sql_engine::windows::interval_ms;
 use keld_sql_engine::{ErrorKind, Planned, Result, Settings, StatementContext, lost_rows};
 use sha2::{Digest as _, Sha256};
 
+use super::progress::add_with_inputs;
 use super::publication::ENTRY_BYTES;
+use crate::caveat::CaveatKind;
 use crate::changes::{Changes, Origin, RowCodec, batch_of, schema_of};
 use crate::compile::{OutputRecord, Sink};
+use crate::source_pipes;
 
 /// No server of release 0.4 computes this layout, so none runs such a view as an incremental one.
 pub(super) const LAYOUT: &str = "scheduled";
@@ -78,6 +82,7 @@ pub(super) async fn compute(
     let mut columns = sink.columns();
     keld_sql_engine::keep_zones(&mut columns, &planned);
     lost_rows::report_all(context, &planned.tables).await?;
+    report_stopped_sources(context, &planned.tables).await?;
 
     let mut duplicates: HashMap<String, u64> = HashMap::new();
     let mut records = Vec::new();
@@ -102,6 +107,30 @@ pub(super) async fn compute(
         records.extend(encoded);
     }
     Ok((columns, records))
+}
+
+/// Rows that are computed while a source is behind stay so until the next refresh, although they have
+/// a new time and the source may have caught up.
+async fn report_stopped_sources(context: &StatementContext, tables: &Tables) -> Result<()> {
+    let definitions = context.definitions().await?;
+    let mut seen = BTreeSet::new();
+    let mut views = Vec::new();
+    for table in tables.values() {
+        add_with_inputs(definitions, &table.topic, &mut seen, &mut views);
+    }
+
+    let incremental = views.iter().filter(|(_, view)| view.refresh_ms.is_none());
+    let inputs = tables.values().chain(incremental.flat_map(|(_, view)| view.tables.values()));
+    let inputs: Vec<&TableSpec> = inputs.map(Arc::as_ref).collect();
+    for caveat in source_pipes::current_caveats(context, &inputs).await? {
+        if caveat.kind > CaveatKind::Note {
+            context.progress().defect(format!(
+                "changes may be missing until the next refresh, because at the last one {}",
+                caveat.reason
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// `schema` with text in place of the types that a table cannot have, such as intervals.

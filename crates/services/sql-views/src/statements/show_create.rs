@@ -8,9 +8,10 @@ use keld_sql_engine::definitions::{Definition, OutputFormat, View};
 use keld_sql_engine::statement::Name;
 use keld_sql_engine::types::{Column, ColumnType};
 use keld_sql_engine::windows::interval_ms;
-use keld_sql_engine::{IntegerWidth, Result, Rows, StatementContext};
+use keld_sql_engine::{IntegerWidth, Result, Rows, Semantics, StatementContext};
 
 use super::{DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, find, unknown};
+use crate::compile::wanted_semantics;
 
 /// Returns the statement that creates the declared table or the view `name`.
 pub async fn show_create(context: &Arc<StatementContext>, name: &Name) -> Result<Rows> {
@@ -30,6 +31,13 @@ pub async fn show_create(context: &Arc<StatementContext>, name: &Name) -> Result
                     context.progress().notice(notice);
                 }
             }
+            let is_on = has_postgres_types(view);
+            if is_on != (context.settings().semantics() == Semantics::V6) {
+                let value = if is_on { "on" } else { "off" };
+                context.progress().notice(format!(
+                    "for the same results as {name}, run SET postgres_types = {value} before this statement"
+                ));
+            }
             let options =
                 if view.options.is_empty() { implied_options(view) } else { view.options.clone() };
             view_statement(&kind, name, &options, &view.query)
@@ -44,6 +52,13 @@ pub async fn show_create(context: &Arc<StatementContext>, name: &Name) -> Result
         }
     };
     Rows::of_texts(context, ["name", "statement"], vec![[name.clone(), statement]])
+}
+
+fn has_postgres_types(view: &View) -> bool {
+    match view.refresh_ms {
+        Some(_) => view.settings.get("postgres_types").is_some_and(|it| it == "on"),
+        None => wanted_semantics(view) == Semantics::V6,
+    }
 }
 
 pub(super) fn view_statement(

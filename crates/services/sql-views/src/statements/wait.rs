@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use keld_sql_engine::definitions::{self, View};
 use keld_sql_engine::statement::Name;
+use keld_sql_engine::table::Tables;
 use keld_sql_engine::{ErrorKind, OffsetRange, RangeReader, Result, StatementContext};
 use keld_transport::timer;
 
@@ -59,13 +60,13 @@ pub async fn wait_for(context: &StatementContext, name: &Name) -> Result<()> {
     wait_with_inputs(context, vec![name.as_str()], None).await
 }
 
-/// Like [`wait_for`], for only the views that the view `name` reads.
+/// Like [`wait_for`], for only the views among `tables`, the inputs of the view `name`.
 pub(crate) async fn wait_for_inputs(
     context: &StatementContext,
     name: &str,
-    view: &View,
+    tables: &Tables,
 ) -> Result<()> {
-    let inputs: Vec<&str> = view.tables.values().map(|table| table.topic.as_str()).collect();
+    let inputs: Vec<&str> = tables.values().map(|table| table.topic.as_str()).collect();
     wait_with_inputs(context, inputs, Some(name)).await
 }
 

@@ -57,7 +57,8 @@ impl ViewTask {
                 Err(error) => {
                     tracing::warn!(view = self.name, %error, "cannot refresh a view");
                     let hint = error.hint.map(|hint| format!(": {hint}")).unwrap_or_default();
-                    (now_ms + period_ms.min(RETRY_MS), Some(format!("{}{hint}", error.message)))
+                    let message = error.message.replace('\n', " ");
+                    (now_ms + period_ms.min(RETRY_MS), Some(format!("{message}{hint}")))
                 }
             };
             // A slow query leaves half of the time to others, and lets a statement get the claim.

@@ -1,4 +1,5 @@
-//! Follows the states that source pipes report for their tables, once for all views of a server.
+//! Reads the states that source pipes report for their tables. A server follows them once for all
+//! its views.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -28,16 +29,30 @@ const TABLE_INFIX: &str = "/*/table/";
 
 /// Reads the pipes' statuses, from the moment that a view needs them.
 #[derive(Debug, Default)]
-pub(super) struct SourceWatcher {
+pub(crate) struct SourceWatcher {
     tables: watch::Sender<SourceTables>,
     is_needed: Notify,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct SourceTables {
-    /// The topic of each captured table, with its caveat unless it is current.
-    topics: BTreeMap<String, Option<Caveat>>,
+pub(crate) struct SourceTables {
+    /// The topic of each captured table, with its caveats unless it is current.
+    topics: BTreeMap<String, TableCaveats>,
     is_denied: bool,
+}
+
+/// A topic that lacks some of its table's changes still has right events, but wrong rows.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct TableCaveats {
+    of_events: Option<Caveat>,
+    of_rows: Option<Caveat>,
+}
+
+/// Reads [`PIPES_TOPIC`] from its start.
+struct PipeReader {
+    log: SharedLog,
+    next: Offset,
+    pipes: StoredPipes,
 }
 
 /// The entries of [`PIPES_TOPIC`] that concern sources.
@@ -74,20 +89,20 @@ struct TableStatus {
 }
 
 impl SourceWatcher {
-    pub(super) fn subscribe(&self, view: &View) -> watch::Receiver<SourceTables> {
+    pub(crate) fn subscribe(&self, view: &View) -> watch::Receiver<SourceTables> {
         if view.tables.values().any(|table| may_be_captured(table)) {
             self.is_needed.notify_one();
         }
         self.tables.subscribe()
     }
 
-    pub(super) fn caveats(&self, view: &View) -> Vec<Caveat> {
+    pub(crate) fn caveats(&self, view: &View) -> Vec<Caveat> {
         let sources = self.tables.borrow();
         view.tables.values().filter_map(|table| sources.caveat(table)).collect()
     }
 
     /// Never returns.
-    pub(super) async fn run(&self, template: &Client) {
+    pub(crate) async fn run(&self, template: &Client) {
         self.is_needed.notified().await;
         // Its Fetch requests wait, so it has its own connections.
         let context = StatementContext::new(template, Settings::default());
@@ -108,6 +123,39 @@ impl SourceWatcher {
     }
 
     async fn follow(&self, context: &StatementContext) -> Result<Infallible> {
+        let mut reader = PipeReader::new(context).await?;
+        loop {
+            self.publish(reader.read_to_end(LONG_POLL).await?);
+        }
+    }
+
+    fn publish(&self, tables: SourceTables) {
+        self.tables.send_if_modified(|known| std::mem::replace(known, tables) != *known);
+    }
+}
+
+/// The caveats that the sources of `tables` have now. They are unknown to a user without access to
+/// the pipes, which `SHOW VIEWS` says.
+pub(crate) async fn current_caveats(
+    context: &StatementContext,
+    tables: &[&TableSpec],
+) -> Result<Vec<Caveat>> {
+    if tables.iter().all(|table| table.source_columns.is_empty()) {
+        return Ok(Vec::new());
+    }
+
+    let read = async { PipeReader::new(context).await?.read_to_end(Duration::ZERO).await };
+    match Box::pin(read).await {
+        Ok(sources) => Ok(tables.iter().filter_map(|table| sources.caveat(table)).collect()),
+        Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::UnknownTable) => {
+            Ok(Vec::new())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+impl PipeReader {
+    async fn new(context: &StatementContext) -> Result<Self> {
         let range = context.offsets_now(PIPES_TOPIC).await?.ranges.into_iter().next();
         let range = range.ok_or_else(|| {
             ErrorKind::Cluster.error(format!("topic {PIPES_TOPIC} has no partition"))
@@ -125,22 +173,22 @@ impl SourceWatcher {
         }
 
         let log = SharedLog::sharing(context.client(), range.partition, FETCH_BYTES);
-        let mut next = Offset::new(range.start);
-        loop {
-            let read = log.read(next, LONG_POLL).await?;
-            for record in &read.records {
-                let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-                pipes.apply(&key, record.value.as_deref());
-            }
-            next = read.next;
-            if next >= read.high_watermark {
-                self.publish(pipes.tables());
-            }
-        }
+        Ok(Self { log, next: Offset::new(range.start), pipes })
     }
 
-    fn publish(&self, tables: SourceTables) {
-        self.tables.send_if_modified(|known| std::mem::replace(known, tables) != *known);
+    /// At the end of the topic, it waits for a record for up to `wait`.
+    async fn read_to_end(&mut self, wait: Duration) -> Result<SourceTables> {
+        loop {
+            let read = self.log.read(self.next, wait).await?;
+            for record in &read.records {
+                let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
+                self.pipes.apply(&key, record.value.as_deref());
+            }
+            self.next = read.next;
+            if self.next >= read.high_watermark {
+                return Ok(self.pipes.tables());
+            }
+        }
     }
 }
 
@@ -157,8 +205,8 @@ impl SourceTables {
                  lacks Read on {PIPES_TOPIC} or {PIPE_POSITIONS_TOPIC}"
             )));
         }
-        if let Some(caveat) = self.topics.get(topic) {
-            return caveat.clone();
+        if let Some(TableCaveats { of_events, of_rows }) = self.topics.get(topic) {
+            return if table.rows == RowSource::Latest { of_rows } else { of_events }.clone();
         }
 
         let former = table.renamed_from.as_ref().filter(|it| self.topics.contains_key(*it))?;
@@ -199,16 +247,23 @@ impl StoredPipes {
         let mut topics = BTreeMap::new();
         for (topic, pipes) in &self.writers {
             // One pipe may have taken the topic over from another, so the best existing one counts.
-            let ranked = pipes.iter().map(|pipe| {
-                (!matches!(self.definitions.get(pipe), Some(Some(_))), self.caveat(pipe, topic))
-            });
-            topics.insert(topic.clone(), ranked.min().and_then(|(_, caveat)| caveat));
+            let best = |if_partial: CaveatKind| {
+                let ranked = pipes.iter().map(|pipe| {
+                    let is_deleted = !matches!(self.definitions.get(pipe), Some(Some(_)));
+                    (is_deleted, self.caveat(pipe, topic, if_partial))
+                });
+                ranked.min().and_then(|(_, caveat)| caveat)
+            };
+            let of_events = best(CaveatKind::Note);
+            let of_rows = best(CaveatKind::Incomplete);
+            topics.insert(topic.clone(), TableCaveats { of_events, of_rows });
         }
         SourceTables { topics, is_denied: false }
     }
 
     /// Errors are not quoted, because they can have values that the readers of statuses may not see.
-    fn caveat(&self, pipe: &str, topic: &str) -> Option<Caveat> {
+    /// `if_partial` applies if the pipe captures only some of the table's rows or changes.
+    fn caveat(&self, pipe: &str, topic: &str, if_partial: CaveatKind) -> Option<Caveat> {
         use CaveatKind::{Incomplete, Note, Waiting};
         let statuses = || self.statuses.get(pipe).into_iter().flat_map(BTreeMap::values);
         let has_state = |state: &str| statuses().any(|it| it.state == state);
@@ -229,7 +284,7 @@ impl StoredPipes {
             let TableStatus { state, reason } = status.tables.get(topic)?;
             match state.as_str() {
                 "current" if reason.is_empty() => None,
-                "current" => caveat(Note, &format!("reports for the table: {reason}")),
+                "current" => caveat(if_partial, &format!("reports for the table: {reason}")),
                 "copying" => caveat(Waiting, "is taking a snapshot of the table"),
                 "failed" => caveat(Incomplete, &format!("reports the table as failed: {advice}")),
                 _ => caveat(Waiting, &format!("reports for the table: {reason}")),
