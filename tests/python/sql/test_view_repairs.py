@@ -115,6 +115,34 @@ class ViewRepairs(ViewTest):
             lambda: not files_with(b"Elm St", self.server.directory.name),
         )
 
+    def test_an_erasure_reaches_the_views_that_no_longer_read_the_topic(self):
+        create("members")
+        send("members", {"name": "Anna Nowak"}, "anna")
+        create("guests", [{"name": "Ben"}])
+        flush()
+        old, new = "select name from members", "select name from guests"
+        self.sql(
+            f"create materialized view replaced as {old}",
+            f"create materialized view forgotten as {old}",
+            f"create view names as {old}",
+            "create table listed as select * from names",
+            "wait for replaced",
+            "wait for forgotten",
+            f"create or replace materialized view replaced as {new}",
+            f"create or replace view names as {new}",
+            "alter materialized view listed rebuild",
+            "drop materialized view forgotten",
+        )
+
+        report = keld("topic", "erase", "members", "--key", "anna", "--execute", "--clean-views=all")
+
+        self.assertRegex(report, "the dropped SQL views [^\n]*forgotten")
+        self.assertNotIn("no copy is left", report)
+        for view in ["replaced", "listed"]:
+            self.assertIn(f"SQL view {view} was rebuilt", report)
+            self.assertNotIn("Nowak", keld("consume", view, "-o", "beginning", "-e"))
+        keld("topic", "delete", "forgotten", "--purge", "--if-exists")
+
     def test_views_follow_renames_and_an_undelete(self):
         create("first", [{"n": 1}, {"n": 2}])
         self.sql(

@@ -99,6 +99,19 @@ pub fn dependencies(admin: &Admin) -> BoxFuture<'_, Result<FlowGraph, Failure>> 
     })
 }
 
+/// The [`dependencies`], and for each view also the inputs of its earlier queries, whose data it can
+/// still have.
+pub(crate) async fn data_lineage(admin: &Admin) -> Result<FlowGraph, Failure> {
+    let mut graph = dependencies(admin).await?;
+    // The graph has a note if the definitions cannot be read.
+    for (name, view) in sql_definitions::read_views(admin).await.unwrap_or_default() {
+        for topic in sql_definitions::former_inputs(&view) {
+            graph.connect(("topic", topic), ("view", &name), Relation::Records);
+        }
+    }
+    Ok(graph)
+}
+
 /// The graph of pipes and views once `pipes`, `classes` and `sql` are applied, and the cluster's
 /// pipes that are `is_deleted` are gone.
 pub(crate) async fn declared(

@@ -37,6 +37,11 @@ pub(crate) fn inputs(view: &Value) -> Vec<&Value> {
     view["tables"].as_object().into_iter().flat_map(|tables| tables.values()).collect()
 }
 
+/// The topics that only earlier queries of a view have read.
+pub(crate) fn former_inputs(view: &Value) -> impl Iterator<Item = &str> {
+    view["former_inputs"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
 /// Changes the field `view` of a definition, if it has one. Its writer stays among its owners.
 pub(crate) async fn change_view(
     admin: &Admin,

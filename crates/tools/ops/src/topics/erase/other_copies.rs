@@ -1,7 +1,7 @@
 //! Names the copies of a topic's records that an erasure does not reach, and its other effects.
 
 use keld_client::Admin;
-use keld_definitions::sql::APPLICATION_PREFIX;
+use keld_definitions::sql::{APPLICATION_PREFIX, is_internal_topic_of};
 use keld_types::TopicName;
 
 use super::confirmation::Brokers;
@@ -57,7 +57,7 @@ pub(super) async fn list(admin: &Admin, topic: &TopicName, brokers: &Brokers) ->
 
 /// The targets of the pipes that the topic's records reach, also through lookups, views and other pipes.
 pub(super) async fn pipe_targets(admin: &Admin, topic: &TopicName) -> Vec<String> {
-    let graph = match flow::dependencies(admin).await {
+    let graph = match flow::data_lineage(admin).await {
         Ok(graph) => graph,
         Err(failure) => {
             return vec![format!("the targets of pipes are unknown: {}", failure.message())];
@@ -83,13 +83,29 @@ pub(super) fn deleted_topics(kept: Option<&[KeptTopic]>, topic: &TopicName) -> O
         return Some("deleted topics of other names, which could not be listed".to_owned());
     };
     let others = kept.iter().map(|it| it.topic.as_str()).filter(|name| *name != topic.as_str());
-    let names: Vec<&str> = others.collect();
+    let mut names: Vec<&str> = others.collect();
+    // A view has several internal topics, which would hide the others.
+    names.sort_by_key(|name| name.starts_with(APPLICATION_PREFIX));
     let more = if names.len() > DELETED_NAMES_MAX { " and more" } else { "" };
     let listed = names[..names.len().min(DELETED_NAMES_MAX)].join(", ");
     (!names.is_empty()).then(|| {
         format!(
             "the deleted topics that are kept for undelete ({listed}{more}): if {topic} was renamed \
-             or copied from one, run `keld topic delete NAME --purge`"
+             or copied from one, or has fed one through a SQL view, run `keld topic delete NAME --purge`"
+        )
+    })
+}
+
+/// Names the dropped SQL views among the `kept` topics. Nothing records which topics they have read.
+pub(super) fn dropped_views(kept: &[KeptTopic]) -> Option<String> {
+    let (internal, others): (Vec<&str>, Vec<&str>) =
+        kept.iter().map(|it| it.topic.as_str()).partition(|it| it.starts_with(APPLICATION_PREFIX));
+    let is_view = |name: &&str| internal.iter().any(|topic| is_internal_topic_of(topic, name));
+    let views: Vec<&str> = others.into_iter().filter(is_view).collect();
+    (!views.is_empty()).then(|| {
+        format!(
+            "the dropped SQL views {}, whose inputs are unknown and whose topics are kept for undelete",
+            views.join(", ")
         )
     })
 }

@@ -118,7 +118,7 @@ impl ViewErasure<'_> {
         if views.is_empty() {
             return Ok(());
         }
-        let graph = flow::dependencies(self.admin).await?;
+        let graph = flow::data_lineage(self.admin).await?;
         let reached = graph.downstream(&report.topic).into_iter();
         let mut unclean: BTreeSet<String> = reached
             .filter(|it| ["topic", "view"].contains(&it.kind))
