@@ -182,11 +182,15 @@ pub struct ClientProfile {
     /// The limit of the quota that caused the client's longest throttle.
     pub limit: u64,
     /// The number of Produce requests with a rejected batch.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub rejected: u64,
     /// The name of the error of the latest such request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejection: Option<String>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// The sync latency of one log directory.
