@@ -135,7 +135,13 @@ fn each_cause_is_derived_from_the_samples() {
 #[test]
 fn a_disk_with_a_queue_is_reported_with_its_limit() {
     for (iops, megabytes, latency_us, busy_percent, expected) in [
-        (3_000, 18, 20_000, 95, Some("is at its IOPS limit: 3000 IOPS and 18 MB/s, with 20 ms")),
+        (
+            3_000,
+            18,
+            20_000,
+            95,
+            Some("is at its IOPS limit: 3000 IOPS and 18 MB/s, with 20 ms per"),
+        ),
         (54, 2, 89_000, 99, Some("is probably at its IOPS limit: 54 IOPS and 2.0 MB/s")),
         (400, 125, 6_000, 99, Some("bandwidth limit: 400 IOPS and 125 MB/s")),
         (100, 1, 10_000, 100, None),
