@@ -412,7 +412,7 @@ impl State {
             && !InjectedBug::FollowerTellsUnsynced.is_injected();
         if let Some(mut from) = log.repair_offset() {
             // The leader counts this offset, and the records before a lost tail may be unsynced.
-            if only_durable && !self.is_out_of_sync && log.lost_tail().is_some() {
+            if only_durable && log.lost_tail().is_some() {
                 from = from.min(log.durable_offset().max(log.local_start_offset()));
             }
             let has_previous = from > log.log_start_offset();

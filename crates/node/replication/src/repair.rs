@@ -136,7 +136,13 @@ impl Partition {
 
         let was_never_committed =
             fetched.records.is_empty() && fetched.high_watermark <= asked.fetch_offset;
-        if was_never_committed {
+        // The fetch starts before a lost tail only if that was never synced. No acknowledgement
+        // counted it, and no response would ever reach it.
+        let was_never_synced = self.peek(|state| {
+            let lost = state.log.as_ref().and_then(PartitionLog::lost_tail);
+            state.is_out_of_sync && lost > Some(asked.fetch_offset)
+        });
+        if was_never_committed || was_never_synced {
             self.with_log(PartitionLog::refuse_patch);
         }
         Ok(patch == Patch::Applied)

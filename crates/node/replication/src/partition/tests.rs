@@ -493,4 +493,16 @@ fn a_damaged_follower_neither_awaits_nor_reports_its_unsynced_records() {
     assert!(!partition.has_synced(&asked));
     let repair = partition.follower_position().unwrap().unwrap();
     assert_eq!((repair.is_repair, repair.fetch_offset), (true, Offset::ZERO));
+
+    // Outside the ISR, a higher offset could bring the replica back in.
+    partition.apply(&registration(2, 1, 2, &[1, 2]));
+    assert!(partition.is_out_of_sync());
+    assert_eq!(partition.follower_position().unwrap(), Some(repair));
+    let fetched = crate::Fetched {
+        records: batch_of_sizes(&[1]).into_bytes(),
+        high_watermark: Offset::new(2),
+        log_start: Offset::ZERO,
+    };
+    assert!(!partition.repair_fetched(&repair, &fetched).unwrap());
+    assert!(partition.is_patch_refused(), "the replica may truncate, and fetch again");
 }
