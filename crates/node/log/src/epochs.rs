@@ -71,6 +71,13 @@ impl LeaderEpochCache {
         true
     }
 
+    /// Records the epoch of a stored batch at `start`, in a scan from the oldest batch on.
+    pub(crate) fn note_batch(&mut self, epoch: LeaderEpoch, start: Offset) {
+        if self.latest().is_none_or(|(latest, _)| epoch > latest) {
+            self.assign(epoch, start);
+        }
+    }
+
     /// Whether records of `epoch` at `offsets` fit between the known epochs, and begin that epoch
     /// earlier than the cache says. A cache that was rebuilt without them lacks such an entry.
     pub(crate) fn lacks(&self, epoch: LeaderEpoch, offsets: Range<Offset>) -> bool {

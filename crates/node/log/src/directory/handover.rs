@@ -36,7 +36,7 @@ impl LogDirectory {
                 continue;
             }
             let bases = segment_bases(&shared, &directory.path)?;
-            repair_topic_id(&shared, &directory.path)?;
+            repair_topic_id(&shared, &directory)?;
             repair_epochs(&shared, &directory.path, &bases)?;
             if ends_early(&shared, &directory, bases.last().copied())? {
                 report.damaged.push(directory.partition);
@@ -60,15 +60,26 @@ fn segment_bases(shared: &DirectoryState, dir: &Path) -> Result<Vec<Offset>, Log
     Ok(bases)
 }
 
-/// Removes a `partition.metadata` that was never synced. Its log then has no durable record.
-fn repair_topic_id(shared: &DirectoryState, dir: &Path) -> Result<(), LogError> {
-    let path = dir.join(file_names::PARTITION_METADATA);
+/// Removes a `partition.metadata` that was never synced. Kafka sets a log without one aside as a
+/// stray, so this fails if the log is known to have durable records.
+fn repair_topic_id(
+    shared: &DirectoryState,
+    directory: &PartitionDirectory,
+) -> Result<(), LogError> {
+    let path = directory.path.join(file_names::PARTITION_METADATA);
     let content = shared.read_small(&path, metadata_files::BYTES_MAX)?;
-    if content.is_some_and(|content| metadata_files::is_lost_write(&content)) {
-        shared.remove_if_there(&path)?;
-        shared.sync_dir(dir)?;
+    if !content.is_some_and(|content| metadata_files::is_lost_write(&content)) {
+        return Ok(());
     }
-    Ok(())
+
+    let (recovery_point, log_start, _) = shared.checkpointed(&directory.partition);
+    if directory.kind == DirectoryKind::Current && recovery_point > log_start {
+        let reason = "the topic ID is missing, so Apache Kafka would not serve the partition's \
+                      records (every other partition and replica of the topic has the same file)";
+        return Err(LogError::InvalidFile { path, reason: reason.to_owned() });
+    }
+    shared.remove_if_there(&path)?;
+    shared.sync_dir(&directory.path)
 }
 
 /// Rebuilds a torn `leader-epoch-checkpoint` from the batches.
@@ -82,9 +93,7 @@ fn repair_epochs(shared: &DirectoryState, dir: &Path, bases: &[Offset]) -> Resul
     let mut epochs = LeaderEpochCache::default();
     for base in bases {
         scan(shared, &SegmentFile::Log.path(dir, *base), 0, |header| {
-            if epochs.latest().is_none_or(|(latest, _)| header.partition_leader_epoch > latest) {
-                epochs.assign(header.partition_leader_epoch, header.base_offset);
-            }
+            epochs.note_batch(header.partition_leader_epoch, header.base_offset);
             true
         })?;
     }

@@ -399,10 +399,7 @@ impl PartitionLog {
         let from = self.first_epochs()?;
         let mut epochs = LeaderEpochCache::default();
         self.for_each_header(from, |_, _, header| {
-            let epoch = header.partition_leader_epoch;
-            if epochs.latest().is_none_or(|(latest, _)| epoch > latest) {
-                epochs.assign(epoch, header.base_offset);
-            }
+            epochs.note_batch(header.partition_leader_epoch, header.base_offset);
             header.next_offset() < end
         })?;
         for (epoch, start) in known {

@@ -207,7 +207,7 @@ impl PartitionLog {
                     .crc_matches(position, &header)
                     .map_err(|error| self.scan_failure(base, position, ScanError::Io(error)))?
             {
-                self.recover_epoch(header.partition_leader_epoch, header.base_offset);
+                self.epochs.note_batch(header.partition_leader_epoch, header.base_offset);
                 *has_gaps |= header.base_offset > next
                     || i64::from(header.record_count) <= i64::from(header.last_offset_delta);
                 built.push(&header, &self.config);
@@ -293,12 +293,6 @@ impl PartitionLog {
     /// Whether this log is compacted, or ever was in its current log directory.
     pub(super) fn may_have_gaps(&self) -> bool {
         self.config.compact || self.shared.cleaned.get(&self.partition).is_some()
-    }
-
-    fn recover_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
-        if self.epochs.latest().is_none_or(|(latest, _)| epoch > latest) {
-            self.epochs.assign(epoch, start);
-        }
     }
 
     /// Whether the bytes that recovery could not parse as a batch are only unused space. That is

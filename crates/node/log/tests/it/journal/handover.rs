@@ -32,13 +32,24 @@ fn a_torn_epoch_checkpoint_is_rebuilt_from_the_batches() {
 #[test]
 fn a_topic_id_that_never_reached_the_disk_is_removed() {
     for (content, is_kept) in [(&b""[..], false), (&[0; 43], false), (b"version: 0", true)] {
-        let disk = checkpointed();
+        let disk = Node::journaled().disk.crashed(Crash::PowerLossAll);
         overwrite(&disk, &file("partition.metadata"), content);
 
         recover(&disk);
 
         assert_eq!(disk.stat(&file("partition.metadata")).unwrap().is_some(), is_kept);
     }
+}
+
+#[test]
+fn a_log_with_durable_records_is_not_handed_over_without_its_topic_id() {
+    let disk = checkpointed();
+    overwrite(&disk, &file("partition.metadata"), &[0; 43]);
+
+    let error = LogDirectory::recover(Arc::new(disk.clone()), DIR.into()).unwrap_err();
+
+    assert!(error.to_string().contains("partition.metadata: the topic ID is missing"), "{error}");
+    assert!(disk.stat(&file("partition.metadata")).unwrap().is_some());
 }
 
 #[test]
