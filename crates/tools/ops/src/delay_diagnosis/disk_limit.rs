@@ -1,6 +1,6 @@
 //! Tells from a disk's load whether its IOPS or its bandwidth is the limit.
 //!
-//! A volume does not report its limits. One that has reached them is busy and has a queue, and the
+//! A volume does not report its limits. One that has reached them is busy and slow, and the
 //! size of its operations suggests which limit that is.
 
 use std::ops::Range;
@@ -12,7 +12,7 @@ use super::cause::Cause;
 const BUSY_PERCENT_MIN: u64 = 70;
 /// Without a queue, a cloud volume completes an operation in 1 to 2 ms.
 const LATENCY_US_MIN: u64 = 3_000;
-/// With fewer small operations in flight on average, the disk is only slow.
+/// With fewer small operations in flight on average, a slow disk looks like one at its limit.
 const QUEUE_DEPTH_MIN: u64 = 4;
 /// The operation size at which a volume with 3,000 IOPS and 125 MB/s reaches both limits.
 const BALANCED_BYTES: u64 = 42_000;
@@ -28,7 +28,7 @@ pub(super) fn of(broker: i32, disk: &DiskProfile) -> Option<Cause> {
     let queue_depth = iops.saturating_mul(latency_us) / 1_000_000;
     let queued_bytes = bytes_per_second.saturating_mul(latency_us) / 1_000_000;
     let has_queue = queue_depth >= QUEUE_DEPTH_MIN || queued_bytes >= QUEUED_BYTES_MIN;
-    if busy_percent < BUSY_PERCENT_MIN || latency_us < LATENCY_US_MIN || !has_queue {
+    if busy_percent < BUSY_PERCENT_MIN || latency_us < LATENCY_US_MIN {
         return None;
     }
 
@@ -43,9 +43,15 @@ pub(super) fn of(broker: i32, disk: &DiskProfile) -> Option<Cause> {
             "provision more throughput for the volume and the instance, add a log directory, or compress in the producers",
         )
     };
-    let (verb, check) = match UNCERTAIN_BYTES.contains(&operation_bytes) {
-        true => ("is probably", "compare both figures with the volume's limits; then "),
-        false => ("is", ""),
+    let (verb, check) = if !has_queue {
+        (
+            "is slow or",
+            "if both figures are below the volume's limits, use one with a lower latency; otherwise ",
+        )
+    } else if UNCERTAIN_BYTES.contains(&operation_bytes) {
+        ("is probably", "compare both figures with the volume's limits; then ")
+    } else {
+        ("is", "")
     };
     let megabytes = match bytes_per_second / 100_000 {
         tenths @ ..100 => format!("{}.{}", tenths / 10, tenths % 10),

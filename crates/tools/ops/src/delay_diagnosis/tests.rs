@@ -133,7 +133,7 @@ fn each_cause_is_derived_from_the_samples() {
 }
 
 #[test]
-fn a_disk_with_a_queue_is_reported_with_its_limit() {
+fn a_busy_and_slow_disk_is_reported_with_its_limit() {
     for (iops, megabytes, latency_us, busy_percent, expected) in [
         (
             3_000,
@@ -144,7 +144,8 @@ fn a_disk_with_a_queue_is_reported_with_its_limit() {
         ),
         (54, 2, 89_000, 99, Some("is probably at its IOPS limit: 54 IOPS and 2.0 MB/s")),
         (400, 125, 6_000, 99, Some("bandwidth limit: 400 IOPS and 125 MB/s")),
-        (100, 1, 10_000, 100, None),
+        (100, 1, 10_000, 100, Some("is slow or at its IOPS limit: 100 IOPS and 1.0 MB/s")),
+        (900, 4, 1_100, 100, None),
         (90_000, 900, 200, 100, None),
         (600, 4, 20_000, 20, None),
     ] {
