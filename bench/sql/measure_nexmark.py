@@ -1,4 +1,4 @@
-"""Throughput and memory of Nexmark queries as Keld views, beside Flink SQL."""
+"""Throughput and memory of Nexmark queries as Keld views, beside Flink SQL or an earlier `keld-sql`."""
 
 import hashlib
 import json
@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import astuple, dataclass
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from statistics import geometric_mean
 
@@ -18,7 +18,7 @@ from figures import Figure, Goal, Result
 from kafka_clients import Record, produce_atomically
 from nexmark_jobs import OUTPUT, Job, flink_job, keld_job
 from nexmark_queries import QUERIES, Query
-from processes import TIMEOUT_S, BenchmarkError, progress
+from processes import TIMEOUT_S, BenchmarkError, progress, run
 from testbed import Options, Testbed, open_testbed
 
 WARM_UP_BIDS = 250_000
@@ -69,6 +69,8 @@ def measure(testbed: Testbed) -> Result:
         raise BenchmarkError(f"no result for {', '.join(failures)}")
 
     workload = f"{count:,} bids after a warm-up of {warm_up:,}, one run."
+    if options.baseline:
+        return _beside_baseline(workload, runs, options.baseline)
     if options.is_keld_only:
         rates = [Figure(f"{name}, 1,000 bids/s", keld.thousand_bids_per_s) for name, (keld,) in runs.items()]
         times = [Figure(f"{name}, CPU s", keld.cpu_s) for name, (keld,) in runs.items()]
@@ -88,8 +90,22 @@ def measure(testbed: Testbed) -> Result:
     return Result(f"{workload} All {len(rates)} results equal Flink's.", "Flink", means + rates, details=peaks)
 
 
+def _beside_baseline(workload: str, runs: dict[str, list[Run]], baseline: Path) -> Result:
+    rates, times = [], []
+    for name, (keld, earlier) in runs.items():
+        rates.append(Figure(f"{name}, 1,000 bids/s", keld.thousand_bids_per_s, baseline=earlier.thousand_bids_per_s))
+        times.append(Figure(f"{name}, CPU s", keld.cpu_s, baseline=earlier.cpu_s))
+    version = run([baseline / "keld-sql", "--version"]).strip()
+    return Result(f"{workload} All results equal those of `{version}`.", None, rates + times, baseline=version)
+
+
 def _measure_query(testbed: Testbed, query: Query, events: Events) -> list[Run]:
-    """Returns Keld's run, and Flink's unless it is skipped. Runs with equal results are saved for `--resume`."""
+    """Returns Keld's run, and then the baseline's or Flink's, if any. Runs beside Flink are saved for `--resume`."""
+    if testbed.options.baseline:
+        earlier_job = partial(keld_job, binaries=testbed.options.baseline)
+        runs = [_run(testbed, "keld", keld_job, query, events), _run(testbed, "baseline", earlier_job, query, events)]
+        _check_results(testbed, "baseline")
+        return runs
     if testbed.options.is_keld_only:
         return [_run(testbed, "keld", keld_job, query, events)]
 
@@ -100,9 +116,9 @@ def _measure_query(testbed: Testbed, query: Query, events: Events) -> list[Run]:
 
     file.unlink(missing_ok=True)
     runs = [_run(testbed, "keld", keld_job, query, events), _run(testbed, "flink", flink_job, query, events)]
-    _check_results(testbed)
+    _check_results(testbed, "flink")
     file.parent.mkdir(exist_ok=True)
-    file.write_text(json.dumps([astuple(run) for run in runs]))
+    file.write_text(json.dumps(list(map(astuple, runs))))
     return runs
 
 
@@ -151,7 +167,7 @@ def _run(
 
     columns = {"appended_ms": "BIGINT", "log_offset": "BIGINT", "key": "VARCHAR", "value": "VARCHAR"}
     records = f"read_csv('{file}', delim = '\t', quote = '', auto_detect = false, columns = {columns})"
-    if query.key or (engine == "keld" and query.is_materialized):
+    if query.key or (engine != "flink" and query.is_materialized):
         newest = "row_number() OVER (PARTITION BY key ORDER BY log_offset DESC) = 1"
         records = f"(FROM (FROM {records} QUALIFY {newest}) WHERE value IS NOT NULL)"
     structure = str(query.columns).replace("'", '"')
@@ -169,10 +185,10 @@ def _run(
     return Run(rate / 1000, peak_rss_mb, cpu_s)
 
 
-def _check_results(testbed: Testbed) -> None:
-    """Compares the tables `keld` and `flink` as multisets."""
+def _check_results(testbed: Testbed, other: str) -> None:
+    """Compares the table `keld` with the table that `other` names, as multisets."""
     rows = "SELECT * EXCLUDE (appended_ms) FROM"
-    for ours, theirs in [("keld", "flink"), ("flink", "keld")]:
+    for ours, theirs in [("keld", other), (other, "keld")]:
         if extra := testbed.duckdb.execute(f"{rows} {ours} EXCEPT ALL {rows} {theirs} LIMIT 3").fetchall():
             raise BenchmarkError(f"rows from {ours} that {theirs} lacks, for example: {extra}")
 

@@ -46,12 +46,12 @@ FLINK_OPTIONS = {
 
 
 @contextmanager
-def keld_job(testbed: Testbed, query: Query) -> Iterator[Job]:
+def keld_job(testbed: Testbed, query: Query, binaries: Path | None = None) -> Iterator[Job]:
     options = f"partitions = {PARTITIONS}"
     if query.has_windows:
         # The input pauses before the measured part, which must not close its windows.
         options += f", grace = '{WATERMARK_DELAY_S} seconds', idle_timeout = '1 hour'"
-    with testbed.sql_server(threads=PARALLELISM) as server:
+    with testbed.sql_server(threads=PARALLELISM, binaries=binaries) as server:
         server.query(f"SET statement_timeout = '{TIMEOUT_S}s'")
         for table, columns in TABLES.items():
             server.query(f"CREATE TABLE {table} ({columns})")

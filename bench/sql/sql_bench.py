@@ -45,8 +45,10 @@ def parse_arguments() -> tuple[list[str], Options]:
     measures = given.measures or list(MEASURES)
     if given.query and "nexmark" not in measures:
         parser.error("--query applies only to the measure `nexmark`")
-    if given.baseline and "scan" not in measures:
-        parser.error("--baseline applies only to the measure `scan`")
+    if given.baseline and measures == ["idle"]:
+        parser.error("--baseline applies only to the measures `scan` and `nexmark`")
+    if given.baseline and (given.keld_only or given.resume):
+        parser.error("--baseline cannot be combined with --keld-only or --resume")
     options = Options(
         binaries=given.binaries,
         baseline=given.baseline,

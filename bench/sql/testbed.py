@@ -19,7 +19,7 @@ Row = tuple[Any, ...]
 @dataclass(frozen=True)
 class Options:
     binaries: Path
-    # The directory of an earlier `keld-sql`, which the scan also measures.
+    # The directory of an earlier `keld-sql`, which the scan also measures, and Nexmark in place of Flink.
     baseline: Path | None
     work_directory: Path
     flink_class_path: str

@@ -33,8 +33,8 @@ Measures:
 
 Options:
   --scale FACTOR  multiply data sizes and idle times, such as 0.1 for a smoke test [default: 1]
-  --baseline DIR  also run scan with the earlier keld-sql in DIR, against the same broker;
-                  these results are not published
+  --baseline DIR  compare scan and nexmark with the earlier keld-sql in DIR, which takes Flink's
+                  place; these results are not published
   --query NAME    run only this Nexmark query, such as q17 (repeatable)
   --keld-only     run only Keld's side of nexmark, and print its rate and CPU time
   --resume        continue an interrupted run of nexmark with the same binaries
@@ -51,7 +51,8 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     }
     let mut script = Command::new(python()?);
     script.args(["-B", "bench/sql/sql_bench.py", "--work-directory", DIRECTORY]);
-    if has("nexmark") || !(has("scan") || has("idle")) {
+    let runs_nexmark = has("nexmark") || !(has("scan") || has("idle"));
+    if runs_nexmark && !has("--baseline") && !has("--keld-only") {
         script.arg("--flink-class-path").arg(flink_class_path()?);
     }
     if !has("--binaries") {
