@@ -152,6 +152,11 @@ pub struct Replacement {
 }
 
 impl View {
+    /// This query, and then its pending replacement.
+    pub fn queries(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.replacement.as_ref().map(|it| &it.view))
+    }
+
     /// Adds the definition's current `writer` to the `owners`, before another user rewrites it.
     pub fn keep_owner(&mut self, writer: Owner) {
         if !self.owners.contains(&writer.headers) {
@@ -161,9 +166,7 @@ impl View {
 
     /// Records the inputs of `previous`, the query that this one replaces, which this one lacks.
     pub fn keep_former_inputs(&mut self, previous: &Self) {
-        let queries =
-            std::iter::once(previous).chain(previous.replacement.as_ref().map(|it| &it.view));
-        for query in queries {
+        for query in previous.queries() {
             self.former_inputs.extend(query.former_inputs.iter().cloned());
             self.former_inputs.extend(query.tables.values().map(|table| table.topic.clone()));
         }

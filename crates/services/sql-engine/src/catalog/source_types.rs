@@ -161,10 +161,7 @@ pub async fn load_source_table(
     topic: &str,
     version: i64,
 ) -> Result<()> {
-    let table = match stored_table(context, topic).await {
-        Err(error) if error.kind == ErrorKind::Denied => None,
-        stored => stored?,
-    };
+    let table = visible_table(context, topic).await?;
     context.schemas().set_source_table(topic, version, table.unwrap_or_default());
     Ok(())
 }
@@ -182,10 +179,7 @@ pub async fn changed_source_column(
     let deadline = clock.monotonic() + COMMIT_TIMEOUT;
     timer::until(clock, deadline, context.await_transactions(POSITIONS_TOPIC)).await.ok();
 
-    let stored = match stored_table(context, &table.topic).await {
-        Err(error) if error.kind == ErrorKind::Denied => None,
-        stored => stored?,
-    };
+    let stored = visible_table(context, &table.topic).await?;
     let local_times = stored.as_ref().map(SourceTable::local_times).unwrap_or_default();
     let Some(current) = stored.map(|it| it.columns()).filter(|it| !it.is_empty()) else {
         return Ok(None);
@@ -240,10 +234,7 @@ pub async fn with_current_widths(
         return Ok(current);
     }
 
-    let stored = match stored_table(context, &table.topic).await {
-        Err(error) if error.kind == ErrorKind::Denied => None,
-        stored => stored?,
-    };
+    let stored = visible_table(context, &table.topic).await?;
     for (name, kind) in stored.map(|it| it.kinds(table)).unwrap_or_default() {
         if let Some(known) = current.source_kinds.get_mut(&name)
             && known.width().and(kind.width()).is_some()
@@ -256,10 +247,7 @@ pub async fn with_current_widths(
 
 /// The columns that the source of `topic` has now, as far as they are known.
 pub async fn source_column_names(context: &StatementContext, topic: &str) -> Result<Vec<String>> {
-    match stored_table(context, topic).await {
-        Err(error) if error.kind == ErrorKind::Denied => Ok(Vec::new()),
-        stored => Ok(stored?.unwrap_or_default().columns().into_keys().collect()),
-    }
+    Ok(visible_table(context, topic).await?.unwrap_or_default().columns().into_keys().collect())
 }
 
 /// Applies `changes`, unless fewer records of `sample` could then be decoded.
@@ -320,6 +308,14 @@ async fn stored_table(context: &StatementContext, topic: &str) -> Result<Option<
     let stored = definitions::read_keys::<SourceTable>(context, POSITIONS_TOPIC, is_wanted).await?;
     // A deleted pipe may have written to the same topic.
     Ok(stored.valid.into_values().max_by_key(|it| it.since_ms))
+}
+
+/// The [`stored_table`], or `None` if the user may not read it.
+async fn visible_table(context: &StatementContext, topic: &str) -> Result<Option<SourceTable>> {
+    match stored_table(context, topic).await {
+        Err(error) if error.kind == ErrorKind::Denied => Ok(None),
+        stored => stored,
+    }
 }
 
 async fn of_pipe(context: &StatementContext, table: &mut TableSpec) -> Result<SourceTypes> {

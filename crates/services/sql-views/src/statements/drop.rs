@@ -128,8 +128,8 @@ pub(super) fn readers<'d>(
     };
     let reads = |other: &Definition| match &other.view {
         Some(view) => {
-            let next = view.replacement.iter().flat_map(|it| it.view.tables.values());
-            is_view && view.tables.values().chain(next).any(|table| table.topic == name)
+            let mut inputs = view.queries().flat_map(|it| it.tables.values());
+            is_view && inputs.any(|table| table.topic == name)
                 || may_read_it(view) && names_it(&view.query)
         }
         None => other.plain_query.as_deref().is_some_and(names_it),

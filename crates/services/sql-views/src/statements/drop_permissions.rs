@@ -77,9 +77,8 @@ pub(super) async fn check_consumers(
 ) -> Result<()> {
     let mut needed = Vec::new();
     for (&name, view) in consumers {
-        let next = view.replacement.iter().flat_map(|it| it.view.tables.values());
-        needed
-            .extend(view.tables.values().chain(next).map(|it| (it.topic.clone(), Operation::Read)));
+        let inputs = view.queries().flat_map(|it| it.tables.values());
+        needed.extend(inputs.map(|it| (it.topic.clone(), Operation::Read)));
         needed.push((name.to_owned(), Operation::Write));
         if !view.is_materialized {
             needed.push((name.to_owned(), Operation::Delete));

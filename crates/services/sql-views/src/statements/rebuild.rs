@@ -338,8 +338,7 @@ async fn stop_consumers(context: &StatementContext, stream: &Stored) -> Result<(
 
 /// Whether the query of `view`, or its pending replacement, consumes `topic`.
 fn consumes(view: &View, topic: &str) -> bool {
-    let mut queries = std::iter::once(view).chain(view.replacement.as_ref().map(|it| &it.view));
-    !view.is_dropped && queries.any(|it| consumed_inputs(it).contains(topic))
+    !view.is_dropped && view.queries().any(|it| consumed_inputs(it).contains(topic))
 }
 
 /// The views that are rebuilt after the stream `name`, at any depth.

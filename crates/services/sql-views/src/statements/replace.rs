@@ -70,8 +70,7 @@ pub(super) async fn replace(
         drop_permissions::check(context, name, view).await?;
     }
     let current = Stored { name: name.clone(), columns: columns.to_vec(), view: view.clone() };
-    let mut queries = std::iter::once(view).chain(view.replacement.as_ref().map(|it| &it.view));
-    let needs_rebuild = queries.any(|it| it.rebuild.is_some());
+    let needs_rebuild = view.queries().any(|it| it.rebuild.is_some());
     if view.is_materialized && needs_rebuild {
         let work = Box::pin(materialized::replace(session, context, current, draft));
         claim::exclusively(context, name, work).await?;
