@@ -126,6 +126,8 @@ class ViewRepairs(ViewTest):
             f"create materialized view forgotten as {old}",
             f"create view names as {old}",
             "create table listed as select * from names",
+            f"create table stateless as {old}",
+            "drop table stateless",
             "wait for replaced",
             "wait for forgotten",
             f"create or replace materialized view replaced as {new}",
@@ -134,14 +136,17 @@ class ViewRepairs(ViewTest):
             "drop materialized view forgotten",
         )
 
-        report = keld("topic", "erase", "members", "--key", "anna", "--execute", "--clean-views=all")
+        keld("topic", "rename", "members", "people", "--in-place")
+        report = keld("topic", "erase", "people", "--key", "anna", "--execute", "--clean-views=all")
 
-        self.assertRegex(report, "the dropped SQL views [^\n]*forgotten")
+        for view in ["forgotten", "stateless"]:
+            self.assertRegex(report, f"the dropped SQL views [^\n]*{view}")
         self.assertNotIn("no copy is left", report)
         for view in ["replaced", "listed"]:
             self.assertIn(f"SQL view {view} was rebuilt", report)
             self.assertNotIn("Nowak", keld("consume", view, "-o", "beginning", "-e"))
-        keld("topic", "delete", "forgotten", "--purge", "--if-exists")
+        for view in ["forgotten", "stateless"]:
+            keld("topic", "delete", view, "--purge", "--if-exists")
 
     def test_views_follow_renames_and_an_undelete(self):
         create("first", [{"n": 1}, {"n": 2}])

@@ -84,27 +84,15 @@ pub fn read<'a>(
 /// The graph of all definitions, without states and groups. It has a note for each kind of definition
 /// that cannot be read.
 pub fn dependencies(admin: &Admin) -> BoxFuture<'_, Result<FlowGraph, Failure>> {
-    Box::pin(async move {
-        let topics = admin.list_topics(true).await?;
-        let mut notes = Vec::new();
-        let state = Pipes::of(admin).state().await.unwrap_or_else(|error| {
-            notes.push(format!("cannot check the pipes: {error}"));
-            State::default()
-        });
-        let sql = sql_definitions::read(admin).await.unwrap_or_else(|error| {
-            notes.push(format!("cannot check the SQL views: {error}"));
-            BTreeMap::new()
-        });
-        Ok(Definitions::new(topics, state, sql, notes).graph())
-    })
+    Box::pin(async move { Ok(Definitions::read_available(admin).await?.graph()) })
 }
 
 /// The [`dependencies`], and for each view also the inputs of its earlier queries, whose data it can
 /// still have.
 pub(crate) async fn data_lineage(admin: &Admin) -> Result<FlowGraph, Failure> {
-    let mut graph = dependencies(admin).await?;
-    // The graph has a note if the definitions cannot be read.
-    for (name, view) in sql_definitions::read_views(admin).await.unwrap_or_default() {
+    let definitions = Definitions::read_available(admin).await?;
+    let mut graph = definitions.graph();
+    for (name, view) in sql_definitions::views_of(definitions.sql) {
         for topic in sql_definitions::former_inputs(&view) {
             graph.connect(("topic", topic), ("view", &name), Relation::Records);
         }
@@ -177,6 +165,21 @@ impl Definitions {
 
         let partial = "the flow is partial: it has only the objects that this user may see";
         Ok(Self::new(topics, state, sql, Vec::from_iter(is_partial.then(|| partial.to_owned()))))
+    }
+
+    /// Adds a note for each kind of definition that cannot be read.
+    async fn read_available(admin: &Admin) -> Result<Self, Failure> {
+        let topics = admin.list_topics(true).await?;
+        let mut notes = Vec::new();
+        let state = Pipes::of(admin).state().await.unwrap_or_else(|error| {
+            notes.push(format!("cannot check the pipes: {error}"));
+            State::default()
+        });
+        let sql = sql_definitions::read(admin).await.unwrap_or_else(|error| {
+            notes.push(format!("cannot check the SQL views: {error}"));
+            BTreeMap::new()
+        });
+        Ok(Self::new(topics, state, sql, notes))
     }
 
     fn new(

@@ -1,6 +1,6 @@
 //! Reads and changes the stored definitions of SQL tables, views and dashboards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use keld_client::{Admin, ClientError, Producer, ProducerConfig, ProducerRecord, SharedLog};
@@ -25,11 +25,26 @@ pub(crate) async fn read_topic(
 
 /// The field `view` of each stream and materialized view that is not being dropped.
 pub(crate) async fn read_views(admin: &Admin) -> Result<BTreeMap<String, Value>, ClientError> {
-    let views = read(admin).await?.into_iter().filter_map(|(name, json)| {
+    read(admin).await.map(views_of)
+}
+
+/// Like [`read_views`], for `definitions` that are already read.
+pub(crate) fn views_of(definitions: BTreeMap<String, Bytes>) -> BTreeMap<String, Value> {
+    let views = definitions.into_iter().filter_map(|(name, json)| {
         let view = serde_json::from_slice::<Value>(&json).ok()?.get_mut("view")?.take();
         (view["is_dropped"] == false).then_some((name, view))
     });
-    Ok(views.collect())
+    views.collect()
+}
+
+/// The names that a dropped view can have had: those of the deleted definitions whose tombstones
+/// remain, and those of the current views, which may have been created again.
+pub(crate) async fn read_view_names(admin: &Admin) -> Result<BTreeSet<String>, ClientError> {
+    let is_view =
+        |json: &[u8]| serde_json::from_slice::<Value>(json).is_ok_and(|it| it["view"].is_object());
+    let mut records = read_records(admin, keld_definitions::sql::TOPIC).await?;
+    records.retain(|_, record| record.value.as_deref().is_none_or(is_view));
+    Ok(records.into_keys().collect())
 }
 
 /// The descriptions of a view's inputs.

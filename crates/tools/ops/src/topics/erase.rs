@@ -180,8 +180,8 @@ impl ErasePlan {
         // during the erasure.
         let kept = deleted::list(admin).await.map(|kept| kept.report).ok();
         report.unsearched_copies += usize::from(kept.is_none());
-        report
-            .add_unsearched(Vec::from_iter(kept.as_deref().and_then(other_copies::dropped_views)));
+        let dropped = other_copies::dropped_views(admin, kept.as_deref().unwrap_or_default());
+        report.add_unsearched(Vec::from_iter(Box::pin(dropped).await));
         report.not_covered.extend(other_copies::deleted_topics(kept.as_deref(), topic));
         let is_trimmed = bounds(admin, topic).await?.values().any(|(start, _)| *start > 0);
         report.notes.extend(is_trimmed.then(|| other_copies::TRIMMED_RECORDS.to_owned()));

@@ -51,6 +51,9 @@ pub async fn rename(
                 failure.message()
             ));
         }
+        if renamed.is_ok() {
+            Box::pin(views::follow_former_input(admin, from, to, monitor)).await;
+        }
         let resumed = Box::pin(views::resume(admin, from, to, monitor)).await;
         let hint = "run the same command again, or the SQL views that read the topic stay paused";
         renamed.and_then(|done| resumed.map(|()| done).map_err(|it| it.with_hint(hint)))

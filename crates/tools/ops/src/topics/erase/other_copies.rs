@@ -6,6 +6,7 @@ use keld_types::TopicName;
 
 use super::confirmation::Brokers;
 use crate::flow::{self, Relation};
+use crate::sql_definitions::read_view_names;
 use crate::topics::consumer_groups;
 use crate::topics::deleted::KeptTopic;
 
@@ -97,10 +98,18 @@ pub(super) fn deleted_topics(kept: Option<&[KeptTopic]>, topic: &TopicName) -> O
 }
 
 /// Names the dropped SQL views among the `kept` topics. Nothing records which topics they have read.
-pub(super) fn dropped_views(kept: &[KeptTopic]) -> Option<String> {
+pub(super) async fn dropped_views(admin: &Admin, kept: &[KeptTopic]) -> Option<String> {
+    if kept.is_empty() {
+        return None;
+    }
+
+    // `pipe_targets` reports unreadable definitions. Internal topics can outlast a tombstone.
+    let names = read_view_names(admin).await.unwrap_or_default();
     let (internal, others): (Vec<&str>, Vec<&str>) =
         kept.iter().map(|it| it.topic.as_str()).partition(|it| it.starts_with(APPLICATION_PREFIX));
-    let is_view = |name: &&str| internal.iter().any(|topic| is_internal_topic_of(topic, name));
+    let is_view = |name: &&str| {
+        names.contains(*name) || internal.iter().any(|topic| is_internal_topic_of(topic, name))
+    };
     let views: Vec<&str> = others.into_iter().filter(is_view).collect();
     (!views.is_empty()).then(|| {
         format!(

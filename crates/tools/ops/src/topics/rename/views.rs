@@ -1,6 +1,7 @@
 //! Makes the SQL views that read a topic follow its rename. They are paused meanwhile, so that their
 //! offsets can move. The pause is in their definitions, so a second run can end it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use keld_client::Admin;
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use super::in_place::lasting_fence;
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::Monitor;
-use crate::sql_definitions::{change_view, inputs, read_views};
+use crate::sql_definitions::{change_view, former_inputs, inputs, read_views};
 use crate::start_positions::bounds;
 use crate::topics::polling::Polling;
 use crate::topics::topic_id_agreement::agreed_id;
@@ -26,6 +27,10 @@ const OFFSET_SHIFT: i64 = 1 << 48;
 
 fn command(from: &TopicName, to: &TopicName) -> String {
     format!("keld topic rename {from} {to}")
+}
+
+fn is_rebuilding(view: &Value) -> bool {
+    !view["replacement"].is_null() || !view["rebuild"].is_null()
 }
 
 async fn start_sum(admin: &Admin, topic: &TopicName) -> Result<i64, Failure> {
@@ -50,7 +55,7 @@ pub(super) async fn pause(admin: &Admin, from: &TopicName, to: &TopicName) -> Ou
         {
             continue;
         }
-        if !view["replacement"].is_null() || !view["rebuild"].is_null() {
+        if is_rebuilding(&view) {
             return Err(Failure::failed(format!(
                 "SQL view {name} reads {from}, and is being rebuilt"
             ))
@@ -126,6 +131,37 @@ pub(super) async fn resume(
         monitor.note(&format!("note: SQL view {name} now reads {to}"));
     }
     Ok(())
+}
+
+/// Records the new name in the views whose earlier queries have read the topic, so that an erasure
+/// finds them. The old name stays, because the original of a copy can be undeleted.
+pub(super) async fn follow_former_input(
+    admin: &Admin,
+    from: &TopicName,
+    to: &TopicName,
+    monitor: &mut dyn Monitor,
+) {
+    // The check of references has named unreadable definitions.
+    for (name, view) in read_views(admin).await.unwrap_or_default() {
+        let mut topics: BTreeSet<&str> = former_inputs(&view).collect();
+        if !topics.contains(from.as_str()) || !topics.insert(to.as_str()) {
+            continue;
+        }
+
+        // A rebuild writes the definition too, and one write would undo the other.
+        let obstacle = if is_rebuilding(&view) {
+            Some("it is being rebuilt".to_owned())
+        } else {
+            let changed = change_view(admin, &name, |view| view["former_inputs"] = json!(topics));
+            changed.await.err().map(|error| error.to_string())
+        };
+        if let Some(cause) = obstacle {
+            monitor.note(&format!(
+                "warning: SQL view {name} can have data of {from}, but an erasure in {to} will not \
+                 name it: {cause}"
+            ));
+        }
+    }
 }
 
 struct RenamedInput<'a> {
