@@ -8,7 +8,7 @@ from test_dialect import start_postgres
 from view_support import ViewTest, keld
 
 PORT = os.environ["POSTGRES_PORT"]
-TABLES = ["trimmed", "moved", "oversized", "dropped", "renamed", "keyless", "widened", "delayed"]
+TABLES = ["trimmed", "moved", "oversized", "dropped", "renamed", "keyless", "widened", "delayed", "migrated"]
 
 
 class ViewCaveats(ViewTest):
@@ -156,6 +156,26 @@ class ViewCaveats(ViewTest):
 
         self.await_state("of_delayed", "incomplete", "is paused")
         self.assert_right("of_delayed", 5002)
+
+    def test_a_renamed_column_makes_the_readers_of_its_events_incomplete(self):
+        self.await_row("migrated", 2)
+        events = "from shop.public.migrated"
+        self.sql(
+            f"create stream bodies as select after.body as body {events}",
+            f"create stream event_ids as select after.id as id {events}",
+            f"create materialized view filled as select count(after.body) n {events}",
+        )
+        self.postgres.execute("alter table migrated rename body to note; insert into migrated values (3, 'z')")
+        for view in ["bodies", "filled"]:
+            self.await_state(view, "incomplete", "column body of shop.public.migrated was renamed or dropped")
+        self.sql("wait for event_ids")
+        self.await_state("event_ids", "running")
+
+        self.sql(
+            f"create or replace stream bodies as select coalesce(after.note, after.body) as body {events}",
+            "alter stream bodies rebuild",
+        )
+        self.await_state("bodies", "running", "column body")
 
     def test_a_wider_integer_changes_a_quotient(self):
         self.await_row("widened", 2)

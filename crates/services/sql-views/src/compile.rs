@@ -26,12 +26,14 @@ use crate::operators::input_guard::InputGuard;
 use crate::operators::lookup::Lookups;
 use crate::operators::source::{BlockingClient, TopicSource};
 use crate::operators::stateless::{Projection, Step};
+use event_fields::FieldReads;
 use flow::{Flow, TopicStream, Upstream};
 use prepare::unsupported;
 pub(crate) use sink::{OutputRecord, Sink};
 use time_roles::{TimeRole, role_of};
 
 mod aggregates;
+mod event_fields;
 mod events;
 mod expiry;
 mod flow;
@@ -150,6 +152,7 @@ struct Compiler<'t, 's> {
     has_panes: bool,
     /// The aggregations so far, if a repeated one is computed only once.
     shared_aggregates: Option<Vec<(Aggregate, Flow<'t>)>>,
+    field_reads: FieldReads,
     grace_ms: i64,
     time_field: Option<String>,
     keep_ms: Option<i64>,
@@ -196,6 +199,7 @@ pub(crate) fn compile(
         has_one_zero: !is_before_v7,
         has_panes: !is_before_v7,
         shared_aggregates: None,
+        field_reads: FieldReads::default(),
         grace_ms: view.grace_ms,
         time_field: view.time_field.clone(),
         keep_ms: view.keep_ms,
@@ -216,6 +220,7 @@ pub(crate) fn compile(
         plan = LogicalPlanBuilder::from(plan).project([lit(true)])?.build()?;
     }
     let plan = prepare::optimized(plan, &planned.state)?;
+    compiler.field_reads = FieldReads::of(&plan)?;
     // A union, or the join of a materialized view, could merge a shared aggregation with a result
     // of it. That subtopology would read its own repartition topic.
     let has_union = plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(_))))?;
@@ -383,6 +388,7 @@ impl<'t> Compiler<'t, '_> {
             projection: scan.projection.clone().unwrap_or_else(all),
             schema: schema_of(&scan.projected_schema),
             client: self.client.clone(),
+            event_fields: self.field_reads.of_events(table.spec()),
             passed: Arc::default(),
         })
     }

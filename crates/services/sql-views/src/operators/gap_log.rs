@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use keld_sql_engine::StatementContext;
+use keld_sql_engine::definitions::View;
 
-use crate::caveat::Caveat;
+use crate::caveat::{Caveat, CaveatKind};
 use crate::status::{self, Status};
 
 pub(crate) struct GapLog {
@@ -16,6 +17,7 @@ pub(crate) struct GapLog {
     key: String,
     /// A stream never revises its rows, so no snapshot repairs it.
     pub(super) is_stream: bool,
+    built_ms: i64,
     entries: Mutex<Status>,
     is_changed: AtomicBool,
     /// Keeps an older copy of `entries` from being written last.
@@ -23,11 +25,12 @@ pub(crate) struct GapLog {
 }
 
 impl GapLog {
-    pub(crate) fn new(context: &Arc<StatementContext>, status_key: &str, is_stream: bool) -> Self {
+    pub(crate) fn new(context: &Arc<StatementContext>, status_key: &str, view: &View) -> Self {
         Self {
             context: Arc::clone(context),
             key: format!("{status_key}-gaps"),
-            is_stream,
+            is_stream: !view.is_materialized,
+            built_ms: view.built_ms,
             entries: Mutex::default(),
             is_changed: AtomicBool::new(false),
             writing: tokio::sync::Mutex::default(),
@@ -47,7 +50,24 @@ impl GapLog {
                 ..Caveat::incomplete(reason)
             },
         };
+        self.add(gap)
+    }
 
+    /// Notes that change events lack a field from `snapshot` on. Returns whether that is new.
+    pub(super) fn add_missing_field(&self, cause: &str, snapshot: i64) -> bool {
+        let reason = format!("{cause}, so it is null in later change events");
+        // A snapshot's ID is its time. A later query can mean the old name, for the older events.
+        if snapshot < self.built_ms {
+            return self.add(CaveatKind::Note.because(reason));
+        }
+
+        let next = if self.is_stream { ", and then rebuild the stream" } else { "" };
+        self.add(Caveat::incomplete(format!(
+            "{reason}: change the query with CREATE OR REPLACE{next}"
+        )))
+    }
+
+    fn add(&self, gap: Caveat) -> bool {
         let mut entries = self.lock();
         if entries.caveats.iter().any(|it| it.reason == gap.reason && *it >= gap) {
             return false;

@@ -1,4 +1,4 @@
-//! The checks of a source's records that can interrupt its view.
+//! The checks of a source's records that can interrupt its view, or make it incomplete.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
@@ -22,6 +22,9 @@ impl TopicSource {
         self.check_format(records)?;
 
         if self.table.rows == RowSource::Records {
+            if !self.event_fields.is_empty() {
+                self.changed_column(records)?;
+            }
             return self.await_lookups(records);
         }
         let Some(cause) = self.changed_column(records)? else {
@@ -77,10 +80,13 @@ impl TopicSource {
     }
 
     /// Every migration that changes a column's name or encoding starts a snapshot.
+    ///
+    /// A view of the events themselves continues, as in release 0.4, and only gets a caveat.
     fn changed_column(&self, records: &[(i32, Record)]) -> Result<Option<String>> {
         let table = &self.table;
         let mut checked = self.passed.fields.load(Ordering::Relaxed).max(table.snapshot);
-        for (_, record) in records.iter().filter(|_| table.is_debezium) {
+        let reads_events = table.rows == RowSource::Records;
+        for (_, record) in records.iter().filter(|_| table.is_debezium || reads_events) {
             let mark = snapshot_mark(record);
             if mark.id <= checked {
                 continue;
@@ -114,12 +120,15 @@ impl TopicSource {
             fields.extend(self.client.wait(async move {
                 source_column_names(&source.client.context, &source.table.topic).await
             })?);
+            let cause =
+                |name: &str| format!("column {name} of {} was renamed or dropped", table.name);
             let mut selected = self.projection.iter().filter_map(|index| table.columns.get(*index));
-            if let Some(column) = selected.find(|column| !fields.contains(&column.name)) {
-                return Ok(Some(format!(
-                    "column {} of {} was renamed or dropped",
-                    column.name, table.name
-                )));
+            if reads_events {
+                for name in self.event_fields.iter().filter(|name| !fields.contains(name)) {
+                    self.client.update_gaps(|gaps| gaps.add_missing_field(&cause(name), mark.id));
+                }
+            } else if let Some(column) = selected.find(|column| !fields.contains(&column.name)) {
+                return Ok(Some(cause(&column.name)));
             }
             checked = mark.id;
             self.passed.fields.fetch_max(mark.id, Ordering::Relaxed);

@@ -1,5 +1,6 @@
 //! Decodes the records of an input topic.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -40,6 +41,8 @@ pub(crate) struct TopicSource {
     pub(crate) projection: Vec<usize>,
     pub(crate) schema: SchemaRef,
     pub(crate) client: BlockingClient,
+    /// The fields that the view reads from `before` or `after`. It is empty for `latest()`.
+    pub(crate) event_fields: BTreeSet<String>,
     pub(crate) passed: Arc<PassedChecks>,
 }
 

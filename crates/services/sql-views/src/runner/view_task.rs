@@ -125,7 +125,7 @@ impl ViewTask {
         let Job { name, topic, view, owners, .. } = job;
         let id = format!("{:016x}", runner.client.env().random.next_u64());
         let status_key = status::key(&view.application, &id);
-        let gaps = Arc::new(GapLog::new(&runner.monitoring, &status_key, !view.is_materialized));
+        let gaps = Arc::new(GapLog::new(&runner.monitoring, &status_key, &view));
         Self {
             runner,
             name,
