@@ -82,7 +82,14 @@ class ScheduledViews(ViewTest):
         create("trips", [{"days": 4}, {"days": 9}, {"days": 37}])
         self.sql("create table durations as select (days || ' days')::interval took from trips")
         self.assertEqual(self.sql("select count(*) from durations where took > '5 days'"), [(2,)])
-        self.assertIn("compared as text", warnings("select max(took) from durations"))
+
+        query = "select min(took) shortest, max(took) longest from durations"
+        self.sql(f"create materialized view extremes as {query}")
+        for rows in [self.sql(query), self.sql(f"{query} having max(took) > '5 days'"), self.current("extremes")]:
+            self.assertEqual(rows, [("4 days", "37 days")])
+        self.assertEqual(self.sql("select max(took) over () from durations"), [("37 days",)] * 3)
+        self.assertNotIn("compared as text", warnings(query))
+        self.assertIn("compared as text", warnings("select rank() over (order by took) from durations"))
 
     def test_show_create_repeats_a_declaration(self):
         create("typed")

@@ -4,6 +4,7 @@
 //! plan, so that an expression gets the source database's result, or else the statement warns.
 
 mod corrections;
+mod interval_extremes;
 mod interval_text;
 mod json_columns;
 mod warnings;
@@ -186,6 +187,7 @@ impl KindLookup<'_> {
                 self.of_alternatives(arguments.iter())?.as_json().and(Some(SourceKind::JsonList))
             }
             "array_element" => self.of_expression(arguments.first()?)?.item(),
+            interval_extremes::OF_KEY => Some(SourceKind::Interval),
             "jsonb_array_elements_list" => Some(SourceKind::JsonList),
             _ => self.of_expression(arguments.first().filter(|_| TYPE_PRESERVING.contains(&name))?),
         }

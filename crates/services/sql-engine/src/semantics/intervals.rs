@@ -230,7 +230,7 @@ fn out_of_range() -> ArrowError {
     ArrowError::ComputeError("interval out of range".to_owned())
 }
 
-fn length_nanos(interval: IntervalMonthDayNano) -> i128 {
+pub(crate) fn length_nanos(interval: IntervalMonthDayNano) -> i128 {
     let days = i128::from(interval.months) * i128::from(MONTH_DAYS) + i128::from(interval.days);
     days * i128::from(DAY_NANOS) + i128::from(interval.nanoseconds)
 }

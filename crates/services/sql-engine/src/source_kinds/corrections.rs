@@ -9,7 +9,7 @@ use datafusion::error::Result;
 use datafusion::functions::expr_fn::{decode, lower, rtrim};
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator, cast, lit};
 
-use super::{KindLookup, SourceKind, correct_nodes, interval_text};
+use super::{KindLookup, SourceKind, correct_nodes, interval_extremes, interval_text};
 use crate::semantics::intervals::{IN_DAYS, INTERVAL, is_interval};
 use crate::semantics::json::SORT_KEY;
 use crate::semantics::{constant_text, correct_expressions, kernel, type_of};
@@ -51,7 +51,8 @@ pub(super) fn apply(
         }
 
         let correct = |expr: &Expr, schema: &DFSchema| corrector.correct(expr, schema);
-        correct_expressions(node, &[correct]).map(|node| Transformed::yes(node.data))
+        let node = correct_expressions(node, &[correct])?.data;
+        interval_extremes::correct(node, kinds).map(Transformed::yes)
     })
 }
 

@@ -21,7 +21,7 @@ fn parse_all(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     Ok(Arc::new(intervals.collect::<Result<IntervalMonthDayNanoArray>>()?))
 }
 
-fn parse(text: &str) -> Result<IntervalMonthDayNano> {
+pub(super) fn parse(text: &str) -> Result<IntervalMonthDayNano> {
     let mut words = Vec::new();
     for word in text.split_whitespace().map(|word| word.trim_start_matches('+')) {
         if !word.contains(':') {
