@@ -10,6 +10,9 @@ select sum(id::int), sum(distinct qty), avg(qty), variance(price), every(ok) fro
 select sum(id), min(name), avg(price) from o where id < 0
 select sum(id) over (order by id * 2 range between 2 preceding and current row) from o order by id
 select qty + 1, sum(id * 2), grouping(qty + 1) from o group by rollup (qty + 1) order by 1
+select qty, id % 2 as odd, count(*) from o group by rollup (1, 2) order by 1, 2, 3
+select qty, id % 2 as odd, count(*) from o group by 1, cube (2) order by 1, 2, 3
+select qty, id % 2 as odd, count(*) from o group by grouping sets ((1, 2), (2), ()) order by 1, 2, 3
 select qty + 1, sum(distinct id), sum(id) filter (where ok) from o group by qty + 1 having sum(id) > 3 order by qty + 1
 select ok, sum(10 / (id - 1)) filter (where id <> 1), count(distinct 10 / (id - 1)) filter (where id <> 1) from o group by ok order by ok
 select distinct on (qty + 1) qty + 1, id from o order by qty + 1, id

@@ -149,6 +149,7 @@ impl VisitorMut for Rewriter<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<SqlError> {
+        flow(planner_gaps::resolve_grouping_positions(select))?;
         flow(self.rewrite_select(select))
     }
 
