@@ -277,9 +277,13 @@ impl RecordDecoder {
 
         if let (Some(fields), Some(row)) = (&mut self.fields, row) {
             // The record's own types come first. The table's encodings leave their results alone.
-            let types = self.record_types.of(value, headers, schema);
-            let types = if self.table.is_debezium { types.field("after") } else { types };
-            let typed = Conversion::of(&self.table).fields(row, types, &self.selected);
+            let typed = if headers.is_empty() && schema.is_none() {
+                None
+            } else {
+                let types = self.record_types.of(value, headers, schema);
+                let types = if self.table.is_debezium { types.field("after") } else { types };
+                Conversion::of(&self.table).fields(row, types, &self.selected)
+            };
             let row = typed.as_deref().unwrap_or(row);
 
             let newer = self.newer.as_ref().filter(|_| self.is_newer);
