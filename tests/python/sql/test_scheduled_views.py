@@ -101,6 +101,17 @@ class ScheduledViews(ViewTest):
             self.sql("drop table parcel", statement, "describe parcel"), described
         )
 
+    def test_unsupported_clauses_are_named(self):
+        for statement, cause in [
+            ("create materialized view no (n) as select 1", "list of column names"),
+            ("create view no (n) as select 1", "list of column names"),
+            ("create materialized view no as select 1 n with no data", "WITH NO DATA is not supported"),
+            ("create table no as select 1 n with data", "WITH DATA is not supported"),
+            ("refresh materialized view no with no data", "WITH NO DATA is not supported"),
+        ]:
+            with self.assertRaisesRegex(psycopg.errors.FeatureNotSupported, cause):
+                self.sql(statement)
+
     def test_invalid_schedules_are_refused(self):
         for options, cause in [
             ("refresh = '5'", "refresh must be"),

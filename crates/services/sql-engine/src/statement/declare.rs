@@ -58,6 +58,11 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
             if_not_exists,
         }));
     }
+    if parser.peek_token_ref().token == Token::LParen {
+        let message = format!("a {kind} cannot have a list of column names");
+        let hint = "name the columns in its query, as in SELECT sum(price) AS revenue";
+        return Err(ErrorKind::Unsupported.error(message).with_hint(hint));
+    }
     if kind == "view" {
         let query = parse_query(parser, source)?;
         return Ok(Statement::CreatePlainView(CreatePlainView {
@@ -104,7 +109,21 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
 fn parse_query(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Query> {
     parser.expect_keyword_is(Keyword::AS)?;
     let text = source.text_from(parser.peek_token_ref().span.start).to_owned();
-    Query::new(text, parser.parse_statement()?)
+    let statement = parser.parse_statement()?;
+    refuse_data_clause(parser)?;
+    Query::new(text, statement)
+}
+
+fn refuse_data_clause(parser: &mut Parser<'_>) -> Result<()> {
+    let clause = if parser.parse_keywords(&[Keyword::WITH, Keyword::NO, Keyword::DATA]) {
+        "WITH NO DATA"
+    } else if parser.parse_keywords(&[Keyword::WITH, Keyword::DATA]) {
+        "WITH DATA"
+    } else {
+        return Ok(());
+    };
+    let error = ErrorKind::Unsupported.error(format!("{clause} is not supported here"));
+    Err(error.with_hint("leave it out: a view always has its query's rows"))
 }
 
 pub(super) fn parse_drop(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Statement> {
@@ -143,8 +162,8 @@ pub(super) fn parse_refresh(parser: &mut Parser<'_>) -> Result<Statement> {
     // A refresh never blocks readers.
     eat_word(parser, "concurrently");
     let name = parse_name(parser)?;
-    if eat_word(parser, "with") {
-        parser.expect_keyword_is(Keyword::DATA)?;
+    if !parser.parse_keywords(&[Keyword::WITH, Keyword::DATA]) {
+        refuse_data_clause(parser)?;
     }
     Ok(Statement::Refresh(name))
 }
