@@ -539,7 +539,8 @@ class Expressions(unittest.TestCase):
         keld.execute("set edition = 4")
         self.assertIsNotNone(keld.execute("select ts from latest(kinds)").fetchone()[0].tzinfo)
         query = "select max(m), max(iv), max(t), max(length(c)), count(*) filter (where c = 'PL') from latest(kinds)"
-        self.assertEqual(keld.execute(query).fetchone(), ("sad", "9 days", 36_000_000_000, 3, 2))
+        self.assertEqual(keld.execute(query).fetchone(), ("sad", "1 mon -00:05:06", 36_000_000_000, 3, 2))
+        keld.execute("select rank() over (order by iv) from latest(kinds)")
         for cause in "m is an enum", "iv is an interval", "is a time", "c is a char(3)":
             self.assertIn(cause, str(notices))
 
