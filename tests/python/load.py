@@ -1,5 +1,6 @@
 """Records that are written and read beside a test, through confluent-kafka (tests/README.md)."""
 
+import json
 import threading
 import time
 
@@ -80,6 +81,8 @@ class Follower(threading.Thread):
         super().__init__(daemon=True)
         # An offset that is no longer there is an error to be seen, not a reason to skip.
         extra = {"group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error"}
+        self.statistics = "{}"
+        extra.update({"statistics.interval.ms": 10_000, "stats_cb": self.keep_statistics})
         self.consumer = Consumer({**settings, **extra, "check.crcs": True})
         # By number: what is looked up is not asked for again when a broker does not know it yet.
         self.consumer.assign([TopicPartition(topic, one, 0) for one in partitions])
@@ -105,6 +108,23 @@ class Follower(threading.Thread):
         elif message.error().code() == KafkaError._AUTO_OFFSET_RESET:
             self.error = str(message.error())
 
+    def keep_statistics(self, text):
+        self.statistics = text
+
+    def client_state(self):
+        """Shows whether a stalled consumer waits for a broker's response, or sends no request."""
+        statistics = json.loads(self.statistics)
+        brokers = {
+            name: [broker[field] for field in ("state", "outbuf_cnt", "waitresp_cnt", "rxidle")]
+            for name, broker in statistics.get("brokers", {}).items()
+        }
+        partitions = {
+            index: [partition[field] for field in ("leader", "broker", "leader_epoch", "fetch_state")]
+            for topic in statistics.get("topics", {}).values()
+            for index, partition in topic["partitions"].items()
+        }
+        return f"brokers (state, unsent, awaited, idle µs) {brokers}; partitions (leader, broker, epoch, state) {partitions}"
+
     def stop(self, ends):
         def is_there():
             return all(self.next.get(int(one), 0) >= end for one, end in ends.items())
@@ -112,7 +132,8 @@ class Follower(threading.Thread):
         with self.heard:
             self.heard.wait_for(lambda: self.error or is_there(), END_SECONDS)
             if not is_there():
-                raise RuntimeError(f"{self.error or 'too late'}: {ends} wanted, {self.next} read")
+                progress = f"{ends} wanted, {self.next} read"
+                raise RuntimeError(f"{self.error or 'too late'}: {progress}; {self.client_state()}")
         self.stopping.set()
         self.join(10)
         if self.error:
