@@ -4,7 +4,7 @@ use anyhow::{bail, ensure};
 
 use crate::cargo::{self, cargo};
 use crate::profile::Profile;
-use crate::{codegen, docs, features, imports, layers, licenses, lint, tidy};
+use crate::{clippy, codegen, docs, features, imports, layers, licenses, lint, tidy};
 
 /// The steps that compile and install nothing. The default test tier begins with them.
 pub(crate) const QUICK: [&str; 8] =
@@ -51,10 +51,7 @@ fn step(name: &str, profile: Profile) -> anyhow::Result<()> {
         "codegen" => codegen::run(&flag),
         "docs" => docs::run(&flag),
         "rustfmt" => cargo(&["fmt", "--all", "--check"]),
-        "clippy" => {
-            let flags = ["--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
-            cargo::finish(cargo::command().args(["clippy", &profile.flag()]).args(flags))
-        }
+        "clippy" => clippy::run(profile),
         "rustdoc" => document_public_crates(profile),
         "lint" => lint::run(),
         _ => bail!("unknown step; the steps are {}, {}", QUICK.join(", "), SLOW.join(", ")),
@@ -67,7 +64,7 @@ fn document_public_crates(profile: Profile) -> anyhow::Result<()> {
     command
         .args(["doc", &profile.flag(), "--no-deps", "--quiet"])
         .env("RUSTDOCFLAGS", "-D warnings");
-    // Selecting `keld` gives the dependencies the features with which Clippy has checked them.
+    // Selecting `keld` gives the dependencies the features with which they are already compiled.
     command.args(["--lib", "--package", "keld"]);
     for name in SDK {
         command.args(["--package", name]);

@@ -3,6 +3,7 @@
 mod bench;
 mod cargo;
 mod check;
+mod clippy;
 mod codegen;
 mod cross;
 mod docs;

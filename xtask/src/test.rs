@@ -21,7 +21,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 
 use crate::profile::{self, Profile};
-use crate::{cargo, check, processes, setup};
+use crate::{cargo, check, clippy, processes, setup};
 use executables::Built;
 use job::{Job, Schedule};
 use plan::Plan;
@@ -129,6 +129,9 @@ fn other_jobs(selection: &Selection, built: &Built) -> Result<Vec<Job>> {
         for name in check::SLOW {
             let mut job = Job::xtask(&["check", name], Schedule::Background)?;
             job.command.env(profile::VARIABLE, profile.name());
+            // The checks reuse the build, so they need its compiler.
+            let wrapper = std::env::var_os(clippy::WRAPPER_VARIABLE);
+            job.command.envs(wrapper.map(|program| (clippy::WRAPPER_VARIABLE, program)));
             jobs.push(job);
         }
         jobs.push(Job::xtask(&["guard"], Schedule::Background)?);

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use super::executables::Test;
 use super::plan::Marks;
-use crate::cargo;
+use crate::{cargo, clippy};
 
 /// A job that cannot do its work on this machine prints a line with this prefix and the reason,
 /// and exits with 0. It then counts as skipped.
@@ -80,6 +80,8 @@ fn command(program: &OsStr, schedule: Schedule) -> Command {
     command.env_remove("PYTHONDONTWRITEBYTECODE");
     // With `RUST_BACKTRACE=1`, each error of a polling loop would capture a backtrace.
     command.env("RUST_LIB_BACKTRACE", "0");
+    // Clippy optimizes less than rustc, which would change the guard's instruction counts.
+    command.env_remove(clippy::WRAPPER_VARIABLE);
     command
 }
 

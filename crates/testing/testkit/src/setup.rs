@@ -83,7 +83,6 @@ pub fn extended_tier() -> Result<()> {
     node_modules()?;
     go_drivers()?;
     rust_driver()?;
-    aiven_plugin()?;
     iceberg_catalog_jars()?;
     fixture_class_path()?;
     java_events()?;
@@ -495,8 +494,8 @@ pub fn rust_driver() -> Result<PathBuf> {
         command.current_dir(&source).args(["build", "--quiet", "--locked", "--target-dir"]);
         // Only compatibility is tested, and an optimized librdkafka takes minutes to compile.
         command.env("CFLAGS", "-O0 -g0");
-        // The outer build's flags do not apply to this crate.
-        run(command.arg(&build).env_remove("RUSTFLAGS"))?;
+        // The outer build's flags and compiler do not apply to this crate.
+        run(command.arg(&build).env_remove("RUSTFLAGS").env_remove("RUSTC_WORKSPACE_WRAPPER"))?;
         fs::copy(build.join("debug/keld-tests-rust"), target.join("driver"))?;
         Ok(())
     })?;
