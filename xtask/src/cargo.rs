@@ -1,7 +1,7 @@
 //! Runs Cargo, using the same executable that started this program.
 
 use std::ffi::{OsStr, OsString};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
@@ -53,6 +53,26 @@ pub(crate) fn finish(command: &mut Command) -> Result<()> {
         bail!("{program:?} {arguments:?} ended with {status}");
     }
     Ok(())
+}
+
+/// Runs a Cargo command that has a JSON `--message-format`, and returns its messages. If it fails,
+/// the error has the diagnostics that Cargo has not printed itself.
+pub(crate) fn messages(command: &mut Command) -> Result<Vec<Value>> {
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.with_context(|| format!("start {command:?}"))?;
+    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
+    let messages: Vec<Value> =
+        messages.collect::<Result<_, _>>().context("read Cargo's messages")?;
+
+    let status = output.status;
+    ensure!(status.success(), "{}{command:?} ended with {status}", diagnostics(&messages).concat());
+    Ok(messages)
+}
+
+/// The compiler's warnings and errors among Cargo's `messages`.
+pub(crate) fn diagnostics(messages: &[Value]) -> Vec<String> {
+    let texts = messages.iter().filter_map(|message| message["message"]["rendered"].as_str());
+    texts.map(str::to_owned).collect()
 }
 
 /// The packages listed by `cargo metadata`.

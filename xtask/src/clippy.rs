@@ -5,10 +5,9 @@
 //! build, and repeats them without compiling.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use anyhow::{Result, ensure};
 
 use crate::cargo;
 use crate::profile::Profile;
@@ -43,17 +42,8 @@ pub(crate) fn run(profile: Profile) -> Result<()> {
 
 /// Runs a Cargo command that builds, and returns the compiler's warnings and errors.
 fn findings_of(mut command: Command) -> Result<Vec<String>> {
-    command.args(["--quiet", "--message-format=json"]).stderr(Stdio::inherit());
-    let output = command.output().with_context(|| format!("start {command:?}"))?;
-
-    let mut findings = Vec::new();
-    for line in String::from_utf8_lossy(&output.stdout).lines() {
-        let message: Value = serde_json::from_str(line).context("read Cargo's messages")?;
-        findings.extend(message["message"]["rendered"].as_str().map(str::to_owned));
-    }
-    let status = output.status;
-    ensure!(status.success(), "{}{command:?} ended with {status}", findings.concat());
-    Ok(findings)
+    let messages = cargo::messages(command.args(["--quiet", "--message-format=json"]))?;
+    Ok(cargo::diagnostics(&messages))
 }
 
 #[cfg(test)]

@@ -7,13 +7,12 @@
 //! not compared, and the guard counts as skipped.
 
 use anyhow::{Context, Result, bail, ensure};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use crate::test::SKIP_PREFIX;
 
@@ -81,14 +80,9 @@ fn build() -> Result<PathBuf> {
     cargo.args(["bench", "--quiet", "--package", "keld-guard", "--bench", "guard", "--no-run"]);
     // Incremental compilation inlines less.
     cargo.env("CARGO_INCREMENTAL", "0");
-    let messages = output({
-        cargo.arg("--message-format=json").stderr(Stdio::inherit());
-        cargo
-    })?;
-    let mut executables = messages.lines().filter_map(|line| {
-        let message: Value = serde_json::from_str(line).ok()?;
-        message["executable"].as_str().map(PathBuf::from)
-    });
+    let messages = crate::cargo::messages(cargo.arg("--message-format=json"))?;
+    let mut executables =
+        messages.iter().filter_map(|message| message["executable"].as_str().map(PathBuf::from));
     executables.next_back().context("cargo bench built no program")
 }
 

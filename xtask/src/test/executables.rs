@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -116,12 +116,9 @@ impl Built {
 
         let mut command = cargo::command();
         command.args(["test", "--no-run", "--message-format=json-render-diagnostics"]);
-        command.args(&self.flags).args(tests).stderr(Stdio::inherit());
-        let output = command.output().context("start cargo test")?;
-        ensure!(output.status.success(), "the tests do not compile");
+        command.args(&self.flags).args(tests);
 
-        for line in String::from_utf8_lossy(&output.stdout).lines() {
-            let message: Value = serde_json::from_str(line).context("read Cargo's messages")?;
+        for message in cargo::messages(&mut command).context("the tests do not compile")? {
             let Some(path) = message["executable"].as_str() else { continue };
             if message["profile"]["test"] != true {
                 let name = message["target"]["name"].as_str().unwrap_or_default();
