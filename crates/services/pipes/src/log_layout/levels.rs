@@ -60,16 +60,31 @@ fn informal(word: &str) -> Option<Level> {
 }
 
 /// The first word of `text` that reports a problem. Such a guess never lowers a line's level.
-pub(super) fn keyword(mut text: &str) -> Option<(Level, &str)> {
+pub(super) fn keyword(line: &str) -> Option<(Level, &str)> {
+    let mut text = line;
     for _ in 0..KEYWORD_WORDS_MAX {
         let (_, start) = ascii_runs::split(text, |it| !it.is_ascii_alphanumeric());
         let (word, rest) = ascii_runs::split(start, |it| it.is_ascii_alphanumeric());
-        if let Some(level @ (Level::Warn | Level::Error | Level::Fatal)) = Level::of_word(word) {
+        if let Some(level @ (Level::Warn | Level::Error | Level::Fatal)) = Level::of_word(word)
+            && !is_inside_name(line.strip_suffix(start)?, word, rest)
+        {
             return Some((level, word));
         }
         text = rest;
     }
     None
+}
+
+/// Whether `word` is a part of a path, as in `/var/log/error.log`, or the middle of a name such as
+/// `libgpg-error-dev`.
+fn is_inside_name(before: &str, word: &str, after: &str) -> bool {
+    let (_, prefix) =
+        ascii_runs::split_end(before, |it| it.is_ascii_alphanumeric() || b"-_./~".contains(&it));
+    // Init scripts write `Starting /usr/sbin/sshd...failed`.
+    let is_path = prefix.trim_start_matches(['.', '~']).starts_with('/') && !prefix.ends_with("..");
+    let is_middle = matches!(prefix.as_bytes(), [.., b'a'..=b'z' | b'0'..=b'9', b'-'])
+        && matches!(after.as_bytes(), [b'-' | b'_', b'a'..=b'z' | b'0'..=b'9', ..]);
+    is_path || is_middle && word != "failed" && !is_capitals(word)
 }
 
 /// The possible levels among `columns`. `is_klog` says that the first column touches the time.

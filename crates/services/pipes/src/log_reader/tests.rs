@@ -214,6 +214,24 @@ fn a_word_of_the_message_makes_only_the_output_of_a_crash_critical() {
 }
 
 #[test]
+fn a_word_inside_a_path_or_a_name_is_no_level() {
+    for (line, level) in [
+        ("Setting up libgpg-error-dev (1.46-1) ...", "info"),
+        ("Preparing to unpack .../12-libgpg-error_1.46-1_amd64.deb ...", "info"),
+        ("reopened '/var/log/nginx/error.log'", "info"),
+        ("wrote ./logs/warning.txt", "info"),
+        ("reading /var/log/nginx/error.log failed", "error"),
+        ("Starting /usr/sbin/sshd...failed", "error"),
+        ("state is upload-failed-again", "error"),
+        ("state is disk-error", "error"),
+        ("caught java.lang.Exception in main", "error"),
+    ] {
+        assert_eq!(field("level", &[line])[0], level, "{line}");
+        assert_eq!(read_with(LogOptions::default(), &[line])[0]["level"], level, "{line}");
+    }
+}
+
+#[test]
 fn an_event_has_the_same_text_with_and_without_its_tree() {
     let requests = [
         r#"::1 - - [24/Jun/2025:13:00:00 +0200] "GET / HTTP/1.1" 200 -"#,
