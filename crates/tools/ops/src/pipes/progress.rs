@@ -131,7 +131,8 @@ pub fn resume_note<'a>(admin: &'a Admin, pipe: &'a Pipe) -> BoxFuture<'a, Option
             named.chain((others > 0).then(|| plural(others, "other input"))).collect();
         (!inputs.is_empty()).then(|| {
             format!(
-                "note: pipe {name} resumes {}; to read the input again, run `keld pipe reset {} --execute`",
+                "note: pipe {name} resumes {}; to read the input again, run `keld pipe reset {} --execute`, \
+                 which keeps the records that the pipe has written",
                 inputs.join(", "),
                 shell_quote(name)
             )

@@ -29,7 +29,10 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: ResetArgs) -> 
     let reset = PipeReset::plan(&admin, &args.pipe).await?;
     if !args.execute {
         print_list(terminal, args.shown.form(), &["input", "position"], &reset.positions);
-        terminal.error("nothing was changed: add --execute to read the input again from its start");
+        terminal.error(
+            "nothing was changed: add --execute to read the input again from its start. \
+             The pipe's output is kept, so a topic gets the same records again",
+        );
         return Ok(());
     }
 
