@@ -1,6 +1,7 @@
 """Appends a shop's application log, access log and orders to files in a directory."""
 
 import argparse
+import contextlib
 import itertools
 import logging
 import time
@@ -57,4 +58,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with contextlib.suppress(KeyboardInterrupt):
+        main()
