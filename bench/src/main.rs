@@ -16,6 +16,7 @@ mod machine_noise;
 mod measurement;
 mod metric;
 mod node_properties;
+mod page_cache;
 mod prefault;
 mod procfs;
 mod raw_driver;

@@ -1,6 +1,6 @@
 //! One node on an emulated cloud volume, where disk waits, IOPS and bandwidth are the costs.
 
-use std::fs::{self, File};
+use std::fs;
 use std::process::Command;
 
 use anyhow::Context;
@@ -10,6 +10,7 @@ use crate::cloud_volume::CloudVolume;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
 use crate::metric::{MB_S, Metric, Metrics, P50, P99, REQUESTS_S, WRITES_PER_MB, derive};
+use crate::page_cache;
 use crate::scenario::{Case, Run, Scenario};
 use crate::setup::{Plan, Setup};
 use crate::system_under_test::{Program, Subject};
@@ -113,7 +114,7 @@ fn evict(cluster: &Cluster, topic: &str) -> anyhow::Result<()> {
     for entry in fs::read_dir(cluster.first().data_directory().join(format!("{topic}-0")))? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "log") {
-            rustix::fs::fadvise(File::open(path)?, 0, None, rustix::fs::Advice::DontNeed)?;
+            page_cache::evict(&path)?;
         }
     }
     Ok(())

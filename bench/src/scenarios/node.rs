@@ -7,6 +7,7 @@ use anyhow::Context;
 use crate::clock::{now, pause};
 use crate::metric::{IDLE_CPU, IDLE_RSS, Metrics, STARTUP};
 use crate::node_properties::NodeIdentity;
+use crate::page_cache;
 use crate::procfs::{Memory, ThreadCounters};
 use crate::scenario::{Case, Scenario};
 use crate::server_process::Server;
@@ -35,10 +36,22 @@ const SETTLING_SECONDS: u64 = 4;
 /// The time over which the idle CPU time is measured.
 const IDLE_SECONDS: u64 = 4;
 
-fn run(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
+fn spawn(testbed: &Testbed, subject: Subject) -> anyhow::Result<Server> {
     let identity = NodeIdentity::of_cluster(1)?.pop().context("one node was requested")?;
     let mut server = Server::prepare(identity, subject.program(), testbed.tools())?;
     server.spawn()?;
+    Ok(server)
+}
+
+fn run(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
+    if subject.program().is_keld() {
+        // RSS counts the executable's cached pages, which the kernel maps in larger blocks if they
+        // were just written. An unmeasured start loads them from the disk, as after a reboot.
+        page_cache::evict(&testbed.tools().keld)?;
+        spawn(testbed, subject)?.first_response()?;
+    }
+
+    let mut server = spawn(testbed, subject)?;
     let startup = server.first_response()?;
     pause(Duration::from_secs(testbed.plan().seconds(SETTLING_SECONDS)));
 
