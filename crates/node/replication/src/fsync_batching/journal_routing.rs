@@ -190,6 +190,11 @@ impl CommitterRole {
         shared
     }
 
+    /// Whether larger appends bypass the journal, because the disk is saturated.
+    pub(super) fn is_bypassing(&self) -> bool {
+        locked(&self.shared().bypass).entry_bytes_max().is_some()
+    }
+
     /// Adds a log to the journal record, or hands it to the committer that syncs segments.
     pub(super) fn journal_or_hand_over(
         &self,

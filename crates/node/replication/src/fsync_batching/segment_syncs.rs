@@ -1,7 +1,7 @@
 //! A group commit round that syncs segment files: one by one on several threads, or with one sync
 //! of the whole volume (`docs/adr/0002-group-commit.md`).
 
-use super::{Committer, Participant, locked};
+use super::{Committer, CommitterRole, Participant, locked};
 use keld_env::Monotonic;
 use keld_log::{FlushJob, FlushOutcome};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +10,11 @@ use std::time::Duration;
 
 /// The number of file syncs at which a round of disk syncs (group commit) syncs the whole file
 /// system volume in one call instead of each file (`docs/adr/0002-group-commit.md`).
-pub(super) const VOLUME_SYNCS_MIN: usize = 16;
+const VOLUME_SYNCS_MIN: usize = 16;
+
+/// The same number for a saturated disk, where a volume sync needs about half the device writes
+/// (`docs/design/journal.md`).
+const SATURATED_VOLUME_SYNCS_MIN: usize = 2;
 
 /// The maximum number of concurrent file syncs in one group commit round. The file system lets
 /// concurrent syncs share journal commits.
@@ -70,7 +74,9 @@ impl Committer {
     ) -> bool {
         let syncs: usize = jobs.iter().map(|(_, job)| job.syncs()).sum();
         let begun = self.env.clock.monotonic();
-        let prefers_volume = locked(&self.costs).prefers_volume(syncs);
+        let is_saturated = self.role.get().is_some_and(CommitterRole::is_bypassing);
+        let syncs_min = if is_saturated { SATURATED_VOLUME_SYNCS_MIN } else { VOLUME_SYNCS_MIN };
+        let prefers_volume = syncs >= syncs_min && locked(&self.costs).allows_volume();
         if let Some(volume) = self.volume.as_ref().filter(|_| prefers_volume) {
             let result = volume.sync();
             locked(&self.costs).note_volume(self.env.clock.monotonic() - begun, syncs);
@@ -121,12 +127,9 @@ impl Default for SyncCosts {
 }
 
 impl SyncCosts {
-    /// Whether a group commit round that needs `syncs` file syncs should sync the whole volume
-    /// instead.
-    pub(super) fn prefers_volume(&mut self, syncs: usize) -> bool {
-        if syncs < VOLUME_SYNCS_MIN {
-            return false;
-        }
+    /// Whether a group commit round with enough file syncs may sync the whole volume instead. Counts
+    /// the round towards the backoff.
+    pub(super) fn allows_volume(&mut self) -> bool {
         let may = self.backoff == 0;
         self.backoff = self.backoff.saturating_sub(1);
         may

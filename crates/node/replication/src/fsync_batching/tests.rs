@@ -3,9 +3,9 @@
 
 mod checkpoints;
 mod overlap;
+mod saturation;
 mod write_paths;
 
-use super::segment_syncs::VOLUME_SYNCS_MIN;
 use super::*;
 use crate::{AckPolicy, Append, Partition, PartitionError, Settings};
 use keld_env::sim::{
@@ -395,15 +395,14 @@ fn a_failed_volume_sync_commits_nothing() {
 #[test]
 fn slow_volume_syncs_are_retried_with_exponential_backoff() {
     let mut costs = SyncCosts::default();
-    assert!(!costs.prefers_volume(VOLUME_SYNCS_MIN - 1));
-    assert!(costs.prefers_volume(100));
+    assert!(costs.allows_volume());
     costs.note_volume(Duration::from_millis(19), 100);
-    assert!(costs.prefers_volume(100), "dearer, but not twice as dear");
+    assert!(costs.allows_volume(), "dearer, but not twice as dear");
     let mut pauses = Vec::new();
     for _ in 0..12 {
         costs.note_volume(Duration::from_secs(1), 100);
         let mut rounds = 0;
-        while !costs.prefers_volume(100) {
+        while !costs.allows_volume() {
             rounds += 1;
         }
         pauses.push(rounds);
@@ -414,5 +413,5 @@ fn slow_volume_syncs_are_retried_with_exponential_backoff() {
         costs.note_each(Duration::from_secs(2), 100);
     }
     costs.note_volume(Duration::from_secs(1), 100);
-    assert!(costs.prefers_volume(100));
+    assert!(costs.allows_volume());
 }
