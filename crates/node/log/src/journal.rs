@@ -59,8 +59,6 @@ struct Background {
     pending: Vec<Arc<Lease>>,
     /// The number of files that were spent when it began. It covers only their records.
     covered_files: usize,
-    /// The number of segments with which it began.
-    segments: usize,
 }
 
 /// The journal file that is being written, and the buffer for its next record.
@@ -83,6 +81,13 @@ struct Pool {
     /// Whether creating a journal file failed, usually on a full disk. The next
     /// [`Journal::sync_segments`] allows another attempt.
     is_stalled: bool,
+}
+
+impl Pool {
+    fn add_ready(&mut self, file: JournalFile) {
+        self.usable += 1;
+        self.ready.push_back(file);
+    }
 }
 
 impl Journal {

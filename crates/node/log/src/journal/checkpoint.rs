@@ -3,19 +3,13 @@
 //!
 //! The progress is kept in the journal, so a close or an erasure between two steps syncs the rest.
 
-use super::file::{GROWTH, JournalFile};
+use super::file::JournalFile;
 use super::lease::{self, VOLUME_SYNC_MIN};
 use super::{Journal, locked};
 use crate::error::LogError;
 
 /// The segments of one step: the most that are synced one by one.
 const STEP_SEGMENTS: usize = VOLUME_SYNC_MIN - 1;
-
-/// Each step of growth costs a checkpoint. After one of more than `CHEAP_SEGMENTS_MAX` segments, a
-/// file that may exceed `SMALL_FILE_BYTES` therefore grows by this factor.
-const FAST_GROWTH: u64 = 64;
-const CHEAP_SEGMENTS_MAX: usize = 64;
-const SMALL_FILE_BYTES: u64 = 16 << 20;
 
 impl Journal {
     /// The number of segments that were journaled since the last checkpoint began.
@@ -30,13 +24,41 @@ impl Journal {
         !std::mem::replace(&mut pool.is_recycling, true)
     }
 
+    /// Makes the spent files writable again by enlarging them, up to `file_bytes_max`. That
+    /// overwrites no record, so it needs no checkpoint. Ends the recycling and returns `true` if all
+    /// of them grew; otherwise the caller must run a checkpoint. Blocks on I/O.
+    pub fn enlarge_spent(&self, file_bytes_max: u64) -> Result<bool, LogError> {
+        let background = locked(&self.background);
+        if background.is_closed {
+            return Ok(true);
+        }
+
+        let bytes_max = file_bytes_max.min(self.file_bytes_max);
+        let mut is_enlarged = Ok(true);
+        let files = std::mem::take(&mut locked(&self.pool).spent);
+        for mut file in files {
+            if matches!(is_enlarged, Ok(true)) {
+                is_enlarged = file.enlarge(&self.shared, bytes_max);
+            }
+            let mut pool = locked(&self.pool);
+            match is_enlarged {
+                Ok(true) => pool.add_ready(file),
+                _ => pool.spent.push(file),
+            }
+        }
+
+        if matches!(is_enlarged, Ok(true)) {
+            locked(&self.pool).is_recycling = false;
+        }
+        is_enlarged
+    }
+
     /// Fixes the files and segments of a checkpoint. Blocks while other background work runs.
     pub fn begin_checkpoint(&self) {
         let mut background = locked(&self.background);
         // Files first: every segment of a file that is spent by now is listed by now.
         background.covered_files = locked(&self.pool).spent.len();
         self.take_unsynced(&mut background);
-        background.segments = background.pending.len();
     }
 
     /// Syncs a few of the checkpoint's segments. Returns `false` if the checkpoint should be
@@ -71,23 +93,20 @@ impl Journal {
         let mut files: Vec<JournalFile> = locked(&self.pool).spent.drain(..covered).collect();
 
         let bytes_max = file_bytes_max.min(self.file_bytes_max);
-        let is_costly = background.segments > CHEAP_SEGMENTS_MAX && bytes_max > SMALL_FILE_BYTES;
-        let growth = if is_costly { FAST_GROWTH } else { GROWTH };
         let result = self.sync_pending(&mut background).and_then(|()| {
             // A late write would land on a newer record, so its file awaits the next checkpoint.
             let (busy, idle): (Vec<_>, Vec<_>) =
                 std::mem::take(&mut files).into_iter().partition(JournalFile::has_write_in_flight);
             locked(&self.pool).spent.extend(busy);
             files = idle;
-            files.iter_mut().try_for_each(|file| file.renew(&self.shared, growth, bytes_max))
+            files.iter_mut().try_for_each(|file| file.renew(&self.shared, bytes_max))
         });
 
         let mut pool = locked(&self.pool);
         pool.is_recycling = false;
         for file in files {
             if result.is_ok() && file.room() > 0 {
-                pool.usable += 1;
-                pool.ready.push_back(file);
+                pool.add_ready(file);
             } else {
                 pool.is_stalled = true;
                 pool.spent.push(file);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 const FIRST_BYTES: u64 = 128 << 10;
 
 /// The factor by which a journal file grows each time that it has been filled.
-pub(super) const GROWTH: u64 = 4;
+const GROWTH: u64 = 4;
 
 /// A journal file is enlarged only if the free disk space is at least this factor times the bytes
 /// to be added.
@@ -102,28 +102,35 @@ impl JournalFile {
         Some(RecordWrite { path: Arc::clone(&self.path), file, position, bytes })
     }
 
-    /// Prepares this journal file to be overwritten from its start, and enlarges it by the factor
-    /// `growth`, up to `bytes_max`. It grows less, or not at all, if disk space or file descriptors
-    /// are short.
+    /// Prepares this journal file to be overwritten from its start, and enlarges it.
     pub(super) fn renew(
         &mut self,
         shared: &DirectoryState,
-        growth: u64,
         bytes_max: u64,
     ) -> Result<(), LogError> {
         self.position = 0;
-        let size = (self.size * growth).min(bytes_max).max(self.size).max(FIRST_BYTES);
+        self.enlarge(shared, bytes_max).map(drop)
+    }
+
+    /// Creates this journal file or adds room after its records, up to a size of `bytes_max`.
+    /// Returns `false` if it has that size, or if disk space or file descriptors are short.
+    pub(super) fn enlarge(
+        &mut self,
+        shared: &DirectoryState,
+        bytes_max: u64,
+    ) -> Result<bool, LogError> {
+        let size = (self.size * GROWTH).min(bytes_max).max(self.size).max(FIRST_BYTES);
         let needed = (size - self.size) * FREE_SPACE_FACTOR;
         let has_space = || shared.disk.space(&shared.path).is_ok_and(|it| it.fits(needed));
         if size == self.size || !has_space() {
-            return if growth > GROWTH { self.renew(shared, GROWTH, bytes_max) } else { Ok(()) };
+            return Ok(false);
         }
         match self.grow(shared, size) {
             Err(error) if !error.is_fatal() => {
                 tracing::warn!(path = %self.path.display(), %error, "cannot enlarge the journal");
-                Ok(())
+                Ok(false)
             }
-            result => result,
+            result => result.map(|()| true),
         }
     }
 

@@ -31,6 +31,8 @@ pub(super) struct Checkpoints {
     has_timer: AtomicBool,
     /// Whether the journal was written since the timer's last tick.
     has_writes: AtomicBool,
+    /// When a file was last found full.
+    last_full_file: Mutex<Monotonic>,
     /// When a full file last started a checkpoint.
     last_recycling: Mutex<Monotonic>,
 }
@@ -43,6 +45,7 @@ impl Checkpoints {
             period: period.max(TICK),
             has_timer: AtomicBool::new(false),
             has_writes: AtomicBool::new(false),
+            last_full_file: Mutex::default(),
             last_recycling: Mutex::default(),
         })
     }
@@ -66,10 +69,19 @@ impl Checkpoints {
         }
 
         let now = self.env.clock.monotonic();
-        let previous = std::mem::replace(&mut *locked(&self.last_recycling), now);
+        let previous = std::mem::replace(&mut *locked(&self.last_full_file), now);
         let is_early = now < previous + self.interval(journal);
         let file_bytes_max = if is_early { u64::MAX } else { MODEST_FILE_BYTES };
-        self.env.spawn.spawn("journal", Box::pin(Arc::clone(self).run_in_steps(file_bytes_max)));
+        self.env.spawn.spawn("journal", Box::pin(Arc::clone(self).make_room(file_bytes_max)));
+    }
+
+    /// Enlarges the full files, or runs a checkpoint if they cannot grow.
+    async fn make_room(self: Arc<Self>, file_bytes_max: u64) {
+        let is_enlarged = self.block(move |journal| journal.enlarge_spent(file_bytes_max)).await;
+        if !matches!(is_enlarged, Some(Ok(true))) {
+            *locked(&self.last_recycling) = self.env.clock.monotonic();
+            self.run_in_steps(file_bytes_max).await;
+        }
     }
 
     /// The time between checkpoints that the number of active segments calls for.

@@ -58,21 +58,34 @@ fn committed_records_survive_a_power_loss_while_files_are_recycled_in_steps() {
 }
 
 #[test]
-fn the_journal_grows_in_larger_steps_while_many_segments_are_active() {
-    for (partitions, expected) in [(40, 512 << 10), (130, 8 << 20)] {
-        let period = Some(Duration::from_secs(30));
-        let world = world_with_journal_bytes(5, partitions, period, 256 << 20);
-        for partition in &world.partitions {
-            partition.configure(Settings { log: LogConfig::default(), ..settings() });
-        }
-
-        let grown = (0..100).find_map(|_| {
-            assert!(outcomes(&world).iter().all(Result::is_ok));
-            world.simulation.run_for(Duration::from_millis(10)).unwrap();
-            let file = world.process.disk().content(Path::new("/d/.keld-journal-0"));
-            Some(file.ok()?.len()).filter(|bytes| *bytes > 128 << 10)
-        });
-
-        assert_eq!(grown, Some(expected), "{partitions} partitions");
+fn the_journal_grows_without_a_checkpoint_and_keeps_its_records() {
+    let world = world_with_journal_bytes(5, 130, Some(Duration::from_secs(30)), 256 << 20);
+    for partition in &world.partitions {
+        partition.configure(Settings { log: LogConfig::default(), ..settings() });
     }
+    let commit = || {
+        assert!(outcomes(&world).iter().all(Result::is_ok));
+        world.simulation.run_for(Duration::from_millis(10)).unwrap();
+    };
+    let disk = world.process.disk();
+    let segment = Path::new("/d/t-7/00000000000000000000.log");
+    let synced_bytes = || disk.crashed(Crash::PowerLossAll).content(segment).unwrap().len();
+    (0..3).for_each(|_| commit());
+    let before = synced_bytes();
+
+    (0..50).for_each(|_| commit());
+
+    assert_eq!(disk.content(Path::new("/d/.keld-journal-0")).unwrap().len(), 2 << 20);
+    assert_eq!(synced_bytes(), before);
+    check(&disk.crashed(Crash::PowerLossAll), &[53; 130], &|| "a power loss".to_owned());
+}
+
+#[test]
+fn committed_records_survive_every_crash_while_the_journal_grows() {
+    let world = world_with_journal_bytes(7, 2, Some(Duration::from_secs(30)), 1 << 20);
+
+    enumerate_in(&world, 200, 1, 7);
+
+    let journal = world.process.disk().content(Path::new("/d/.keld-journal-0")).unwrap();
+    assert_eq!(journal.len(), 512 << 10);
 }
