@@ -7,7 +7,7 @@
 //! The journal is two files that are used in turn:
 //!
 //! ```text
-//! spent → recycling → ready → active → spent
+//! spent → recycled or enlarged → ready → active → spent
 //! ```
 //!
 //! Invariant: a record is overwritten or removed only after the segments that it covers are synced.
