@@ -12,6 +12,7 @@ import psycopg  # type: ignore[import-not-found]
 from processes import Process, run, start
 
 PARTITIONS = 4
+REBALANCE_DELAY_MS = 500
 
 Row = tuple[Any, ...]
 
@@ -86,6 +87,8 @@ def open_testbed(options: Options) -> Iterator[Testbed]:
         command: list[str | Path] = [options.binaries / "keld", "dev", "--no-sql", "--port", "0"]
         # Disable HTTP, because another node may be using its default port.
         command += ["--data", directory / "data", "--override", "keld.http.listeners="]
+        # With the 0 of `keld dev`, a view's second thread can miss the first rebalance and idle for seconds.
+        command += ["--override", f"group.initial.rebalance.delay.ms={REBALANCE_DELAY_MS}"]
         config = {"autoinstall_known_extensions": False, "temp_directory": str(directory / "duckdb")}
         with start(command, directory / "keld.log") as broker, duckdb.connect(config=config) as database:
             database.execute("SET enable_progress_bar = false")
