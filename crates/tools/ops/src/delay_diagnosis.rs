@@ -191,7 +191,9 @@ async fn diagnose_subject(admin: &Admin, about: Subject, watch: u32) -> Result<D
     slow.retain(|request| request.is_about(&about));
     slow.truncate(SLOW_MAX);
     let (mut causes, summary) = match &about {
-        Subject::Cluster => (diagnose::cluster(&samples, &history), diagnose::traffic(&history)),
+        Subject::Cluster => {
+            (diagnose::cluster(&samples, &history), diagnose::traffic(&samples, &history))
+        }
         Subject::Topic(name) => of_topic(admin, name, (&samples, watch > 0), &cluster).await?,
         Subject::Group(name) => of_group(admin, name, watch, &history).await?,
         Subject::Client(name) => of_client(admin, name, watch, &samples, &history).await?,

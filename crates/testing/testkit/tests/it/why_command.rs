@@ -109,6 +109,10 @@ fn the_causes_of_a_topics_delay_are_reported() {
     let written =
         cluster["day"].as_array().expect("days").iter().any(|day| day["figure"] == "written");
     assert!(written, "{cluster}");
+
+    let unsampled = why(&bootstrap, &["--watch", "0"]);
+    let summary = unsampled["summary"].as_str().expect("a summary");
+    assert!(summary.ends_with("were not checked"), "{summary}");
 }
 
 #[test]

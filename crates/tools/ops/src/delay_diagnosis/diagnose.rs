@@ -342,9 +342,14 @@ pub(super) fn cluster(samples: &Samples, history: &Histories) -> Vec<Cause> {
     causes
 }
 
-/// Formats a sentence that says how many records were written in the last minute.
-pub(super) fn traffic(history: &Histories) -> String {
-    format!("{} written in the last minute", plural(history.last("written"), "record"))
+/// Formats a sentence that says how many records were written in the last minute, and what could
+/// not be checked.
+pub(super) fn traffic(samples: &Samples, history: &Histories) -> String {
+    let unchecked = match samples.watched_ms {
+        0 => "; no samples were taken, so disks, quotas and rejected writes were not checked",
+        _ => "",
+    };
+    format!("{} written in the last minute{unchecked}", plural(history.last("written"), "record"))
 }
 
 /// Formats a summary of produce throughput and latency, which is shown when no cause of delay is

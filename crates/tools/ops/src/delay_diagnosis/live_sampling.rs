@@ -60,6 +60,11 @@ impl Samples {
             }
         }
 
+        if seconds == 0 {
+            // A broker reports the time that it took to answer.
+            samples.watched_ms = 0;
+        }
+
         // Other brokers have taken over a fenced one's topics and clients.
         if matches!(about, Subject::Cluster) {
             for broker in admin.client().fenced_brokers().await {

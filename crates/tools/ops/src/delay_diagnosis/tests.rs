@@ -166,6 +166,14 @@ fn a_busy_and_slow_disk_is_reported_with_its_limit() {
 }
 
 #[test]
+fn a_cluster_without_samples_is_reported_as_not_checked() {
+    let summary = |samples: &Samples| diagnose::traffic(samples, &Histories::default());
+
+    assert!(summary(&Samples::default()).ends_with("were not checked"));
+    assert_eq!(summary(&samples(&[])), "0 records written in the last minute");
+}
+
+#[test]
 fn ordinary_traffic_raises_no_alarm() {
     let sticky = [
         partition(0, &json!({ "written": 100, "end": 5_100 })),
