@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The number of file syncs at which a round of disk syncs (group commit) syncs the whole file
 /// system volume in one call instead of each file (`docs/adr/0002-group-commit.md`).
-const VOLUME_SYNCS_MIN: usize = 16;
+pub(super) const VOLUME_SYNCS_MIN: usize = 16;
 
 /// The same number for a saturated disk, where a volume sync needs about half the device writes
 /// (`docs/design/journal.md`).
@@ -75,8 +75,7 @@ impl Committer {
         let syncs: usize = jobs.iter().map(|(_, job)| job.syncs()).sum();
         let begun = self.env.clock.monotonic();
         let is_saturated = self.role.get().is_some_and(CommitterRole::is_bypassing);
-        let syncs_min = if is_saturated { SATURATED_VOLUME_SYNCS_MIN } else { VOLUME_SYNCS_MIN };
-        let prefers_volume = syncs >= syncs_min && locked(&self.costs).allows_volume();
+        let prefers_volume = locked(&self.costs).prefers_volume(syncs, is_saturated);
         if let Some(volume) = self.volume.as_ref().filter(|_| prefers_volume) {
             let result = volume.sync();
             locked(&self.costs).note_volume(self.env.clock.monotonic() - begun, syncs);
@@ -127,9 +126,13 @@ impl Default for SyncCosts {
 }
 
 impl SyncCosts {
-    /// Whether a group commit round with enough file syncs may sync the whole volume instead. Counts
-    /// the round towards the backoff.
-    pub(super) fn allows_volume(&mut self) -> bool {
+    /// Whether a group commit round that needs `syncs` file syncs should sync the whole volume
+    /// instead.
+    pub(super) fn prefers_volume(&mut self, syncs: usize, is_saturated: bool) -> bool {
+        let syncs_min = if is_saturated { SATURATED_VOLUME_SYNCS_MIN } else { VOLUME_SYNCS_MIN };
+        if syncs < syncs_min {
+            return false;
+        }
         let may = self.backoff == 0;
         self.backoff = self.backoff.saturating_sub(1);
         may

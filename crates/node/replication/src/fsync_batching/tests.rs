@@ -6,6 +6,7 @@ mod overlap;
 mod saturation;
 mod write_paths;
 
+use super::segment_syncs::VOLUME_SYNCS_MIN;
 use super::*;
 use crate::{AckPolicy, Append, Partition, PartitionError, Settings};
 use keld_env::sim::{
@@ -395,14 +396,17 @@ fn a_failed_volume_sync_commits_nothing() {
 #[test]
 fn slow_volume_syncs_are_retried_with_exponential_backoff() {
     let mut costs = SyncCosts::default();
-    assert!(costs.allows_volume());
+    assert!(!costs.prefers_volume(VOLUME_SYNCS_MIN - 1, false));
+    assert!(!costs.prefers_volume(1, true));
+    assert!(costs.prefers_volume(2, true));
+    assert!(costs.prefers_volume(100, false));
     costs.note_volume(Duration::from_millis(19), 100);
-    assert!(costs.allows_volume(), "dearer, but not twice as dear");
+    assert!(costs.prefers_volume(100, false), "dearer, but not twice as dear");
     let mut pauses = Vec::new();
     for _ in 0..12 {
         costs.note_volume(Duration::from_secs(1), 100);
         let mut rounds = 0;
-        while !costs.allows_volume() {
+        while !costs.prefers_volume(100, false) {
             rounds += 1;
         }
         pauses.push(rounds);
@@ -413,5 +417,5 @@ fn slow_volume_syncs_are_retried_with_exponential_backoff() {
         costs.note_each(Duration::from_secs(2), 100);
     }
     costs.note_volume(Duration::from_secs(1), 100);
-    assert!(costs.allows_volume());
+    assert!(costs.prefers_volume(100, false));
 }
