@@ -12,6 +12,7 @@ mod deleted_topics;
 mod describe_configs_query;
 mod erasure;
 mod metric_history;
+mod object_topics;
 pub mod otlp;
 mod query_response;
 mod slow_requests;
@@ -32,6 +33,7 @@ pub use deleted_topics::{
 pub use describe_configs_query::{DiagnosticsQuery, Subject};
 pub use erasure::{ErasureQuery, ErasureStatus};
 pub use metric_history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
+pub use object_topics::{ObjectTopicStatus, RoundsStatus};
 pub use query_response::{
     ClientProfile, DiagnosticsResponse, DiskLoad, DiskProfile, LatencyMillis, PartitionProfile,
     Profile, QuotaProfile, SlowRequest, TopicSize,

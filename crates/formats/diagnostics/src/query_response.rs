@@ -259,9 +259,9 @@ impl DiagnosticsResponse {
                 [encode(&[SizesHeader { topics: topics.len() }]), encode(topics)].concat()
             }
             Self::Slow(requests) => encode(requests),
-            Self::Tiering(TieringStatus { store, partitions }) => {
-                let header = TieringStatus { store: store.clone(), partitions: Vec::new() };
-                [encode(&[header]), encode(partitions)].concat()
+            Self::Tiering(TieringStatus { store, partitions, object_topics }) => {
+                let header = TieringStatus { store: store.clone(), ..TieringStatus::default() };
+                [encode(&[header]), encode(partitions), encode(object_topics)].concat()
             }
             Self::Lag(report) => [encode(&[report.totals]), encode(&report.groups)].concat(),
             // One line, because each line of a response repeats the long name of the query.
@@ -289,6 +289,7 @@ impl DiagnosticsResponse {
             DiagnosticsQuery::Tiering => Self::Tiering(TieringStatus {
                 store: serde_json::from_str::<TieringStatus>(lines.first()?).ok()?.store,
                 partitions: decode(lines),
+                object_topics: decode(lines),
             }),
             DiagnosticsQuery::Lag => Self::Lag(LagReport {
                 totals: serde_json::from_str(lines.first()?).ok()?,

@@ -1,5 +1,6 @@
 //! A broker's tiered storage status.
 
+use crate::object_topics::{ObjectTopicStatus, RoundsStatus};
 use serde::{Deserialize, Serialize};
 
 /// One broker's view of tiered storage.
@@ -9,6 +10,9 @@ pub struct TieringStatus {
     pub store: Option<StoreStatus>,
     /// Every replica of a tiered partition on the broker.
     pub partitions: Vec<PartitionTiering>,
+    /// The object topics of which the broker leads a partition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub object_topics: Vec<ObjectTopicStatus>,
 }
 
 impl TieringStatus {
@@ -57,6 +61,9 @@ pub struct StoreStatus {
     /// The cluster's restore point. Only the broker that writes the catalog reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_point: Option<RestorePoint>,
+    /// The state of the broker's rounds. `None` if it has had no work for object topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rounds: Option<RoundsStatus>,
 }
 
 /// The latest time up to which the store has the metadata, the group offsets and all records of the

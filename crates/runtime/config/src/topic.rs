@@ -60,6 +60,8 @@ pub enum Durability {
     /// A replica counts a record as durable once the record is in its page cache. The record is
     /// fsynced only at a clean shutdown.
     Memory,
+    /// Like [`Self::Fsync`], and the object store has the record too.
+    Object,
 }
 
 /// The replicas to which the replication throttle applies.
@@ -248,6 +250,7 @@ fn durability(parsed: &Parsed) -> Durability {
     match parsed.text("keld.durability") {
         "replicated" => Durability::Replicated,
         "memory" => Durability::Memory,
+        "object" => Durability::Object,
         _ => Durability::Fsync,
     }
 }

@@ -30,6 +30,7 @@ impl StatusSource {
         TieringStatus {
             store: self.remote.as_deref().map(|remote| self.store(remote)),
             partitions: tiered.filter_map(|replica| self.partition(replica)).collect(),
+            object_topics: Vec::new(),
         }
     }
 
@@ -52,6 +53,7 @@ impl StatusSource {
             cache_misses: cache.misses,
             cache_bytes: cache.bytes,
             restore_point: remote.restore_point(),
+            rounds: None,
         }
     }
 

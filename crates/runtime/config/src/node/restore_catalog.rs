@@ -18,6 +18,8 @@ pub struct CatalogConfig {
     /// The compacted topics that are not backed up to the object store. `keld restore` recreates
     /// them empty.
     pub excluded_topics: Vec<String>,
+    /// `keld.remote.round.ms`: the time between two uploads of object topics' new records.
+    pub round_ms: i32,
 }
 
 impl CatalogConfig {
@@ -26,6 +28,7 @@ impl CatalogConfig {
             interval_ms: parsed.long("keld.remote.catalog.interval.ms"),
             retention_ms: parsed.long("keld.remote.catalog.retention.ms"),
             excluded_topics: parsed.list("keld.remote.catalog.exclude.topics").to_vec(),
+            round_ms: parsed.int("keld.remote.round.ms"),
         }
     }
 }

@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn sizes_that_are_still_loading_are_unknown_and_not_zero() {
-        let status = TieringStatus { store: Some(StoreStatus::default()), partitions: Vec::new() };
+        let status =
+            TieringStatus { store: Some(StoreStatus::default()), ..TieringStatus::default() };
         let replica = PartitionTiering { local_bytes: 7, ..PartitionTiering::default() };
         let partition = of_leader(BrokerId::new(2), &status, Some(&replica));
         assert_eq!((partition.local_bytes, partition.remote_bytes), (Some(7), None));

@@ -127,7 +127,7 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
         },
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
         ack_policy: match config.durability {
-            Durability::Fsync => AckPolicy::Durable,
+            Durability::Fsync | Durability::Object => AckPolicy::Durable,
             Durability::Replicated | Durability::Memory => AckPolicy::Appended,
         },
         throttled_leading: throttled_here(&config.leader_throttled_replicas, node.node_id),

@@ -217,11 +217,12 @@ mod tests {
             local_topics: 0,
         };
         let store = Some(StoreStatus { restore_point: Some(point), ..StoreStatus::default() });
-        let writer = (BrokerId::new(1), TieringStatus { store, partitions: Vec::new() });
+        let writer = (BrokerId::new(1), TieringStatus { store, ..TieringStatus::default() });
         let fault =
             Some(TieringFault { kind: FaultKind::ObjectMissing, since_ms: 0, message: "".into() });
         let partitions = vec![PartitionTiering { fault, ..PartitionTiering::default() }];
-        let statuses = [writer, (BrokerId::new(2), TieringStatus { store: None, partitions })];
+        let statuses =
+            [writer, (BrokerId::new(2), TieringStatus { partitions, ..TieringStatus::default() })];
 
         let what = |count: usize, has_all| restore_point(&statuses[..count], has_all).unwrap().what;
         assert_eq!(what(1, true), "restorable up to 1970-01-01T00:01:00Z, limited by orders-1");
@@ -237,7 +238,10 @@ mod tests {
             let topic = "orders".to_owned();
             let partition = PartitionTiering { topic, partition: id, fault, ..Default::default() };
             let store = Some(StoreStatus::default());
-            (BrokerId::new(id), TieringStatus { store, partitions: vec![partition] })
+            (
+                BrokerId::new(id),
+                TieringStatus { store, partitions: vec![partition], object_topics: Vec::new() },
+            )
         };
         let findings = faults(&[broker(1, 200_000), broker(2, 0)], 300_000);
         assert_eq!(findings.len(), 1);
