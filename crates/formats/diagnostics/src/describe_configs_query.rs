@@ -30,6 +30,8 @@ pub enum DiagnosticsQuery {
     Slow,
     /// Asks for the state of the node's object store and tiered partitions.
     Tiering,
+    /// Asks for the bytes between racks and the object store requests of each topic on the node.
+    Traffic,
     /// Asks for the lag of the groups that the node coordinates.
     Lag,
     /// Asks a partition leader for the first unread record after each group's committed offset, to
@@ -81,6 +83,7 @@ impl fmt::Display for DiagnosticsQuery {
         match self {
             Self::Sizes => write!(f, "{PREFIX}sizes"),
             Self::Tiering => write!(f, "{PREFIX}tiering"),
+            Self::Traffic => write!(f, "{PREFIX}traffic"),
             Self::Slow => write!(f, "{PREFIX}slow"),
             Self::Lag => write!(f, "{PREFIX}lag"),
             Self::Unread(queries) => {
@@ -106,6 +109,7 @@ impl DiagnosticsQuery {
         match text {
             "sizes" => return Some(Self::Sizes),
             "tiering" => return Some(Self::Tiering),
+            "traffic" => return Some(Self::Traffic),
             "slow" => return Some(Self::Slow),
             "lag" => return Some(Self::Lag),
             _ => {}
@@ -133,6 +137,7 @@ mod tests {
             DiagnosticsQuery::Sizes,
             DiagnosticsQuery::Slow,
             DiagnosticsQuery::Tiering,
+            DiagnosticsQuery::Traffic,
             DiagnosticsQuery::MetricSeries(Subject::Cluster),
             DiagnosticsQuery::MetricSeries(Subject::Group(name())),
             DiagnosticsQuery::Watch { subject: Subject::Topic(name()), ms: 1000 },

@@ -5,6 +5,7 @@
 //! The crate is sans-IO. The broker samples the data and serves the queries, and `keld why`
 //! interprets the results.
 
+mod billed_traffic;
 mod clock;
 mod consumer_lag;
 mod controller_settings;
@@ -20,6 +21,7 @@ mod storage;
 mod tiering;
 mod topic_lease;
 
+pub use billed_traffic::{BilledRequests, BilledTraffic, BrokerTraffic, TopicTraffic};
 pub use clock::{CLOCK_QUERY, CLOCK_TOLERANCE_MS};
 pub use consumer_lag::{
     FirstUnread, GroupBacklog, LagReport, LagTotals, LagTrend, UnreadQuery, UnreadRecords,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::billed_traffic::BilledTraffic;
 use crate::consumer_lag::{LagReport, UnreadRecords};
 use crate::describe_configs_query::DiagnosticsQuery;
 use crate::metric_history::MetricSeries;
@@ -20,6 +21,7 @@ use crate::tiering::TieringStatus;
 /// One node's response to a [`DiagnosticsQuery`]. Each variant answers the query variant of the
 /// same name.
 #[derive(Clone, PartialEq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "there is one value per query and broker")]
 pub enum DiagnosticsResponse {
     /// The size of every topic that has a replica on the node.
     Sizes(Vec<TopicSize>),
@@ -27,6 +29,8 @@ pub enum DiagnosticsResponse {
     Slow(Vec<SlowRequest>),
     /// The state of the node's object store and tiered partitions.
     Tiering(TieringStatus),
+    /// The bytes between racks and the object store requests of each topic on the node.
+    Traffic(BilledTraffic),
     /// The lag of the groups that the node coordinates.
     Lag(LagReport),
     /// The response to a consumer lag query: the high watermark and first unread records of each
@@ -263,6 +267,9 @@ impl DiagnosticsResponse {
                 let header = TieringStatus { store: store.clone(), ..TieringStatus::default() };
                 [encode(&[header]), encode(partitions), encode(object_topics)].concat()
             }
+            Self::Traffic(BilledTraffic { broker, topics }) => {
+                [encode(&[broker]), encode(topics)].concat()
+            }
             Self::Lag(report) => [encode(&[report.totals]), encode(&report.groups)].concat(),
             // One line, because each line of a response repeats the long name of the query.
             Self::Unread(results) => encode(&[results]),
@@ -290,6 +297,10 @@ impl DiagnosticsResponse {
                 store: serde_json::from_str::<TieringStatus>(lines.first()?).ok()?.store,
                 partitions: decode(lines),
                 object_topics: decode(lines),
+            }),
+            DiagnosticsQuery::Traffic => Self::Traffic(BilledTraffic {
+                broker: serde_json::from_str(lines.first()?).ok()?,
+                topics: decode(lines),
             }),
             DiagnosticsQuery::Lag => Self::Lag(LagReport {
                 totals: serde_json::from_str(lines.first()?).ok()?,

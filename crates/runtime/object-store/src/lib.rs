@@ -25,7 +25,7 @@ pub use cloud_identities::AzureIdentity;
 pub use config::{AwsRole, Backend, StoreConfig, open};
 pub use error::{FailureKind, StoreError};
 pub use hedged_reads::HedgedStore;
-pub use metered_store::{MeteredStore, RequestCounts};
+pub use metered_store::{MeteredStore, RequestCounts, RequestKind};
 pub use remote_storage_setup::{open_remote, open_remote_with_tls};
 pub use retried_reads::RetryingStore;
 pub use sigv4_signer::AwsSigner;

@@ -114,6 +114,11 @@ impl NodeContext {
         self.image_as_of_ms.load(Ordering::Acquire)
     }
 
+    /// The time since this node began to start.
+    pub(crate) fn uptime(&self) -> std::time::Duration {
+        self.env.clock.monotonic().saturating_sub(self.opened_at)
+    }
+
     /// The time and the limits by which data may expire now.
     pub(crate) fn expiry(&self) -> Expiry {
         let now = self.env.clock.monotonic();

@@ -1,14 +1,18 @@
 //! Per-topic request counters and error counters for `/metrics/kafka`.
 //!
 //! Counting starts at the first scrape. Until then a response costs one atomic load. Afterwards it
-//! costs a lock-free table lookup and one or two additions per topic.
+//! costs a lock-free table lookup and one or two additions per topic. `billed.rs` has the counters
+//! of `keld cluster cost`.
 
+pub(crate) mod billed;
+
+use self::billed::BilledCounters;
 use arc_swap::ArcSwap;
 use keld_types::{ErrorCode, TopicId, TopicName, Uuid};
 use keld_wire::messages::{FetchResponse, ProduceResponse};
 use keld_wire::{ApiKey, Records, Response};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Error codes for client mistakes and transient conditions. The metrics count them as errors, but
@@ -26,6 +30,11 @@ const ROUTINE_ERRORS: [ErrorCode; 10] = [
     ErrorCode::TOPIC_AUTHORIZATION_FAILED,
 ];
 
+/// The bit of `Traffic::active` that the first metrics scrape sets.
+const SCRAPED: u8 = 1;
+/// The bit of `Traffic::active` that says that the broker has a rack.
+const HAS_RACK: u8 = 2;
+
 /// Error counts by API name and error code. The map is bounded, because both sets are finite.
 pub(crate) type Errors = BTreeMap<(&'static str, ErrorCode), u64>;
 
@@ -33,7 +42,9 @@ pub(crate) type Errors = BTreeMap<(&'static str, ErrorCode), u64>;
 /// broker sends.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
-    is_wanted: AtomicBool,
+    /// Why responses are counted. The reasons share a byte, so that a response needs one load.
+    active: AtomicU8,
+    billed: BilledCounters,
     table: ArcSwap<Table>,
     errors: Mutex<Errors>,
 }
@@ -101,7 +112,7 @@ impl Traffic {
             table.by_name.insert(name, held);
         }
         self.table.store(Arc::new(table));
-        self.is_wanted.store(true, Ordering::Relaxed);
+        self.active.fetch_or(SCRAPED, Ordering::Relaxed);
         found
     }
 
@@ -113,7 +124,7 @@ impl Traffic {
     /// it knows whether the response is for a follower.
     #[inline]
     pub(crate) fn fetched(&self, response: &FetchResponse, is_for_replica: bool) {
-        if self.is_wanted.load(Ordering::Relaxed) {
+        if self.is_active(SCRAPED) {
             self.count_fetch(response, is_for_replica);
         }
     }
@@ -122,9 +133,14 @@ impl Traffic {
     /// which [`Self::fetched`] updates.
     #[inline]
     pub(crate) fn record_response(&self, api: ApiKey, response: &Response) {
-        if self.is_wanted.load(Ordering::Relaxed) {
+        if self.is_active(SCRAPED | HAS_RACK) {
             self.count(api, response);
         }
+    }
+
+    #[inline]
+    fn is_active(&self, reasons: u8) -> bool {
+        self.active.load(Ordering::Relaxed) & reasons != 0
     }
 
     fn count_fetch(&self, response: &FetchResponse, is_for_replica: bool) {
@@ -151,6 +167,15 @@ impl Traffic {
     }
 
     fn count(&self, api: ApiKey, response: &Response) {
+        if let Response::ShareFetch(response) = response
+            && self.is_active(HAS_RACK)
+        {
+            self.billed.count_share_fetch(response);
+        }
+        if !self.is_active(SCRAPED) {
+            return;
+        }
+
         let told = |code: ErrorCode| {
             if !code.is_none() {
                 let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);

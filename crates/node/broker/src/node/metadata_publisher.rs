@@ -184,6 +184,11 @@ impl Publisher {
         self.await_truncations(&touched).await;
         self.drop_replicas(after, &touched).await;
         self.parts.tiering.iter().for_each(|tiering| tiering.hold_doubtful_leaders(loaded));
+        self.node_context.traffic.follow(
+            &self.node_context.config(),
+            loaded,
+            self.node_context.uptime(),
+        );
         let applied = self.apply_registrations(after, &touched);
         self.parts.writer.set_image(after);
         if let Some(authorizer) = &self.parts.authorizer {

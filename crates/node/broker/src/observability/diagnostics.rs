@@ -96,6 +96,13 @@ impl Diagnostics {
                 let (source, env) = (Arc::clone(&self.parts.tiering), &self.parts.node_context.env);
                 DiagnosticsResponse::Tiering(env.block("tiering", move || source.status()).await?)
             }
+            DiagnosticsQuery::Traffic => {
+                let context = Arc::clone(&self.parts.node_context);
+                let read = move || context.traffic.billed(&context.config(), context.uptime());
+                DiagnosticsResponse::Traffic(
+                    self.parts.node_context.env.block("traffic", read).await?,
+                )
+            }
             DiagnosticsQuery::Slow => {
                 DiagnosticsResponse::Slow(self.parts.request_metrics.slowest())
             }

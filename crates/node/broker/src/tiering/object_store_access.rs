@@ -196,7 +196,9 @@ impl StoreClient {
         if let Some(client) = state.client.as_ref().filter(is_usable) {
             return Ok(Arc::clone(&client.store));
         }
-        let meter = Arc::new(MeteredStore::new(opened));
+        let node_context = Arc::clone(&self.node_context);
+        let observer = move |key: &str, kind| node_context.traffic.store_requested(key, kind);
+        let meter = Arc::new(MeteredStore::new(opened).with_observer(observer));
         let hedged = HedgedStore::new(Arc::<MeteredStore>::clone(&meter), Arc::clone(&env.clock));
         let store: Arc<dyn ObjectStore> = Arc::new(hedged);
         state.earlier_counts = total_counts(&state);

@@ -13,6 +13,7 @@ use super::fetch_sessions::{FetchContext, FetchParams, ForgottenPartition, Sessi
 use super::leader_hint::{LeaderEndpoints, LeaderHint};
 use super::pending_syncs::await_syncs;
 use crate::common::error_codes::{error_code, missing_partition_code};
+use crate::common::topic_metrics::billed::Destination;
 use crate::data_plane::replicas::peer_fetch;
 use crate::data_plane::replicas::sync_status::SyncStatus;
 use crate::network::reply::{FileBackedResponse, FileRange, Reply};
@@ -60,6 +61,8 @@ struct Fetch {
     served_by: ServedBy,
     /// The consumer's rack, if it should be redirected to a replica in that rack.
     rack: Option<Str>,
+    /// `None` if the response is not counted as traffic between racks.
+    destination: Option<Destination>,
     /// The details of the follower that sent this fetch. `None` if a consumer sent it.
     follower: Option<FollowerFetch>,
     sync_status: SyncStatus,
@@ -124,6 +127,7 @@ pub(crate) fn handle(
     let since = api.node_context.env.clock.monotonic();
     let lag_max_ms = u64::try_from(config.replication.replica_lag_time_max_ms).unwrap_or(0);
     let sweep = || session.sweep(since, Duration::from_millis(lag_max_ms) / SWEEPS);
+    let image = || api.node_context.image_now();
     let mut fetch = Fetch {
         alarm: if replica_id >= 0 { sweep() } else { None },
         api: Arc::clone(api),
@@ -136,6 +140,7 @@ pub(crate) fn handle(
         },
         served_by: if only_leader { ServedBy::Leader } else { ServedBy::AnyReplica },
         rack: Some(request.rack_id.clone()).filter(|rack| is_sent_to_its_rack && !rack.is_empty()),
+        destination: Destination::of(&config, replica_id, &request.rack_id, image),
         follower: (replica_id >= 0).then(|| FollowerFetch {
             id: BrokerId::new(replica_id),
             broker_epoch: BrokerEpoch::new(if version >= 15 {
@@ -677,6 +682,9 @@ impl Fetch {
             SyncStatus::Probe.write(&mut response.unknown_tagged_fields);
         }
         api.node_context.traffic.fetched(&response, self.follower.is_some() || self.is_from_peer);
+        if let Some(destination) = self.destination {
+            api.node_context.traffic.sent_to(destination, &response);
+        }
         FileBackedResponse { response: response.into(), ranges, waited }
     }
 

@@ -142,6 +142,8 @@ impl<'a> Producer<'a> {
     ) -> PartitionProduceResponse {
         match result {
             Ok((held, appended)) => {
+                let node = &self.api.node_context;
+                node.traffic.produced(held.topic_id(), appended.info.bytes, || node.uptime());
                 let must_wait = !appended.is_committed
                     && (appended.must_be_durable || self.acks == Some(RequiredAcks::AllInSync));
                 if must_wait {
