@@ -6,14 +6,17 @@
 
 pub(crate) mod billed;
 
-use self::billed::BilledCounters;
+use self::billed::{BilledCounters, RoundRequests};
 use arc_swap::ArcSwap;
+use keld_config::NodeConfig;
+use keld_metadata::LoadedDelta;
 use keld_types::{ErrorCode, TopicId, TopicName, Uuid};
 use keld_wire::messages::{FetchResponse, ProduceResponse};
 use keld_wire::{ApiKey, Records, Response};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 /// Error codes for client mistakes and transient conditions. The metrics count them as errors, but
 /// not as failed requests.
@@ -44,7 +47,7 @@ pub(crate) type Errors = BTreeMap<(&'static str, ErrorCode), u64>;
 pub(crate) struct Traffic {
     /// Why responses are counted. The reasons share a byte, so that a response needs one load.
     active: AtomicU8,
-    billed: BilledCounters,
+    pub(crate) billed: BilledCounters,
     table: ArcSwap<Table>,
     errors: Mutex<Errors>,
 }
@@ -118,6 +121,28 @@ impl Traffic {
 
     pub(crate) fn errors(&self) -> Errors {
         self.errors.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Starts and ends the billed counts of the topics that a metadata update changes.
+    pub(crate) fn follow(&self, config: &NodeConfig, loaded: &LoadedDelta, uptime: Duration) {
+        if config.rack.is_some() {
+            self.active.fetch_or(HAS_RACK, Ordering::Relaxed);
+        }
+        self.billed.follow(config, loaded, uptime);
+    }
+
+    /// Counts bytes that a producer appended to a topic.
+    #[inline]
+    pub(crate) fn produced(&self, topic: TopicId, bytes: usize, uptime: impl FnOnce() -> Duration) {
+        if self.is_active(HAS_RACK) {
+            self.billed.count_append(topic, bytes, uptime());
+        }
+    }
+
+    /// See [`BilledCounters::attribute_round`].
+    #[allow(dead_code, reason = "rounds call it")]
+    pub(crate) fn attribute_round(&self, requests: RoundRequests, topic_bytes: &[(TopicId, u64)]) {
+        self.billed.attribute_round(requests, topic_bytes);
     }
 
     /// Adds a Fetch response to the per-topic counters. The Fetch handler calls this, because only

@@ -98,7 +98,8 @@ impl Diagnostics {
             }
             DiagnosticsQuery::Traffic => {
                 let context = Arc::clone(&self.parts.node_context);
-                let read = move || context.traffic.billed(&context.config(), context.uptime());
+                let read =
+                    move || context.traffic.billed.report(&context.config(), context.uptime());
                 DiagnosticsResponse::Traffic(
                     self.parts.node_context.env.block("traffic", read).await?,
                 )

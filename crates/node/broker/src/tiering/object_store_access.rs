@@ -197,7 +197,8 @@ impl StoreClient {
             return Ok(Arc::clone(&client.store));
         }
         let node_context = Arc::clone(&self.node_context);
-        let observer = move |key: &str, kind| node_context.traffic.store_requested(key, kind);
+        let observer =
+            move |key: &str, kind| node_context.traffic.billed.store_requested(key, kind);
         let meter = Arc::new(MeteredStore::new(opened).with_observer(observer));
         let hedged = HedgedStore::new(Arc::<MeteredStore>::clone(&meter), Arc::clone(&env.clock));
         let store: Arc<dyn ObjectStore> = Arc::new(hedged);

@@ -4,7 +4,6 @@
 //! counts begin when the broker gets a replica of it, not when it becomes leader. The brokers' rates
 //! therefore add up to the topic's, wherever its leaders were.
 
-use super::{HAS_RACK, Traffic};
 use arc_swap::Guard;
 use keld_catalog::object_keys::COPIES;
 use keld_config::{Durability, NodeConfig};
@@ -42,7 +41,7 @@ pub(crate) struct RoundRequests {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct BilledCounters {
+pub(crate) struct BilledCounters {
     topics: RwLock<Topics>,
     /// `keld.remote.round.ms`.
     round_ms: AtomicU32,
@@ -106,15 +105,12 @@ impl Destination {
     }
 }
 
-impl Traffic {
+impl BilledCounters {
     /// Starts and ends the counts of the topics that a metadata update changes.
-    pub(crate) fn follow(&self, config: &NodeConfig, loaded: &LoadedDelta, uptime: Duration) {
+    pub(super) fn follow(&self, config: &NodeConfig, loaded: &LoadedDelta, uptime: Duration) {
         let LoadedDelta { after, delta, .. } = loaded;
         let round_ms = u32::try_from(config.catalog.round_ms).unwrap_or(0);
-        self.billed.round_ms.store(round_ms, Ordering::Relaxed);
-        if config.rack.is_some() {
-            self.active.fetch_or(HAS_RACK, Ordering::Relaxed);
-        }
+        self.round_ms.store(round_ms, Ordering::Relaxed);
 
         let mut changed: BTreeSet<TopicId> = delta.deleted_topics.keys().copied().collect();
         changed.extend(delta.changed_partitions.iter().map(|partition| partition.topic_id));
@@ -123,7 +119,7 @@ impl Traffic {
                 changed.extend(after.topic_ids.get(resource.name.as_str()));
             } else {
                 // The default durability may have changed.
-                changed.extend(self.billed.read(|it| it.by_id.keys().copied().collect::<Vec<_>>()));
+                changed.extend(self.read(|it| it.by_id.keys().copied().collect::<Vec<_>>()));
             }
         }
 
@@ -132,15 +128,7 @@ impl Traffic {
                 topic.partitions.values().any(|it| it.replicas.contains(&config.node_id))
             });
             let wanted = local.map(|topic| (&topic.name, is_object(config, after, topic)));
-            self.billed.update(id, wanted, millis(uptime));
-        }
-    }
-
-    /// Counts bytes that a producer appended to a topic.
-    #[inline]
-    pub(crate) fn produced(&self, topic: TopicId, bytes: usize, uptime: impl FnOnce() -> Duration) {
-        if self.is_active(HAS_RACK) {
-            self.billed.count_append(topic, bytes, millis(uptime()));
+            self.update(id, wanted, millis(uptime));
         }
     }
 
@@ -148,7 +136,7 @@ impl Traffic {
     pub(crate) fn sent_to(&self, destination: Destination, response: &FetchResponse) {
         for topic in &response.responses {
             let bytes = topic.partitions.iter().map(|data| destination.bytes_of(data)).sum();
-            self.billed.count_sent(&topic.topic, topic.topic_id, destination, bytes);
+            self.count_sent(&topic.topic, topic.topic_id, destination, bytes);
         }
     }
 
@@ -165,16 +153,15 @@ impl Traffic {
         };
         let topic = topic_of_key(key).and_then(|(name, id)| {
             // A renamed, undeleted or restored topic has objects under its earlier ID.
-            self.billed.topic(id).or_else(|| self.billed.read(|it| it.by_name.get(&name?).cloned()))
+            self.topic(id).or_else(|| self.read(|it| it.by_name.get(&name?).cloned()))
         });
-        count(topic.as_ref().map_or(&self.billed.shared_requests, |topic| &topic.requests));
+        count(topic.as_ref().map_or(&self.shared_requests, |topic| &topic.requests));
     }
 
     /// Divides a round's requests among its topics by their bytes. A topic may appear several times
     /// in `topic_bytes`. The requests must have passed [`Self::store_requested`], as those of a
     /// `StoreClient` do, which counted them as shared.
-    #[cfg_attr(not(test), allow(dead_code, reason = "rounds call it"))]
-    pub(crate) fn attribute_round(&self, requests: RoundRequests, topic_bytes: &[(TopicId, u64)]) {
+    pub(super) fn attribute_round(&self, requests: RoundRequests, topic_bytes: &[(TopicId, u64)]) {
         let total_bytes: u64 = topic_bytes.iter().map(|(_, bytes)| bytes).sum();
         let requests = BilledRequests {
             put: requests.puts.into(),
@@ -184,33 +171,31 @@ impl Traffic {
 
         let mut attributed = 0.0;
         for (id, bytes) in topic_bytes.iter().filter(|(_, bytes)| *bytes > 0) {
-            let Some(topic) = self.billed.topic(*id) else { continue };
+            let Some(topic) = self.topic(*id) else { continue };
             let share = *bytes as f64 / total_bytes as f64;
             let mut counts = locked(&topic.round_requests);
             *counts = counts.plus(share, requests);
             attributed += share;
         }
 
-        let mut shared = locked(&self.billed.shared_requests);
+        let mut shared = locked(&self.shared_requests);
         *shared = shared.plus(-attributed, requests);
     }
 
     /// The counts of all topics, sorted by name.
-    pub(crate) fn billed(&self, config: &NodeConfig, uptime: Duration) -> BilledTraffic {
-        let counters: Vec<_> = self.billed.read(|it| it.by_id.values().cloned().collect());
+    pub(crate) fn report(&self, config: &NodeConfig, uptime: Duration) -> BilledTraffic {
+        let counters: Vec<_> = self.read(|it| it.by_id.values().cloned().collect());
         let mut topics: Vec<_> = counters.iter().map(|topic| topic.report()).collect();
         topics.sort_by(|a, b| a.topic.cmp(&b.topic));
         let broker = BrokerTraffic {
             rack: config.rack.clone(),
-            round_ms: self.billed.round_ms.load(Ordering::Relaxed),
+            round_ms: self.round_ms.load(Ordering::Relaxed),
             uptime_ms: millis(uptime),
-            shared_requests: *locked(&self.billed.shared_requests),
+            shared_requests: *locked(&self.shared_requests),
         };
         BilledTraffic { broker, topics }
     }
-}
 
-impl BilledCounters {
     fn read<T>(&self, look: impl FnOnce(&Topics) -> T) -> T {
         look(&self.topics.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -243,15 +228,16 @@ impl BilledCounters {
     }
 
     #[inline(never)]
-    fn count_append(&self, id: TopicId, bytes: usize, now_ms: u64) {
+    pub(super) fn count_append(&self, id: TopicId, bytes: usize, uptime: Duration) {
         let Some(topic) = self.topic(id) else { return };
-        super::add(&topic.produced_bytes, bytes);
+        add(&topic.produced_bytes, bytes);
 
+        let now_ms = millis(uptime);
         if now_ms >= topic.interval_end_ms.load(Ordering::Relaxed) {
             let round_ms = u64::from(self.round_ms.load(Ordering::Relaxed).max(1));
             let end_ms = (now_ms / round_ms + 1) * round_ms;
             if topic.interval_end_ms.fetch_max(end_ms, Ordering::Relaxed) < end_ms {
-                super::add(&topic.write_intervals, 1);
+                add(&topic.write_intervals, 1);
             }
         }
     }
@@ -275,7 +261,7 @@ impl BilledCounters {
                 id => topics.by_id.get(&TopicId::new(id)),
             };
             if let Some(topic) = topic {
-                super::add(&topic.sent_bytes[destination as usize], bytes);
+                add(&topic.sent_bytes[destination as usize], bytes);
             }
         });
     }
@@ -331,6 +317,10 @@ fn is_object(config: &NodeConfig, image: &ClusterImage, topic: &TopicImage) -> b
     }
 }
 
+fn add(count: &AtomicU64, more: usize) {
+    count.fetch_add(more as u64, Ordering::Relaxed);
+}
+
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -349,15 +339,15 @@ mod tests {
     }
 
     /// Counters for `orders` with ID 1 and `clicks` with ID 2.
-    fn traffic() -> Traffic {
-        let traffic = Traffic::default();
-        traffic.billed.update(id(1), Some((&TopicName::new("orders"), true)), 0);
-        traffic.billed.update(id(2), Some((&TopicName::new("clicks"), true)), 0);
+    fn traffic() -> BilledCounters {
+        let traffic = BilledCounters::default();
+        traffic.update(id(1), Some((&TopicName::new("orders"), true)), 0);
+        traffic.update(id(2), Some((&TopicName::new("clicks"), true)), 0);
         traffic
     }
 
-    fn report(traffic: &Traffic, byte: u8) -> TopicTraffic {
-        traffic.billed.topic(id(byte)).unwrap().report()
+    fn report(traffic: &BilledCounters, byte: u8) -> TopicTraffic {
+        traffic.topic(id(byte)).unwrap().report()
     }
 
     #[test]
@@ -372,7 +362,7 @@ mod tests {
         let none = BilledRequests::default();
         assert_eq!(report(&traffic, 1).requests, BilledRequests { put: 1.0, get: 1.0, ..none });
         assert_eq!(report(&traffic, 2).requests, BilledRequests { list: 1.0, ..none });
-        let shared = *locked(&traffic.billed.shared_requests);
+        let shared = *locked(&traffic.shared_requests);
         assert_eq!(shared, BilledRequests { get: 1.0, delete: 1.0, ..none });
     }
 
@@ -387,7 +377,7 @@ mod tests {
         let share = |share| BilledRequests { put: share, get: share, ..BilledRequests::default() };
         assert_eq!(report(&traffic, 1).round_requests, share(0.75));
         assert_eq!(report(&traffic, 2).round_requests, share(0.25));
-        assert_eq!(*locked(&traffic.billed.shared_requests), share(0.0));
+        assert_eq!(*locked(&traffic.shared_requests), share(0.0));
     }
 
     #[test]
@@ -404,9 +394,9 @@ mod tests {
         traffic.sent_to(Destination::RemoteFollower, &response);
 
         let name = TopicName::new("orders");
-        traffic.billed.update(id(1), Some((&name, true)), 5);
+        traffic.update(id(1), Some((&name, true)), 5);
         assert_eq!(report(&traffic, 1).replication_bytes, 87);
-        traffic.billed.update(id(1), Some((&name, false)), 7);
+        traffic.update(id(1), Some((&name, false)), 7);
         let restarted = report(&traffic, 1);
         assert_eq!((restarted.replication_bytes, restarted.since_uptime_ms), (0, 7));
     }

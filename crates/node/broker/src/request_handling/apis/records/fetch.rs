@@ -683,7 +683,7 @@ impl Fetch {
         }
         api.node_context.traffic.fetched(&response, self.follower.is_some() || self.is_from_peer);
         if let Some(destination) = self.destination {
-            api.node_context.traffic.sent_to(destination, &response);
+            api.node_context.traffic.billed.sent_to(destination, &response);
         }
         FileBackedResponse { response: response.into(), ranges, waited }
     }
