@@ -38,7 +38,7 @@ pub use mirror_names::{
     LINK_CLIENT_PREFIX, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, pipe_mirror_name, source_name,
 };
 pub use mirror_options::{
-    MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, MirrorOptions,
+    AUDIT_TOPIC, MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, MirrorOptions,
     is_cluster_internal, is_link_option, sets_mark, validate_marks,
 };
 pub use name_filter::NameFilter;

@@ -19,6 +19,9 @@ pub const MIRROR_EPOCH: &str = "keld.mirror.epoch";
 /// The topic options that mark a topic as a mirror. A failover removes them.
 pub const MIRROR_OPTIONS: [&str; 3] = [MIRROR_LINK, MIRROR_SOURCE_ID, MIRROR_EPOCH];
 
+/// The topic of the audit log. It describes its own cluster, although its name has one underscore.
+pub const AUDIT_TOPIC: &str = "_keld_audit";
+
 /// The parsed `keld.mirror.*` topic options, which mark a topic as the mirror of a cluster link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MirrorOptions {

@@ -4,6 +4,7 @@ use crate::api_error::ApiError;
 use crate::command::{BrokerRef, DecideContext};
 use crate::conditional_append;
 use crate::controller::Controller;
+use crate::object_topics;
 use crate::partitions::BrokerEvent;
 use keld_metadata::{
     BrokerRegistration, ClusterDelta, ClusterImage, LeaderRecoveryState, MetadataRecord,
@@ -71,6 +72,7 @@ impl Controller {
             return Err(ApiError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, why));
         }
         conditional_append::check_registration(image, request)?;
+        object_topics::check_registration(image, request)?;
         let version = image.features.metadata_version();
         if version.has_directories() {
             check_directories(image, request)?;

@@ -7,8 +7,9 @@ use crate::conditional_append;
 use crate::controller::Controller;
 use crate::link_kerberos::validate_link_kerberos;
 use crate::mirrors::mirror_records;
+use crate::object_topics;
 use keld_config::{
-    BrokerLayers, Kind, NodeConfig, Scope, definition, validate_broker_override,
+    BrokerLayers, DURABILITY, Kind, NodeConfig, Scope, definition, validate_broker_override,
     validate_client_metrics, validate_group_override, validate_link_files, validate_topic_override,
 };
 use keld_links::validate_marks;
@@ -368,6 +369,13 @@ impl Controller {
                     ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())
                 })?;
                 let node = self.node_config(image)?;
+                if object_topics::only_turns_off(existing, all) {
+                    let mut changed = all.clone();
+                    changed.retain(|name, _| name == DURABILITY);
+                    return validate_topic_override(&node, &ConfigMap::new(), &changed)
+                        .map_err(|error| ApiError::config(&error));
+                }
+                object_topics::check_configs(image, &topic, existing, all)?;
                 validate_topic_override(&node, existing, &without_leftovers(existing, all))
                     .map_err(|error| ApiError::config(&error))?;
                 check_tierable(&topic, all)?;

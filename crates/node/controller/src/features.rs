@@ -277,3 +277,11 @@ fn feature_level(name: &str, level: FeatureLevel) -> VersionedRecord {
     };
     MetadataRecord::from(record).at(0)
 }
+
+/// A registered broker or controller that does not list the feature `name`.
+pub(crate) fn node_without_feature(image: &ClusterImage, name: &str) -> Option<i32> {
+    let broker = image.brokers.iter().find(|(_, it)| !it.features.contains_key(name));
+    let controller = (image.controllers.iter())
+        .find(|(_, it)| it.features.iter().all(|feature| &*feature.name != name));
+    broker.map(|(id, _)| id.get()).or(controller.map(|(id, _)| id.get()))
+}

@@ -2,7 +2,9 @@
 //! same configs and replicas (`docs/design/rename.md`).
 
 use crate::api_error::ApiError;
-use keld_config::{NodeConfig, TopicConfig, WRITE_FENCE};
+use crate::features::node_without_feature;
+use crate::object_topics;
+use keld_config::{NodeConfig, TopicConfig, WRITE_FENCE, is_object_topic};
 use keld_links::{MIRROR_LINK, Origins, REMOTE_ORIGIN, RENAME_EPOCH_STEP, sets_mark};
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResource, ConfigResourceType, MetadataRecord,
@@ -49,8 +51,13 @@ impl<'a> Rename<'a> {
         if configs.get(MIRROR_LINK).is_some_and(|link| sets_mark(MIRROR_LINK, link)) {
             return refuse("The topic is a mirror.".to_owned());
         }
-        if let Some(id) = unsupporting_node(image) {
+        if let Some(id) = node_without_feature(image, RENAME_FEATURE) {
             return refuse(format!("Node {id} runs Apache Kafka or an earlier Keld."));
+        }
+        if is_object_topic(&configs)
+            && let Some(why) = object_topics::obstacle(image, name, &configs)
+        {
+            return refuse(why);
         }
 
         // A topic that has turned tiering off can still have remote segments.
@@ -107,12 +114,4 @@ impl<'a> Rename<'a> {
         }
         records
     }
-}
-
-/// A registered broker or controller that lacks [`RENAME_FEATURE`].
-fn unsupporting_node(image: &ClusterImage) -> Option<i32> {
-    let broker = image.brokers.iter().find(|(_, it)| !it.features.contains_key(RENAME_FEATURE));
-    let controller = (image.controllers.iter())
-        .find(|(_, it)| it.features.iter().all(|feature| &*feature.name != RENAME_FEATURE));
-    broker.map(|(id, _)| id.get()).or(controller.map(|(id, _)| id.get()))
 }

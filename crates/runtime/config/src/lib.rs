@@ -25,6 +25,7 @@ mod link_credentials;
 mod listener;
 mod node;
 mod oauth_client;
+mod object_topics;
 mod parsed_values;
 mod properties;
 mod remote_store;
@@ -71,6 +72,7 @@ pub use node::{
     TransactionConfig,
 };
 pub use node::{OperationsConfig, SHUTDOWN_QUEUE};
+pub use object_topics::{DURABILITY, is_object_durability, is_object_topic};
 pub use properties::{InvalidProperties, Properties};
 pub use remote_store::{RemoteBackend, RemoteCredentials, RemoteStoreOptions, S3RequestOptions};
 pub use removed_options::removed;

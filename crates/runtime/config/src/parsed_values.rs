@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::definition::{Definition, Scope};
 use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
+use crate::object_topics::is_object_durability;
 use crate::support_level::Warning;
 use crate::validator::Validator;
 use crate::value::Value;
@@ -34,6 +35,13 @@ impl Parsed {
             let given = given.get(row.name).map(String::as_str);
             if given.is_none() && row.required {
                 return Err(ConfigError::Missing { name: row.name.to_owned() });
+            }
+            if row.scope == Scope::Broker
+                && given.is_some_and(|it| is_object_durability(row.name, it))
+            {
+                let why = "It cannot be a broker's default. Set it for each topic, with `keld config \
+                           set topic:NAME keld.durability=object`";
+                return Err(ConfigError::value(row.name, "object", why));
             }
             let value = given.or(row.default).map(|text| Value::parse(row.name, text, row.kind));
             let value = value.transpose()?.map(|value| parsed.without_duplicates(row, value));

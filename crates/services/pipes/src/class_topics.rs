@@ -65,6 +65,7 @@ impl ClassTopic {
 fn is_weaker(name: &str, value: &str, other: &str) -> bool {
     let strength = |text: &str| match text {
         "-1" if name == RETENTION => i64::MAX,
+        "object" => 3,
         "fsync" => 2,
         "replicated" => 1,
         text => text.parse().unwrap_or(0),
@@ -75,6 +76,15 @@ fn is_weaker(name: &str, value: &str, other: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_object_topic_satisfies_every_class() {
+        let name = "keld.durability".to_owned();
+        let wanted = Configs::from([(name.clone(), "fsync".to_owned())]);
+        let topic = ClassTopic([(name, ("object".to_owned(), ConfigOrigin::Topic))].into());
+        assert!(topic.changes(&wanted, &wanted).is_empty());
+        assert_eq!(topic.shortfall("t", &wanted), None);
+    }
 
     #[test]
     fn only_the_values_of_the_class_follow_it() {

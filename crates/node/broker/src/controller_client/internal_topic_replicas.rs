@@ -23,8 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The topic of the audit log.
-pub const AUDIT_TOPIC: &str = "_keld_audit";
+pub use keld_links::AUDIT_TOPIC;
 
 /// The replication factor of a new audit topic, if the cluster has that many brokers.
 pub const AUDIT_REPLICAS: usize = 3;

@@ -1,7 +1,7 @@
 //! Chooses the topic settings that a mirror takes from its source.
 
 use keld_client::ConfigEntry;
-use keld_config::{LinkConfig, Scope, links_of};
+use keld_config::{DURABILITY, LinkConfig, Scope, is_object_topic, links_of};
 use keld_links::{MIRROR_LINK, is_link_option};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 
@@ -44,7 +44,14 @@ pub(super) fn for_mirror(link: &LinkConfig, entries: &[ConfigEntry]) -> ConfigMa
         let is_fence = name == "max.message.bytes" && entry.value.as_deref() == Some("0");
         is_copied && !is_fence && is_synced(link, name)
     });
-    synced.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
+    let mut configs: ConfigMap =
+        synced.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect();
+
+    // This cluster may have no store, and mirrored transactions have no commit notes.
+    if is_object_topic(&configs) {
+        configs.insert(DURABILITY.to_owned(), "fsync".to_owned());
+    }
+    configs
 }
 
 /// The tiered storage configs that a new mirror starts with, in a cluster that has tiered storage.
@@ -60,9 +67,13 @@ pub(super) fn initial_tiering(link: &LinkConfig, entries: &[ConfigEntry]) -> Con
 
 /// The config changes that make a mirror topic's overrides, `own`, match the source topic's
 /// `entries`. A local `keld.*` override is never removed, because the source cluster may not
-/// support it.
+/// support it. A mirror that is an object topic stays one, as the old source does in a failback.
 pub(super) fn changes(link: &LinkConfig, own: &ConfigMap, entries: &[ConfigEntry]) -> Changes {
-    let wanted = for_mirror(link, entries);
+    let mut wanted = for_mirror(link, entries);
+    if is_object_topic(own) {
+        wanted.remove(DURABILITY);
+    }
+
     let set = wanted.iter().filter(|(name, value)| own.get(*name) != Some(*value));
     let set = set.map(|(name, value)| (name.clone(), Some(value.clone())));
     let removed = own.keys().filter(|name| {

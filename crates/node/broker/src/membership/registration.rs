@@ -5,7 +5,8 @@ use crate::data_plane::replicas::logs::LogDirectories;
 use crate::network::listeners::Listeners;
 use keld_config::Listener;
 use keld_controller::{
-    CONDITIONAL_APPEND_FEATURE, RENAME_FEATURE, REPORTS_FEATURE, supported_features,
+    CONDITIONAL_APPEND_FEATURE, OBJECT_TOPICS_FEATURE, RENAME_FEATURE, REPORTS_FEATURE,
+    object_store_features, supported_features,
 };
 use keld_metadata::VersionRange;
 use keld_types::BrokerEpoch;
@@ -15,6 +16,9 @@ use keld_wire::messages::broker_registration_request as request;
 use keld_wire::metadata_records::RegisterControllerRecord;
 use keld_wire::metadata_records::register_controller_record as record;
 use std::sync::Arc;
+
+/// The versions of Keld's own features. Apache Kafka accepts an unknown feature that includes 0.
+const OWN_RANGE: VersionRange = VersionRange { min: 0, max: 1 };
 
 /// The components from which this node's broker and controller registrations are built.
 #[derive(Debug)]
@@ -57,6 +61,7 @@ impl Registration {
     pub(crate) fn broker(&self) -> BrokerRegistrationRequest {
         let config = self.node_context.config();
         let (listeners, _) = self.listeners.advertised();
+        let of_store = object_store_features(&config).into_iter().map(|name| (name, OWN_RANGE));
         BrokerRegistrationRequest {
             broker_id: config.node_id.get(),
             cluster_id: Str::from(self.node_context.cluster_id.as_str()),
@@ -72,6 +77,8 @@ impl Registration {
                 })
                 .collect(),
             features: features()
+                .map(|(name, range)| (name.to_owned(), range))
+                .chain(of_store)
                 .map(|(name, range)| request::Feature {
                     name: Str::from(name),
                     min_supported_version: range.min,
@@ -90,8 +97,8 @@ impl Registration {
 
 /// The features in a registration: Kafka's, and those that mark what a Keld node supports.
 fn features() -> impl Iterator<Item = (&'static str, VersionRange)> {
-    let own = [REPORTS_FEATURE, RENAME_FEATURE, CONDITIONAL_APPEND_FEATURE];
-    supported_features().chain(own.map(|name| (name, VersionRange { min: 0, max: 1 })))
+    let own = [REPORTS_FEATURE, RENAME_FEATURE, CONDITIONAL_APPEND_FEATURE, OBJECT_TOPICS_FEATURE];
+    supported_features().chain(own.map(|name| (name, OWN_RANGE)))
 }
 
 fn host(listener: &Listener) -> Str {

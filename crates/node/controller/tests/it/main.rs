@@ -9,6 +9,7 @@ mod conditional_append;
 mod configs;
 mod delegation_tokens;
 mod features;
+mod object_topics;
 mod quotas;
 mod scenario;
 mod topics;

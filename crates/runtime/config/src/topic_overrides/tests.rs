@@ -47,7 +47,7 @@ fn durability_is_fsync_unless_topic_or_broker_say_otherwise() {
     assert_eq!(
         check(&[("keld.durability", "hope")]),
         Err("Invalid value hope for configuration keld.durability: String must be one of: fsync, \
-             replicated, memory"
+             replicated, memory, object"
             .to_owned())
     );
 }

@@ -11,7 +11,7 @@ use keld_client::{
     Admin, ApiResult, ClientError, ConfigResource, ConfigResourceType, GroupOffset, NewTopic,
     OffsetSpec,
 };
-use keld_config::{AUTO_CREATE_EXCLUDE, Undelete};
+use keld_config::{AUTO_CREATE_EXCLUDE, DURABILITY, Undelete, is_object_topic};
 use keld_diagnostics::DeletedTopic;
 use keld_links::{Origins, REMOTE_ORIGIN, RENAME_EPOCH_STEP};
 use keld_types::{
@@ -252,6 +252,10 @@ async fn create(
         let origins = Origins::of(Some(&record.configs)).after_undelete(old_name, topic_id);
         topic.configs.insert(REMOTE_ORIGIN.to_owned(), origins.to_string());
     }
+    if let Some(why) = object_mode_refusal(admin, &topic).await? {
+        topic.configs.insert(DURABILITY.to_owned(), "fsync".to_owned());
+        warnings.push(format!("the topic now has {DURABILITY}=fsync: {why}"));
+    }
     let undelete = Undelete { topic_id, leader_epoch };
     topic.configs.insert(Undelete::OPTION.to_owned(), undelete.to_string());
     let live: BTreeSet<BrokerId> = admin.client().metadata().brokers.keys().copied().collect();
@@ -284,6 +288,17 @@ async fn create(
         warnings.push(format!("the replication factor is now {factor}, which is lower"));
     }
     Ok(())
+}
+
+/// Why `topic` cannot be an object topic any more, if it was one. That must not keep its records
+/// from coming back.
+async fn object_mode_refusal(admin: &Admin, topic: &NewTopic) -> Result<Option<String>, Failure> {
+    if !is_object_topic(&topic.configs) {
+        return Ok(None);
+    }
+    let results = admin.create_topics(std::slice::from_ref(topic), true).await?;
+    let error = results.into_values().find_map(Result::err);
+    Ok(error.filter(|it| it.code == ErrorCode::INVALID_CONFIG).map(|it| kafka_message(&it)))
 }
 
 /// Looks up the offset that `spec` selects in each of `partitions`, and returns them in the same

@@ -10,7 +10,7 @@ use keld_client::{
     Admin, ApiResult, ConfigOperation, ConfigResource, ConfigResourceType, NewTopic,
     TopicDescription,
 };
-use keld_config::{AUTO_CREATE_EXCLUDE, RENAME_OPTION};
+use keld_config::{AUTO_CREATE_EXCLUDE, RENAME_OPTION, is_object_topic};
 use keld_types::{ErrorCode, GroupId, TopicName};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,7 @@ use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::Monitor;
+use crate::restore;
 use crate::share_starts;
 use crate::shared_reports::Done;
 use crate::start_positions::bounds;
@@ -164,6 +165,9 @@ impl Switch<'_> {
         let reason = format!("{}{}", fence_reason(from, to), serde_json::json!(carried));
         let switch = async {
             write_fence::drain(admin, from, &reason).await?;
+            if is_object_topic(&saved.configs) {
+                store_records(admin, from, monitor).await?;
+            }
             let renamed = send_rename(admin, &source, to, false).await?;
             renamed.map_err(|error| Failure::of_topic(from, &error))
         };
@@ -177,6 +181,18 @@ impl Switch<'_> {
         }
         finish(admin, (from, to), &carried, &groups, monitor).await
     }
+}
+
+/// Puts all records of the fenced object topic into segments or copies. Its rounds name the old
+/// topic ID, so a restore of the new one would not find their records.
+async fn store_records(admin: &Admin, topic: &TopicName, monitor: &mut dyn Monitor) -> Outcome {
+    Box::pin(restore::flush(admin, monitor)).await.map(drop).map_err(|failure| {
+        let why = failure.message();
+        Failure::failed(format!(
+            "{topic} was not renamed, because its records are not stored: {why}"
+        ))
+        .with_hint("see `keld cluster health`, then run the same command again")
+    })
 }
 
 /// Finishes the rename of `from` if an earlier run stopped after the topic got the name `to`.

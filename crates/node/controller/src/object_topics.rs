@@ -1,0 +1,190 @@
+//! Allows `keld.durability=object` only while every broker can keep its promise
+//! (`docs/design/object-topics.md`).
+//!
+//! The store, the catalog and its exclusion list are in each broker's own file, so a broker reports
+//! them as features of its registration. None of these features is ever finalized.
+
+use crate::api_error::ApiError;
+use crate::features::node_without_feature;
+use keld_config::{DURABILITY, NodeConfig, is_object_topic};
+use keld_links::{AUDIT_TOPIC, is_cluster_internal};
+use keld_metadata::{BrokerRegistration, ClusterImage, ConfigMap, ConfigResource};
+use keld_types::{BrokerId, ErrorCode, TopicName};
+use keld_wire::messages::BrokerRegistrationRequest;
+
+/// The feature of a node whose release knows the mode. Any other would ignore the option.
+pub const OBJECT_TOPICS_FEATURE: &str = "keld.object.topics";
+
+/// The feature of a broker that has an object store and writes the catalog.
+const STORE_FEATURE: &str = "keld.object.store";
+
+/// The prefix of one feature for each topic that a broker does not copy.
+const EXCLUDED_PREFIX: &str = "keld.object.excluded.";
+
+const STORE_STEP: &str =
+    "Set keld.remote.location, keep keld.remote.catalog.interval.ms above 0, and restart it";
+
+/// How the records of an object topic stay in the store once their rounds are swept.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Storage {
+    Tiered,
+    Copied,
+}
+
+impl Storage {
+    /// Only the topic's own `configs` count, because `log.cleanup.policy` can differ between the
+    /// brokers and can change without the controller.
+    fn of(configs: &ConfigMap) -> Option<Self> {
+        let policies = configs.get("cleanup.policy").map_or("", String::as_str);
+        if is_true(configs, "remote.storage.enable") {
+            (!is_true(configs, "remote.log.copy.disable")).then_some(Self::Tiered)
+        } else {
+            policies.split(',').any(|policy| policy.trim() == "compact").then_some(Self::Copied)
+        }
+    }
+}
+
+/// The features that a broker with this `config` lists beside [`OBJECT_TOPICS_FEATURE`].
+pub fn object_store_features(config: &NodeConfig) -> Vec<String> {
+    if config.tiering.is_none() || config.catalog.interval_ms <= 0 {
+        return Vec::new();
+    }
+    let excluded = config.catalog.excluded_topics.iter().map(|topic| excluded_feature(topic));
+    excluded.chain([STORE_FEATURE.to_owned()]).collect()
+}
+
+/// Whether the change from `before` to `after` only turns the mode off. That must work even if the
+/// topic's other configs have become invalid, as they do on a node without a store.
+pub(crate) fn only_turns_off(before: &ConfigMap, after: &ConfigMap) -> bool {
+    let is_other = |(name, _): &(&String, &String)| *name != DURABILITY;
+    is_object_topic(before)
+        && !is_object_topic(after)
+        && before.iter().filter(is_other).eq(after.iter().filter(is_other))
+}
+
+/// Checks the change of a topic's configs from `before`, which is empty for a new topic, to `after`.
+pub(crate) fn check_configs(
+    image: &ClusterImage,
+    topic: &TopicName,
+    before: &ConfigMap,
+    after: &ConfigMap,
+) -> Result<(), ApiError> {
+    if !is_object_topic(after) {
+        return Ok(());
+    }
+    let refuse = |why: String| Err(ApiError::new(ErrorCode::INVALID_CONFIG, why));
+    if !is_object_topic(before) {
+        return obstacle(image, topic, after).map_or(Ok(()), refuse);
+    }
+
+    // A broker that has lost its store since must not block other changes, such as an erasure.
+    let disabled = match Storage::of(before) {
+        storage if storage == Storage::of(after) => return Ok(()),
+        Some(Storage::Tiered) => "uploads",
+        Some(Storage::Copied) => "copies",
+        None => return Ok(()),
+    };
+    refuse(format!(
+        "Topic {topic} has {DURABILITY}=object, which needs its {disabled} to the object store. Set \
+         {DURABILITY}=fsync first."
+    ))
+}
+
+/// Why `topic` with these `configs` cannot become an object topic, with the missing step.
+pub(crate) fn obstacle(
+    image: &ClusterImage,
+    topic: &TopicName,
+    configs: &ConfigMap,
+) -> Option<String> {
+    let needs = |what: String| Some(format!("{DURABILITY}=object needs {what}."));
+    if is_cluster_internal(topic) || topic.as_str() == AUDIT_TOPIC {
+        return Some(format!(
+            "The internal topic {topic} cannot have {DURABILITY}=object. Set it on the topics that \
+             applications write to."
+        ));
+    }
+    if let Some(id) = node_without_feature(image, OBJECT_TOPICS_FEATURE) {
+        return needs(format!(
+            "Keld 0.5 on every node, but node {id} runs Apache Kafka or an earlier Keld. Upgrade it, \
+             or unregister it if it is gone"
+        ));
+    }
+    if let Some(broker) = image.brokers.values().find(|broker| !has_store(broker)) {
+        return needs(format!(
+            "an object store and its catalog on every broker, but broker {} lacks one of them. \
+             {STORE_STEP}",
+            broker.id
+        ));
+    }
+
+    match Storage::of(configs) {
+        Some(Storage::Tiered) => None,
+        Some(Storage::Copied) => {
+            let feature = excluded_feature(topic.as_str());
+            let broker = image.brokers.values().find(|it| it.features.contains_key(&*feature))?;
+            needs(format!(
+                "the copies of the compacted topic {topic}, but broker {} excludes it. Remove it from \
+                 keld.remote.catalog.exclude.topics, and restart the broker",
+                broker.id
+            ))
+        }
+        None if is_true(configs, "remote.storage.enable") => {
+            needs("the topic's uploads. Set remote.log.copy.disable=false".to_owned())
+        }
+        None => needs(
+            "a tiered or a compacted topic. Set remote.storage.enable=true or cleanup.policy=compact \
+             on the topic itself"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Refuses a broker that could not keep the promise of an existing object topic.
+///
+/// A broker that only lacks a setting is admitted if no other broker with a store is running.
+/// Otherwise a cluster that has given up its store would have no broker to turn the mode off with.
+pub(crate) fn check_registration(
+    image: &ClusterImage,
+    request: &BrokerRegistrationRequest,
+) -> Result<(), ApiError> {
+    let id = BrokerId::new(request.broker_id);
+    let lists = |name: &str| request.features.iter().any(|feature| &*feature.name == name);
+    let has_alternative =
+        image.brokers.values().any(|it| it.id != id && !it.fenced && has_store(it));
+
+    for topic in image.topics_by_name() {
+        let name = topic.name.as_str();
+        let configs = image.config(&ConfigResource::topic(name));
+        let Some(configs) = configs.filter(|configs| is_object_topic(configs)) else { continue };
+
+        let (lack, step) = if !lists(OBJECT_TOPICS_FEATURE) {
+            ("runs Apache Kafka or an earlier Keld", "Upgrade it")
+        } else if !has_alternative {
+            return Ok(());
+        } else if !lists(STORE_FEATURE) {
+            ("lacks an object store or its catalog", STORE_STEP)
+        } else if Storage::of(configs) == Some(Storage::Copied) && lists(&excluded_feature(name)) {
+            ("does not copy it", "Remove the topic from keld.remote.catalog.exclude.topics")
+        } else {
+            continue;
+        };
+        let why = format!(
+            "Topic {name} has {DURABILITY}=object, but broker {id} {lack}. {step}, or run `keld \
+             config set topic:{name} {DURABILITY}=fsync`."
+        );
+        return Err(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, why));
+    }
+    Ok(())
+}
+
+fn has_store(broker: &BrokerRegistration) -> bool {
+    broker.features.contains_key(STORE_FEATURE)
+}
+
+fn excluded_feature(topic: &str) -> String {
+    format!("{EXCLUDED_PREFIX}{topic}")
+}
+
+fn is_true(configs: &ConfigMap, name: &str) -> bool {
+    configs.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
