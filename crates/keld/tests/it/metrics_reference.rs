@@ -54,8 +54,8 @@ The HTTP server of a [`keld-streams` application](../applications/stream-process
 | `keld_streams_step_records_total` | counter | `part`, `step` | Records emitted by an operator. |
 ";
 
-/// Metrics that appear only during a fault or once a restore point is known. A scrape that has them
-/// replaces their descriptions.
+/// Metrics that appear only during a fault, with object topics or once a restore point is known. A
+/// scrape that has them replaces their descriptions.
 const CONDITIONAL_METRICS: &str = r#"# TYPE keld_remote_faults gauge
 # HELP keld_remote_faults Current faults of the object store and of tiered partitions.
 keld_remote_faults{kind=""} 0
@@ -68,6 +68,27 @@ keld_health_check_success 1
 # TYPE keld_remote_restorable_timestamp_seconds gauge
 # HELP keld_remote_restorable_timestamp_seconds Time up to which the object store has all tiered and copied topics.
 keld_remote_restorable_timestamp_seconds{store=""} 0
+# TYPE keld_object_uncovered_partitions gauge
+# HELP keld_object_uncovered_partitions Led partitions of an object topic whose acknowledged records a restore could lack.
+keld_object_uncovered_partitions{topic=""} 0
+# TYPE keld_object_mixed_transactions gauge
+# HELP keld_object_mixed_transactions 1 if an object topic recently shared a transaction with another kind of topic.
+keld_object_mixed_transactions{topic=""} 0
+# TYPE keld_object_rounds_stalled gauge
+# HELP keld_object_rounds_stalled 1 while object topics refuse writes because a round cannot be stored.
+keld_object_rounds_stalled{store=""} 0
+# TYPE keld_object_sweep_blocked gauge
+# HELP keld_object_sweep_blocked 1 while the deletion of old rounds is overdue.
+keld_object_sweep_blocked{store=""} 0
+# TYPE keld_object_rounds counter
+# HELP keld_object_rounds Rounds of object topics that this broker stored.
+keld_object_rounds_total{store=""} 0
+# TYPE keld_object_round_download_errors counter
+# HELP keld_object_round_download_errors Rounds that this follower could not download, and fetched from the leader.
+keld_object_round_download_errors_total{store=""} 0
+# TYPE keld_object_round_bytes counter
+# HELP keld_object_round_bytes Size of the rounds that this broker stored.
+keld_object_round_bytes_total{store=""} 0
 "#;
 
 /// The number of scrapes after which a missing metric fails the test.

@@ -16,19 +16,20 @@ export const loadConfigs = (topic, signal) =>
 
 /** @typedef {{ message: string } | null} Fault
  * @typedef {{ broker: number, cache_hits: number, cache_misses: number, requests: Record<string, number>, fault: Fault }} Store
- * @typedef {{ local_bytes: number | null, remote_bytes: number | null, upload_lag_bytes: number | null, fault: Fault, store: Store | null }} Tiering */
+ * @typedef {{ local_bytes: number | null, remote_bytes: number | null, upload_lag_bytes: number | null, fault: Fault, store: Store | null }} Tiering
+ * @typedef {{ tiering: Tiering[], coverage?: { summary: string } }} Stored */
 
-/** Reads what the leaders report on a tiered topic's partitions. Returns none if the topic is not tiered, or if that fails.
+/** Reads what the leaders report on a tiered or an object topic. Returns nothing for another topic, or if that fails.
  * @param {string} topic
  * @param {Configs | null} configs
  * @param {AbortSignal} signal
- * @returns {Promise<Tiering[]>} */
-export const loadTiering = async (topic, configs, signal) => {
-  if (configs?.['remote.storage.enable'] !== 'true') return [];
+ * @returns {Promise<Stored>} */
+export const loadStored = async (topic, configs, signal) => {
+  if (configs?.['remote.storage.enable'] !== 'true' && configs?.['keld.durability'] !== 'object') return { tiering: [] };
   const found = await look('partitions', { topic, limit: 1_000_000 }, signal).catch(() => null);
   const all = found?.answer.map((/** @type {{ tiering?: Tiering }} */ partition) => partition.tiering) ?? [];
   // A sum over some of the partitions would be wrong.
-  return all.every(Boolean) ? all : [];
+  return { tiering: all.every(Boolean) ? all : [], coverage: found?.answer[0]?.coverage };
 };
 
 /** @param {Tiering[]} partitions
@@ -71,8 +72,8 @@ const localLimit = (configs, unit) => {
 };
 
 /** @param {Configs | null} configs
- * @param {Tiering[]} tiering */
-export const topicFacts = (configs, tiering) => {
+ * @param {Stored} stored */
+export const topicFacts = (configs, { tiering, coverage }) => {
   const policy = configs?.['cleanup.policy']?.split(',').map((word) => word.trim()).filter(Boolean);
   // Retention applies only under the `delete` policy.
   const kept = policy?.includes('compact') ? 'the latest value of each key' : 'unlimited';
@@ -80,6 +81,7 @@ export const topicFacts = (configs, tiering) => {
     ['Cleanup policy', policy ? policy.join(', ') || 'none' : 'unknown'],
     ['Retention', policy && !policy.includes('delete') ? kept : limits(configs?.['retention.ms'], configs?.['retention.bytes'])],
   ];
+  if (configs?.['keld.durability'] === 'object') facts.push(['Object durability', coverage?.summary ?? 'unknown']);
   if (configs?.['remote.storage.enable'] === 'true') {
     facts.push(['Local retention', limits(localLimit(configs, 'ms'), localLimit(configs, 'bytes'))], ...tieringFacts(tiering));
   }

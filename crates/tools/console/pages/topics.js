@@ -4,7 +4,7 @@ import { bytes, count, counted, rate } from './format.js';
 import { messages } from './messages.js';
 import { anchor, badge, button, checkbox, dialog, field, filter, input, mainColumn, numeric, pager, quiet, remedy, replica, spark, table, tabs, tally, title, to } from './parts.js';
 import { previewWarnings } from './reset_offsets.js';
-import { loadConfigs, loadTiering, topicFacts } from './topic_facts.js';
+import { loadConfigs, loadStored, topicFacts } from './topic_facts.js';
 import { whyOf } from './why.js';
 
 const LIMIT = 50;
@@ -335,12 +335,12 @@ const PARTS = { '': messages, partitions: partitionsOf, readers: readersOf, why:
 export const topic = (visit) => {
   const [, name, part = ''] = visit.parts;
   const inner = (PARTS[part] ?? messages)(visit, name);
-  let [usage, configs, tiering] = [null, null, []];
+  let [usage, configs, stored] = [null, null, { tiering: [] }];
   let [exact, countedAt, isCountable] = [null, '', true];
   const countRecords = async (signal) => {
     const size = JSON.stringify(usage);
     if (size === countedAt) return;
-    const isSmall = isCountable && tiering.length === 0 && Object.entries(COUNTED_MAX).every(([key, most]) => usage?.[key] <= most);
+    const isSmall = isCountable && stored.tiering.length === 0 && Object.entries(COUNTED_MAX).every(([key, most]) => usage?.[key] <= most);
     try {
       exact = isSmall ? (await look('usage', { topic: name, over: 0, count: true }, signal)).answer[0].records : null;
       countedAt = size;
@@ -366,7 +366,7 @@ export const topic = (visit) => {
     every: inner.every,
     async load(signal) {
       const [found, loaded] = await Promise.all([look('usage', { topic: name, over: 0 }, signal), loadConfigs(name, signal), inner.load?.(signal)]);
-      [usage, configs, tiering] = [found.answer[0], loaded, await loadTiering(name, loaded, signal)];
+      [usage, configs, stored] = [found.answer[0], loaded, await loadStored(name, loaded, signal)];
       await countRecords(signal);
       this.command = inner.command;
     },
@@ -384,7 +384,7 @@ export const topic = (visit) => {
           button('Rename…', () => rename(visit, name), { 'data-key': 'rename' }),
           button('Delete', remove, { class: 'danger', 'data-key': 'delete' }),
         ),
-        usage && topicFacts(configs, tiering),
+        usage && topicFacts(configs, stored),
         tabs(part, [['', 'Records', at('')], ['partitions', 'Partitions', at('partitions')], ['readers', 'Consumer groups', at('readers')], ['why', 'Diagnostics', at('why')], ['settings', 'Configuration', at('settings')]]),
         inner.view(),
       ];

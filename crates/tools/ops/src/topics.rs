@@ -4,6 +4,7 @@ mod basic_operations;
 pub mod bucket_versions;
 pub mod consumer_groups;
 pub mod copy;
+pub mod coverage;
 pub mod delete_records;
 pub mod deleted;
 pub mod erase;

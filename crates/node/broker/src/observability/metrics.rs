@@ -6,6 +6,7 @@
 mod certificates;
 mod jmx_compatible;
 mod mirrors;
+mod object_topics;
 mod prometheus_text;
 mod quotas;
 mod tiering;

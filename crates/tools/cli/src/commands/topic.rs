@@ -408,6 +408,7 @@ async fn describe(
                 terminal.line(format!("{topic}: {name}={}", value.as_deref().unwrap_or("null")));
             }
         }
+        tiering::print_coverage(terminal, &partitions);
         tiering::print(terminal, &partitions);
     }
     Ok(())

@@ -12,6 +12,7 @@ mod disks;
 mod finding;
 mod lag;
 mod links;
+mod object_topics;
 mod pipes;
 mod pipes_and_lag;
 mod quorum;

@@ -6,7 +6,8 @@ use keld_client::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpe
 use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
-use super::tiering::{self, TieredPartition};
+use super::coverage::{self, TopicCoverage};
+use super::tiering::{StoreReports, TieredPartition};
 use crate::command_error::Failure;
 use crate::config_units::{unit_hint, without_unit};
 use crate::kafka_error_messages::kafka_message;
@@ -132,6 +133,9 @@ pub struct PartitionInfo {
     /// The local and remote size, if the topic is tiered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tiering: Option<TieredPartition>,
+    /// Whether the whole topic is covered, if it has `keld.durability=object`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<TopicCoverage>,
 }
 
 /// Describes all partitions of the topics.
@@ -147,7 +151,15 @@ pub async fn describe(admin: &Admin, topics: &[TopicName]) -> Result<Vec<Partiti
     let starts = admin.list_offsets(&all(OffsetSpec::Earliest), level).await?;
     let ends = admin.list_offsets(&all(OffsetSpec::Latest), level).await?;
     let leaders: Vec<_> = partitions.iter().map(|(name, it)| (name.clone(), it.leader)).collect();
-    let mut tiered = tiering::describe(admin, &leaders).await;
+    let stored = StoreReports::read(admin, &leaders).await;
+    let mut tiered = stored.tiered_partitions(&leaders);
+    let mut coverages = BTreeMap::new();
+    for topic in &stored.object {
+        let own = leaders.iter().filter(|(name, _)| name.topic.as_str() == topic);
+        let own: Vec<_> = own.map(|(_, leader)| *leader).collect();
+        coverages.insert(topic.as_str(), coverage::of_topic(topic, &own, &stored.statuses));
+    }
+
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.get()).collect();
     let described = partitions.iter().map(|(name, partition)| {
         let [start, end] =
@@ -162,6 +174,7 @@ pub async fn describe(admin: &Admin, topics: &[TopicName]) -> Result<Vec<Partiti
             start,
             end,
             tiering: tiered.remove(name),
+            coverage: coverages.get(name.topic.as_str()).cloned(),
         }
     });
     Ok(described.collect())

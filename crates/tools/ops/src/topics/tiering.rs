@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use keld_client::{Admin, ConfigResource, ConfigResourceType};
+use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType};
+use keld_config::is_object_durability;
 use keld_diagnostics::{PartitionTiering, StoreStatus, TieringFault, TieringStatus};
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use serde::Serialize;
@@ -45,51 +46,87 @@ pub struct StoreUsage {
     pub status: StoreStatus,
 }
 
-/// Describes those of the partitions in `leaders` that are tiered. A topic whose configuration the
-/// user may not read is left out.
-pub(super) async fn describe(
-    admin: &Admin,
-    leaders: &[(TopicPartition, Option<BrokerId>)],
-) -> BTreeMap<TopicPartition, TieredPartition> {
-    let tiered = tiered_topics(admin, leaders.iter().map(|(it, _)| &it.topic).collect()).await;
-    let leaders = || leaders.iter().filter(|(it, _)| tiered.contains(it.topic.as_str()));
-    let brokers: BTreeSet<BrokerId> = leaders().filter_map(|(_, leader)| *leader).collect();
-    let statuses = query(admin, &Vec::from_iter(brokers)).await;
-    let mut replicas = BTreeMap::new();
-    for (id, status) in &statuses {
-        let held = status.iter().flatten().flat_map(|status| &status.partitions);
-        replicas.extend(held.map(|it| ((*id, it.topic.as_str(), it.partition), it)));
-    }
-    let describe = |partition: &TopicPartition, leader: Option<BrokerId>| {
-        let Some((id, status)) = leader.and_then(|id| Some((id, statuses.get(&id)?))) else {
-            return unknown("the partition has no leader".to_owned());
-        };
-        let key = (id, partition.topic.as_str(), partition.partition.get());
-        match status {
-            Ok(Some(status)) => of_leader(id, status, replicas.get(&key).copied()),
-            Ok(None) => unknown(format!("broker {id} does not report tiered storage")),
-            Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
-                unknown("this user lacks the DESCRIBE_CONFIGS permission on the cluster".to_owned())
-            }
-            Err(error) => unknown(format!("broker {id}: {error}")),
-        }
-    };
-    leaders().map(|(partition, leader)| (partition.clone(), describe(partition, *leader))).collect()
+type Statuses = BTreeMap<BrokerId, Result<Option<TieringStatus>, ClientError>>;
+
+/// The topics that use the object store, and the status of their leaders.
+#[derive(Default)]
+pub(super) struct StoreReports {
+    tiered: BTreeSet<String>,
+    /// The topics with `keld.durability=object`.
+    pub(super) object: BTreeSet<String>,
+    pub(super) statuses: Statuses,
 }
 
-async fn tiered_topics(admin: &Admin, topics: BTreeSet<&TopicName>) -> BTreeSet<String> {
-    let resource = |it: &TopicName| ConfigResource::new(ConfigResourceType::Topic, it.as_str());
-    let resources: Vec<ConfigResource> = topics.into_iter().map(resource).collect();
-    let mut tiered = BTreeSet::new();
-    for (topic, entries) in admin.describe_configs(&resources, false, false).await.iter().flatten()
-    {
-        let option = entries.iter().flatten().find(|it| it.name == "remote.storage.enable");
-        if option.and_then(|it| it.value.as_ref()).is_some_and(|it| it.eq_ignore_ascii_case("true"))
-        {
-            tiered.insert(topic.name.clone());
+impl StoreReports {
+    /// Examines the topics of the partitions in `leaders`. A topic whose configuration the user may
+    /// not read is left out.
+    pub(super) async fn read(
+        admin: &Admin,
+        leaders: &[(TopicPartition, Option<BrokerId>)],
+    ) -> Self {
+        let topics: BTreeSet<&TopicName> = leaders.iter().map(|(it, _)| &it.topic).collect();
+        let resource = |it: &TopicName| ConfigResource::new(ConfigResourceType::Topic, it.as_str());
+        let resources: Vec<ConfigResource> = topics.into_iter().map(resource).collect();
+        let described = admin.describe_configs(&resources, false, false).await;
+        let mut reports = Self::default();
+        for (topic, entries) in described.iter().flatten() {
+            for entry in entries.iter().flatten() {
+                let value = entry.value.as_deref().unwrap_or_default();
+                if entry.name == "remote.storage.enable" && value.eq_ignore_ascii_case("true") {
+                    reports.tiered.insert(topic.name.clone());
+                } else if is_object_durability(&entry.name, value) {
+                    reports.object.insert(topic.name.clone());
+                }
+            }
         }
+
+        let uses_store = |it: &str| reports.tiered.contains(it) || reports.object.contains(it);
+        let leaders = leaders.iter().filter(|(it, _)| uses_store(it.topic.as_str()));
+        let brokers: BTreeSet<BrokerId> = leaders.filter_map(|(_, leader)| *leader).collect();
+        reports.statuses = query(admin, &Vec::from_iter(brokers)).await;
+        reports
     }
-    tiered
+
+    /// Describes those of the partitions in `leaders` that are tiered.
+    pub(super) fn tiered_partitions(
+        &self,
+        leaders: &[(TopicPartition, Option<BrokerId>)],
+    ) -> BTreeMap<TopicPartition, TieredPartition> {
+        let mut replicas = BTreeMap::new();
+        for (id, status) in &self.statuses {
+            let held = status.iter().flatten().flat_map(|status| &status.partitions);
+            replicas.extend(held.map(|it| ((*id, it.topic.as_str(), it.partition), it)));
+        }
+
+        let describe = |partition: &TopicPartition, leader: Option<BrokerId>| {
+            reported_status(leader, &self.statuses).map_or_else(unknown, |(id, status)| {
+                let key = (id, partition.topic.as_str(), partition.partition.get());
+                of_leader(id, status, replicas.get(&key).copied())
+            })
+        };
+        let tiered = leaders.iter().filter(|(it, _)| self.tiered.contains(it.topic.as_str()));
+        tiered
+            .map(|(partition, leader)| (partition.clone(), describe(partition, *leader)))
+            .collect()
+    }
+}
+
+/// The status of a partition's `leader`, or the reason why it is unknown.
+pub(super) fn reported_status(
+    leader: Option<BrokerId>,
+    statuses: &Statuses,
+) -> Result<(BrokerId, &TieringStatus), String> {
+    let Some((id, status)) = leader.and_then(|id| Some((id, statuses.get(&id)?))) else {
+        return Err("the partition has no leader".to_owned());
+    };
+    match status {
+        Ok(Some(status)) => Ok((id, status)),
+        Ok(None) => Err(format!("broker {id} does not report tiered storage")),
+        Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+            Err("this user lacks the DESCRIBE_CONFIGS permission on the cluster".to_owned())
+        }
+        Err(error) => Err(format!("broker {id}: {error}")),
+    }
 }
 
 fn unknown(reason: String) -> TieredPartition {

@@ -1,5 +1,6 @@
 //! Metrics of tiered storage. A broker that does not use it has no samples.
 
+use super::object_topics::ObjectTopicMetrics;
 use keld_diagnostics::TieringStatus;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -27,11 +28,12 @@ pub(super) struct TieringMetrics {
     downloaded: Counters,
     cache_hits: Counters,
     cache_misses: Counters,
+    object_topics: ObjectTopicMetrics,
 }
 
 impl TieringMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let all = Self::default();
+        let all = Self { object_topics: ObjectTopicMetrics::register(registry), ..Self::default() };
         for (name, help, family) in [
             ("remote_local", "Size of this broker's replicas of a tiered topic", &all.local_bytes),
             (
@@ -91,6 +93,8 @@ impl TieringMetrics {
     }
 
     pub(super) fn set(&self, status: &TieringStatus) {
+        self.object_topics.set(status);
+
         let by_leader = [&self.stored_bytes, &self.segments, &self.lag_bytes, &self.lag_segments];
         for family in
             by_leader.into_iter().chain([&self.local_bytes, &self.faults, &self.restorable])

@@ -1,4 +1,4 @@
-//! The tiered storage section of `keld topic describe`.
+//! The sections on the object store in `keld topic describe`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,18 @@ use serde_json::json;
 
 const COLUMNS: [&str; 7] =
     ["topic", "partition", "local_start", "local_size", "remote_size", "segments", "upload_lag"];
+
+/// Prints for each object topic whether it is covered.
+pub(super) fn print_coverage(terminal: &mut Terminal, partitions: &[PartitionInfo]) {
+    let topics = partitions.iter().filter_map(|it| Some((&it.topic, it.coverage.as_ref()?)));
+    let topics = BTreeMap::from_iter(topics);
+    if !topics.is_empty() {
+        terminal.line("\nObject durability:");
+    }
+    for (topic, coverage) in topics {
+        terminal.line(format!("{topic}: {}", coverage.summary));
+    }
+}
 
 /// Prints the sizes of the tiered partitions, then each leader's use of the object store, then any
 /// tiering problems. Prints nothing if no partition is tiered.

@@ -9,6 +9,7 @@ use keld_diagnostics::{FaultKind, StoreStatus, TieringFault, TieringStatus};
 use keld_types::BrokerId;
 
 use super::finding::{Finding, Level, is_unauthorized};
+use super::object_topics;
 use crate::cluster::state_snapshot::ClusterSnapshot;
 use crate::text_formatting::{human_bytes, plural};
 use crate::tiering_status::query;
@@ -34,7 +35,9 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
             }
         }
     }
-    let mut findings = faults(&statuses, admin.client().env().clock.wall_ms());
+    let now_ms = admin.client().env().clock.wall_ms();
+    let mut findings = faults(&statuses, now_ms);
+    findings.extend(object_topics::check(&statuses, now_ms));
     findings.extend(summary(&statuses));
     findings.extend(restore_point(&statuses, unchecked.is_empty()));
     findings.extend(turning_off(&statuses));
