@@ -203,6 +203,9 @@ keld restore --claim-store
 keld restore history --at "$(($(date +%s) * 1000 + 1000))" --as history-then
 prints history "keld restore --at $(($(date +%s) * 1000 + 1000)) --dry-run --skip-existing"
 prints "no catalog of an earlier cluster" "keld restore --dry-run --skip-existing"
+keld topic create balances -c cleanup.policy=compact
+keld config set topic:balances keld.durability=object
+keld config set topic:balances keld.durability=fsync
 
 # Links
 keld topic create orders-eu -p 1 -b "$SOURCE"
