@@ -9,6 +9,7 @@
 use crate::offset_checkpoint::{Commit, GroupOffsets, Mark, PartitionMarks};
 use crate::stored_id::{Id, PartitionKey};
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of transaction commits that are buffered for the next mark (offset
@@ -63,6 +64,8 @@ pub struct CommitsReport {
 pub struct Round {
     /// All partitions whose log offsets the next restore checkpoint should contain.
     pub partitions: BTreeSet<PartitionKey>,
+    /// Those of their topics that have `keld.durability=object`.
+    pub object_topics: BTreeSet<Id>,
     /// The partition count of `__consumer_offsets`, or 0 if it does not exist.
     pub group_shards: usize,
     /// The partition count of `__transaction_state`, or 0 if it does not exist.
@@ -184,8 +187,10 @@ impl MarkBuilder {
             written.iter().flat_map(|it| &it.groups).filter(|it| !shards.contains(&it.shard));
         let mut groups: Vec<_> =
             reports.iter().flat_map(|it| &it.groups).chain(kept).cloned().collect();
-        groups.sort_by(|one, other| one.group.cmp(&other.group));
+        // A deposed coordinator can report too.
+        groups.sort_by_cached_key(|it| (it.group.clone(), Reverse(it.position())));
         groups.dedup_by(|one, other| one.group == other.group);
+        self.carry_notes(&mut groups);
         let share_groups = self.share_groups();
         // Lost commits need a mark even now, or the next one would be incomplete instead.
         let is_known = self.pending.is_empty()
@@ -193,7 +198,9 @@ impl MarkBuilder {
             && written.is_some_and(|it| {
                 (it.has_all_commits || !has_all_commits)
                     && it.partitions == partitions
-                    && it.groups == groups
+                    && it.groups.len() == groups.len()
+                    && it.groups.iter().zip(&groups).all(|(old, new)| old.is_repeated_by(new))
+                    && it.object_topics == self.round.object_topics
                     && it.share_groups == share_groups
             });
         (!is_known).then(|| Mark {
@@ -204,7 +211,17 @@ impl MarkBuilder {
             commits: self.pending.clone(),
             groups,
             share_groups,
+            object_topics: self.round.object_topics.clone(),
         })
+    }
+
+    /// Keeps [`GroupOffsets::is_noted`] from the last mark, because a new coordinator cannot know it.
+    fn carry_notes(&self, groups: &mut [GroupOffsets]) {
+        for old in self.written.iter().flat_map(|mark| &mark.groups).filter(|it| it.is_noted) {
+            if let Ok(at) = groups.binary_search_by(|it| it.group.cmp(&old.group)) {
+                groups[at].is_noted |= groups[at].position() == old.position();
+            }
+        }
     }
 
     /// The reported start offsets, and the previous ones of the coordinators that did not report.

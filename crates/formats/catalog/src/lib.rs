@@ -7,6 +7,7 @@
 
 mod checkpoint_builder;
 mod checksummed_json;
+mod commit_note;
 mod compacted_topic_backup;
 mod history_choice;
 mod metadata_snapshot;
@@ -16,11 +17,15 @@ mod query;
 mod restore_end_offsets;
 mod restore_plan;
 mod restore_point;
+mod round;
+mod round_recovery;
+mod round_sweep;
 mod segment_selection;
 mod stored_id;
 
 pub use checkpoint_builder::{CommitsReport, JournalPosition, MarkBuilder, OffsetsReport, Round};
 pub use checksummed_json::{DecodeError, decode, encode};
+pub use commit_note::{CommitNote, NotedCut, OpenTransaction, cut_with_notes};
 pub use compacted_topic_backup::{Chunk, Generation, generation_for, generations, history_at};
 pub use history_choice::{History, current_histories};
 pub use metadata_snapshot::{
@@ -36,5 +41,8 @@ pub use query::{
 pub use restore_end_offsets::{Cut, Limit, cut};
 pub use restore_plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};
 pub use restore_point::{Coverage, RestorePointTracker};
+pub use round::{ROUNDS, RoundHeader, RoundName, RoundRange};
+pub use round_recovery::{Piece, RoundHistory, StoredRange};
+pub use round_sweep::{EndsQuery, EndsReport, PartitionEnds, SweepObstacle, SweepTargets};
 pub use segment_selection::{StoredSegment, gaps, segment_chain};
 pub use stored_id::{Id, PartitionKey};

@@ -41,6 +41,9 @@ pub struct TopicEntry {
     pub replicas: i16,
     /// Whether and how the object store holds the topic's records.
     pub storage: Storage,
+    /// Whether its newest records are in rounds, because of `keld.durability=object`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_object: bool,
     /// The topic's config overrides.
     pub configs: Configs,
     /// The broker defaults that the topic inherited for settings that affect which records are
@@ -84,6 +87,9 @@ pub struct DeletedTopic {
     /// Whether it was restored under another name, so that a purge keeps the source's backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_source: bool,
+    /// Whether it was an object topic, whose rounds stay as long as its copies would.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_object: bool,
 }
 
 /// An ACL in the restore catalog. Its resource type, pattern type, operation and permission are

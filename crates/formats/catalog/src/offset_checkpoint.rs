@@ -3,7 +3,7 @@
 
 use crate::stored_id::{Id, PartitionKey};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The log offsets of partitions at a checkpoint, by topic ID and partition index.
 pub type PartitionMarks = BTreeMap<Id, BTreeMap<i32, PartitionMark>>;
@@ -33,6 +33,9 @@ pub struct Mark {
     /// The start offsets of share groups, by partition of `__share_group_state` and then by group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub share_groups: Vec<GroupOffsets>,
+    /// The topics that had `keld.durability=object`, so that their commits got notes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub object_topics: BTreeSet<Id>,
 }
 
 impl Mark {
@@ -50,6 +53,9 @@ impl Mark {
         }
         let Some(partitions) = self.partitions.remove(&earlier) else { return };
         self.partitions.insert(id, partitions);
+        if self.object_topics.remove(&earlier) {
+            self.object_topics.insert(id);
+        }
 
         let groups = self.groups.iter_mut().chain(&mut self.share_groups);
         let committed = groups.flat_map(|it| &mut it.offsets).map(|it| &mut it.topic);
@@ -115,8 +121,28 @@ pub struct GroupOffsets {
     pub shard: i32,
     /// Whether the group's partition of `__consumer_offsets` has transactional producers.
     pub transactional: bool,
+    /// Whether the group's latest commit was part of a transaction on object topics alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_noted: bool,
     /// The group's committed offset in each partition.
     pub offsets: Vec<CommittedOffset>,
+}
+
+impl GroupOffsets {
+    /// The position of the group's latest commit in `__consumer_offsets`, if it is recorded.
+    pub fn position(&self) -> Option<i64> {
+        self.offsets.iter().filter_map(|it| it.position).max()
+    }
+
+    /// Whether both differ at most in their positions, as after an idle consumer's commit.
+    pub(crate) fn is_repeated_by(&self, other: &Self) -> bool {
+        let unplaced = |group: &Self| {
+            let mut group = group.clone();
+            group.offsets.iter_mut().for_each(|it| it.position = it.position.map(|_| 0));
+            group
+        };
+        self == other || unplaced(self) == unplaced(other)
+    }
 }
 
 /// A group's position in one partition.
@@ -131,6 +157,10 @@ pub struct CommittedOffset {
     /// The metadata string that the client committed with the offset.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
+    /// The offset of the commit's record in `__consumer_offsets`. It is recorded only while the
+    /// cluster has object topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<i64>,
 }
 
 #[cfg(test)]
@@ -144,12 +174,19 @@ mod tests {
         let [first, second, third] = [1, 2, 3].map(|number| Id(Uuid::from_parts(number, number)));
         let ends = |end| BTreeMap::from([(0, PartitionMark { end, ..PartitionMark::default() })]);
         let offsets = vec![CommittedOffset {
+            position: None,
             topic: second,
             partition: 0,
             offset: 4,
             metadata: String::new(),
         }];
-        let group = GroupOffsets { group: "g".to_owned(), shard: 0, transactional: false, offsets };
+        let group = GroupOffsets {
+            group: "g".to_owned(),
+            shard: 0,
+            transactional: false,
+            is_noted: false,
+            offsets,
+        };
         let mut mark = Mark {
             partitions: BTreeMap::from([(first, ends(5)), (second, ends(7))]),
             groups: vec![group],

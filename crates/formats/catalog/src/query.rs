@@ -4,7 +4,9 @@
 //! returns the JSON of the response, split over the values of several entries.
 
 use crate::checkpoint_builder::{CommitsReport, JournalPosition, OffsetsReport};
+use crate::commit_note::OpenTransaction;
 use crate::restore_plan::{Plan, PlanRequest, Source};
+use crate::round_sweep::{EndsQuery, EndsReport};
 use crate::stored_id::Id;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -47,6 +49,13 @@ pub enum CatalogQuery {
     /// Makes this cluster the owner of the object store's key prefix, and so the only cluster that
     /// may write there.
     TakeOver,
+    /// Asks for the offsets of the partitions that the broker leads, for a sweep of rounds.
+    Ends(EndsQuery),
+    /// Asks the catalog's writer to store all object partitions' records for good, and to delete
+    /// the rounds. The ID tells this request from earlier ones.
+    Sweep(Id),
+    /// Commits these transactions in the partitions that the broker is restoring from their topics.
+    Commit(Vec<OpenTransaction>),
     /// Asks for the state of the partitions that the broker is restoring.
     Adoptions {
         /// Whether to retry the partitions whose restore has failed.
@@ -69,6 +78,10 @@ pub enum CatalogResponse {
     /// The state of each partition that the broker is restoring, in response to an `Adoptions`
     /// query.
     Adoptions(Vec<AdoptionStatus>),
+    /// The response to an `Ends` query.
+    Ends(EndsReport),
+    /// The transactions of a `Commit` query that have ended on all in-sync replicas.
+    Committed(Vec<OpenTransaction>),
     /// The response to an `Upload` query.
     Uploaded(UploadReport),
     /// The response to an `Audit` query.

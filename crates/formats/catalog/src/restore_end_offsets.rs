@@ -58,13 +58,31 @@ struct Unit {
     group_shards: Option<Vec<i32>>,
 }
 
+/// The partitions and groups whose transactions commit notes keep whole.
+#[derive(Debug)]
+pub(crate) struct Noted<'a> {
+    pub(crate) partitions: &'a BTreeSet<PartitionKey>,
+    /// The groups that are rewound although their commits were noted. `None` means all.
+    pub(crate) tied_groups: Option<BTreeSet<&'a str>>,
+}
+
 /// Computes the highest end offsets for a restore, within `limits`, that split no transaction.
 /// `marks` are the catalog's offset checkpoints, consecutive and oldest first. Partitions that
 /// `limits` lacks are not restored and are ignored.
 pub fn cut(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Cut {
+    cut_with(limits, marks, &Noted { partitions: &BTreeSet::new(), tied_groups: None })
+}
+
+/// Like [`cut`], but the commits that the marks lack do not shorten or rewind what is `noted`.
+pub(crate) fn cut_with(
+    limits: &BTreeMap<PartitionKey, Limit>,
+    marks: &[Mark],
+    noted: &Noted<'_>,
+) -> Cut {
     let mut ends: BTreeMap<_, _> = limits.iter().map(|(key, limit)| (*key, limit.end)).collect();
     // A single partition cannot have part of a transaction.
-    let mut included = if limits.len() > 1 { unknown_units(limits, marks) } else { Vec::new() };
+    let mut included =
+        if limits.len() > 1 { unknown_units(limits, marks, noted) } else { Vec::new() };
     included.extend(commit_units(limits, marks));
     // Exclusions spread backwards in time, so this order needs few passes.
     included.reverse();
@@ -90,7 +108,7 @@ pub fn cut(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Cut {
     };
     let needs_earlier_marks = excluded.iter().any(|unit| unit.marks_before == 0)
         || marks.first().is_none_or(|oldest| !oldest.has_all_commits || !is_covered(oldest));
-    Cut { groups: groups(marks, &excluded), ends, needs_earlier_marks }
+    Cut { groups: groups(marks, &excluded, noted), ends, needs_earlier_marks }
 }
 
 fn commit_units<'a>(
@@ -113,7 +131,11 @@ fn commit_units<'a>(
 /// Returns one group of commit markers, to be restored entirely or not at all, for each period
 /// whose individual transactions were not recorded. Such a period is a run of offset checkpoints
 /// (`marks`) with incomplete commit lists, or the time after the last checkpoint.
-fn unknown_units(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Vec<Unit> {
+fn unknown_units(
+    limits: &BTreeMap<PartitionKey, Limit>,
+    marks: &[Mark],
+    noted: &Noted<'_>,
+) -> Vec<Unit> {
     let unit = |first: usize, closing: Option<usize>| {
         let before = first.checked_sub(1).map(|index| &marks[index]);
         let during = &marks[first.saturating_sub(1)..closing.map_or(marks.len(), |it| it + 1)];
@@ -125,7 +147,12 @@ fn unknown_units(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Vec<
                 || during
                     .iter()
                     .any(|mark| mark.partition(*key).is_some_and(|it| it.transactional));
-            (transactional && from < after).then_some((*key, from, after))
+            let had_notes = |mark: &Mark| {
+                mark.object_topics.contains(&key.0)
+                    || mark.partition(*key).is_none_or(|it| it.end == 0)
+            };
+            let is_noted = noted.partitions.contains(key) && during.iter().all(had_notes);
+            (transactional && !is_noted && from < after).then_some((*key, from, after))
         });
         Unit { markers: markers.collect(), marks_before: first, group_shards: None }
     };
@@ -144,7 +171,7 @@ fn unknown_units(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Vec<
 /// `marks`. `excluded` holds the transactions that the restore leaves out. A group that may have
 /// committed offsets in one of them is rewound to the last checkpoint before it, so that the group
 /// reprocesses that transaction's input.
-fn groups(marks: &[Mark], excluded: &[Unit]) -> Vec<GroupOffsets> {
+fn groups(marks: &[Mark], excluded: &[Unit], noted: &Noted<'_>) -> Vec<GroupOffsets> {
     let rewinds: BTreeSet<(Option<i32>, usize)> = excluded
         .iter()
         .flat_map(|unit| {
@@ -157,6 +184,11 @@ fn groups(marks: &[Mark], excluded: &[Unit]) -> Vec<GroupOffsets> {
         .collect();
     let earliest = |shard| rewinds.range((shard, 0)..=(shard, usize::MAX)).next().map(|it| it.1);
     let rewound = |group: &GroupOffsets| {
+        let is_free = |tied: &BTreeSet<&str>| !tied.contains(group.group.as_str());
+        if group.is_noted && noted.tied_groups.as_ref().is_some_and(is_free) {
+            return group.clone();
+        }
+
         let unknown = earliest(None).filter(|_| group.transactional);
         let Some(marks_before) = earliest(Some(group.shard)).into_iter().chain(unknown).min()
         else {
@@ -167,7 +199,12 @@ fn groups(marks: &[Mark], excluded: &[Unit]) -> Vec<GroupOffsets> {
         let offsets = group.offsets.iter().map(|now| {
             let same =
                 earlier.iter().find(|it| (it.topic, it.partition) == (now.topic, now.partition));
-            same.cloned().unwrap_or(CommittedOffset { offset: 0, metadata: String::new(), ..*now })
+            same.cloned().unwrap_or(CommittedOffset {
+                offset: 0,
+                metadata: String::new(),
+                position: None,
+                ..*now
+            })
         });
         GroupOffsets { offsets: offsets.collect(), group: group.group.clone(), ..*group }
     };

@@ -1,6 +1,7 @@
 //! The plan of a restore. A broker computes it from the catalog in the object store, and `keld
 //! restore` applies it.
 
+use crate::commit_note::OpenTransaction;
 use crate::metadata_snapshot::{AclEntry, Configs, Settings, Storage};
 use crate::offset_checkpoint::GroupOffsets;
 use crate::stored_id::Id;
@@ -63,6 +64,12 @@ pub struct Plan {
     /// The same for the start offsets of share groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub share_groups: Vec<GroupOffsets>,
+    /// Whether a restored topic was an object topic, whose newest records are in rounds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_rounds: bool,
+    /// The transactions of object topics to commit where they are open at the restored ends.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commits: Vec<OpenTransaction>,
     /// The ACLs to restore. This list, `settings` and `scram_users` are empty unless the whole
     /// cluster is restored.
     pub acls: Vec<AclEntry>,

@@ -102,6 +102,7 @@ mod tests {
         time_ms: i64,
     ) -> Option<i64> {
         let topic = TopicEntry {
+            is_object: false,
             name: "orders".to_owned(),
             id: Id(Uuid::from_parts(1, 1)),
             partitions: 1,

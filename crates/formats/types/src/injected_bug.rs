@@ -101,6 +101,28 @@ pub enum InjectedBug {
     OwnRetentionTrusted,
     /// Injected bug: a broker expires data by its own clock, whatever the other brokers' clocks say.
     OwnClockTrusted,
+    /// Injected bug: an object partition commits records that are not in the store (O1).
+    UnstoredRecordsCommitted,
+    /// Injected bug: a new leader stores only the records that it appends itself (O2).
+    NewLeaderStoresOnlyNewRecords,
+    /// Injected bug: recovery takes the history of the range with the highest offset (O3).
+    RecoveryTakesLongestRound,
+    /// Injected bug: a new leader's first range cuts off the ranges of earlier leaders (O3).
+    NewEpochHidesOlderRounds,
+    /// Injected bug: a restarted broker gives its rounds the keys of earlier ones (O4).
+    RoundKeysReused,
+    /// Injected bug: a sweep waits for high watermarks instead of log ends (O5).
+    SweepUsesHighWatermarks,
+    /// Injected bug: a broker writes a round although it has nothing to store (O6).
+    EmptyRoundsWritten,
+    /// Injected bug: object partitions share their replica fetcher with other topics (O7).
+    DownloadsShareFetcher,
+    /// Injected bug: a leader commits a round without reading the ownership marker.
+    MarkerNotChecked,
+    /// Injected bug: a coordinator confirms a commit before its note is stored.
+    CommitConfirmedBeforeNote,
+    /// Injected bug: a restore aborts the open transactions that commit notes name.
+    RestoreIgnoresNotes,
 }
 
 #[cfg(debug_assertions)]

@@ -19,6 +19,7 @@ fn round(end: i64, total: u64, new: usize) -> Round {
         shards: [(0, 0)].into(),
     };
     Round {
+        object_topics: BTreeSet::new(),
         partitions: [(TOPIC, 0)].into(),
         group_shards: 0,
         transaction_shards: 1,

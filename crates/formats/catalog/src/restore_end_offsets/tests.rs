@@ -107,10 +107,12 @@ fn earlier_checkpoints_are_needed_until_one_is_below_the_restore_point() {
 #[test]
 fn group_offsets_committed_by_an_excluded_transaction_are_rolled_back() {
     let group = |group: &str, shard, offset| GroupOffsets {
+        is_noted: false,
         group: group.to_owned(),
         shard,
         transactional: true,
         offsets: vec![CommittedOffset {
+            position: None,
             topic: TOPIC,
             partition: 0,
             offset,

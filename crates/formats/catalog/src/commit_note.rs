@@ -1,0 +1,159 @@
+//! Commit notes, and the cut of a restore that has them (`docs/design/object-topics.md`).
+//!
+//! A transaction on object partitions gets a note in the store before any of its markers is written.
+//! A restore can therefore keep all records of those partitions, and finish the open transactions
+//! that a note names. That fails for a partition that shares a transaction with one whose records
+//! are not all stored. Such a partition is *tied*, and is cut like any other.
+
+use crate::offset_checkpoint::{GroupOffsets, Mark};
+use crate::restore_end_offsets::{Cut, Limit, Noted, cut_with};
+use crate::stored_id::PartitionKey;
+use keld_types::InjectedBug;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// A coordinator's decision to commit one transaction.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CommitNote {
+    /// The object partitions in which the transaction was still open.
+    pub open: Vec<OpenTransaction>,
+    /// Its other object partitions, which had its marker already or none of its records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closed: Vec<PartitionKey>,
+    /// The offsets that it commits for consumer groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<GroupOffsets>,
+    /// Its partitions of other kinds of topics.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub others: Vec<PartitionKey>,
+}
+
+/// A transaction's part in one partition.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct OpenTransaction {
+    /// The topic ID and the partition index.
+    pub partition: PartitionKey,
+    /// The producer. Its epoch does not tell the transactions of an older client apart.
+    pub producer_id: i64,
+    /// From the transaction's first record to a high watermark from before its marker.
+    pub offsets: Range<i64>,
+}
+
+/// The result of [`cut_with_notes`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NotedCut {
+    /// The end offsets and the groups' offsets.
+    pub cut: Cut,
+    /// The transactions to commit where they are open at those ends.
+    pub commits: Vec<OpenTransaction>,
+}
+
+impl CommitNote {
+    /// All partitions of the transaction, except those of `__consumer_offsets`.
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionKey> {
+        let rest = self.closed.iter().chain(&self.others).copied();
+        self.open.iter().map(|it| it.partition).chain(rest)
+    }
+}
+
+/// Like [`crate::cut`], but keeps all records of the partitions in `complete`, unless they are tied.
+/// Those are the object partitions whose committed records are all within their limits. `notes`
+/// must be all that the store had at one moment.
+pub fn cut_with_notes(
+    limits: &BTreeMap<PartitionKey, Limit>,
+    marks: &[Mark],
+    complete: &BTreeSet<PartitionKey>,
+    notes: &[CommitNote],
+) -> NotedCut {
+    let free = untied(limits, complete, notes);
+    let is_applied = |note: &&CommitNote| {
+        note.partitions().all(|key| free.contains(&key) || !limits.contains_key(&key))
+    };
+    let tied_notes = notes.iter().filter(|note| !is_applied(note));
+    let tied_groups = tied_notes.flat_map(|note| &note.groups).map(|it| it.group.as_str());
+    let noted = Noted { partitions: &free, tied_groups: Some(tied_groups.collect()) };
+    let mut cut = cut_with(limits, marks, &noted);
+
+    // Notes from before the last complete mark may be swept, so they cannot show who is tied there.
+    let settled = marks.iter().rfind(|mark| mark.has_all_commits);
+    let is_cut_too_far = |key: &PartitionKey| {
+        let settled_end = settled.and_then(|mark| mark.partition(*key)).map_or(0, |it| it.end);
+        let end = cut.ends[key];
+        end < limits[key].end && (free.contains(key) || end < settled_end)
+    };
+    if free.is_empty() || complete.iter().any(is_cut_too_far) {
+        return NotedCut { cut: crate::cut(limits, marks), commits: Vec::new() };
+    }
+
+    // Only a producer's last transaction in a partition can be open.
+    let mut commits: BTreeMap<(PartitionKey, i64), &OpenTransaction> = BTreeMap::new();
+    let is_used = !InjectedBug::RestoreIgnoresNotes.is_injected();
+    for note in notes.iter().filter(is_applied).filter(|_| is_used) {
+        for open in note.open.iter().filter(|it| free.contains(&it.partition)) {
+            let last = commits.entry((open.partition, open.producer_id)).or_insert(open);
+            if last.offsets.start < open.offsets.start {
+                *last = open;
+            }
+        }
+        note.groups.iter().for_each(|group| add_later_offsets(&mut cut.groups, group));
+    }
+    NotedCut { cut, commits: commits.into_values().cloned().collect() }
+}
+
+/// The partitions in `complete` that no chain of notes ties to any other restored partition.
+fn untied(
+    limits: &BTreeMap<PartitionKey, Limit>,
+    complete: &BTreeSet<PartitionKey>,
+    notes: &[CommitNote],
+) -> BTreeSet<PartitionKey> {
+    let mut free = complete.clone();
+    let mut ties: BTreeSet<Vec<PartitionKey>> = BTreeSet::new();
+    for note in notes {
+        for open in &note.open {
+            if limits.get(&open.partition).is_some_and(|limit| limit.end < open.offsets.end) {
+                free.remove(&open.partition);
+            }
+        }
+        // A partition that has become an object partition since has no part in this note.
+        for key in &note.others {
+            free.remove(key);
+        }
+        ties.insert(note.partitions().filter(|key| limits.contains_key(key)).collect());
+    }
+
+    loop {
+        let count = free.len();
+        for tie in &ties {
+            if tie.iter().any(|key| !free.contains(key)) {
+                for key in tie {
+                    free.remove(key);
+                }
+            }
+        }
+        if free.len() == count {
+            return free;
+        }
+    }
+}
+
+/// Applies the offsets of `noted` to `groups`, which is ordered by name, unless those are later.
+fn add_later_offsets(groups: &mut Vec<GroupOffsets>, noted: &GroupOffsets) {
+    let at = groups.binary_search_by(|it| it.group.cmp(&noted.group)).unwrap_or_else(|at| {
+        groups.insert(at, GroupOffsets { offsets: Vec::new(), ..noted.clone() });
+        at
+    });
+
+    let offsets = &mut groups[at].offsets;
+    for offset in &noted.offsets {
+        let place = (offset.topic, offset.partition);
+        match offsets.iter_mut().find(|it| (it.topic, it.partition) == place) {
+            Some(known) if known.position >= offset.position => {}
+            Some(known) => known.clone_from(offset),
+            None => offsets.push(offset.clone()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

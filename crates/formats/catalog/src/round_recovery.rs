@@ -1,0 +1,127 @@
+//! Chooses the ranges of rounds that continue a partition's log (invariant O3 of
+//! `docs/design/object-topics.md`).
+//!
+//! Deposed leaders write rounds too, so ranges can contradict each other. The newest range decides
+//! on the leader epoch history, and any range may then supply the batches of that history.
+
+use crate::round::{RoundName, RoundRange};
+use keld_types::InjectedBug;
+use std::ops::Range;
+
+/// A range with the round that holds it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredRange {
+    /// The round's name.
+    pub round: RoundName,
+    /// The position of the round's payload in its object.
+    pub payload_position: u64,
+    /// The range, from the round's header.
+    pub range: RoundRange,
+}
+
+/// The offsets to take from one range.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Piece<'a> {
+    /// The range that has them.
+    pub source: &'a StoredRange,
+    /// They begin where the previous piece ends.
+    pub offsets: Range<i64>,
+}
+
+/// The ranges of one partition, read as one log.
+#[derive(Debug)]
+pub struct RoundHistory<'a> {
+    /// Ordered by first offset.
+    ranges: Vec<&'a StoredRange>,
+    newest: &'a RoundRange,
+}
+
+impl<'a> RoundHistory<'a> {
+    /// Returns `None` if there are no ranges.
+    pub fn new(ranges: &'a [StoredRange]) -> Option<Self> {
+        let newest = match InjectedBug::RecoveryTakesLongestRound.is_injected() {
+            true => ranges.iter().max_by_key(|it| it.range.offsets.end),
+            false => ranges.iter().max_by_key(|it| (it.range.writer_epoch(), it.round)),
+        };
+
+        let mut sorted: Vec<&StoredRange> = ranges.iter().collect();
+        sorted.sort_by_key(|it| it.range.offsets.start);
+        Some(Self { ranges: sorted, newest: &newest?.range })
+    }
+
+    /// The leader epoch of the newest range's writer.
+    pub fn writer_epoch(&self) -> i32 {
+        self.newest.writer_epoch()
+    }
+
+    /// The log start offset that the newest range's writer had.
+    pub fn log_start(&self) -> i64 {
+        self.newest.log_start
+    }
+
+    /// The offset below which records are known to be committed.
+    pub fn committed_end(&self) -> i64 {
+        self.ranges.iter().map(|it| it.range.high_watermark).max().unwrap_or(0)
+    }
+
+    /// The first offset in `offsets` at which a log with `epochs` has another record than this
+    /// history, or else their end.
+    pub fn agrees_until(&self, epochs: &[(i32, i64)], offsets: Range<i64>) -> i64 {
+        let newest = &self.newest.epochs;
+        let changes = newest.iter().chain(epochs).map(|(_, start)| *start);
+        let checked = changes.chain([offsets.start]).filter(|offset| offsets.contains(offset));
+
+        // A history omits the epochs of records that are already in segments or copies.
+        let differs = |offset: &i64| {
+            let both = epoch_at(newest, *offset).zip(epoch_at(epochs, *offset));
+            both.is_some_and(|(one, other)| one != other)
+        };
+        checked.filter(differs).min().unwrap_or(offsets.end)
+    }
+
+    /// The pieces that continue a log at `offsets.start`, up to the first gap or `offsets.end`.
+    /// `last_epoch` is the leader epoch of that log's last record, if it is known.
+    pub fn pieces(&self, offsets: Range<i64>, last_epoch: Option<i32>) -> Vec<Piece<'a>> {
+        let mut pieces = Vec::new();
+        // A round that landed late can outlive the rounds of later leaders.
+        let before = epoch_at(&self.newest.epochs, offsets.start - 1);
+        let is_other_history = last_epoch.is_some_and(|last| {
+            last > self.writer_epoch() || before.is_some_and(|before| before != last)
+        });
+        if is_other_history {
+            return pieces;
+        }
+
+        let mut next = offsets.start;
+        let mut unseen = self.ranges.iter().copied().peekable();
+        let mut candidates: Vec<&StoredRange> = Vec::new();
+        while next < offsets.end {
+            candidates
+                .extend(std::iter::from_fn(|| unseen.next_if(|it| it.range.offsets.start <= next)));
+            candidates.retain(|it| it.range.offsets.end > next && self.may_supply(&it.range));
+
+            let reach = |it: &StoredRange| {
+                self.agrees_until(&it.range.epochs, next..it.range.offsets.end.min(offsets.end))
+            };
+            let best = candidates.iter().map(|it| (reach(it), *it)).max_by_key(|(end, _)| *end);
+            let Some((end, source)) = best.filter(|(end, _)| *end > next) else { break };
+            pieces.push(Piece { source, offsets: next..end });
+            next = end;
+        }
+        pieces
+    }
+
+    fn may_supply(&self, range: &RoundRange) -> bool {
+        let epoch_start = self.newest.epochs.last().map_or(0, |(_, start)| *start);
+        !InjectedBug::NewEpochHidesOlderRounds.is_injected()
+            || range.writer_epoch() == self.writer_epoch()
+            || range.offsets.end <= self.newest.high_watermark.min(epoch_start)
+    }
+}
+
+fn epoch_at(epochs: &[(i32, i64)], offset: i64) -> Option<i32> {
+    epochs.iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
+}
+
+#[cfg(test)]
+mod tests;
