@@ -26,25 +26,32 @@ mod related_backups;
 mod repeated_restore;
 mod restorable_offsets;
 mod restore_tasks;
+mod restored_transactions;
+mod round_plan;
+mod round_replay;
+mod rounds;
 mod segment_listing;
 mod stored_history;
+mod stored_rounds;
 mod upload_query;
 mod version_query;
 mod writer;
 
 pub(crate) use broker_handles::CatalogParts;
 pub(crate) use stored_history::StoredHistory;
+pub(crate) use stored_rounds::StoredRounds;
 
 use crate::tiering::erasure_requests::RemoteOutcome;
 use crate::tiering::flush;
 use background_queries::{Jobs, Progress};
 use compacted_log_copier::Copier;
 use inherited_objects::InheritedObjects;
-use keld_catalog::{AuditReport, CatalogQuery, CatalogResponse, Problem};
+use keld_catalog::{AuditReport, CatalogQuery, CatalogResponse, Id, Problem};
 use keld_replication::{Partition, Role};
 use keld_tiering::StoreRole;
 use keld_types::ErasedOffsets;
 use restore_tasks::Adoptions;
+use rounds::Rounds;
 use std::sync::Arc;
 use writer::Writer;
 
@@ -54,7 +61,8 @@ use writer::Writer;
 pub(crate) struct Catalog {
     parts: Arc<CatalogParts>,
     copier: Arc<Copier>,
-    writer: Writer,
+    writer: Arc<Writer>,
+    rounds: Rounds,
     adoptions: Adoptions,
     jobs: Jobs,
 }
@@ -66,8 +74,10 @@ impl Catalog {
             parts.transactions.markers().journal.enable();
         }
         let copier = Arc::new(Copier::new(Arc::clone(&parts)));
+        let writer = Arc::new(Writer::new(Arc::clone(&parts), Arc::clone(&copier)));
         Arc::new(Self {
-            writer: Writer::new(Arc::clone(&parts), Arc::clone(&copier)),
+            rounds: Rounds::new(&parts, &copier, &writer),
+            writer,
             adoptions: Adoptions::new(Arc::clone(&parts)),
             jobs: Jobs::default(),
             copier,
@@ -78,6 +88,27 @@ impl Catalog {
     /// Replaces all backup copies of a partition that this broker leads with one of its current log.
     pub(crate) async fn replace_copies(&self, partition: &Arc<Partition>) -> Result<(), Problem> {
         self.copier.replace(partition).await
+    }
+
+    /// Whether the store has rounds, of any cluster.
+    pub(crate) async fn has_rounds(&self) -> Result<bool, Problem> {
+        Ok(!stored_rounds::catalogs(self.parts.store()).await?.is_empty())
+    }
+
+    /// Has the catalog's writer sweep all rounds from before the first call with this `request`.
+    /// Returns `None` while it does, and then the directories of earlier clusters' rounds that stay.
+    pub(crate) async fn sweep_rounds(&self, request: Id) -> Result<Option<Vec<String>>, Problem> {
+        let response = match self.writer.elected() {
+            _ if self.writer.is_elected() => Some(self.rounds.sweep(request)),
+            Some(broker) => self.writer.ask_other(broker, CatalogQuery::Sweep(request)).await,
+            None => None,
+        };
+        match response {
+            Some(CatalogResponse::RelatedBackups(kept)) => Ok(Some(kept)),
+            Some(CatalogResponse::Working { .. }) => Ok(None),
+            Some(CatalogResponse::Failed(problem)) => Err(problem),
+            _other => Err(broker_handles::cluster_problem("the catalog's writer does not respond")),
+        }
     }
 
     /// Whether the store is a bucket, and not a directory.
@@ -105,7 +136,15 @@ impl Catalog {
     /// restored partitions, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let work = async {
-            tokio::join!(biased; self.writer.run(), self.copier.run(), self.adoptions.run(), leader_recovery::run(&self.parts))
+            tokio::join!(
+                biased;
+                self.writer.run(),
+                self.copier.run(),
+                self.adoptions.run(),
+                leader_recovery::run(&self.parts),
+                self.rounds.run(),
+                self.parts.stored_rounds.expire(),
+            )
         };
         tokio::select! {
             biased;
@@ -123,6 +162,12 @@ impl Catalog {
             }
             CatalogQuery::Commits(after) => {
                 CatalogResponse::Commits(offset_reports::commits(&self.parts, after).await)
+            }
+            CatalogQuery::Ends(query) => CatalogResponse::Ends(self.rounds.ends(query)),
+            CatalogQuery::Sweep(request) => self.rounds.sweep(request),
+            CatalogQuery::Commit(commits) => {
+                let committed = restored_transactions::commit(&self.parts, commits).await;
+                committed.map_or_else(CatalogResponse::Failed, CatalogResponse::Committed)
             }
             CatalogQuery::Adoptions { retry } => {
                 CatalogResponse::Adoptions(self.adoptions.statuses(retry))

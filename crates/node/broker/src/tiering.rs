@@ -20,6 +20,7 @@ pub(crate) mod planner_input;
 pub(crate) mod reader;
 mod record_audit;
 mod replica_task;
+pub(crate) mod round_store;
 mod segment_adoption;
 pub(crate) mod shared_handles;
 pub(crate) mod status;

@@ -39,7 +39,7 @@ pub use mirror_offset_origin::OffsetOrigin;
 pub use record::CoordinatorRecord;
 pub use request::{RequestContext, TopicAccess};
 pub use shard::{
-    GroupPositions, GroupShard, ShareGroupResponse, ShareOffsetDeletion, SharedTopic,
+    GroupPositions, GroupShard, PlacedOffset, ShareGroupResponse, ShareOffsetDeletion, SharedTopic,
     StagedOffsets, StoredOffset, TopicPositions,
 };
 pub use shard_output::{Reply, ReplyToken, Step};

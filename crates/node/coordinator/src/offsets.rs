@@ -95,6 +95,14 @@ impl Offsets {
         self.pending.values().flat_map(|offsets| offsets.0.iter())
     }
 
+    /// The offsets that the open transaction of `producer` has written, by group.
+    pub(crate) fn pending_of(
+        &self,
+        producer: ProducerId,
+    ) -> impl Iterator<Item = (&GroupId, &TopicOffsets)> {
+        self.pending.get(&producer).into_iter().flat_map(|offsets| offsets.0.iter())
+    }
+
     pub(crate) fn has_committed(
         &self,
         group: &str,

@@ -12,6 +12,7 @@ mod consumer_lag;
 mod expiry;
 mod mirror_offsets;
 mod offsets;
+mod placed_offsets;
 mod shares;
 #[cfg(test)]
 mod state_dump;
@@ -20,6 +21,7 @@ mod transactions;
 
 pub use consumer_lag::{GroupPositions, TopicPositions};
 pub use mirror_offsets::StoredOffset;
+pub use placed_offsets::PlacedOffset;
 pub use shares::{ShareGroupResponse, ShareOffsetDeletion, SharedTopic};
 pub use transactions::StagedOffsets;
 

@@ -175,9 +175,12 @@ impl Partition {
         is_awaited: bool,
     ) {
         let mut woken = Vec::new();
-        if !state.followers.is_empty() {
-            let bytes = outcomes.iter().flatten().map(|appended| appended.info.bytes).sum();
-            state.followers.wake(bytes, &mut woken);
+        let appended_bytes = || outcomes.iter().flatten().map(|it| it.info.bytes).sum();
+        if state.rounds.is_some() {
+            // Followers wait for the round.
+            state.queue_for_round(appended_bytes());
+        } else if !state.followers.is_empty() {
+            state.followers.wake(appended_bytes(), &mut woken);
         }
         if state.advance_high_watermark() {
             let bytes = std::mem::take(&mut state.bytes_appended);
@@ -367,12 +370,12 @@ impl State {
         Err(PartitionError::NotEnoughReplicasAfterAppend { partition, size, min })
     }
 
-    /// Rejects an append to a mirror or behind a write fence. Transaction markers pass the fence,
-    /// and enter a mirror until it begins to fetch from its source.
+    /// Rejects an append to a mirror, behind a write fence, or while the object store is stalled.
+    /// Transaction markers pass the last two, and enter a mirror until it fetches from its source.
     #[inline]
     fn check_appendable(&self, batches: &[Validated]) -> Result<(), PartitionError> {
         let Settings { mirror, write_fence, .. } = &*self.settings;
-        if mirror.is_none() && write_fence.is_none() {
+        if mirror.is_none() && write_fence.is_none() && self.rounds.is_none() {
             return Ok(());
         }
 
@@ -380,6 +383,10 @@ impl State {
         if let Some(reason) = write_fence.as_ref().filter(|_| !are_markers) {
             let partition = self.partition.clone();
             return Err(PartitionError::WriteFenced { partition, reason: Arc::clone(reason) });
+        }
+        if let Some(waited_ms) = self.stalled_ms().filter(|_| !are_markers) {
+            let partition = self.partition.clone();
+            return Err(PartitionError::StoreStalled { partition, waited_ms });
         }
         if are_markers && mirror.as_ref().is_some_and(|mirror| !mirror.is_following) {
             return Ok(());
@@ -394,6 +401,17 @@ impl State {
         by: AppendContext<'_>,
     ) -> Result<Appended, PartitionError> {
         self.check_appendable(batch)?;
+        self.append_unchecked(batch, acks, by)
+    }
+
+    /// Appends also to a mirror, or behind a write fence.
+    #[inline]
+    pub(crate) fn append_unchecked(
+        &mut self,
+        batch: &mut [Validated],
+        acks: RequiredAcks,
+        by: AppendContext<'_>,
+    ) -> Result<Appended, PartitionError> {
         let info = match self.leader_for(acks, by.epoch)?.append_as_leader(by.append(batch)) {
             Ok(info) => info,
             Err(error) => {

@@ -66,6 +66,17 @@ pub enum PartitionError {
         /// The broker IDs in the ISR, comma-separated.
         members: String,
     },
+    /// An object partition has too many records that wait for the store. NOT_ENOUGH_REPLICAS.
+    #[error(
+        "Partition {partition} has keld.durability=object, and its records have waited \
+         {waited_ms} ms for the object store; see `keld cluster health`"
+    )]
+    StoreStalled {
+        /// The partition that refuses the write.
+        partition: TopicPartition,
+        /// How long its oldest unstored records have waited, in milliseconds.
+        waited_ms: i64,
+    },
     /// Too few replicas were in sync when the append was committed. NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     #[error(
         "Partition {partition} appended the records, but its ISR of {size} is insufficient to \

@@ -175,6 +175,7 @@ impl Partition {
             log.increment_log_start_now(fetched.log_start.min(before))?;
         }
         let has_moved = log.high_watermark() != before;
+        state.has_caught_up |= end >= fetched.high_watermark;
         state.note_failure();
         let bytes = appended?.bytes;
         if bytes == 0 && !fetched.records.is_empty() {

@@ -62,6 +62,8 @@ pub struct FollowerFetch {
     /// Whether the request only reports that an earlier fetch offset has become durable. It uses
     /// another connection than the fetches, so they can overtake it.
     pub is_sync_report: bool,
+    /// Whether the follower would download an object partition's records from the store.
+    pub wants_pointers: bool,
 }
 
 /// The followers of a partition. Empty with a replication factor of one or if this node is not the
@@ -97,7 +99,7 @@ impl RemoteReplica {
     /// Whether the follower has caught up with the leader's log end offset, either now or at some
     /// time in the last `lag_max_ms` milliseconds.
     pub(crate) fn is_caught_up(&self, leader_end: Offset, now_ms: i64, lag_max_ms: i64) -> bool {
-        self.log_end == leader_end || now_ms - self.last_caught_up_ms <= lag_max_ms
+        self.log_end >= leader_end || now_ms - self.last_caught_up_ms <= lag_max_ms
     }
 
     /// Whether the broker is eligible for the ISR: not fenced, not shutting down, fetching with

@@ -11,6 +11,7 @@ use crate::partition::Partition;
 use crate::partition_state::{CommitSlot, Role, State, take_reached};
 use crate::read::{Blocking, Read, ReadRequest, ServedBy};
 use crate::replication_context::ReplicationContext;
+use crate::round_pointers::RoundPointer;
 use crate::throttle::{Allowance, Throttled};
 use crate::trim_partial_batch::trim_partial_batch;
 use keld_log::PartitionLog;
@@ -59,18 +60,22 @@ impl Partition {
             let mut state = self.state_now();
             state.check_follower(request, fetch)?;
             let (request, throttled) = state.throttle(request, fetch.id, allowance);
-            let mut read = self.read_in(&mut state, &request, ServedBy::Leader, waiting)?;
+            let mut read = match state.rounds {
+                None => self.read_in(&mut state, &request, ServedBy::Leader, waiting)?,
+                Some(_) => self.read_uploaded(&mut state, request, fetch, waiting)?,
+            };
             read.throttled = throttled;
             if throttled == Throttled::Counted
                 && let Some(data) = &mut read.data
                 && data.length >= request.bytes_max
+                && !data.bytes.as_deref().is_some_and(RoundPointer::is_pointer_field)
             {
                 trim_partial_batch(data);
             }
             let arrived_ms = fetch.arrived_ms.filter(|_| read.diverging.is_none());
             let proposal = match arrived_ms {
                 Some(now_ms) => {
-                    let end = read.offsets.log_end;
+                    let end = read.seen.end;
                     state.note_follower_fetch(request.offset, fetch, end, now_ms, &mut woken);
                     self.propose_expansion(&mut state, fetch.id)
                 }
@@ -80,6 +85,32 @@ impl Partition {
         };
         woken.into_iter().for_each(Waker::wake);
         self.send(proposal);
+        Ok(read)
+    }
+
+    /// Reads an object partition for a follower, which gets only records that are in the store.
+    fn read_uploaded(
+        &self,
+        state: &mut State,
+        mut request: ReadRequest,
+        fetch: &FollowerFetch,
+        waiting: Blocking,
+    ) -> Result<Read, PartitionError> {
+        // A replica that is moved or rebuilt gets bytes, which the throttles and the pacing count.
+        let is_in_isr = matches!(&state.role, Role::Leader(it) if it.isr.contains(&fetch.id));
+        let may_point = fetch.wants_pointers && is_in_isr && !fetch.is_sync_report;
+        let pointers = may_point.then(|| state.pointers_from(request.offset)).flatten();
+        if pointers.is_some() {
+            (request.bytes_max, request.min_one_batch) = (0, false);
+        }
+
+        let uploaded = state.followers_end(Offset::new(i64::MAX));
+        let mut read = self.read_below(state, &request, uploaded, ServedBy::Leader, waiting)?;
+        if let (Some(data), Some(pointers)) = (&mut read.data, pointers) {
+            // `has_more` makes the fetch respond at once, whatever its `min_bytes`.
+            (data.length, data.has_more) = (pointers.len(), true);
+            data.bytes = Some(pointers);
+        }
         Ok(read)
     }
 
@@ -232,7 +263,7 @@ impl Partition {
         let Role::Leader(leadership) = &state.role else { return None };
         let log = state.log.as_ref()?;
         let brokers = state.brokers.clone()?;
-        let end = log.log_end_offset();
+        let end = state.followers_end(log.log_end_offset());
         let (now_ms, lag_max_ms) = (brokers.now_ms(), brokers.lag_max_ms());
         let out = state.followers.out_of_sync(end, &leadership.isr, now_ms, lag_max_ms);
         if out.is_empty() {

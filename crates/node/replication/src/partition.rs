@@ -105,6 +105,8 @@ impl Partition {
             brokers: None,
             dirty: DirtyFlag::default(),
             awaits_remote_end: false,
+            rounds: None,
+            has_caught_up: false,
             is_out_of_sync: false,
             unerased_end: None,
             offline_reason: None,
@@ -275,6 +277,9 @@ impl Partition {
                 let now_ms = state.brokers.as_ref().map_or(0, |brokers| brokers.now_ms());
                 state.followers.reset(now_ms, epoch_start, !was_leader, &registration.isr);
             }
+            if is_new_epoch {
+                state.restart_rounds(self.id());
+            }
             state.advance_high_watermark();
             must_commit = state.awaits_durability();
             Applied::Leader { is_new_epoch }
@@ -286,6 +291,7 @@ impl Partition {
             };
             state.held_at = None;
             state.acknowledged_end = Offset::ZERO;
+            state.rounds = None;
             state.pending_epoch = None;
             state.followers.clear();
             Applied::Follower { leader, is_new_epoch }
@@ -338,7 +344,8 @@ impl Partition {
         if let Some(log) = &mut state.log {
             log.set_config(config);
         }
-        if state.advance_high_watermark() {
+        // Followers that waited for a round can now have the records.
+        if state.update_rounds(self.id()) | state.advance_high_watermark() {
             state.wake_all();
         }
         let must_commit = state.awaits_durability();
@@ -401,6 +408,7 @@ impl Partition {
         state.log = Some(log);
         state.rounds_in_flight = 0;
         state.offline_reason = None;
+        (state.rounds, state.has_caught_up) = (None, false);
         state.role = Role::Follower {
             leader: BrokerId::NONE,
             epoch: LeaderEpoch::NONE,

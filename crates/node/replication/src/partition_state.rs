@@ -11,6 +11,7 @@ use crate::delayed_fetch::Waiters;
 use crate::error::PartitionError;
 use crate::follower_progress::Followers;
 use crate::fsync_batching::Committer;
+use crate::object_rounds::RoundProgress;
 use crate::pending_maintenance::DirtyFlag;
 use crate::replication_context::ReplicationContext;
 use crate::settings::{AckPolicy, Settings};
@@ -130,6 +131,10 @@ pub(crate) struct State {
     pub(crate) dirty: DirtyFlag,
     /// Whether a leader refuses requests, because remote storage may have records beyond its log.
     pub(crate) awaits_remote_end: bool,
+    /// Set while this node leads an object partition.
+    pub(crate) rounds: Option<Box<RoundProgress>>,
+    /// Whether this replica has had all committed records as a follower.
+    pub(crate) has_caught_up: bool,
     /// Whether the metadata lists this replica outside the ISR.
     pub(crate) is_out_of_sync: bool,
     /// The offset below which consumers are refused, because listed records are not erased yet.
@@ -288,9 +293,13 @@ impl State {
         }
         let held_at = self.held_at;
         let only_durable = self.settings.ack_policy == AckPolicy::Durable;
+        let Some(log_end) = self.log.as_ref().map(PartitionLog::log_end_offset) else {
+            return false;
+        };
+        let (stored_end, followers_end) = (self.stored_end(log_end), self.followers_end(log_end));
         let Some(log) = &mut self.log else { return false };
-        let mut target =
-            held_at.map_or(log.log_end_offset(), |held| held.min(log.log_end_offset()));
+
+        let mut target = held_at.map_or(stored_end, |held| held.min(stored_end));
         // A damaged log is never flushed, and takes no appends that would wait for it.
         let counts_all = InjectedBug::LeaderCountsUnsynced.is_injected();
         if only_durable && log.damaged().is_empty() && !counts_all {
@@ -298,7 +307,7 @@ impl State {
         }
         if !self.followers.is_empty() {
             let brokers = self.brokers.as_deref();
-            target = self.followers.bound(target, log.log_end_offset(), &leadership.isr, brokers);
+            target = self.followers.bound(target, followers_end, &leadership.isr, brokers);
         }
         if target <= log.high_watermark() {
             return false;

@@ -235,6 +235,18 @@ impl Partition {
         served_by: ServedBy,
         waiting: Blocking,
     ) -> Result<Read, PartitionError> {
+        self.read_below(state, request, Offset::new(i64::MAX), served_by, waiting)
+    }
+
+    /// Reads no record from `limit` on.
+    pub(crate) fn read_below(
+        &self,
+        state: &mut State,
+        request: &ReadRequest,
+        limit: Offset,
+        served_by: ServedBy,
+        waiting: Blocking,
+    ) -> Result<Read, PartitionError> {
         let pending = request.last_fetched_epoch.and_then(|_| state.begun_epoch());
         let unerased_end = state.unerased_end;
         let (log, leader_epoch) = state.serving(served_by, request.current_leader_epoch)?;
@@ -246,7 +258,7 @@ impl Partition {
             return Err(PartitionError::BeingErased { partition, end });
         }
         let offsets = offsets_of(log);
-        let end = end_for(&offsets, request.from);
+        let end = end_for(&offsets, request.from).min(limit);
         let seen = ObservedState { end, leader_epoch };
         if let Some(epoch) = request.last_fetched_epoch {
             let found = end_of_epoch(log, pending, epoch);
@@ -309,7 +321,9 @@ impl Partition {
         let mut state = self.state_for(served_by, from);
         let Ok((log, leader_epoch)) = state.serving(served_by, None) else { return false };
         let now = ObservedState { end: end_for(&offsets_of(log), from), leader_epoch };
-        if now != seen || log.is_failed() {
+        let is_failed = log.is_failed();
+        let for_followers = ObservedState { end: state.followers_end(now.end), leader_epoch };
+        if is_failed || (now != seen && (from != ReadFrom::Replica || for_followers != seen)) {
             return false;
         }
         if from == ReadFrom::Replica && !state.followers.is_empty() {
@@ -445,7 +459,7 @@ impl Partition {
         let (Role::Leader(leadership), Some(log)) = (&state.role, &state.log) else { return None };
         let (epoch, end) = (leadership.epoch, log.log_end_offset());
         let replicated = state.followers.bound(end, end, &leadership.isr, state.brokers.as_deref());
-        let replicated = replicated.min(limit);
+        let replicated = replicated.min(limit).min(state.stored_end(end));
         let is_pending = replicated > log.high_watermark()
             && state.awaits_disk(replicated)
             && leadership.isr.len() >= state.min_isr(leadership);

@@ -2,7 +2,7 @@
 
 use crate::isr::{IsrChange, IsrProposer};
 use keld_record::TimestampType;
-use keld_types::{BrokerEpoch, BrokerId, DirectoryId};
+use keld_types::{BrokerEpoch, BrokerId, DirectoryId, TopicIdPartition};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -44,6 +44,10 @@ pub trait ReplicationContext: Send + Sync + Debug {
     /// `replica.lag.time.max.ms`: how long a follower may lag before the leader removes it from the
     /// ISR.
     fn lag_max_ms(&self) -> i64;
+
+    /// Reports `bytes` more that an object partition has for the next round. `partition` is set
+    /// unless it has been reported since its last claim.
+    fn note_unstored(&self, _partition: Option<TopicIdPartition>, _bytes: usize) {}
 
     /// Sends an ISR change to the controller. Called without the partition lock. The result is
     /// delivered to [`IsrProposer::finish_isr_change`].

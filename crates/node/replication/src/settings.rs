@@ -27,6 +27,8 @@ pub struct Settings {
     /// `keld.durability`: whether a replica must sync a record to disk, or only append it, before
     /// the record counts towards the high watermark.
     pub ack_policy: AckPolicy,
+    /// `keld.durability=object`: whether the object store must have a record too.
+    pub is_object: bool,
     /// The partitions subject to the leader replication throttle.
     pub throttled_leading: ThrottledPartitions,
     /// The partitions subject to the follower replication throttle.

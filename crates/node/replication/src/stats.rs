@@ -35,6 +35,8 @@ pub struct PartitionStats {
 pub struct CommitBlockers {
     /// Whether the uncommitted appends still have to be synced to the leader's disk.
     pub is_disk: bool,
+    /// Whether they still have to reach the object store, because of `keld.durability=object`.
+    pub is_store: bool,
     /// The in-sync replicas that have not yet fetched the leader's uncommitted records.
     pub replicas: Vec<BrokerId>,
 }
@@ -90,9 +92,12 @@ fn awaited(state: &State, log: &PartitionLog, isr: &[BrokerId]) -> Option<Commit
     let required = waits.map(|(required, _)| *required).max()?;
     let counts_durable = state.settings.ack_policy == AckPolicy::Durable || state.held_at.is_some();
     let replicas = state.followers.replicas().iter();
-    let lacking = replicas.filter(|it| isr.contains(&it.id) && it.log_end < required);
+    // Followers cannot have what the store lacks.
+    let offered = required.min(state.followers_end(required));
+    let lacking = replicas.filter(|it| isr.contains(&it.id) && it.log_end < offered);
     Some(CommitBlockers {
         is_disk: counts_durable && log.durable_offset() < required,
+        is_store: state.stored_end(required) < required,
         replicas: lacking.map(|replica| replica.id).collect(),
     })
 }

@@ -194,26 +194,28 @@ impl Partition {
         self.peek_now(|state| state.awaits_remote_end)
     }
 
-    /// Ends [`Self::await_remote_end`], unless the replica has left `leader_epoch`. If `remote` ends
-    /// beyond a leader's log, it replaces that log. Returns whether the wait has ended. Blocks on
-    /// I/O.
-    pub fn resume_after_remote(
+    /// Replaces the log of the leader in `leader_epoch`, if `remote` ends beyond it. Blocks on I/O.
+    pub fn continue_after_remote(
         &self,
         leader_epoch: LeaderEpoch,
-        remote: Option<&RemoteState>,
-    ) -> Result<bool, PartitionError> {
+        remote: &RemoteState,
+    ) -> Result<(), PartitionError> {
         let mut state = self.state();
-        if state.role.epoch() != leader_epoch {
-            return Ok(false);
-        }
-
-        let is_leader = matches!(state.role, Role::Leader(_));
+        let is_leader = matches!(&state.role, Role::Leader(it) if it.epoch == leader_epoch);
         let log_end = state.log.as_ref().map(PartitionLog::log_end_offset);
-        if let Some(remote) = remote.filter(|it| is_leader && log_end < Some(it.end)) {
+        if is_leader && log_end < Some(remote.end) {
             state.restart_after_remote(remote, self.env.clock.wall_ms())?;
         }
-        state.awaits_remote_end = false;
-        Ok(true)
+        Ok(())
+    }
+
+    /// Ends [`Self::await_remote_end`], unless the replica has left `leader_epoch`.
+    pub fn resume_after_remote(&self, leader_epoch: LeaderEpoch) {
+        let mut state = self.state();
+        if state.role.epoch() == leader_epoch && std::mem::take(&mut state.awaits_remote_end) {
+            // Its wait for the store begins now.
+            state.restart_running_rounds();
+        }
     }
 
     /// Sets whether the log can have records in remote storage, until the partition is next
@@ -293,16 +295,21 @@ impl State {
     ) -> Result<(), PartitionError> {
         self.reset_to_remote(remote, wall_ms)?;
 
-        let now_ms = self.brokers.as_ref().map_or(0, |brokers| brokers.now_ms());
-        if let Role::Leader(leadership) = &mut self.role {
-            leadership.epoch_start = remote.end;
-            self.pending_epoch =
-                self.settings.mirror.is_none().then_some((leadership.epoch, remote.end));
-            self.held_at = None;
-            self.followers.begin_anew(now_ms, remote.end, &leadership.isr);
-        }
-        self.wake_all();
+        self.begin_epoch_at(remote.end);
         Ok(())
+    }
+
+    /// Makes a leader's epoch begin at `end`, after its log was replaced or continued from the store.
+    pub(crate) fn begin_epoch_at(&mut self, end: Offset) {
+        let now_ms = self.now_ms();
+        if let Role::Leader(leadership) = &mut self.role {
+            leadership.epoch_start = end;
+            self.pending_epoch = self.settings.mirror.is_none().then_some((leadership.epoch, end));
+            self.held_at = None;
+            self.followers.begin_anew(now_ms, end, &leadership.isr);
+        }
+        self.restart_running_rounds();
+        self.wake_all();
     }
 
     fn reset_to_remote(&mut self, remote: &RemoteState, now_ms: i64) -> Result<(), PartitionError> {

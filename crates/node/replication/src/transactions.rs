@@ -7,14 +7,17 @@
 //! A [`VerificationGuard`] identifies one verification. Guards are in memory only and are valid for
 //! one leader epoch.
 
-use crate::append::{Append, Appended};
+use crate::append::{Append, AppendContext, Appended};
 use crate::error::PartitionError;
 use crate::partition::Partition;
-use crate::partition_state::State;
+use crate::partition_state::{Role, State};
 use crate::transaction_verification::{FirstBatch, VerificationGuard};
 use keld_log::{AppendError, AppendOrigin, ProducerInfo};
-use keld_record::{BatchBuilder, BatchHeader, BatchProducer, Compression, EndTxnMarker};
-use keld_types::{LeaderEpoch, ProducerEpoch, ProducerId, RequiredAcks};
+use keld_record::{
+    BatchBuilder, BatchHeader, BatchProducer, Compression, EndTxnMarker, RecordBatch, validate,
+};
+use keld_types::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, RequiredAcks};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A commit or abort marker that ends a transaction in one partition.
@@ -31,6 +34,26 @@ pub struct TransactionMarker {
     /// Whether the transaction marker has a higher producer epoch than the transaction's records,
     /// as it does with `transaction.version` 2.
     pub has_own_epoch: bool,
+}
+
+/// One replica's answer about a producer's open transaction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TransactionView {
+    /// The leader epoch that the replica knows.
+    pub leader_epoch: LeaderEpoch,
+    /// Set if the replica is the leader, and its ISR can commit records.
+    pub leader: Option<LeaderTransaction>,
+}
+
+/// A leader's knowledge of a producer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LeaderTransaction {
+    /// The replicas that can succeed this leader. It is current if they all still know its epoch.
+    pub electable: Vec<BrokerId>,
+    /// From the first offset of the producer's open transaction to the high watermark.
+    pub open: Option<Range<Offset>>,
+    /// The coordinator epoch of the producer's last marker, or −1.
+    pub coordinator_epoch: i32,
 }
 
 fn is_open(producer: &ProducerInfo, epoch: ProducerEpoch) -> bool {
@@ -96,23 +119,7 @@ impl Partition {
         marker: &TransactionMarker,
         check: impl FnOnce(&State) -> Result<(), PartitionError>,
     ) -> Result<Appended, PartitionError> {
-        let producer = BatchProducer {
-            id: marker.producer_id,
-            epoch: marker.producer_epoch,
-            base_sequence: -1,
-        };
-        let record = EndTxnMarker {
-            committed: marker.committed,
-            coordinator_epoch: marker.coordinator_epoch,
-        };
-        let record = record.to_control_record();
-        let builder = BatchBuilder::new(Compression::None).producer(producer);
-        let mut builder = builder.transactional(true).control(true);
-        let time_ms = self.state_now().append_time_ms(self.env.clock.wall_ms());
-        let batch = builder
-            .append_control(time_ms, &record)
-            .and_then(|()| builder.finish_batch())
-            .expect("a marker has a few bytes");
+        let batch = marker.to_batch(self.state_now().append_time_ms(self.env.clock.wall_ms()));
         let append = Append {
             batch: &batch,
             origin: AppendOrigin::Coordinator,
@@ -123,6 +130,80 @@ impl Partition {
             check(state)?;
             state.check_marker(marker, epoch)
         })
+    }
+
+    /// Describes a producer's open transaction, as far as this replica knows.
+    pub fn transaction_view(&self, producer_id: ProducerId) -> TransactionView {
+        let mut state = self.locked_now();
+        let leader_epoch = state.role.epoch();
+        let joining = state.followers.pending.iter().flat_map(|it| &it.isr).map(|(id, _)| *id);
+        let mut electable: Vec<BrokerId> = joining.collect();
+        let has_min_isr =
+            matches!(&state.role, Role::Leader(it) if it.isr.len() >= state.min_isr(it));
+
+        // Below the minimum, replicas outside the ISR can be elected too.
+        let leader = state.leader(None).ok().filter(|_| has_min_isr).map(|(log, leadership)| {
+            electable.extend(&leadership.isr);
+            let producer = log.producer(producer_id);
+            let first = producer.as_ref().and_then(|it| it.current_txn_start_offset);
+            LeaderTransaction {
+                electable,
+                open: first.map(|first| first..log.high_watermark().max(first.next())),
+                coordinator_epoch: producer.map_or(-1, |it| it.coordinator_epoch),
+            }
+        });
+        TransactionView { leader_epoch, leader }
+    }
+
+    /// Commits a producer's transaction in a partition that is being restored, if it is open and
+    /// began within `offsets`. Returns whether all in-sync replicas then have the whole log.
+    pub fn commit_restored(
+        self: &Arc<Self>,
+        producer_id: ProducerId,
+        offsets: &Range<Offset>,
+    ) -> Result<bool, PartitionError> {
+        let now_ms = self.env.clock.wall_ms();
+        let mut state = self.state();
+        let settings = Arc::clone(&state.settings);
+        let (log, leadership) = state.leader(None)?;
+        let epoch = leadership.epoch;
+        let is_named = |it: &ProducerInfo| {
+            it.current_txn_start_offset.is_some_and(|first| offsets.contains(&first))
+        };
+        let Some(open) = log.producer(producer_id).filter(is_named) else {
+            return Ok(log.high_watermark() >= log.log_end_offset());
+        };
+
+        let marker = TransactionMarker {
+            producer_id,
+            producer_epoch: open.producer_epoch,
+            committed: true,
+            coordinator_epoch: open.coordinator_epoch.max(0),
+            has_own_epoch: false,
+        };
+        let origin = AppendOrigin::Coordinator;
+        let options = settings.log.validate_options(self.topic_partition(), origin, epoch, now_ms);
+        let mut batch = [validate(&marker.to_batch(now_ms), &options)?];
+        let by = AppendContext { settings: &settings, origin, epoch, now_ms };
+        let mut appended = [state.append_unchecked(&mut batch, RequiredAcks::Leader, by)];
+        self.finish(state, &mut appended, true);
+        let [appended] = appended;
+        Ok(appended?.is_committed)
+    }
+}
+
+impl TransactionMarker {
+    fn to_batch(self, time_ms: i64) -> RecordBatch {
+        let producer =
+            BatchProducer { id: self.producer_id, epoch: self.producer_epoch, base_sequence: -1 };
+        let record =
+            EndTxnMarker { committed: self.committed, coordinator_epoch: self.coordinator_epoch };
+        let builder = BatchBuilder::new(Compression::None).producer(producer);
+        let mut builder = builder.transactional(true).control(true);
+        builder
+            .append_control(time_ms, &record.to_control_record())
+            .and_then(|()| builder.finish_batch())
+            .expect("a marker has a few bytes")
     }
 }
 

@@ -9,13 +9,16 @@ mod catalog_queries;
 mod report;
 mod request;
 
-pub(crate) use catalog_queries::{check_owner, deleted_topics, related_backups, versions};
+pub(crate) use catalog_queries::{
+    check_owner, deleted_topics, related_backups, sweep_rounds, versions,
+};
 pub use catalog_queries::{claim_store, flush, flush_catalog, sources, take_over};
 pub use report::{PartitionReport, RestoreReport, TopicReport, TopicState};
 pub use request::RestoreRequest;
 
-use keld_catalog::{Plan, Settings, Storage, Target};
+use keld_catalog::{Plan, PlanRequest, Settings, Storage, Target};
 use keld_client::Admin;
+use keld_config::{DURABILITY, is_object_topic};
 use keld_diagnostics::FaultKind;
 
 use self::request::SCHEMAS_TOPIC;
@@ -36,7 +39,34 @@ pub async fn restore(
         return check(admin, request, monitor).await;
     }
 
-    let mut plan = catalog_queries::plan(admin, &request.selection, monitor).await?;
+    let (mut plan, mut reuses_schemas) =
+        prepare(admin, request, &request.selection, monitor).await?;
+    apply::Restore { admin, request, plan: &plan, reuses_schemas }.validate().await?;
+
+    // The old cluster may still run. It acknowledges no round after the take-over, so only a plan
+    // from after that has all acknowledged records.
+    if plan.has_rounds && request.take_over && plan.prefix_owner.is_some() && !request.dry_run {
+        take_over(admin, monitor).await?;
+        let owner = plan.prefix_owner.take();
+        let selection = PlanRequest { source: Some(plan.source.id), ..request.selection.clone() };
+        (plan, reuses_schemas) = prepare(admin, request, &selection, monitor).await?;
+        apply::Restore { admin, request, plan: &plan, reuses_schemas }.run(monitor).await?;
+        plan.prefix_owner = owner;
+    } else if !request.dry_run {
+        apply::Restore { admin, request, plan: &plan, reuses_schemas }.run(monitor).await?;
+    }
+    Ok(RestoreReport::new(&plan, request, reuses_schemas))
+}
+
+/// Makes the plan, and applies the options of `request` to it. Also returns whether the restore
+/// writes into this cluster's empty `_schemas`.
+async fn prepare(
+    admin: &Admin,
+    request: &RestoreRequest,
+    selection: &PlanRequest,
+    monitor: &mut dyn Monitor,
+) -> Result<(Plan, bool), Failure> {
+    let mut plan = catalog_queries::plan(admin, selection, monitor).await?;
     let has = |target| plan.topics.iter().any(|topic| topic.target == target);
     // Repeating a finished restore must not bring back an ACL or a setting that was removed since.
     let is_finished = has(Target::Restored) && !has(Target::Absent) && !has(Target::Restoring);
@@ -53,6 +83,9 @@ pub async fn restore(
     let reuses_schemas = apply::may_reuse_schemas_topic(admin, &plan).await?;
     check_existing(&plan, request, reuses_schemas)?;
     check_storage(&plan, request)?;
+    if plan.prefix_owner.is_some() && !request.take_over {
+        restore_as_fsync(&mut plan);
+    }
     for topic in &mut plan.topics {
         topic.configs.extend(request.configs.clone());
     }
@@ -60,12 +93,23 @@ pub async fn restore(
         let brokers = catalog_queries::brokers(admin).await?.len();
         plan.warnings.extend(fewer_replicas(&plan, brokers));
     }
-    let restore = apply::Restore { admin, request, plan: &plan, reuses_schemas };
-    restore.validate().await?;
-    if !request.dry_run {
-        restore.run(monitor).await?;
+    Ok((plan, reuses_schemas))
+}
+
+/// A cluster that does not own the store cannot keep the promise of object topics.
+fn restore_as_fsync(plan: &mut Plan) {
+    let mut names = Vec::new();
+    for topic in plan.topics.iter_mut().filter(|topic| is_object_topic(&topic.configs)) {
+        topic.configs.insert(DURABILITY.to_owned(), "fsync".to_owned());
+        names.push(topic.name.as_str());
     }
-    Ok(RestoreReport::new(&plan, request, reuses_schemas))
+    if !names.is_empty() {
+        plan.warnings.push(format!(
+            "restored with {DURABILITY}=fsync, because another cluster owns the store \
+             (--take-over keeps `object`): {}",
+            names.join(", ")
+        ));
+    }
 }
 
 /// Plans a restore from the cluster's own catalog, and has the brokers audit their objects. They

@@ -5,6 +5,7 @@
 //! commit and abort markers to local and remote partitions.
 
 mod commit_journal;
+mod commit_notes;
 mod completion;
 mod coordinator;
 mod marker_channel;
@@ -14,6 +15,7 @@ mod orphaned_transactions;
 mod partitions_by_topic;
 mod verification;
 
+pub(crate) use commit_notes::catalog_offset;
 pub(crate) use coordinator::Transactions;
 pub(crate) use markers::Markers;
 pub(crate) use orphaned_transactions::abort_orphans;

@@ -10,7 +10,7 @@ use crate::restore_catalog::{Catalog, StoredHistory};
 use crate::tiering::erasure_requests::{RemoteErasure, RemoteOutcome};
 use crate::tiering::reader::RemoteReader;
 use crate::tiering::shared_handles::RemoteStorage;
-use keld_catalog::Problem;
+use keld_catalog::{Id, Problem};
 use keld_diagnostics::DeletedTopic;
 use keld_env::Monotonic;
 use keld_links::{Origins, TopicHistory};
@@ -61,6 +61,17 @@ pub(super) struct Progress {
     is_journal_erased: bool,
     /// Read from the store once for all partitions.
     history: Option<StoredHistory>,
+    rounds: RoundsProgress,
+}
+
+/// The sweep of the rounds, which all object topics share. It must begin after the last rewrite.
+#[derive(Debug, Default)]
+enum RoundsProgress {
+    #[default]
+    Unknown,
+    Requested(Id),
+    /// With the directories of earlier clusters' rounds that stay.
+    Swept(Vec<String>),
 }
 
 #[derive(Debug)]
@@ -165,8 +176,57 @@ impl EraserParts {
             on_bytes(remote.map_or(0, |request| request.take_bytes()));
         }
 
+        let local = self.node_context.config().node_id;
+        let is_leader = topic.partitions.values().any(|known| known.leader == local);
+        if is_leader
+            && progress.job.is_watched
+            && result.waiting.is_empty()
+            && result.blocked.is_empty()
+        {
+            let work = Box::pin(self.erase_rounds(topic, progress, &mut result));
+            match self.node_context.stop_token().run_until_cancelled(work).await {
+                Some(Ok(())) => {}
+                Some(Err(problem)) => result.waiting.push(format!("its rounds remain: {problem}")),
+                None => result.waiting.push("the broker is stopping".to_owned()),
+            }
+        }
         self.check_directories(topic, progress, &mut result).await;
         result
+    }
+
+    /// Any topic may have had `keld.durability=object` since the last sweep.
+    async fn erase_rounds(
+        &self,
+        topic: &TopicImage,
+        progress: &mut Progress,
+        result: &mut PassResult,
+    ) -> Result<(), Problem> {
+        let Some(catalog) = &self.catalog else { return Ok(()) };
+        if let RoundsProgress::Unknown = progress.rounds {
+            progress.rounds = match catalog.has_rounds().await? {
+                true => RoundsProgress::Requested(Id(self.node_context.env.random.uuid())),
+                false => RoundsProgress::Swept(Vec::new()),
+            };
+        }
+        if let RoundsProgress::Requested(request) = progress.rounds
+            && let Some(kept) = catalog.sweep_rounds(request).await?
+        {
+            progress.rounds = RoundsProgress::Swept(kept);
+        }
+
+        let RoundsProgress::Swept(kept) = &progress.rounds else {
+            result.waiting.push("the rounds of object topics are being swept".to_owned());
+            return Ok(());
+        };
+        let image = self.node_context.image();
+        let options = image.config(&ConfigResource::topic(topic.name.as_str()));
+        if Origins::of(options.map(|it| &**it)).0.iter().any(|origin| origin.ranges.is_some()) {
+            let named = |directory| {
+                format!("{directory}, the rounds of a cluster that was not restored whole")
+            };
+            result.unsearched.extend(kept.iter().map(named));
+        }
+        Ok(())
     }
 
     async fn erase_replica(
@@ -187,6 +247,7 @@ impl EraserParts {
         let index = replica.id().partition;
         let listed = progress.records.get(&index).cloned().unwrap_or_default();
         let is_caught_up = known.isr.contains(&self.node_context.config().node_id)
+            && !replica.awaits_remote_end()
             && (replica.settings().mirror.is_none() || offsets.high_watermark >= listed.end());
         let fresh = || ReplicaProgress {
             epoch: known.partition_epoch,
@@ -213,6 +274,7 @@ impl EraserParts {
                 false => listed,
             };
             progress.is_journal_erased = false;
+            progress.rounds = RoundsProgress::Unknown;
             match self.cleaner.erase(replica, &records, on_bytes).await {
                 Ok(()) => state.is_rewritten = true,
                 Err(error @ LocalErasureError::Interrupted) => {

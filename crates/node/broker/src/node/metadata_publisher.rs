@@ -19,7 +19,7 @@ use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::logs::directory_selection::{OpenRequest, ReplicaHistory};
 use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
-use crate::data_plane::replicas::settings::settings_of;
+use crate::data_plane::replicas::settings::{SCHEMAS_TOPIC, settings_of};
 use crate::data_plane::replicas::throttles::Throttles;
 use crate::data_plane::schema_validation_settings::SchemaRules;
 use crate::erasure::Eraser;
@@ -522,7 +522,9 @@ impl Publisher {
             let names = changed
                 .iter()
                 .filter(|resource| resource.resource_type == ConfigResourceType::Topic);
-            names.filter_map(|resource| self.parts.partitions.topic(&resource.name)).collect()
+            // Its settings depend on whether there is an object topic.
+            let names = names.map(|resource| resource.name.as_str()).chain([SCHEMAS_TOPIC]);
+            names.filter_map(|name| self.parts.partitions.topic(name)).collect()
         };
         // A deleted topic has lost its overrides. Under the defaults, a tiered log that is kept for
         // an undelete would give up its remote records.

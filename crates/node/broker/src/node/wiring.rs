@@ -14,9 +14,10 @@ use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::cleaner::Cleaner;
 use crate::data_plane::replicas::directory_assignments::Assignments;
 use crate::data_plane::replicas::directory_moves::{DirectoryMoves, MoveParts};
-use crate::data_plane::replicas::fetchers::{Fetchers, RemoteStates};
+use crate::data_plane::replicas::fetchers::{Fetchers, RemoteStates, RoundSource};
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::round_queue::RoundQueue;
 use crate::data_plane::replicas::storage_queries::StorageQueries;
 use crate::data_plane::replicas::task_runs::TaskRuns;
 use crate::data_plane::replicas::throttles::Throttles;
@@ -47,7 +48,7 @@ use crate::request_handling::apis::shares::SharesApi;
 use crate::request_handling::apis::transactions::TransactionsApi;
 use crate::request_handling::apis::{APIS, Apis};
 use crate::request_handling::dispatch::Dispatch;
-use crate::restore_catalog::{Catalog, CatalogParts};
+use crate::restore_catalog::{Catalog, CatalogParts, StoredRounds};
 use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use crate::tiering::manager::TieringManager;
@@ -93,6 +94,7 @@ pub(super) struct DataPlane {
     pub(super) reader: Option<Arc<RemoteReader>>,
     pub(super) tiering_status: Arc<StatusSource>,
     touched: Arc<DirtyPartitions>,
+    round_queue: Arc<RoundQueue>,
     pub(super) assignments: Arc<Assignments>,
     committers: Arc<GroupCommitters>,
 }
@@ -172,12 +174,15 @@ impl DataPlane {
         let throttles = Arc::new(Throttles::new(&config.replication));
         let reader = |remote| RemoteReader::new(Arc::clone(&base.node_context), remote);
         let reader = base.remote.clone().map(reader);
+        let round_queue = Arc::new(RoundQueue::default());
+        let rounds = base.remote.as_ref().map(|it| Arc::clone(&it.rounds) as Arc<dyn RoundSource>);
         let fetchers = Arc::new(Fetchers::new(
             &base.node_context,
             Arc::clone(&base.controller),
             Arc::clone(&throttles),
             base.lease.lease(),
             reader.clone().map(|reader| reader as Arc<dyn RemoteStates>),
+            (Arc::clone(&round_queue), rounds),
         ));
         let assignments = Arc::new(Assignments {
             node_context: Arc::clone(&base.node_context),
@@ -226,6 +231,7 @@ impl DataPlane {
             reader,
             tiering_status,
             touched,
+            round_queue,
             assignments,
             committers,
         }
@@ -244,6 +250,7 @@ impl Coordinators {
             Arc::clone(&data_plane.partitions),
             Arc::clone(&groups),
             Arc::clone(&producer_ids),
+            Arc::clone(&data_plane.round_queue),
         ));
         let share_states = Arc::new(ShareStates::new(
             Arc::clone(&base.node_context),
@@ -277,9 +284,14 @@ impl Coordinators {
                 groups: Arc::clone(&groups),
                 share_states: Arc::clone(&share_states),
                 transactions: Arc::clone(&transactions),
+                stored_rounds: StoredRounds::new(
+                    remote.store.clone(),
+                    Arc::clone(&base.node_context.env.clock),
+                ),
                 remote,
                 reader,
                 searched_names: std::sync::Mutex::default(),
+                round_queue: Arc::clone(&data_plane.round_queue),
             })
         });
         let eraser = Eraser::new(EraserParts {

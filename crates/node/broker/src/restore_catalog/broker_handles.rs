@@ -1,11 +1,13 @@
 //! The broker components that the restore catalog's tasks use.
 
+use super::stored_rounds::StoredRounds;
 use crate::common::expiry::Limit;
 use crate::common::node_context::NodeContext;
 use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::round_queue::RoundQueue;
 use crate::tiering::planner_input::topic_config;
 use crate::tiering::reader::RemoteReader;
 use crate::tiering::shared_handles::RemoteStorage;
@@ -30,6 +32,9 @@ pub(crate) struct CatalogParts {
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) remote: Arc<RemoteStorage>,
     pub(crate) reader: Arc<RemoteReader>,
+    pub(crate) round_queue: Arc<RoundQueue>,
+    pub(crate) stored_rounds: StoredRounds,
+
     /// The result of each finished search for the name of a topic that release 0.4 deleted, which is
     /// empty if no version has it. Later releases store the names, so they add no entries.
     pub(crate) searched_names: Mutex<BTreeMap<Id, String>>,
@@ -50,6 +55,11 @@ impl CatalogParts {
     pub(super) fn interval(&self) -> Option<Duration> {
         let ms = u64::try_from(self.node_context.config().catalog.interval_ms).unwrap_or(0);
         (ms > 0).then(|| Duration::from_millis(ms))
+    }
+
+    /// `keld.remote.round.ms`.
+    pub(super) fn round_interval(&self) -> Duration {
+        Duration::from_millis(self.node_context.config().catalog.round_ms.unsigned_abs().into())
     }
 
     /// The time before which replaced versions of the catalog and of compacted topics' copies are

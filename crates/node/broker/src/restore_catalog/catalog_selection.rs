@@ -181,9 +181,11 @@ fn count_records(topics: &[TopicEntry], mark: &Mark, request: &PlanRequest) -> B
         topic.storage != Storage::Local
             && (!request.topics.is_empty() || !topic.name.starts_with('_'))
     });
-    let counts = stored.filter_map(|topic| {
-        let partitions = mark.partitions.get(&topic.id)?.values();
-        Some((topic.id, partitions.map(|it| it.end - it.start).sum::<i64>()))
+    let counts = stored.map(|topic| {
+        let partitions = mark.partitions.get(&topic.id).into_iter().flat_map(BTreeMap::values);
+        let count = partitions.map(|it| it.end - it.start).sum::<i64>();
+        // An object topic's rounds can have records that no mark has seen.
+        (topic.id, count.max(i64::from(topic.is_object && request.at_ms.is_none())))
     });
     counts.filter(|(_, count)| *count > 0).collect()
 }

@@ -3,6 +3,7 @@
 use super::broker_handles::overrides;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::{AUDIT_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::data_plane::replicas::settings::has_rounds;
 use keld_catalog::{AclEntry, Configs, Metadata, Quota, Settings, Storage, TopicEntry};
 use keld_config::{NodeConfig, Scope, TopicConfig, definition, describe_configs};
 use keld_links::{MirrorOptions, REMOTE_ORIGIN, RESTORE_LINK, is_cluster_internal, is_link_option};
@@ -12,8 +13,7 @@ use keld_tiering::METADATA_TOPIC;
 use keld_types::TopicName;
 use std::collections::BTreeSet;
 
-/// The schema registry's topic.
-pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
+pub(super) use crate::data_plane::replicas::settings::SCHEMAS_TOPIC;
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 
@@ -190,6 +190,7 @@ fn topic_entry(
         partitions: i32::try_from(topic.partitions.len()).ok()?,
         replicas: i16::try_from(replicas.max()?).ok()?,
         storage,
+        is_object: has_rounds(node, image, &topic.name),
         configs,
         inherited,
         delete_grace_ms: node.topics.delete_grace_ms,

@@ -9,7 +9,7 @@
 use super::broker_handles::{CatalogParts, cluster_problem};
 use super::cluster_description::{SCHEMAS_TOPIC, storage_of};
 use super::copy_audit::{self, REQUEST_BYTES};
-use super::copy_objects::{delete, list, prune};
+use super::copy_objects::{delete, known, last_epoch, list, prune};
 use super::object_io::store_problem;
 use crate::tiering::shared_handles::BackupPart;
 use bytes::{Bytes, BytesMut};
@@ -18,7 +18,6 @@ use keld_catalog::{
     Chunk, Generation, Id, PartitionKey, Problem, Storage, generations, object_keys,
 };
 use keld_log::ReadBounds;
-use keld_object_store::ObjectStore;
 use keld_record::stored_batches;
 use keld_replication::{Partition, Role};
 use keld_tiering::StoreRole;
@@ -464,27 +463,9 @@ fn chunk_bytes(log_bytes: u64) -> u32 {
     u32::try_from(log_bytes.min(CHUNK_BYTES as u64)).expect("a chunk has less than 4 GiB")
 }
 
-/// Batches of the oldest formats have no leader epoch.
-fn known(epoch: LeaderEpoch) -> Option<LeaderEpoch> {
-    (epoch.get() >= 0).then_some(epoch)
-}
-
 /// The leader epoch of the offset before `end` in the partition's log.
 fn epoch_before(partition: &Partition, end: i64) -> Option<LeaderEpoch> {
     partition.with_log(|log| {
         log.epoch_entries().iter().rfind(|(_, start)| start.get() < end).map(|(epoch, _)| *epoch)
     })?
-}
-
-/// The leader epoch of the last batch in the stored chunk `last`.
-async fn last_epoch(
-    store: &dyn ObjectStore,
-    key: PartitionKey,
-    last: Option<Chunk>,
-) -> Result<Option<LeaderEpoch>, Problem> {
-    let Some(last) = last else { return Ok(None) };
-    let name = format!("{}/{}", object_keys::copies(key), last.name());
-    let bytes = store.get(&name, None).await.map_err(store_problem)?;
-    let batch = stored_batches(bytes.unwrap_or_default()).last().and_then(Result::ok);
-    Ok(batch.and_then(|batch| known(batch.header().partition_leader_epoch)))
 }

@@ -1,8 +1,13 @@
-//! Lists and deletes the objects of compacted partitions' copies.
+//! Lists, reads and deletes the objects of compacted partitions' copies.
 
-use super::object_io::store_problem;
-use keld_catalog::{Chunk, DeletedTopic, PartitionKey, Problem, generations, object_keys};
+use super::object_io::{read, store_problem};
+use bytes::Bytes;
+use keld_catalog::{
+    Chunk, DeletedTopic, Generation, PartitionKey, Problem, generations, history_at, object_keys,
+};
 use keld_object_store::ObjectStore;
+use keld_record::stored_batches;
+use keld_types::LeaderEpoch;
 
 /// Lists the chunk objects in which a compacted partition has been copied to the object store.
 pub(super) async fn list(
@@ -51,4 +56,40 @@ pub(super) async fn delete(
             .map_err(store_problem)?;
     }
     Ok(())
+}
+
+/// The complete generation that reaches furthest in the log's latest history.
+pub(super) fn newest(all: &[Generation]) -> Option<&Generation> {
+    history_at(all, i64::MAX).iter().filter(|it| it.is_complete()).max_by_key(|it| it.offsets.end)
+}
+
+/// Reads a chunk in `directory`. The inner error says why it is unusable.
+pub(super) async fn read_chunk(
+    store: &dyn ObjectStore,
+    directory: &str,
+    chunk: &Chunk,
+) -> Result<Result<Bytes, String>, Problem> {
+    let check = |bytes: Bytes| match stored_batches(bytes.clone()).last() {
+        Some(Ok(last)) if last.header().next_offset().get() == chunk.end => Ok(bytes),
+        _other => Err(format!("it is damaged: it does not end at offset {}", chunk.end)),
+    };
+    read(store, &format!("{directory}/{}", chunk.name()), check).await
+}
+
+/// The leader epoch of the last batch in the stored chunk `last`.
+pub(super) async fn last_epoch(
+    store: &dyn ObjectStore,
+    key: PartitionKey,
+    last: Option<Chunk>,
+) -> Result<Option<LeaderEpoch>, Problem> {
+    let Some(last) = last else { return Ok(None) };
+    let name = format!("{}/{}", object_keys::copies(key), last.name());
+    let bytes = store.get(&name, None).await.map_err(store_problem)?;
+    let batch = stored_batches(bytes.unwrap_or_default()).last().and_then(Result::ok);
+    Ok(batch.and_then(|batch| known(batch.header().partition_leader_epoch)))
+}
+
+/// Batches of the oldest formats have no leader epoch.
+pub(super) fn known(epoch: LeaderEpoch) -> Option<LeaderEpoch> {
+    (epoch.get() >= 0).then_some(epoch)
 }

@@ -1,4 +1,4 @@
-//! Repairs a leader of a tiered partition from the object store.
+//! Repairs a leader of a tiered or an object partition from the object store.
 //!
 //! A leader whose log is empty, or that was elected uncleanly, serves no request until it knows where
 //! the uploaded records end. It then continues after them, instead of reusing their offsets. Segments
@@ -7,6 +7,7 @@
 use super::broker_handles::{CatalogParts, cluster_problem, overrides};
 use super::object_io::store_problem;
 use super::partition_restore::Replay;
+use super::round_replay::RoundReplay;
 use crate::tiering::planner_input::topic_config;
 use crate::tiering::shared_handles::RecoveryCause;
 use bytes::Bytes;
@@ -90,12 +91,39 @@ impl Recovery {
     }
 
     async fn attempt(&self) -> Result<(), Problem> {
+        // A follower that has seen the leader's empty log knows that no round has a committed record.
+        let may_lack_rounds = match self.cause {
+            RecoveryCause::UncleanElection => true,
+            RecoveryCause::EmptyLog => !self.replica.has_caught_up(),
+            RecoveryCause::MissingMetadata => return self.continue_segments().await,
+        };
+        let index = match may_lack_rounds && self.replica.settings().is_object {
+            true => Some(self.parts.stored_rounds.read().await?),
+            false => None,
+        };
+
+        self.continue_segments().await?;
+        if let Some(index) = index {
+            let (parts, replica, leader_epoch) = (&*self.parts, &self.replica, self.leader_epoch);
+            Box::pin(RoundReplay { parts, replica, leader_epoch }.run(&index)).await?;
+        }
+
+        let (replica, epoch) = (Arc::clone(&self.replica), self.leader_epoch);
+        let resume = move || {
+            replica.resume_after_remote(epoch);
+            replica.write_epoch()
+        };
+        self.parts.on_log(resume).await
+    }
+
+    /// Makes the log continue after the uploaded segments, if it ends before them.
+    async fn continue_segments(&self) -> Result<(), Problem> {
         let node_context = &self.parts.node_context;
         let topic = &self.replica.topic_partition().topic;
         let is_enabled = topic_config(node_context, &node_context.image(), topic).tiering.enabled;
         let replica = Arc::clone(&self.replica);
         let local = self.parts.on_log(move || replica.tier_state()).await?;
-        let Some(local) = local.filter(|_| is_enabled) else { return self.resume(None).await };
+        let Some(local) = local.filter(|_| is_enabled) else { return Ok(()) };
 
         self.parts.remote.metadata.catch_up(self.replica.id()).await.map_err(cluster_problem)?;
         let deleted_end = self.with_index(SegmentIndex::deleted_end)?;
@@ -119,14 +147,16 @@ impl Recovery {
                 producer_snapshot: Bytes::new(),
             }),
         };
-        if let Some(remote) = &remote {
+        if let Some(remote) = remote {
             tracing::warn!(
                 partition = %self.replica.topic_partition(), log_end = %local.log_end,
                 remote_end = %remote.end,
                 "the new leader lacks uploaded records; continuing after them"
             );
+            let (replica, epoch) = (Arc::clone(&self.replica), self.leader_epoch);
+            self.parts.on_log(move || replica.continue_after_remote(epoch, &remote)).await?;
         }
-        self.resume(remote).await
+        Ok(())
     }
 
     /// The state of a log that continues after `newest`. `None` if the local log is as long, or
@@ -160,16 +190,6 @@ impl Recovery {
         let first = state.epochs.first().map(|(_, start)| *start);
         state.log_start = state.log_start.max(first.unwrap_or(Offset::ZERO));
         Ok(Some(state))
-    }
-
-    async fn resume(&self, remote: Option<RemoteState>) -> Result<(), Problem> {
-        let replica = Arc::clone(&self.replica);
-        let epoch = self.leader_epoch;
-        let resume = move || {
-            replica.resume_after_remote(epoch, remote.as_ref())?;
-            replica.write_epoch()
-        };
-        self.parts.on_log(resume).await
     }
 
     /// Registers the segments in the store that end after `start`.

@@ -6,15 +6,17 @@ use super::broker_handles::CatalogParts;
 use super::cluster_description::storage_of;
 use super::compacted_log_copier::Copier;
 use crate::controller_client::OFFSETS_TOPIC;
+use crate::coordinators::transactions::catalog_offset;
+use crate::data_plane::replicas::settings::has_object_topics;
 use keld_catalog::{
     CommitsReport, CommittedOffset, GroupOffsets, Id, JournalPosition, OffsetsReport,
     PartitionMark, Storage,
 };
 use keld_coordinator::{GroupShard, SharePartition};
-use keld_metadata::ClusterImage;
+
 use keld_replication::{Partition, Role};
 use keld_tiering::Lineage;
-use keld_types::{GroupId, Offset};
+use keld_types::Offset;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -28,6 +30,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) fn offsets(parts: &CatalogParts, copier: &Copier) -> OffsetsReport {
     let (node, image) = (parts.node_context.config(), parts.node_context.image());
     let mut report = OffsetsReport::default();
+    let has_positions = has_object_topics(&image);
     for topic in parts.partitions.topics() {
         let Some(storage) = storage_of(&node, &image, &topic.name) else { continue };
         for (index, partition) in &topic.partitions {
@@ -44,16 +47,23 @@ pub(super) fn offsets(parts: &CatalogParts, copier: &Copier) -> OffsetsReport {
         parts.partitions.topic(OFFSETS_TOPIC).iter().flat_map(|it| it.partitions.values())
     {
         let index = partition.id().partition;
-        let Ok(groups) = parts.groups.read_shard_at(index, |shard| group_offsets(shard, &image))
+        let Ok(groups) =
+            parts.groups.read_shard_at(index, |shard| group_offsets(shard, has_positions))
         else {
             continue;
         };
         let transactional = !groups.is_empty() && is_transactional(partition);
         report.group_shards.push(index.get());
-        let entry =
-            |(group, offsets)| GroupOffsets { group, shard: index.get(), transactional, offsets };
+        let entry = |(group, offsets)| GroupOffsets {
+            group,
+            shard: index.get(),
+            transactional,
+            is_noted: false,
+            offsets,
+        };
         report.groups.extend(groups.into_iter().map(entry));
     }
+    parts.transactions.notes.flag_noted(&mut report.groups);
     for (shard, starts) in parts.share_states.start_offsets() {
         report.share_groups.insert(shard.get(), share_groups(shard.get(), starts));
     }
@@ -65,11 +75,22 @@ fn share_groups(shard: i32, starts: Vec<(SharePartition, Offset)>) -> Vec<GroupO
     let mut by_group: BTreeMap<String, Vec<CommittedOffset>> = BTreeMap::new();
     for (of, start) in starts {
         let (topic, partition) = Id::of_partition(of.partition);
-        let position =
-            CommittedOffset { topic, partition, offset: start.get(), metadata: String::new() };
+        let position = CommittedOffset {
+            topic,
+            partition,
+            offset: start.get(),
+            metadata: String::new(),
+            position: None,
+        };
         by_group.entry(of.group.to_string()).or_default().push(position);
     }
-    let entry = |(group, offsets)| GroupOffsets { group, shard, transactional: false, offsets };
+    let entry = |(group, offsets)| GroupOffsets {
+        group,
+        shard,
+        transactional: false,
+        is_noted: false,
+        offsets,
+    };
     by_group.into_iter().map(entry).collect()
 }
 
@@ -101,17 +122,12 @@ fn uploaded_end(parts: &CatalogParts, partition: &Partition) -> Option<i64> {
     Some(last.ok()??.next().get())
 }
 
-fn group_offsets(shard: &GroupShard, image: &ClusterImage) -> Vec<(String, Vec<CommittedOffset>)> {
+fn group_offsets(shard: &GroupShard, has_positions: bool) -> Vec<(String, Vec<CommittedOffset>)> {
     let groups = shard.list_groups(&[], &[]).into_iter().map(|listed| {
-        let stored = shard.stored_offsets(&GroupId::new(listed.group_id.as_str()));
-        let offsets = stored.into_iter().filter_map(|(at, stored)| {
-            Some(CommittedOffset {
-                topic: image.topic(&at.topic)?.id.into(),
-                partition: at.partition.get(),
-                offset: stored.offset.get(),
-                metadata: stored.metadata.to_string(),
-            })
-        });
+        let placed = shard.placed_offsets(listed.group_id.as_str());
+        let offsets = placed.iter().map(catalog_offset);
+        let offsets = offsets
+            .map(|it| CommittedOffset { position: it.position.filter(|_| has_positions), ..it });
         (listed.group_id.to_string(), offsets.collect::<Vec<_>>())
     });
     groups.filter(|(_, offsets)| !offsets.is_empty()).collect()
@@ -121,7 +137,10 @@ fn group_offsets(shard: &GroupShard, image: &ClusterImage) -> Vec<(String, Vec<C
 /// position `after`, for the restore catalog.
 pub(super) async fn commits(parts: &CatalogParts, after: Option<JournalPosition>) -> CommitsReport {
     let (process, markers) = (Id(parts.node_context.incarnation_id), parts.transactions.markers());
-    let mut shards = parts.transactions.settle_commits(SETTLE_TIMEOUT).await;
+    // The note and the markers of a transaction on object topics each wait for a round.
+    let rounds = if has_object_topics(&parts.node_context.image()) { 4 } else { 0 };
+    let timeout = SETTLE_TIMEOUT + parts.round_interval() * rounds;
+    let mut shards = parts.transactions.settle_commits(timeout).await;
     // With the catalog off on this broker, nothing can be said about its commits.
     shards.retain(|_, _| markers.journal.is_enabled());
     let skipped = after.filter(|it| it.process == process).map_or(0, |it| it.commits);

@@ -4,16 +4,17 @@
 //! Remote segments are adopted: their objects are not copied, and only their metadata is published
 //! under the new topic id. The local log then starts at the offset where the restore ends, which
 //! may lie within the last segment. Records are downloaded into the log only for a compacted
-//! partition.
+//! partition, and from the rounds of an object partition.
 
-use super::broker_handles::{CatalogParts, cluster_problem};
+use super::broker_handles::{CatalogParts, cluster_problem, overrides};
 use super::copy_objects;
-use super::object_io::read;
+
 use super::segment_listing::{ListedSegment, Listing};
 use crate::tiering::planner_input::topic_config;
 use bytes::{Bytes, BytesMut};
-use keld_catalog::{Generation, Problem, generation_for, generations, object_keys};
-use keld_links::Origins;
+use futures_util::TryStreamExt;
+use keld_catalog::{Generation, Problem, RoundHistory, generation_for, generations, object_keys};
+use keld_links::{MirrorOptions, Origins};
 use keld_record::stored_batches;
 use keld_replication::{Fetched, MirrorPosition, Partition};
 use keld_tiering::{Lineage, RemotePartition, RemoteSegment};
@@ -54,12 +55,14 @@ impl Replay<'_> {
         let topic = &self.partition.topic_partition().topic;
         let is_tiered = topic_config(node_context, &node_context.image(), topic).tiering.enabled;
         match is_tiered {
-            true => self.restore_segments(range.clone()).await?,
+            true => self.restore_segments(origin.id, range.clone()).await?,
             false => self.restore_copy(origin.id, range.clone()).await?,
         }
         self.partition.start_flush();
         // Compaction can have removed a copy's last batches before the end.
         match self.position()?.fetch_offset {
+            // The markers of noted transactions follow the end, in this cluster's epochs.
+            end if end > range.end && self.has_own_records() => Ok(()),
             end if end == range.end || (end < range.end && !is_tiered) => Ok(()),
             end => Err(Problem::new(
                 format!("its log ends at offset {end} instead of {}", range.end),
@@ -97,14 +100,39 @@ impl Replay<'_> {
         self.adopt(&listing, start).await.map(drop)
     }
 
-    async fn restore_segments(&self, range: Range<Offset>) -> Result<(), Problem> {
+    async fn restore_segments(&self, topic: TopicId, range: Range<Offset>) -> Result<(), Problem> {
         let (store, index) = (self.parts.store(), self.partition.id().partition);
         let listing = Listing::read(store, self.origins, index, range.end.get()).await?;
-        if let Some(gap) = listing.missing(range.start.get()..range.end.get()).first() {
-            return Err(lost(listing.explain(gap)));
+        let Some(gap) = listing.missing(range.start.get()..range.end.get()).first().cloned() else {
+            return self.continue_segments(&listing, range).await;
+        };
+        if gap.end < range.end.get() {
+            return Err(lost(listing.explain(&gap)));
         }
-        let adopted = self.adopt(&listing, range.start).await?;
+
+        self.start_at(range.start).await?;
+        if gap.start > range.start.get() {
+            self.continue_segments(&listing, range.start..Offset::new(gap.start)).await?;
+        }
+        match self.append_rounds(topic, &range).await? {
+            true => Ok(()),
+            false => Err(lost(listing.explain(&gap))),
+        }
+    }
+
+    /// Adopts the listed segments, which have all of `range`, and starts the log at its end.
+    async fn continue_segments(
+        &self,
+        listing: &Listing,
+        range: Range<Offset>,
+    ) -> Result<(), Problem> {
+        let adopted = self.adopt(listing, range.start).await?;
         let Some(last) = adopted.last() else { return Ok(()) };
+        // A running source has swept the rounds from which an earlier attempt filled the log.
+        let offsets = self.partition.offsets();
+        if offsets.is_some_and(|it| it.log_start < it.log_end && it.log_end < range.end) {
+            self.start_at(range.end + -1).await?;
+        }
         let is_injected = InjectedBug::RestoreEndsWithSegment.is_injected();
         let end = if is_injected { last.end_offset.next() } else { range.end };
         let state = self.parts.reader.state_at(self.partition, last, range.start, end).await;
@@ -112,6 +140,33 @@ impl Replay<'_> {
             (state.map_err(|error| lost(error.to_string()))?, Arc::clone(self.partition));
         self.parts.on_log(move || partition.restore_from_remote(&state)).await?;
         Ok(())
+    }
+
+    /// Appends the rest of `range` from the rounds of `topic`. Returns `false` if they lack some.
+    async fn append_rounds(&self, topic: TopicId, range: &Range<Offset>) -> Result<bool, Problem> {
+        let rounds = &self.parts.stored_rounds;
+        let key = (topic.into(), self.partition.id().partition.get());
+        let position = self.position()?;
+        if position.fetch_offset >= range.end {
+            return Ok(true);
+        }
+
+        let wanted = position.fetch_offset.get()..range.end.get();
+        let last_epoch = position.last_fetched_epoch.map(|epoch| epoch.get());
+        for is_cached in [true, false] {
+            let index = if is_cached { rounds.read_cached().await? } else { rounds.read().await? };
+            let history = RoundHistory::new(index.ranges(key));
+            let pieces =
+                history.map(|it| it.pieces(wanted.clone(), last_epoch)).unwrap_or_default();
+            if pieces.last().is_some_and(|last| last.offsets.end == wanted.end) {
+                let mut downloads = rounds.download(&pieces);
+                while let Some(batches) = downloads.try_next().await? {
+                    self.append(batches.map_err(lost)?, range, "a round").await?;
+                }
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Registers the listed remote segments that end after `start` as this partition's own in
@@ -137,47 +192,74 @@ impl Replay<'_> {
         Ok(segments)
     }
 
-    /// Finds a copy that reaches `end`: that of `topic`, or else one that the plan has put in its
-    /// place. Returns it with its directory.
-    async fn find_copy(
-        &self,
-        topic: TopicId,
-        end: Offset,
-    ) -> Result<(String, Generation), Problem> {
+    /// Finds a copy that reaches `end`: that of the restore's source, or else one that the plan has
+    /// put in its place. Without one, finds the longest. Returns it with its directory.
+    async fn find_copy(&self, end: Offset) -> Result<Option<(String, Generation)>, Problem> {
+        let mut longest: Option<(String, Generation)> = None;
         let store = self.parts.store();
         let index = self.partition.id().partition;
         for origin in self.origins.0.iter().rev() {
-            if origin.ranges.is_none() || origin.range(index).is_none_or(|range| range.end < end) {
+            let Some(common) = origin.range(index).filter(|_| origin.ranges.is_some()) else {
                 continue;
-            }
+            };
             let key = (origin.id.into(), index.get());
             let all = generations(copy_objects::list(store, key).await?);
-            if let Some(generation) = generation_for(&all, end.get()) {
-                return Ok((object_keys::copies(key), generation.clone()));
+            if let Some(generation) = generation_for(&all, end.get()).filter(|_| common.end >= end)
+            {
+                return Ok(Some((object_keys::copies(key), generation.clone())));
+            }
+
+            let known_end = longest.as_ref().map_or(0, |(_, it)| it.offsets.end);
+            let is_longer =
+                |it: &&Generation| (known_end + 1..=common.end.get()).contains(&it.offsets.end);
+            if let Some(generation) = copy_objects::newest(&all).filter(is_longer) {
+                longest = Some((object_keys::copies(key), generation.clone()));
             }
         }
-
-        let location = store.location(&object_keys::copies((topic.into(), index.get())));
-        Err(lost(format!("{location} has no copy that reaches offset {end}")))
+        Ok(longest)
     }
 
     async fn restore_copy(&self, topic: TopicId, range: Range<Offset>) -> Result<(), Problem> {
         let store = self.parts.store();
-        let (directory, generation) = self.find_copy(topic, range.end).await?;
+        let copy = self.find_copy(range.end).await?;
         self.start_at(range.start).await?;
+        if let Some((directory, generation)) = &copy {
+            self.append_copy(directory, generation, &range).await?;
+        }
+
+        let is_whole =
+            copy.is_some_and(|(_, generation)| generation.offsets.end >= range.end.get());
+        if is_whole || self.append_rounds(topic, &range).await? {
+            return Ok(());
+        }
+        let key = (topic.into(), self.partition.id().partition.get());
+        let location = store.location(&object_keys::copies(key));
+        Err(lost(format!("{location} has no copy that reaches offset {}", range.end)))
+    }
+
+    async fn append_copy(
+        &self,
+        directory: &str,
+        generation: &Generation,
+        range: &Range<Offset>,
+    ) -> Result<(), Problem> {
+        let store = self.parts.store();
         for chunk in generation.chunks.iter().filter(|chunk| chunk.start < range.end.get()) {
             if chunk.end <= self.position()?.fetch_offset.get() {
                 continue;
             }
-            let key = format!("{directory}/{}", chunk.name());
-            let check = |bytes: Bytes| match stored_batches(bytes.clone()).last() {
-                Some(Ok(last)) if last.header().next_offset().get() == chunk.end => Ok(bytes),
-                _other => Err(format!("it is damaged: it does not end at offset {}", chunk.end)),
-            };
-            let bytes = read(store, &key, check).await?.map_err(lost)?;
-            self.append(bytes, &range, &store.location(&key)).await?;
+            let bytes = copy_objects::read_chunk(store, directory, chunk).await?.map_err(lost)?;
+            self.append(bytes, range, &store.location(&format!("{directory}/{}", chunk.name())))
+                .await?;
         }
         Ok(())
+    }
+
+    fn has_own_records(&self) -> bool {
+        let image = self.parts.node_context.image();
+        let own_epoch =
+            MirrorOptions::of(overrides(&image, &self.partition.topic_partition().topic)).epoch_min;
+        self.position().is_ok_and(|it| it.last_fetched_epoch >= Some(own_epoch))
     }
 
     fn position(&self) -> Result<MirrorPosition, Problem> {

@@ -9,11 +9,13 @@ use super::group_plan;
 use super::object_io::{read_marker, read_version};
 use super::repeated_restore;
 use super::restorable_offsets::{Survey, SurveyRequest};
+use super::round_plan::{self, RoundSurvey};
 use super::stored_history::StoredHistory;
+use super::stored_rounds::RoundIndex;
 use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
-    Configs, Cut, Limit, Mark, PartitionKey, PartitionPlan, Plan, PlanRequest, Problem, Settings,
-    Storage, Target, TopicEntry, TopicPlan, object_keys,
+    CommitNote, Configs, Cut, Id, Limit, Mark, NotedCut, PartitionKey, PartitionPlan, Plan,
+    PlanRequest, Problem, Settings, Storage, Target, TopicEntry, TopicPlan, object_keys,
 };
 use keld_links::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Origin, Origins, REMOTE_ORIGIN, RESTORE_LINK,
@@ -22,7 +24,7 @@ use keld_links::{
 use keld_metadata::ClusterImage;
 use keld_object_store::RetryingStore;
 use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,6 +37,9 @@ const VALUE_BYTES_MAX: usize = 32_767;
 const NAMES_SHOWN_MAX: usize = 10;
 /// How far the clock of the user's machine may be ahead of the broker's, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 60_000;
+
+/// How often the store is surveyed while rounds of a fenced cluster still arrive.
+const SURVEYS_MAX: usize = 5;
 
 /// A topic whose restore is being planned.
 struct Draft<'a> {
@@ -68,6 +73,10 @@ struct Planner<'a> {
     /// read.
     marks: Vec<Mark>,
     unread_marks: usize,
+    /// What the rounds add to each object partition.
+    rounds: BTreeMap<PartitionKey, RoundSurvey>,
+    /// The commit notes. `None` if there are no object topics, or their cluster is still writing.
+    notes: Option<Vec<CommitNote>>,
     warnings: Vec<String>,
 }
 
@@ -93,6 +102,8 @@ pub(super) async fn plan(
         image,
         store,
         marks: Vec::new(),
+        rounds: BTreeMap::new(),
+        notes: None,
         unread_marks,
         warnings,
     };
@@ -105,9 +116,11 @@ pub(super) async fn plan(
     let mark = planner.marks[0].clone();
     let drafts = selection.metadata.topics.iter().map(|entry| planner.draft(entry, &mark));
     let mut drafts = drafts.collect::<Result<Vec<_>, _>>()?;
-    planner.survey(&mut drafts, &mark, progress).await?;
+    let prefix_owner = prefix_owner(parts, selection.source.is_current).await?;
+    let is_fenced = prefix_owner.is_none() && !selection.source.is_current;
+    Box::pin(planner.survey_with_rounds(&mut drafts, &mark, is_fenced, progress)).await?;
     let limits = planner.limits(&drafts);
-    let cut = planner.cut(&limits).await?;
+    let NotedCut { cut, commits } = planner.cut(&limits).await?;
     let (metadata, is_cluster) = (&selection.metadata, request.topics.is_empty());
     let mut defaults = cluster_description::topic_defaults(&parts.node_context);
     let mut settings = Settings::default();
@@ -147,7 +160,9 @@ pub(super) async fn plan(
         acls: if is_cluster { metadata.acls.clone() } else { Vec::new() },
         settings,
         scram_users,
-        prefix_owner: prefix_owner(parts, selection.source.is_current).await?,
+        has_rounds: metadata.topics.iter().any(|topic| topic.is_object),
+        commits,
+        prefix_owner,
         warnings: planner.warnings,
     })
 }
@@ -232,10 +247,51 @@ impl<'a> Planner<'a> {
         Ok(Draft { entry, name, origins, substitutes, target, earlier, surveys: Vec::new() })
     }
 
+    /// Surveys the partitions. Notes count only if no round arrives meanwhile, because a listing
+    /// could otherwise have a transaction's marker without its note or its other records.
+    async fn survey_with_rounds(
+        &mut self,
+        drafts: &mut [Draft<'_>],
+        mark: &Mark,
+        is_fenced: bool,
+        progress: &Progress,
+    ) -> Result<(), Problem> {
+        let entries = drafts.iter().map(|draft| draft.entry);
+        let topics: BTreeSet<Id> = entries.filter(|it| it.is_object).map(|it| it.id).collect();
+        if topics.is_empty() {
+            return self.survey(drafts, mark, &RoundIndex::default(), progress).await;
+        }
+
+        let source = self.selection.source.id;
+        let earlier_warnings = self.warnings.len();
+        let mut index = self.parts.stored_rounds.read().await?;
+        for _ in 0..if is_fenced { SURVEYS_MAX } else { 1 } {
+            self.warnings.truncate(earlier_warnings);
+            self.survey(drafts, mark, &index, progress).await?;
+            let later = self.parts.stored_rounds.read().await?;
+            if !later.has_news(&index, &topics) {
+                self.notes = Some(index.notes(source)).filter(|_| self.request.at_ms.is_none());
+                break;
+            }
+            index = later;
+        }
+
+        for message in index.damage(source) {
+            if !self.request.salvage {
+                let hint = "put the object back, or restore without its records with --salvage";
+                return Err(Problem::new(message, hint));
+            }
+            self.warnings.push(message.clone());
+            self.notes = None;
+        }
+        Ok(())
+    }
+
     async fn survey(
         &mut self,
         drafts: &mut [Draft<'_>],
         mark: &Mark,
+        rounds: &RoundIndex,
         progress: &Progress,
     ) -> Result<(), Problem> {
         let (store, source) = (self.store, &self.selection.source);
@@ -269,6 +325,7 @@ impl<'a> Planner<'a> {
                         ends_at_mark,
                         mark_ms: mark.time_ms,
                         has_schemas,
+                        is_object: draft.entry.is_object,
                     }
                     .run(store),
                 );
@@ -276,6 +333,7 @@ impl<'a> Planner<'a> {
             }
         }
         progress.total.store(requests.len() as u64, Ordering::Relaxed);
+        progress.done.store(0, Ordering::Relaxed);
         let mut surveys = Vec::new();
         let mut running = stream::iter(requests).buffered(CONCURRENT_PARTITIONS);
         while let Some(survey) = running.next().await {
@@ -283,8 +341,22 @@ impl<'a> Planner<'a> {
             progress.done.fetch_add(1, Ordering::Relaxed);
         }
         drop(running);
-        for (owner, survey) in owners.into_iter().zip(surveys) {
+        drafts.iter_mut().for_each(|draft| draft.surveys.clear());
+        for (owner, mut survey) in owners.into_iter().zip(surveys) {
             let draft = &mut drafts[owner];
+            if draft.entry.is_object {
+                let key = (draft.entry.id, i32::try_from(draft.surveys.len()).unwrap_or(i32::MAX));
+                let stable = mark.partition(key).map_or(0, |it| it.stable);
+                let limit = if self.request.at_ms.is_some() { stable } else { i64::MAX };
+                let added = round_plan::extend(&mut survey, rounds.ranges(key), limit);
+                self.warnings.extend(added.unreached_end.map(|end| {
+                    format!(
+                        "partition {}-{}: offsets {} to {} are lost, because no round has offset {2}",
+                        draft.entry.name, key.1, survey.offsets.end, end - 1
+                    )
+                }));
+                self.rounds.insert(key, added);
+            }
             for loss in survey.losses.iter().filter(|_| draft.target != Target::Restored) {
                 let message =
                     format!("partition {}-{}: {loss}", draft.entry.name, draft.surveys.len());
@@ -311,6 +383,11 @@ impl<'a> Planner<'a> {
             for (index, survey) in (0..).zip(&draft.surveys) {
                 let end =
                     survey.offsets.end.min(earlier.next().map_or(i64::MAX, |it| it.end.get()));
+                // A leader that still runs can truncate the rest.
+                let rounds = self.rounds.get(&(draft.entry.id, index));
+                let rounds =
+                    rounds.filter(|_| self.notes.is_none() && self.request.at_ms.is_none());
+                let end = end.min(rounds.map_or(i64::MAX, |it| it.committed_end));
                 let restored = restored.and_then(|origin| origin.range(PartitionIndex::new(index)));
                 let restored_end = restored.map_or(0, |range| range.end.get());
                 limits.insert(
@@ -324,14 +401,25 @@ impl<'a> Planner<'a> {
 
     /// Lowers each partition's restore end offset from its limit in `limits` until no transaction
     /// is restored only in part. Reads as many earlier marks (offset snapshots) as that requires.
-    async fn cut(&mut self, limits: &BTreeMap<PartitionKey, Limit>) -> Result<Cut, Problem> {
+    async fn cut(&mut self, limits: &BTreeMap<PartitionKey, Limit>) -> Result<NotedCut, Problem> {
         if self.request.partial_transactions {
             let ends = limits.iter().map(|(key, limit)| (*key, limit.end)).collect();
-            return Ok(Cut { ends, ..keld_catalog::cut(&BTreeMap::new(), &self.marks) });
+            let cut = Cut { ends, ..keld_catalog::cut(&BTreeMap::new(), &self.marks) };
+            return Ok(NotedCut { cut, commits: Vec::new() });
         }
+
+        let is_complete = |(key, rounds): &(&PartitionKey, &RoundSurvey)| {
+            let marked_end =
+                self.marks.last().and_then(|it| it.partition(**key)).map_or(0, |it| it.end);
+            self.notes.is_some()
+                && rounds.unreached_end.is_none()
+                && limits.get(*key).is_some_and(|limit| limit.end >= marked_end)
+        };
+        let complete = self.rounds.iter().filter(is_complete).map(|(key, _)| *key).collect();
         loop {
-            let cut = keld_catalog::cut(limits, &self.marks);
-            if !cut.needs_earlier_marks || self.unread_marks == 0 {
+            let notes = self.notes.as_deref().unwrap_or_default();
+            let cut = keld_catalog::cut_with_notes(limits, &self.marks, &complete, notes);
+            if !cut.cut.needs_earlier_marks || self.unread_marks == 0 {
                 return Ok(cut);
             }
             self.read_marks(self.marks.len()).await?;
@@ -350,6 +438,9 @@ impl<'a> Planner<'a> {
             let end = cut.ends.get(&(entry.id, index)).copied().unwrap_or(0);
             let marked = mark.partition((entry.id, index)).copied().unwrap_or_default();
             let had = if self.request.at_ms.is_some() { marked.stable } else { marked.end };
+            let had = had.max(
+                self.rounds.get(&(entry.id, index)).and_then(|it| it.unreached_end).unwrap_or(0),
+            );
             PartitionPlan {
                 start: survey.start(end),
                 end,

@@ -8,7 +8,7 @@ use keld_catalog::{
 };
 use keld_links::{Origin, Origins};
 use keld_object_store::ObjectStore;
-use keld_types::{PartitionIndex, TopicId};
+use keld_types::{LeaderEpoch, PartitionIndex, TopicId};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -31,6 +31,8 @@ pub(super) struct SurveyRequest<'a> {
     pub(super) ends_at_mark: bool,
     /// Whether the partition holds the schemas, which are copied between marks too.
     pub(super) has_schemas: bool,
+    /// Whether rounds continue the partition's segments or copy.
+    pub(super) is_object: bool,
     /// The time of the mark that is being restored, in Unix milliseconds.
     pub(super) mark_ms: i64,
 }
@@ -54,11 +56,15 @@ pub(super) struct Survey {
     /// snapshot to which it is being restored.
     pub(super) transactional: bool,
     pub(super) leader_epoch: i32,
+    /// The leader epoch of the last record in the segments or the copy, if rounds need it.
+    pub(super) last_epoch: Option<i32>,
     /// The topics in whose directories the records are.
     pub(super) sources: BTreeSet<TopicId>,
     /// The offset range and the size in bytes of each of the partition's remote segments.
     segments: Vec<(Range<i64>, u64)>,
     copies: Vec<Generation>,
+    /// The offset from which rounds continue the segments or the copy, if any do.
+    rounds_start: Option<i64>,
 }
 
 impl Survey {
@@ -66,9 +72,20 @@ impl Survey {
         self.offsets.end - self.offsets.start
     }
 
+    fn generation(&self, end: i64) -> Option<&Generation> {
+        generation_for(&self.copies, end.min(self.rounds_start.unwrap_or(end)))
+    }
+
+    /// Appends `offsets` from a range of a round that has `bytes`.
+    pub(super) fn add_round(&mut self, offsets: Range<i64>, bytes: u64) {
+        self.rounds_start.get_or_insert(offsets.start);
+        self.offsets.end = offsets.end;
+        self.segments.push((offsets, bytes));
+    }
+
     /// The log start offset that the partition will have if it is restored up to offset `end`.
     pub(super) fn start(&self, end: i64) -> i64 {
-        let base = generation_for(&self.copies, end).map_or(0, |it| it.offsets.start);
+        let base = self.generation(end).map_or(0, |it| it.offsets.start);
         self.offsets.start.max(base).min(end)
     }
 
@@ -76,13 +93,12 @@ impl Survey {
     /// happens if the copy in the object store was taken after a compaction that ran when the log
     /// had grown beyond `end`.
     pub(super) fn is_compacted_later(&self, end: i64) -> bool {
-        end > self.start(end)
-            && generation_for(&self.copies, end).is_some_and(|it| it.valid_from > end)
+        end > self.start(end) && self.generation(end).is_some_and(|it| it.valid_from > end)
     }
 
     /// The size in bytes of the store objects that hold the partition's records below offset `end`.
     pub(super) fn bytes(&self, end: i64) -> u64 {
-        let chunks = generation_for(&self.copies, end).into_iter().flat_map(|it| &it.chunks);
+        let chunks = self.generation(end).into_iter().flat_map(|it| &it.chunks);
         let objects =
             chunks.map(|it| (it.start..it.end, it.bytes)).chain(self.segments.iter().cloned());
         let start = self.start(end);
@@ -158,6 +174,7 @@ impl SurveyRequest<'_> {
             listing.chain.first().is_some_and(|it| it.offsets.end <= self.marked.start);
         if let Some(last) = listing.chain.last() {
             survey.leader_epoch = last.item.segment.last_epoch().get();
+            survey.last_epoch = (last.offsets.end == end).then(|| last.epoch_at(end - 1));
             if end > self.marked.end && !self.marked.transactional {
                 let indexes = last.item.indexes(store).await?;
                 let found =
@@ -181,7 +198,7 @@ impl SurveyRequest<'_> {
     ) -> Result<Survey, Problem> {
         let copies = generations(copy_objects::list(store, source).await?);
         // A copy follows its mark closely, so little is lost by ending at the mark.
-        let limit = match (self.ends_at_mark, self.has_schemas) {
+        let limit = match (self.ends_at_mark, self.has_schemas || self.is_object) {
             (true, _) => self.marked.stable,
             (false, true) => i64::MAX,
             (false, false) => self.marked.end,
@@ -204,8 +221,12 @@ impl SurveyRequest<'_> {
              since"
                 .to_owned()
         });
+        let last =
+            chosen.and_then(|it| it.chunks.last()).filter(|it| self.is_object && it.end == end);
+        let last_epoch = copy_objects::last_epoch(store, source, last.copied()).await?;
         Ok(Survey {
             offsets: self.marked.start..end,
+            last_epoch: last_epoch.map(LeaderEpoch::get),
             sources: [source.0.topic_id()].into(),
             losses: loss.into_iter().chain(replaced).collect(),
             copies,

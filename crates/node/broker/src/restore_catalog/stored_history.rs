@@ -292,6 +292,7 @@ mod tests {
     fn an_older_version_names_a_topic_that_release_4_deleted() {
         let id = Id::from(TopicId::ZERO);
         let live = TopicEntry {
+            is_object: false,
             name: "people".to_owned(),
             id,
             partitions: 1,
@@ -302,6 +303,7 @@ mod tests {
             delete_grace_ms: 0,
         };
         let deleted = DeletedTopic {
+            is_object: false,
             name: String::new(),
             id,
             partitions: 1,

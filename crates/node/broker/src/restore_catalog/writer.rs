@@ -13,6 +13,7 @@ use super::{cluster_description, offset_reports};
 use crate::common::broker_client::BrokerClient;
 use crate::common::expiry::Limit;
 use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::data_plane::replicas::settings::has_rounds;
 use crate::tiering::shared_handles::BackupPart;
 use futures_util::future::join_all;
 use keld_catalog::{
@@ -26,8 +27,8 @@ use keld_types::{BrokerId, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The delay before the restore catalog is updated ahead of its regular interval: after a metadata
@@ -51,6 +52,8 @@ pub(super) struct Writer {
     copier: Arc<Copier>,
     brokers: BrokerClient,
     state: tokio::sync::Mutex<State>,
+    /// The object topics of the newest stored metadata, each with whether it is deleted.
+    object_topics: Mutex<BTreeMap<Id, bool>>,
 }
 
 #[derive(Debug, Default)]
@@ -61,6 +64,8 @@ struct State {
     described: Option<Metadata>,
     stored: Option<Stored>,
     restore_point: RestorePointTracker,
+    /// Whether the last update stored a complete mark, for which every broker reported.
+    is_current: bool,
 }
 
 /// The versions of this cluster's restore catalog that exist in the object store.
@@ -78,10 +83,49 @@ struct Stored {
 impl Writer {
     pub(super) fn new(parts: Arc<CatalogParts>, copier: Arc<Copier>) -> Self {
         let brokers = BrokerClient::new(Arc::clone(&parts.node_context), "catalog", 1);
-        Self { parts, copier, brokers, state: Default::default() }
+        Self { parts, copier, brokers, state: Default::default(), object_topics: Mutex::default() }
     }
 
-    fn is_elected(&self) -> bool {
+    /// Makes the newest mark one that has all offsets and commits from before this call.
+    pub(super) async fn write_complete_mark(&self) -> Result<(), Problem> {
+        for _ in 0..2 {
+            self.update().await?;
+            if self.state.lock().await.is_current {
+                return Ok(());
+            }
+        }
+        Err(cluster_problem(
+            "the catalog lacks the latest offsets, because a partition has no leader, a broker does \
+             not respond, or a transaction cannot finish its commit",
+        ))
+    }
+
+    /// The deleted object topics whose grace period has not ended.
+    pub(super) fn deleted_object_topics(&self) -> Vec<Id> {
+        self.object_topics()
+            .iter()
+            .filter(|(_, is_deleted)| **is_deleted)
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// Whether the catalog has an object topic that is deleted by now.
+    pub(super) fn lacks_deletions(&self) -> bool {
+        let image = self.parts.node_context.image();
+        let is_gone = |id: &Id| image.topic_by_id(id.topic_id()).is_none();
+        self.object_topics().iter().any(|(id, is_deleted)| !is_deleted && is_gone(id))
+    }
+
+    fn object_topics(&self) -> MutexGuard<'_, BTreeMap<Id, bool>> {
+        self.object_topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The broker that writes the catalog.
+    pub(super) fn elected(&self) -> Option<BrokerId> {
+        self.parts.node_context.image().brokers.values().find(|it| it.is_active()).map(|it| it.id)
+    }
+
+    pub(super) fn is_elected(&self) -> bool {
         let (node_context, image) = (&self.parts.node_context, self.parts.node_context.image());
         image.brokers.values().find(|broker| broker.is_active()).is_some_and(|first| {
             first.id == node_context.config().node_id
@@ -194,9 +238,10 @@ impl Writer {
     async fn update(&self) -> Result<bool, Problem> {
         let (parts, store) = (&*self.parts, self.parts.store());
         let mut state = self.state.lock().await;
-        let State { builder, described, stored, restore_point } = &mut *state;
+        let State { builder, described, stored, restore_point, is_current } = &mut *state;
+        *is_current = false;
         let asked_ms = parts.now_ms();
-        let (image, is_whole) = self.observe(builder).await;
+        let (image, is_whole, has_all_brokers) = self.observe(builder).await;
         let mut metadata = cluster_description::metadata(&parts.node_context, &image);
         *described = Some(metadata.clone());
         if metadata.topics.is_empty() && parts.catalog_id().is_none() {
@@ -210,6 +255,11 @@ impl Writer {
         let time_ms = now_ms.max(stored.last_ms + 1);
         let swept =
             self.sweep(&image, builder.newest(), stored.metadata.as_ref(), &mut metadata).await;
+        let live = metadata.topics.iter().filter(|it| it.is_object).map(|it| (it.id, false));
+        let deleted =
+            metadata.deleted_topics.iter().filter(|it| it.is_object).map(|it| (it.id, true));
+        *self.object_topics() = live.chain(deleted).collect();
+
         if stored.metadata.as_ref() != Some(&metadata) {
             stored.last_ms = time_ms;
             write_version(store, &object_keys::metadata(stored.id), time_ms, &metadata).await?;
@@ -227,6 +277,7 @@ impl Writer {
 
         // A mark repeats old offsets for the partitions and groups that no broker reported.
         let mark = builder.newest().filter(|mark| is_whole && mark.has_all_commits);
+        *is_current = mark.is_some() && has_all_brokers;
         if let Some((mark, Metadata { topics, .. })) = mark.zip(stored.metadata.as_ref()) {
             let Coverage { time_ms, limited_by } = restore_point.observe(topics, mark, asked_ms);
             let local_topics = topics.iter().filter(|it| it.storage == Storage::Local).count();
@@ -245,9 +296,9 @@ impl Writer {
     }
 
     /// Collects every broker's offsets and transaction commits into `builder`, for the next mark
-    /// (offset snapshot). Returns the metadata image against which the reports were checked, and
-    /// whether they cover all partitions and coordinators.
-    async fn observe(&self, builder: &mut MarkBuilder) -> (Arc<ClusterImage>, bool) {
+    /// (offset snapshot). Returns the metadata image against which the reports were checked,
+    /// whether they cover all partitions and coordinators, and whether every broker has reported.
+    async fn observe(&self, builder: &mut MarkBuilder) -> (Arc<ClusterImage>, bool, bool) {
         let mut rounds = 0;
         loop {
             let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
@@ -274,6 +325,9 @@ impl Writer {
                     round.partitions.extend(
                         topic.partitions.keys().map(|index| (topic.id.into(), index.get())),
                     );
+                    round
+                        .object_topics
+                        .extend(has_rounds(&node, &image, &topic.name).then(|| Id::from(topic.id)));
                 }
             }
             // The first transaction may have happened during the round.
@@ -284,9 +338,10 @@ impl Writer {
             (round.group_shards, round.transaction_shards) =
                 (count(OFFSETS_TOPIC), count(TRANSACTIONS_TOPIC));
             rounds += 1;
+            let has_all_brokers = round.offsets.len() == brokers.len();
             let is_whole = builder.observe(round);
             if is_whole || rounds == ROUNDS_MAX {
-                return (image, is_whole);
+                return (image, is_whole, has_all_brokers);
             }
             self.parts.sleep(ROUND_BACKOFF).await;
         }
@@ -303,6 +358,14 @@ impl Writer {
                 }
             });
         }
+        self.ask_other(broker, query).await
+    }
+
+    pub(super) async fn ask_other(
+        &self,
+        broker: BrokerId,
+        query: CatalogQuery,
+    ) -> Option<CatalogResponse> {
         let resource = DescribeConfigsResource {
             resource_type: ConfigResourceType::Broker.id(),
             resource_name: Str::from(broker.to_string()),
@@ -375,7 +438,8 @@ impl Writer {
             // A broker whose file lacks the exclusion has copied the partitions that it leads.
             let is_excluded = node.catalog.excluded_topics.contains(&topic.name);
             let is_gone = image.topic_by_id(topic.id.topic_id()).is_none();
-            was_copied.contains(&topic.id) || (is_gone && (is_excluded || is_restored(topic)))
+            was_copied.contains(&topic.id)
+                || (is_gone && (is_excluded || topic.is_object || is_restored(topic)))
         };
         let candidates = before.topics.iter().filter(is_listed).map(|topic| {
             // The topic may only seem gone, because this broker's image is behind the last writer's.
@@ -388,6 +452,9 @@ impl Writer {
                 keeps_source: Origins::of(Some(&topic.configs))
                     .separate_source(&topic.name)
                     .is_some(),
+                is_object: topic.is_object
+                    && image.topic_by_id(topic.id.topic_id()).is_none()
+                    && image.renamed_topic(topic.id.topic_id()).is_none(),
                 partitions: topic.partitions,
                 expires_ms: now_ms.saturating_add(self.parts.remote.deletion_delay_ms(grace_ms)),
             }

@@ -15,6 +15,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum StoreWork {
     Marker,
+    /// Storing the rounds of object topics.
+    Rounds,
     Write,
     Read,
     Delete,

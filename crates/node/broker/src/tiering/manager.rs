@@ -114,7 +114,7 @@ impl TieringManager {
             let Some(registration) = elected else { continue };
             let Some(replica) = self.partitions.partition_by_id(id) else { continue };
             // The records of a mirror come from its source again.
-            if !replica.is_tiered()
+            if !(replica.is_tiered() || replica.settings().is_object)
                 || replica.settings().mirror.is_some()
                 || matches!(replica.role(), Role::Leader(_))
                 || InjectedBug::EmptyLeaderIgnoresStore.is_injected()

@@ -6,6 +6,7 @@ use super::erasure_requests::ErasureRequests;
 use super::fault_status::{FaultSlot, Faults, PartitionWork, StoreWork};
 use super::metadata::{MetadataError, RemoteMetadata};
 use super::object_store_access::StoreClient;
+use super::round_store::RoundStore;
 use super::store_ownership::RemoteStore;
 use crate::common::expiry::Limit;
 use crate::common::node_context::NodeContext;
@@ -41,6 +42,7 @@ pub(crate) enum RecoveryCause {
 #[derive(Debug)]
 pub(crate) struct RemoteStorage {
     pub(crate) store: Arc<RemoteStore>,
+    pub(crate) rounds: Arc<RoundStore>,
     pub(crate) metadata: Arc<RemoteMetadata>,
     pub(crate) erasures: ErasureRequests,
     pub(super) node_context: Arc<NodeContext>,
@@ -71,11 +73,28 @@ impl RemoteStorage {
         let context = || Arc::clone(node_context);
         let faults = Arc::new(Faults::new(context()));
         let metadata = Arc::new(RemoteMetadata::new(context(), Arc::clone(topics)));
-        let client =
-            StoreClient::new(context(), options.store.clone(), Arc::clone(&faults), injected);
-        let store = RemoteStore::new(client, context(), Arc::clone(&metadata), Arc::clone(&faults));
+        let client = StoreClient::new(
+            context(),
+            options.store.clone(),
+            Arc::clone(&faults),
+            injected.clone(),
+        );
+        let store = Arc::new(RemoteStore::new(
+            client,
+            context(),
+            Arc::clone(&metadata),
+            Arc::clone(&faults),
+        ));
+        let rounds = RoundStore::new(
+            context(),
+            options.store.clone(),
+            Arc::clone(&store),
+            Arc::clone(&faults),
+            injected,
+        );
         Some(Arc::new(Self {
-            store: Arc::new(store),
+            store,
+            rounds: Arc::new(rounds),
             listings: DueListings::new(context(), Arc::clone(&metadata)),
             metadata,
             erasures: ErasureRequests::default(),

@@ -6,8 +6,8 @@ use super::shared_handles::RemoteStorage;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_diagnostics::{
-    FaultKind, PartitionTiering, RemoteUsage, StoreRequests, StoreStatus, TieringFault,
-    TieringStatus,
+    FaultKind, PartitionTiering, RemoteUsage, RoundsStatus, StoreRequests, StoreStatus,
+    TieringFault, TieringStatus,
 };
 use keld_replication::Partition;
 use keld_tiering::Policy;
@@ -30,31 +30,46 @@ impl StatusSource {
         TieringStatus {
             store: self.remote.as_deref().map(|remote| self.store(remote)),
             partitions: tiered.filter_map(|replica| self.partition(replica)).collect(),
-            object_topics: Vec::new(),
+            object_topics: self
+                .remote
+                .iter()
+                .flat_map(|it| it.rounds.report(|it| it.topics.clone()))
+                .collect(),
         }
     }
 
     fn store(&self, remote: &RemoteStorage) -> StoreStatus {
-        let counts = remote.store.client.counts();
+        let (counts, of_rounds) = (remote.store.client.counts(), remote.rounds.client.counts());
         let cache = self.reader.as_ref().map(|reader| reader.stats()).unwrap_or_default();
         StoreStatus {
             location: remote.option(|it| it.store.location()),
             fault: remote.faults.of_store(),
             requests: StoreRequests {
-                get: counts.get,
-                put: counts.put,
+                get: counts.get + of_rounds.get,
+                put: counts.put + of_rounds.put,
                 list: counts.list,
                 delete: counts.delete,
-                failed: counts.errors,
+                failed: counts.errors + of_rounds.errors,
             },
-            uploaded_bytes: counts.bytes_written,
-            downloaded_bytes: counts.bytes_read,
+            uploaded_bytes: counts.bytes_written + of_rounds.bytes_written,
+            downloaded_bytes: counts.bytes_read + of_rounds.bytes_read,
             cache_hits: cache.hits,
             cache_misses: cache.misses,
             cache_bytes: cache.bytes,
             restore_point: remote.restore_point(),
-            rounds: None,
+            rounds: self.rounds(remote),
         }
+    }
+
+    fn rounds(&self, remote: &RemoteStorage) -> Option<RoundsStatus> {
+        let (mut status, has_topics) =
+            remote.rounds.report(|it| (it.rounds.clone(), !it.topics.is_empty()));
+        let stalled_ms = self.partitions.partitions().iter().filter_map(|it| it.stalled_ms()).max();
+        status.stalled_since_ms = stalled_ms.map(|ms| self.node_context.env.clock.wall_ms() - ms);
+        // Without the catalog, no round is attempted.
+        let cause = status.stall_cause.take().or_else(|| Some(remote.faults.of_store()?.message));
+        status.stall_cause = cause.filter(|_| stalled_ms.is_some());
+        (has_topics || status != RoundsStatus::default()).then_some(status)
     }
 
     /// The tiered storage status of one replica. `None` if the replica is offline.

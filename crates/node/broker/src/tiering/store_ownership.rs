@@ -97,6 +97,23 @@ impl RemoteStore {
         Ok(self.check().await.map_err(|error| self.store_error(error))?.role)
     }
 
+    /// Fails unless `content`, which was just read from the marker, lets this cluster write.
+    pub(super) async fn confirm_marker(&self, content: Option<&[u8]>) -> Result<(), StoreError> {
+        let marker = content.and_then(|bytes| ClusterMarker::parse(bytes).ok());
+        let incarnation = self.metadata.topic().map(|topic| topic.id);
+        let role = marker.zip(incarnation).and_then(|(marker, incarnation)| {
+            let claim = self.metadata.claim(incarnation)?;
+            Some(marker.role(self.node_context.cluster_id.as_str(), incarnation, claim))
+        });
+        match role {
+            Some(StoreRole::Owner | StoreRole::Guest) => Ok(()),
+            // The whole check reports the fault, and stops all other writes too.
+            Some(StoreRole::Reader) | None => {
+                self.require_writer(Duration::ZERO).await.map_err(|error| self.store_error(error))
+            }
+        }
+    }
+
     /// Whether the last check allowed writes.
     pub(super) fn is_confirmed(&self) -> bool {
         self.confirmed().is_some()

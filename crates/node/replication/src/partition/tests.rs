@@ -33,6 +33,7 @@ pub(crate) fn settings(flush_messages: i64, min_insync_replicas: usize) -> Setti
         throttled_following: ThrottledPartitions::None,
         mirror: None,
         write_fence: None,
+        is_object: false,
     }
 }
 

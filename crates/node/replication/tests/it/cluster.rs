@@ -122,6 +122,7 @@ impl Cluster {
             throttled_following: ThrottledPartitions::None,
             mirror: None,
             write_fence: None,
+            is_object: false,
         };
         let mut cluster = Self {
             simulation: Simulation::new(7),
@@ -279,6 +280,7 @@ impl Cluster {
             log_start: asked.log_start,
             arrived_ms: Some(i64::try_from(now.as_millis()).unwrap()),
             is_sync_report: false,
+            wants_pointers: false,
         };
         let Read { offsets, data, diverging, .. } =
             leader.read_as_follower(&request, &fetch, Allowance::Unlimited, Blocking::Allowed)?;

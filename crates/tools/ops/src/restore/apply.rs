@@ -7,6 +7,7 @@ use keld_catalog::{AclEntry, AdoptionState, Configs, GroupOffsets, Plan, Target,
 use keld_client::{
     Admin, ConfigOperation, ConfigResource, ConfigResourceType, GroupOffset, NewTopic, OffsetSpec,
 };
+use keld_config::is_object_topic;
 use keld_links::MIRROR_OPTIONS;
 use keld_security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use keld_types::{
@@ -64,6 +65,7 @@ impl Restore<'_> {
         self.apply_settings().await?;
         self.create_topics(false).await?;
         self.wait_for_leaders(monitor).await?;
+        self.commit_transactions().await?;
         monitor.start_phase();
         for (done, group) in (0..).zip(&self.plan.groups) {
             let (label, total) = ("restoring offsets", self.plan.groups.len() as u64);
@@ -79,6 +81,9 @@ impl Restore<'_> {
         }
         let owns_prefix = self.request.take_over || self.plan.prefix_owner.is_none();
         catalog_queries::record_origins(self.admin, owns_prefix, monitor).await;
+        if owns_prefix && self.unfinished().any(|topic| is_object_topic(&topic.configs)) {
+            catalog_queries::cover_restored(self.admin, monitor).await;
+        }
         Ok(())
     }
 
@@ -211,6 +216,30 @@ impl Restore<'_> {
             }
             clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
         }
+    }
+
+    /// Commits the transactions that were decided, but lack their markers. The other open ones are
+    /// aborted once their topics are writable.
+    async fn commit_transactions(&self) -> Outcome {
+        let clock = &self.admin.client().env().clock;
+        let sources: BTreeSet<_> = self.unfinished().map(|topic| topic.source_id).collect();
+        let mut left = self.plan.commits.clone();
+        left.retain(|open| sources.contains(&open.partition.0));
+
+        let mut deadline = clock.monotonic() + METADATA_TIMEOUT;
+        while !left.is_empty() {
+            let count = left.len();
+            left = catalog_queries::commit(self.admin, left).await?;
+            if left.len() < count {
+                deadline = clock.monotonic() + METADATA_TIMEOUT;
+            } else if clock.monotonic() > deadline {
+                return Err(Failure::failed("cannot commit the restored transactions")
+                    .with_hint(format!("see `keld cluster health`, {RUN_AGAIN}")));
+            } else {
+                clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
     }
 
     async fn commit_offsets(&self, group: &GroupOffsets) -> Outcome {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use keld_catalog::{
-    AdoptionStatus, AuditReport, CatalogQuery, CatalogResponse, DirectoryVersions, Id, Plan,
-    PlanRequest, Problem, Source, UploadReport,
+    AdoptionStatus, AuditReport, CatalogQuery, CatalogResponse, DirectoryVersions, Id,
+    OpenTransaction, Plan, PlanRequest, Problem, Source, UploadReport,
 };
 use keld_client::Admin;
 use keld_types::BrokerId;
@@ -17,6 +17,9 @@ use crate::progress_reporter::{Monitor, PhaseProgress};
 
 /// The interval at which a restore polls a broker for a result that is not ready yet.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The most transactions in one query, whose text must fit a config name of 32 kB.
+const COMMITS_PER_QUERY: usize = 150;
 
 /// Lists the restore catalogs in the brokers' object store, newest first. A restore catalog holds
 /// the metadata and offsets from which a cluster can be rebuilt.
@@ -159,6 +162,49 @@ pub(super) async fn record_origins(admin: &Admin, owns_prefix: bool, monitor: &m
             failure.message()
         ));
     }
+}
+
+/// Stores the records that came from rounds again, so that a second loss finds them. The brokers
+/// do so by themselves too, so a failure is only a warning.
+pub(super) async fn cover_restored(admin: &Admin, monitor: &mut dyn Monitor) {
+    if let Err(failure) = Box::pin(upload_and_mark(admin, monitor)).await {
+        monitor.note(&format!(
+            "warning: the restored object topics are not covered yet ({}); `keld topic describe` \
+             shows when they are",
+            failure.message()
+        ));
+    }
+}
+
+/// Has the leaders commit `commits`, and returns those that are not on all in-sync replicas yet.
+pub(super) async fn commit(
+    admin: &Admin,
+    commits: Vec<OpenTransaction>,
+) -> Result<Vec<OpenTransaction>, Failure> {
+    let brokers = brokers(admin).await?;
+    let mut left = Vec::new();
+    for chunk in commits.chunks(COMMITS_PER_QUERY) {
+        let name = CatalogQuery::Commit(chunk.to_vec()).to_string();
+        let mut open = chunk.to_vec();
+        let requests = brokers.iter().map(|id| admin.describe_lines(*id, &name));
+        for lines in join_all(requests).await.into_iter().flatten() {
+            match CatalogResponse::parse(&lines) {
+                Some(CatalogResponse::Committed(ended)) => open.retain(|it| !ended.contains(it)),
+                Some(CatalogResponse::Failed(problem)) => return Err(failure(problem)),
+                _other => return Err(unsupported()),
+            }
+        }
+        left.append(&mut open);
+    }
+    Ok(left)
+}
+
+/// Has the rounds of object topics swept, which first stores the records of all those topics for
+/// good. Returns at once if the brokers run an earlier version.
+pub(crate) async fn sweep_rounds(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
+    let query = CatalogQuery::Sweep(Id(admin.client().env().random.uuid()));
+    let Some(writer) = brokers(admin).await?.first().copied() else { return Ok(()) };
+    ask_if_known(admin, writer, &query, monitor).await.map(drop)
 }
 
 pub(super) async fn plan(

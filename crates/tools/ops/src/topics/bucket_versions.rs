@@ -15,6 +15,22 @@ use crate::text_formatting::{grouped_plural, human_bytes};
 /// A query is a config name of at most 32,767 bytes, and a topic takes up to 280 of them.
 const TOPICS_PER_QUERY: usize = 100;
 
+/// Waits until the rounds of object topics are swept after a purge, because all those topics share
+/// them. Returns a warning if they stay for now.
+pub async fn sweep_rounds(admin: &Admin, monitor: &mut dyn Monitor) -> Option<String> {
+    let metadata = admin.client().refresh_topics(std::iter::empty(), false).await.ok()?;
+    let brokers: Vec<BrokerId> = metadata.brokers.keys().copied().collect();
+    let statuses = crate::tiering_status::query(admin, &brokers).await;
+    statuses.into_values().find_map(|status| status.ok()??.store?.rounds)?;
+
+    let failure = restore::sweep_rounds(admin, monitor).await.err()?;
+    Some(format!(
+        "warning: the topic's newest records stay in the rounds of object topics until the brokers \
+         can sweep them: {}",
+        failure.message()
+    ))
+}
+
 /// Describes what a purge of `scope` leaves in the brokers' store. `None` if they have none, or
 /// own a directory in which nothing stays.
 ///

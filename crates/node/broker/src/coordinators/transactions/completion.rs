@@ -3,6 +3,7 @@
 //! Each shard is polled for pending markers while this node serves it. After it is unloaded, the
 //! next leader takes over.
 
+use super::commit_notes::{CommitNotes, needs_note};
 use super::markers::Markers;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ProducerIds;
@@ -30,6 +31,7 @@ pub(super) struct CompletionTask {
     pub(super) shards: Arc<Shards<TransactionShard>>,
     pub(super) producer_ids: Arc<ProducerIds>,
     pub(super) markers: Arc<Markers>,
+    pub(super) notes: Arc<CommitNotes>,
     /// Notified when a transaction completes.
     pub(super) ended: Arc<Notify>,
 }
@@ -100,9 +102,18 @@ impl CompletionTask {
             has_own_epoch: it.version == TransactionVersion::V2,
         };
         let is_served = || shard.look(|_| ()).is_ok();
+        let mut announcement = None;
+        if it.committed && needs_note(&self.node_context.image(), &it.partitions) {
+            if !Box::pin(self.notes.store(marker, &it.partitions, is_served)).await {
+                return;
+            }
+            announcement = Some(self.notes.announce(&it.transactional_id, shard.leader_epoch()));
+        }
         if !self.markers.write(marker, it.partitions, is_served).await {
             return;
         }
+        drop(announcement);
+
         let clock = &self.node_context.env.clock;
         loop {
             let asked = shard.ask(&self.shards.common, |machine, token, now| {

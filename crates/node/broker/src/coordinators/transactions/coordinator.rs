@@ -3,6 +3,7 @@
 //! A request that finds a transaction completing waits briefly for its markers to be written. Kafka
 //! makes the client retry instead.
 
+use super::commit_notes::{CommitNotes, needs_note};
 use super::completion::CompletionTask;
 use super::markers::Markers;
 use crate::common::expiry::Limit;
@@ -11,6 +12,8 @@ use crate::common::routed_client::RoutedClient;
 use crate::controller_client::{ProducerIds, TRANSACTIONS_TOPIC};
 use crate::coordinators::coordinator_runtime::{DriverOptions, Groups, Shards, run_timer};
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::round_queue::RoundQueue;
+
 use keld_coordinator::{
     AddPartitions, EndTransaction, Initialize, Now, Producer, ReplyToken, TransactionConfig,
     TransactionInfo, TransactionReply, TransactionShard, TransactionStatus, TransactionStep,
@@ -18,7 +21,7 @@ use keld_coordinator::{
 use keld_metadata::{Feature, LoadedDelta};
 use keld_record::Compression;
 use keld_types::{
-    ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition, TransactionalId,
+    ErrorCode, InjectedBug, PartitionIndex, ProducerId, TopicName, TopicPartition, TransactionalId,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +33,10 @@ use tokio::sync::Notify;
 /// all their markers.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How long EndTxn waits for its commit note before the client is told to retry. Its connection
+/// serves no other request meanwhile.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Serves the transactional ids that this node coordinates.
 #[derive(Debug)]
 pub(crate) struct Transactions {
@@ -39,6 +46,7 @@ pub(crate) struct Transactions {
     shards: Arc<Shards<TransactionShard>>,
     producer_ids: Arc<ProducerIds>,
     markers: Arc<Markers>,
+    pub(crate) notes: Arc<CommitNotes>,
     /// Notified when a transaction completes.
     ended: Arc<Notify>,
 }
@@ -49,6 +57,7 @@ impl Transactions {
         partitions: Arc<PartitionTable>,
         groups: Arc<Groups>,
         producer_ids: Arc<ProducerIds>,
+        round_queue: Arc<RoundQueue>,
     ) -> Self {
         let config = node_context.config();
         let load_bytes = config.transactions.load_buffer_size;
@@ -66,6 +75,13 @@ impl Transactions {
         };
         let shards = Shards::new(Arc::clone(&node_context), options);
         let brokers = RoutedClient::new(&node_context, "transactions", 1);
+        let notes = Arc::new(CommitNotes::new(
+            Arc::clone(&node_context),
+            Arc::clone(&partitions),
+            Arc::clone(&groups),
+            Arc::clone(&brokers),
+            round_queue,
+        ));
         let markers = Arc::new(Markers::new(
             Arc::clone(&node_context),
             Arc::clone(&partitions),
@@ -73,7 +89,7 @@ impl Transactions {
             Arc::clone(&brokers),
         ));
         let ended = Arc::default();
-        Self { node_context, brokers, partitions, shards, producer_ids, markers, ended }
+        Self { node_context, brokers, partitions, shards, producer_ids, markers, notes, ended }
     }
 
     /// The component that writes transaction commit and abort markers to partitions.
@@ -101,6 +117,7 @@ impl Transactions {
             shards: Arc::clone(&self.shards),
             producer_ids: Arc::clone(&self.producer_ids),
             markers: Arc::clone(&self.markers),
+            notes: Arc::clone(&self.notes),
             ended: Arc::clone(&self.ended),
         });
         let timer = run_timer(Arc::clone(&self.shards), self.node_context.stop_token());
@@ -150,7 +167,47 @@ impl Transactions {
         let decide = |machine: &mut TransactionShard, fresh, token, now| {
             machine.end(request.clone(), fresh, token, now)
         };
-        self.retry_while_concurrent(|| self.with_producer_id(&id, &decide)).await
+        let reply = self.retry_while_concurrent(|| self.with_producer_id(&id, &decide)).await;
+        let is_commit = request.committed && matches!(reply, TransactionReply::Producer(_));
+        if !is_commit || InjectedBug::CommitConfirmedBeforeNote.is_injected() {
+            return reply;
+        }
+        self.until_noted(&id).await.map_or_else(TransactionReply::Error, |()| reply)
+    }
+
+    /// Waits until the store has the note of the commit that `id` has prepared, if it needs one.
+    async fn until_noted(&self, id: &TransactionalId) -> Result<(), ErrorCode> {
+        let clock = &self.node_context.env.clock;
+        let mut deadline = None;
+        loop {
+            // Subscribe before looking, so that no change is missed.
+            let (announced, ended) = (self.notes.announced.notified(), self.ended.notified());
+            let image = self.node_context.image();
+            // The controller refuses object topics unless every broker has a store.
+            if self.node_context.config().tiering.is_none() {
+                return Ok(());
+            }
+
+            let shard = self
+                .shards
+                .get(self.partition_of(id.as_str()))
+                .ok_or(ErrorCode::NOT_COORDINATOR)?;
+            let info = shard.look(|machine| machine.describe(id.as_str()))?;
+            let is_waiting = info.is_some_and(|it| {
+                it.status == TransactionStatus::PrepareCommit && needs_note(&image, &it.partitions)
+            });
+            if !is_waiting || self.notes.is_announced(id, shard.leader_epoch()) {
+                return Ok(());
+            }
+
+            let deadline = *deadline.get_or_insert_with(|| clock.monotonic() + NOTE_TIMEOUT);
+            tokio::select! {
+                biased;
+                () = announced => {}
+                () = ended => {}
+                () = clock.sleep_until(deadline) => return Err(ErrorCode::CONCURRENT_TRANSACTIONS),
+            }
+        }
     }
 
     /// Adds partitions to a producer's transaction.

@@ -2,6 +2,9 @@
 //!
 //! That broker handles one request per connection at a time and responds once the markers are
 //! committed. So one request is in flight, and the next carries all markers queued meanwhile.
+//!
+//! A marker of an object partition waits for a round, or for the end of a store outage. Those markers
+//! therefore take further *lanes*, each with its own channel and connection.
 
 use super::marker_order::MarkerOrder;
 use super::partitions_by_topic::{MarkerResults, partition_of};
@@ -21,6 +24,8 @@ const MARKERS_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(super) struct MarkerChannel {
     broker: BrokerId,
+    lane: u8,
+    brokers: Arc<RoutedClient>,
     waiting: Mutex<Vec<QueuedMarker>>,
     /// The task that holds this lock sends the queued transaction markers to the remote broker.
     turn: tokio::sync::Mutex<()>,
@@ -33,15 +38,20 @@ struct QueuedMarker {
 }
 
 impl MarkerChannel {
-    pub(super) fn new(broker: BrokerId) -> Self {
-        Self { broker, waiting: Mutex::default(), turn: tokio::sync::Mutex::default() }
+    pub(super) fn new(broker: BrokerId, lane: u8, brokers: Arc<RoutedClient>) -> Self {
+        Self {
+            broker,
+            lane,
+            brokers,
+            waiting: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Sends a transaction marker to the remote broker and returns an error code per partition.
     /// Partitions without a response are omitted.
     pub(super) async fn send(
         &self,
-        brokers: &Arc<RoutedClient>,
         order: &MarkerOrder,
         marker: WritableTxnMarker,
     ) -> MarkerResults {
@@ -57,11 +67,11 @@ impl MarkerChannel {
                 written = &mut answer => return written.unwrap_or_default(),
                 turn = self.turn.lock() => turn,
             };
-            self.send_waiting(brokers, order).await;
+            self.send_waiting(order).await;
         }
     }
 
-    async fn send_waiting(&self, brokers: &Arc<RoutedClient>, order: &MarkerOrder) {
+    async fn send_waiting(&self, order: &MarkerOrder) {
         let queued: Vec<QueuedMarker> = {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             let count = waiting.len().min(MARKERS_MAX);
@@ -72,8 +82,8 @@ impl MarkerChannel {
         }
         let markers = queued.iter().map(|item| item.marker.clone()).collect();
         let mut request = WriteTxnMarkersRequest { markers, ..WriteTxnMarkersRequest::default() };
-        order.stamp(&mut request);
-        let answered = brokers.call(self.broker, request).await;
+        order.stamp(&mut request, self.lane);
+        let answered = self.brokers.call(self.broker, request).await;
         let mut by_producer: BTreeMap<i64, MarkerResults> = BTreeMap::new();
         for marker in answered.map(|response| response.markers).unwrap_or_default() {
             let written = by_producer.entry(marker.producer_id).or_default();

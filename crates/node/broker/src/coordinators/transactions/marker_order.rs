@@ -2,11 +2,11 @@
 //!
 //! A request that is stuck in a cut link can arrive long after its retry. With transaction version 1,
 //! its marker would then end the producer's next transaction. A broker has one request in flight to
-//! each receiver, so a higher number proves that it has abandoned the earlier ones. The tagged field,
+//! each receiver in each lane, so a higher number proves that it has abandoned the earlier ones. The tagged field,
 //! which other implementations ignore, is:
 //!
 //! ```text
-//! sender's node ID i32, its broker epoch i64, request number u64
+//! sender's node ID i32, its broker epoch i64, request number u64, lane u8 unless it is 0
 //! ```
 
 use crate::common::node_context::NodeContext;
@@ -24,7 +24,7 @@ pub(crate) struct MarkerOrder {
     node_context: Arc<NodeContext>,
     next_number: AtomicU64,
     /// The latest request of each registered broker.
-    received: Mutex<BTreeMap<BrokerId, RequestStamp>>,
+    received: Mutex<BTreeMap<(BrokerId, u8), RequestStamp>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +32,7 @@ struct RequestStamp {
     sender: BrokerId,
     broker_epoch: i64,
     number: u64,
+    lane: u8,
 }
 
 impl MarkerOrder {
@@ -39,13 +40,14 @@ impl MarkerOrder {
         Self { node_context, next_number: AtomicU64::new(0), received: Mutex::default() }
     }
 
-    pub(crate) fn stamp(&self, request: &mut WriteTxnMarkersRequest) {
+    pub(crate) fn stamp(&self, request: &mut WriteTxnMarkersRequest, lane: u8) {
         let Some(epoch) = self.node_context.registered_epoch() else { return };
 
         let mut field = Vec::<u8>::new();
         field.put_i32(self.node_context.config().node_id.get());
         field.put_i64(epoch.get());
         field.put_u64(self.next_number.fetch_add(1, Ordering::Relaxed));
+        field.extend((lane > 0).then_some(lane));
         request.unknown_tagged_fields.insert(TAG, field.into());
     }
 
@@ -57,7 +59,7 @@ impl MarkerOrder {
 
         // After a restart of the sender, the coordinator epoch fences its earlier requests.
         let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
-        let latest = received.entry(stamp.sender).or_insert(stamp);
+        let latest = received.entry((stamp.sender, stamp.lane)).or_insert(stamp);
         if latest.broker_epoch == stamp.broker_epoch && latest.number > stamp.number {
             return false;
         }
@@ -73,6 +75,7 @@ impl RequestStamp {
             sender: BrokerId::new(field.try_get_i32().ok()?),
             broker_epoch: field.try_get_i64().ok()?,
             number: field.try_get_u64().ok()?,
+            lane: field.try_get_u8().unwrap_or(0),
         })
     }
 }

@@ -10,6 +10,7 @@ use crate::common::routed_client::RoutedClient;
 use crate::controller_client::OFFSETS_TOPIC;
 use crate::coordinators::coordinator_runtime::{Groups, ShardReply};
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::settings::is_object_topic;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, ready};
 use keld_coordinator::Reply as GroupReply;
@@ -32,6 +33,10 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// backoffs add up to at most half a minute.
 const ATTEMPTS_BEFORE_WARNING: u32 = 30;
 
+/// The number of lanes to each broker for the markers of object partitions. With fewer, a marker
+/// would more often wait for the round of an earlier request first.
+const OBJECT_LANES: u8 = 4;
+
 /// Writes transaction commit and abort markers to local and remote partitions.
 #[derive(Debug)]
 pub(crate) struct Markers {
@@ -39,7 +44,7 @@ pub(crate) struct Markers {
     partitions: Arc<PartitionTable>,
     groups: Arc<Groups>,
     brokers: Arc<RoutedClient>,
-    channels: Mutex<BTreeMap<BrokerId, Arc<MarkerChannel>>>,
+    channels: Mutex<BTreeMap<(BrokerId, u8), Arc<MarkerChannel>>>,
     pub(crate) journal: CommitJournal,
     pub(crate) order: MarkerOrder,
 }
@@ -150,7 +155,7 @@ impl Markers {
         let mut written = Vec::new();
         loop {
             published.borrow_and_update();
-            let by_leader = by_leader(&self.node_context.image(), &mut left);
+            let by_leader = by_leader(&self.node_context.image(), marker, &mut left);
             let tried =
                 by_leader.into_iter().map(|(leader, theirs)| self.try_at(leader, marker, theirs));
             for (partition, code, offset) in join_all(tried).await.into_iter().flatten() {
@@ -210,7 +215,7 @@ impl Markers {
 
     async fn try_at(
         &self,
-        leader: BrokerId,
+        (leader, lane): (BrokerId, u8),
         marker: TransactionMarker,
         partitions: Vec<TopicPartition>,
     ) -> MarkerResults {
@@ -223,11 +228,15 @@ impl Markers {
         }
         let channel = {
             let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(
-                channels.entry(leader).or_insert_with(|| Arc::new(MarkerChannel::new(leader))),
-            )
+            Arc::clone(channels.entry((leader, lane)).or_insert_with(|| {
+                let brokers = match lane {
+                    0 => Arc::clone(&self.brokers),
+                    _ => RoutedClient::new(&self.node_context, "transactions", 1),
+                };
+                Arc::new(MarkerChannel::new(leader, lane, brokers))
+            }))
         };
-        channel.send(&self.brokers, &self.order, writable(marker, &partitions)).await
+        channel.send(&self.order, writable(marker, &partitions)).await
     }
 }
 
@@ -250,17 +259,23 @@ fn leader_of(image: &ClusterImage, partition: &TopicPartition) -> Option<BrokerI
     image.partition_of(&partition.topic, partition.partition).map(|known| known.leader)
 }
 
-/// Groups the partitions in `left`, which still need a transaction marker, by their leader. Removes
-/// deleted partitions from `left`.
+/// Groups the partitions in `left`, which still need a transaction marker, by their leader and lane.
+/// Removes deleted partitions from `left`.
 fn by_leader(
     image: &ClusterImage,
+    marker: TransactionMarker,
     left: &mut BTreeSet<TopicPartition>,
-) -> BTreeMap<BrokerId, Vec<TopicPartition>> {
-    let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
+) -> BTreeMap<(BrokerId, u8), Vec<TopicPartition>> {
+    let [.., low_byte] = marker.producer_id.get().to_be_bytes();
+    let object_lane = 1 + low_byte % OBJECT_LANES;
+
+    let mut by_leader: BTreeMap<(BrokerId, u8), Vec<TopicPartition>> = BTreeMap::new();
     left.retain(|partition| {
         let leader = leader_of(image, partition);
         if let Some(leader) = leader.filter(|leader| *leader != BrokerId::NONE) {
-            by_leader.entry(leader).or_default().push(partition.clone());
+            let lane =
+                if is_object_topic(image, partition.topic.as_str()) { object_lane } else { 0 };
+            by_leader.entry((leader, lane)).or_default().push(partition.clone());
         }
         leader.is_some()
     });

@@ -7,6 +7,7 @@
 
 mod bootstrap;
 mod broker_state;
+mod downloads;
 mod fetcher;
 mod fetcher_id;
 mod isr_changes;
@@ -17,17 +18,20 @@ mod tiered_followers;
 mod unreachable_leaders;
 
 pub(crate) use bootstrap::{BootstrapTarget, RemoteStates};
+pub(crate) use downloads::{Download, RoundSource};
 
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ControllerClient;
+use crate::data_plane::replicas::round_queue::RoundQueue;
 use crate::data_plane::replicas::throttles::Throttles;
 use bootstrap::Bootstraps;
 use broker_state::NodeReplicationContext;
+use downloads::Downloads;
 use fetcher::{Fetcher, SwitchBulk};
 use fetcher_id::FetcherId;
 use keld_metadata::ClusterImage;
 use keld_replication::{Applied, Lease, Partition, ReplicationContext};
-use keld_types::BrokerId;
+use keld_types::{BrokerId, InjectedBug};
 use shared::{Key, Shared, key_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -41,6 +45,7 @@ pub(crate) struct Fetchers {
     brokers: Arc<NodeReplicationContext>,
     /// `None` if tiered storage is off.
     bootstraps: Option<Arc<Bootstraps>>,
+    rounds: Option<Arc<dyn RoundSource>>,
 }
 
 #[derive(Debug, Default)]
@@ -56,15 +61,18 @@ impl Fetchers {
         throttles: Arc<Throttles>,
         lease: Arc<Lease>,
         remote: Option<Arc<dyn RemoteStates>>,
+        (round_queue, rounds): (Arc<RoundQueue>, Option<Arc<dyn RoundSource>>),
     ) -> Self {
         Self {
             shared: Arc::new(Shared::new(Arc::clone(node_context), throttles)),
             bootstraps: remote.map(|remote| Bootstraps::new(Arc::clone(node_context), remote)),
+            rounds,
             state: Mutex::default(),
             brokers: Arc::new(NodeReplicationContext::new(
                 Arc::clone(node_context),
                 controller,
                 lease,
+                round_queue,
             )),
         }
     }
@@ -139,7 +147,11 @@ impl Fetchers {
                 }
             });
             let shared = Arc::clone(&self.shared);
-            let task = fetcher::run(shared, Arc::clone(&fetcher), switch_bulk, bootstraps);
+            let is_shared = InjectedBug::DownloadsShareFetcher.is_injected();
+            let downloads =
+                self.rounds.clone().filter(|_| place.is_object || is_shared).map(Downloads::new);
+            let task =
+                fetcher::run(shared, Arc::clone(&fetcher), switch_bulk, bootstraps, downloads);
             self.shared.node_context.env.spawn.spawn_on(worker, "fetcher", Box::pin(task));
             fetcher
         });

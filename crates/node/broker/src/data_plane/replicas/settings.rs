@@ -6,13 +6,47 @@ use keld_config::{
 };
 use keld_links::{EPOCHS_PER_CLUSTER, MirrorOptions, Origins, RENAME_EPOCH_STEP};
 use keld_log::{AppendRules, LogConfig, SequenceScope};
-use keld_metadata::{ClusterImage, ConfigResource};
+use keld_metadata::{ClusterImage, ConfigMap, ConfigResource, ConfigResourceType};
 use keld_record::{Compression, CompressionTarget, CompressionWithLevel};
 use keld_replication::{AckPolicy, Mirror, Settings, ThrottledPartitions};
 use keld_tiering::METADATA_TOPIC;
 use keld_types::{BrokerId, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The schema registry's topic.
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+
+/// Whether `topic` has `keld.durability=object`. A mirror, or a topic that is being restored, works
+/// as with `fsync`.
+pub(crate) fn is_object_topic(image: &ClusterImage, topic: &str) -> bool {
+    image.config(&ConfigResource::topic(topic)).is_some_and(|overrides| is_object(overrides))
+}
+
+pub(crate) fn has_object_topics(image: &ClusterImage) -> bool {
+    let mut configs = image.configs.iter();
+    configs
+        .any(|(resource, it)| resource.resource_type == ConfigResourceType::Topic && is_object(it))
+}
+
+/// Whether the records of `topic` go into rounds. Once there is an object topic, those of `_schemas`
+/// do too, because a restored record must not refer to a lost schema.
+pub(crate) fn has_rounds(node: &NodeConfig, image: &ClusterImage, topic: &TopicName) -> bool {
+    let overrides = image.config(&ConfigResource::topic(topic.as_str()));
+    let is_copied = |overrides: &Arc<ConfigMap>| {
+        MirrorOptions::of(Some(overrides)).link.is_none()
+            && TopicConfig::resolve(node, overrides).cleanup_policy.compact
+            && !node.catalog.excluded_topics.iter().any(|name| name == SCHEMAS_TOPIC)
+    };
+    overrides.is_some_and(|it| {
+        is_object(it)
+            || (topic.as_str() == SCHEMAS_TOPIC && is_copied(it) && has_object_topics(image))
+    })
+}
+
+fn is_object(overrides: &ConfigMap) -> bool {
+    keld_config::is_object_topic(overrides) && MirrorOptions::of(Some(overrides)).link.is_none()
+}
 
 /// A topic's partition settings: its overrides applied to the node's defaults.
 pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &TopicName) -> Settings {
@@ -38,6 +72,9 @@ pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &Topic
     if origins.0.iter().any(|origin| origin.ranges.is_some()) {
         // A restored topic has the leader epochs of a mirror, but no producer continues in it.
         settings.log.append.sequence_scope.epochs_per_cluster = i32::MAX;
+    }
+    if has_rounds(node, image, topic) {
+        (settings.ack_policy, settings.is_object) = (AckPolicy::Durable, true);
     }
     if topic.as_str() == METADATA_TOPIC {
         // Replicas delete their local segments on the strength of these records.
@@ -134,6 +171,7 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
         throttled_following: throttled_here(&config.follower_throttled_replicas, node.node_id),
         mirror: None,
         write_fence: None,
+        is_object: false,
     }
 }
 

@@ -197,6 +197,7 @@ const TIERED_BROKER: &[Check] = &[
     ("keld.remote.audit.bytes=90", "audit_bytes: 90,"),
     ("keld.remote.delete.delay.ms=99", "delete_delay_ms: 99"),
     ("keld.remote.roll.ms=95", "roll_ms: 95 "),
+    ("keld.remote.round.ms=96", "round_ms: 96"),
     ("log.local.retention.bytes=92", "local_retention_bytes: 92,"),
     ("log.local.retention.ms=91", "local_retention_ms: 91,"),
     ("log.remote.copy.lag.bytes=7", "copy_lag_bytes: 7,"),

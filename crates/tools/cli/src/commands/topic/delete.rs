@@ -91,6 +91,9 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
 
         let deleted =
             deleted::purge(&admin, &names, &scope.sources, &scope.stored, if_exists).await?;
+        if !deleted.report.is_empty() {
+            remainders.extend(Box::pin(bucket_versions::sweep_rounds(&admin, &mut monitor)).await);
+        }
         remainders.extend(scope.warnings);
         sources = scope.sources;
         deleted

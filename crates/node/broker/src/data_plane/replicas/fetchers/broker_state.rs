@@ -3,9 +3,10 @@
 use super::isr_changes::IsrChanges;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ControllerClient;
+use crate::data_plane::replicas::round_queue::RoundQueue;
 use keld_record::TimestampType;
 use keld_replication::{BrokerStatus, IsrChange, IsrProposer, Lease, ReplicationContext};
-use keld_types::{BrokerEpoch, BrokerId, DirectoryId};
+use keld_types::{BrokerEpoch, BrokerId, DirectoryId, TopicIdPartition};
 use std::sync::Arc;
 
 /// The node's implementation of [`ReplicationContext`].
@@ -14,6 +15,7 @@ pub(super) struct NodeReplicationContext {
     node_context: Arc<NodeContext>,
     changes: Arc<IsrChanges>,
     lease: Arc<Lease>,
+    round_queue: Arc<RoundQueue>,
 }
 
 impl NodeReplicationContext {
@@ -21,9 +23,10 @@ impl NodeReplicationContext {
         node_context: Arc<NodeContext>,
         controller: Arc<ControllerClient>,
         lease: Arc<Lease>,
+        round_queue: Arc<RoundQueue>,
     ) -> Self {
         let changes = Arc::new(IsrChanges::new(Arc::clone(&node_context), controller));
-        Self { node_context, changes, lease }
+        Self { node_context, changes, lease, round_queue }
     }
 }
 
@@ -61,6 +64,10 @@ impl ReplicationContext for NodeReplicationContext {
 
     fn lag_max_ms(&self) -> i64 {
         self.node_context.config().replication.replica_lag_time_max_ms
+    }
+
+    fn note_unstored(&self, partition: Option<TopicIdPartition>, bytes: usize) {
+        self.round_queue.add(partition, bytes);
     }
 
     fn propose(&self, partition: Arc<dyn IsrProposer>, change: Arc<IsrChange>) {

@@ -18,11 +18,13 @@ use self::bulk::FetchSizes;
 use self::fetch_ahead::FetchAhead;
 use self::move_pacing::{MovePacing, Progress};
 use super::bootstrap::{BootstrapReason, Bootstraps};
+use super::downloads::Downloads;
 use super::request::{self, FetchLimits};
 use super::session::{self, Session, SessionUpdate};
 use super::shared::{Key, Shared, key_of};
 use super::tiered_followers::TieredFollowers;
 use crate::common::node_context::NodeContext;
+use crate::data_plane::replicas::pointer_request::PointerRequest;
 use futures_util::future::join_all;
 use keld_env::{Address, BoxFuture, Monotonic};
 use keld_replication::{AckPolicy, FollowerPosition, Partition, PartitionError};
@@ -168,6 +170,8 @@ struct Task {
     tiered: TieredFollowers,
     pacing: MovePacing,
     ahead: FetchAhead,
+    /// Set in a fetcher of object partitions.
+    downloads: Option<Downloads>,
     interrupted_at: Monotonic,
     /// Whether the leader refused the replica fetcher's last connection attempt.
     is_refused: bool,
@@ -189,6 +193,7 @@ pub(super) async fn run(
     fetcher: Arc<Fetcher>,
     switch_bulk: SwitchBulk,
     bootstraps: Option<Arc<Bootstraps>>,
+    downloads: Option<Downloads>,
 ) {
     let node_context = Arc::clone(&shared.node_context);
     let tiered = TieredFollowers::new(Arc::clone(&node_context), bootstraps);
@@ -209,6 +214,7 @@ pub(super) async fn run(
         tiered,
         pacing: MovePacing::default(),
         ahead: FetchAhead::default(),
+        downloads,
         interrupted_at,
         is_refused: false,
     };
@@ -427,7 +433,9 @@ impl Task {
     /// start offsets must be durable, because the other fetcher reports them at once.
     fn hand_over_misplaced(&mut self) {
         let keys = std::mem::take(&mut self.misplaced);
-        if !self.node_context.config().replication.scales_replica_fetchers {
+        if !self.node_context.config().replication.scales_replica_fetchers
+            || self.downloads.is_some()
+        {
             return;
         }
 
@@ -519,6 +527,10 @@ impl Task {
         let timeout = self.answer_timeout() + wait;
         let unsupported = || PeerError::Unsupported { peer: peer.address().clone(), api: "Fetch" };
         let sync_status = self.ahead.sync_status(self.session.is_new());
+        let pointers = match &mut self.downloads {
+            Some(downloads) => downloads.request(&self.node_context, self.fetcher.leader),
+            None => PointerRequest::Bytes,
+        };
         let call = async {
             let versions = peer.versions(keld_wire::ApiKey::Fetch).await?;
             if versions.max < request::FETCH_VERSION_MIN {
@@ -527,6 +539,7 @@ impl Task {
             let build = |version| -> FetchRequest {
                 let mut fetch = request::fetch(&limits, &update, version);
                 sync_status.write(&mut fetch.unknown_tagged_fields);
+                pointers.write(&mut fetch.unknown_tagged_fields);
                 fetch
             };
             peer.call_with(timeout, build).await
@@ -560,7 +573,12 @@ impl Task {
         }
     }
 
-    async fn handle_response(&mut self, peer: &Peer, response: FetchResponse) {
+    async fn handle_response(&mut self, peer: &Peer, mut response: FetchResponse) {
+        if let Some(downloads) = &mut self.downloads {
+            let session = &self.session;
+            let fetch_offset = |key: &Key| session.sent(key).map(|asked| asked.fetch_offset);
+            Box::pin(downloads.resolve(&self.node_context, &mut response, fetch_offset)).await;
+        }
         self.ahead.note_response(&response, self.session.is_new());
         if !self.session.take(response.error_code, response.session_id) {
             let code = response.error_code;

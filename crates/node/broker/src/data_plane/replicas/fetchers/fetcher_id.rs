@@ -2,7 +2,7 @@
 
 use crate::common::node_context::NodeContext;
 use keld_replication::{AckPolicy, Partition};
-use keld_types::BrokerId;
+use keld_types::{BrokerId, InjectedBug};
 use std::path::PathBuf;
 
 /// The most shards that `keld.replica.fetchers.auto.enable` chooses. Each has a connection and a
@@ -10,7 +10,8 @@ use std::path::PathBuf;
 const AUTO_SHARDS_MAX: usize = 8;
 
 /// A fetcher waits for the syncs of all its partitions before it fetches again. Partitions that need
-/// no sync, are on another disk or receive bulk writes therefore have their own.
+/// no sync, are on another disk or receive bulk writes therefore have their own. So do object
+/// partitions, which wait for downloads (O7). They are not sharded, so that a round is read once.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct FetcherId {
     pub(super) leader: BrokerId,
@@ -18,6 +19,7 @@ pub(super) struct FetcherId {
     log_dir: Option<PathBuf>,
     shard: usize,
     pub(super) is_bulk: bool,
+    pub(super) is_object: bool,
 }
 
 impl FetcherId {
@@ -28,15 +30,22 @@ impl FetcherId {
             shards = shards.max((node_context.env.spawn.workers() / 2).min(AUTO_SHARDS_MAX));
         }
 
+        let settings = partition.settings();
+        let is_object = settings.is_object && !InjectedBug::DownloadsShareFetcher.is_injected();
+        if is_object {
+            shards = 1;
+        }
+
         // The random topic ID spreads topics that have a single partition.
         let [.., first_shard] = *partition.topic_id().uuid().as_bytes();
         let index = usize::try_from(partition.topic_partition().partition.get()).unwrap_or(0);
         Self {
             leader,
-            ack_policy: partition.settings().ack_policy,
+            ack_policy: settings.ack_policy,
             log_dir: partition.log_dir(),
             shard: (usize::from(first_shard) + index) % shards.max(1),
             is_bulk: false,
+            is_object,
         }
     }
 }

@@ -168,8 +168,12 @@ fn catalog_task(query: &CatalogQuery) -> Option<String> {
         CatalogQuery::Audit => "audit of the object store",
         CatalogQuery::TakeOver => "takeover of the object store",
         CatalogQuery::Adoptions { retry: true } => "retry of failed restores",
+        CatalogQuery::Commit(_) => "commit of restored transactions",
         CatalogQuery::Adoptions { retry: false }
         | CatalogQuery::Offsets
+        | CatalogQuery::Ends(_)
+        // It is polled, and follows an erasure or a purge, which have their own events.
+        | CatalogQuery::Sweep(_)
         | CatalogQuery::Commits(_)
         | CatalogQuery::Sources
         | CatalogQuery::Versions(_)

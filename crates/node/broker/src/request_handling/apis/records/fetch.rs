@@ -15,6 +15,7 @@ use super::pending_syncs::await_syncs;
 use crate::common::error_codes::{error_code, missing_partition_code};
 use crate::common::topic_metrics::billed::Destination;
 use crate::data_plane::replicas::peer_fetch;
+use crate::data_plane::replicas::pointer_request::PointerRequest;
 use crate::data_plane::replicas::sync_status::SyncStatus;
 use crate::network::reply::{FileBackedResponse, FileRange, Reply};
 use crate::network::request_context::RequestContext;
@@ -128,6 +129,10 @@ pub(crate) fn handle(
     let lag_max_ms = u64::try_from(config.replication.replica_lag_time_max_ms).unwrap_or(0);
     let sweep = || session.sweep(since, Duration::from_millis(lag_max_ms) / SWEEPS);
     let image = || api.node_context.image_now();
+    let pointers = match replica_id {
+        0.. => PointerRequest::read(&request.unknown_tagged_fields),
+        _ => PointerRequest::Bytes,
+    };
     let mut fetch = Fetch {
         alarm: if replica_id >= 0 { sweep() } else { None },
         api: Arc::clone(api),
@@ -151,6 +156,7 @@ pub(crate) fn handle(
             log_start: Offset::NONE,
             arrived_ms: i64::try_from(api.node_context.env.clock.monotonic().as_millis()).ok(),
             is_sync_report: sync_status == SyncStatus::Report,
+            wants_pointers: pointers == PointerRequest::Pointers,
         }),
         sync_status,
         is_from_peer: replica_id < CONSUMER && peer_fetch::asks_for_extent(&request),
@@ -162,6 +168,9 @@ pub(crate) fn handle(
         waited: WaitKind::Nothing,
     };
     let fetch_params = fetch.take_fetch_params();
+    if pointers == PointerRequest::RoundLost {
+        fetch.note_lost_round(&fetch_params);
+    }
     let round = fetch.read(fetch_params);
     if replica_id == CONSUMER && round.has_uncommitted {
         let (places, syncs) = round.pending_syncs();
@@ -360,6 +369,16 @@ impl Fetch {
                     ErrorCode::NOT_LEADER_OR_FOLLOWER => Ok(None),
                     code => Err(code),
                 }
+            }
+        }
+    }
+
+    /// Has the partitions for which a follower still waits stored again.
+    #[cold]
+    fn note_lost_round(&self, fetch_params: &[FetchParams]) {
+        for params in fetch_params {
+            if let (Some(follower), Ok(Some(partition))) = (self.follower, self.find(params)) {
+                partition.note_lost_round(follower.id, params.fetch_offset);
             }
         }
     }

@@ -26,11 +26,11 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> Reply {
-    if let Some(response) = answer_probe(&request) {
+    let is_from_coordinator = is_coordinator(api, context);
+    let answers = is_from_coordinator.then(|| api.transactions.notes.respond(&request)).flatten();
+    if let Some(response) = answers.or_else(|| answer_probe(&request)) {
         return response.into();
     }
-
-    let is_from_coordinator = is_coordinator(api, context);
     let client = context.audited().filter(|_| !is_from_coordinator);
     let is_audited = client.is_some();
     let writer = Arc::clone(api);

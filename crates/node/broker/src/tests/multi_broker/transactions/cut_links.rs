@@ -40,7 +40,7 @@ fn an_overtaken_marker_does_not_end_an_open_transaction() {
     let mut producer = cluster.producer_at(1);
     let markers = &cluster.node(1).dispatch.apis.transactions.markers;
     let mut overtaken = wire::WriteTxnMarkersRequest::default();
-    markers.order.stamp(&mut overtaken);
+    markers.order.stamp(&mut overtaken, 0);
 
     cluster.write_at(2, &producer, "committed");
     producer.take(&cluster.ask(1, producer.end(true), 5));
@@ -68,6 +68,6 @@ fn an_overtaken_marker_does_not_end_an_open_transaction() {
     assert!(send(overtaken.clone()).markers.is_empty());
     assert_eq!(cluster.seen_at(2), one("committed"));
 
-    markers.order.stamp(&mut overtaken);
+    markers.order.stamp(&mut overtaken, 0);
     assert_eq!(send(overtaken).markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
 }

@@ -1,0 +1,397 @@
+//! Stores a commit note for each transaction on object partitions, before its markers are written
+//! and its commit is confirmed (`docs/design/object-topics.md`).
+//!
+//! The coordinator asks the partitions' replicas with a WriteTxnMarkers request that has no markers,
+//! because that is relayed around a cut link. Its tagged field and the response's hold JSON.
+
+use crate::common::node_context::NodeContext;
+use crate::common::routed_client::RoutedClient;
+use crate::controller_client::OFFSETS_TOPIC;
+use crate::coordinators::coordinator_runtime::Groups;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::round_queue::RoundQueue;
+use crate::data_plane::replicas::settings::is_object_topic;
+use futures_util::future::join_all;
+use keld_catalog::{CommitNote, CommittedOffset, GroupOffsets, Id, OpenTransaction, PartitionKey};
+use keld_env::Monotonic;
+use keld_metadata::ClusterImage;
+use keld_replication::{Partition, TransactionMarker};
+use keld_types::{
+    Backoff, BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicIdPartition, TopicName,
+    TopicPartition, TransactionalId,
+};
+use keld_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+const TAG: u32 = 10_014;
+
+/// The backoff between attempts to ask the partitions, and between checks that a note is still
+/// wanted. A metadata update ends it early.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+
+/// How long health names a topic after its last transaction with another kind of topic.
+const MIXED_REPORTED_FOR: Duration = Duration::from_secs(3600);
+
+/// The most topics that it names, which keeps the status within one config value.
+const MIXED_TOPICS_MAX: usize = 20;
+
+#[derive(Debug)]
+pub(crate) struct CommitNotes {
+    node_context: Arc<NodeContext>,
+    partitions: Arc<PartitionTable>,
+    groups: Arc<Groups>,
+    brokers: Arc<RoutedClient>,
+    queue: Arc<RoundQueue>,
+    /// For the groups that this node coordinates, the position of the last commit that was noted in
+    /// a transaction on object topics alone.
+    noted_groups: Mutex<BTreeMap<String, i64>>,
+    /// The object topics of mixed transactions, each with the time of the last.
+    mixed: Mutex<BTreeMap<TopicName, Monotonic>>,
+    /// The transactions whose notes are stored, and whose markers are being written.
+    stored: Mutex<BTreeSet<(TransactionalId, LeaderEpoch)>>,
+    /// Notified when a note is stored.
+    pub(super) announced: Notify,
+}
+
+/// Keeps a transaction among those whose notes are stored.
+pub(super) struct Announcement<'a> {
+    notes: &'a CommitNotes,
+    key: (TransactionalId, LeaderEpoch),
+}
+
+impl Drop for Announcement<'_> {
+    fn drop(&mut self) {
+        locked(&self.notes.stored).remove(&self.key);
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Question {
+    producer_id: i64,
+    partitions: Vec<PartitionKey>,
+    is_mixed: bool,
+}
+
+/// One replica's answer for one partition.
+#[derive(Debug, Serialize, Deserialize)]
+struct Answer {
+    partition: PartitionKey,
+    leader_epoch: i32,
+    leader: Option<LeaderAnswer>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct LeaderAnswer {
+    electable: Vec<i32>,
+    open: Option<Range<i64>>,
+    coordinator_epoch: i32,
+    groups: Vec<GroupOffsets>,
+}
+
+/// The result of one attempt to make a note.
+enum Attempt {
+    Made(CommitNote),
+    /// A newer coordinator has written markers, so the open transactions may be later ones.
+    Fenced,
+    Again,
+}
+
+/// Whether a commit of a transaction on `partitions` gets a note.
+pub(super) fn needs_note(image: &ClusterImage, partitions: &[TopicPartition]) -> bool {
+    let mut by_topic =
+        partitions.chunk_by(|one, other| one.topic == other.topic).flat_map(<[_]>::first);
+    by_topic.any(|it| is_object_topic(image, it.topic.as_str()))
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl CommitNotes {
+    pub(super) fn new(
+        node_context: Arc<NodeContext>,
+        partitions: Arc<PartitionTable>,
+        groups: Arc<Groups>,
+        brokers: Arc<RoutedClient>,
+        queue: Arc<RoundQueue>,
+    ) -> Self {
+        Self {
+            node_context,
+            partitions,
+            groups,
+            brokers,
+            queue,
+            noted_groups: Mutex::default(),
+            mixed: Mutex::default(),
+            stored: Mutex::default(),
+            announced: Notify::new(),
+        }
+    }
+
+    /// Lets EndTxn confirm the commit. Drop the result before the producer can begin another.
+    pub(super) fn announce(
+        &self,
+        id: &TransactionalId,
+        coordinator_epoch: LeaderEpoch,
+    ) -> Announcement<'_> {
+        let key = (id.clone(), coordinator_epoch);
+        locked(&self.stored).insert(key.clone());
+        self.announced.notify_waiters();
+        Announcement { notes: self, key }
+    }
+
+    pub(super) fn is_announced(
+        &self,
+        id: &TransactionalId,
+        coordinator_epoch: LeaderEpoch,
+    ) -> bool {
+        locked(&self.stored).contains(&(id.clone(), coordinator_epoch))
+    }
+
+    /// Stores the note of the transaction that `marker` commits, for as long as it needs one.
+    /// Returns `false` if this node is no longer its coordinator.
+    pub(super) async fn store(
+        &self,
+        marker: TransactionMarker,
+        partitions: &[TopicPartition],
+        is_wanted: impl Fn() -> bool + Send + Sync,
+    ) -> bool {
+        let clock = &self.node_context.env.clock;
+        let mut published = self.node_context.watch_published();
+        let mut backoff = BACKOFF;
+        let mut electable = BTreeSet::new();
+        let mut stored = None;
+        loop {
+            published.borrow_and_update();
+            let image = self.node_context.image();
+            if !needs_note(&image, partitions) {
+                return true;
+            }
+            if !is_wanted() {
+                return false;
+            }
+
+            if stored.is_none() {
+                match self.make(&image, marker, partitions, &mut electable).await {
+                    // Every partition has the marker, so an earlier coordinator has stored the note.
+                    Attempt::Made(note) if note.open.is_empty() && note.groups.is_empty() => {
+                        return true;
+                    }
+                    Attempt::Made(note) => stored = Some(self.queue.add_note(note)),
+                    Attempt::Fenced => return false,
+                    Attempt::Again => {}
+                }
+            }
+            let is_stored = async {
+                match &mut stored {
+                    Some(stored) => stored.await.is_ok(),
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.node_context.stopped() => return false,
+                is_stored = is_stored => return is_stored,
+                _ = published.changed() => {}
+                () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
+            }
+        }
+    }
+
+    /// Asks the leaders, and their in-sync replicas. A deposed leader could name an earlier
+    /// transaction, but one of those replicas would then know a later leader epoch.
+    async fn make(
+        &self,
+        image: &ClusterImage,
+        marker: TransactionMarker,
+        partitions: &[TopicPartition],
+        electable: &mut BTreeSet<(BrokerId, PartitionKey)>,
+    ) -> Attempt {
+        let mut note = CommitNote::default();
+        let mut asked = std::mem::take(electable);
+        let mut leaders = Vec::new();
+        for TopicPartition { topic, partition } in partitions {
+            let known = image.topic(topic).and_then(|it| Some((it.id, it.partition(*partition)?)));
+            let Some((topic_id, registration)) = known else { continue };
+            let key = (Id::from(topic_id), partition.get());
+            if topic.as_str() == OFFSETS_TOPIC || is_object_topic(image, topic.as_str()) {
+                asked.extend(registration.isr.iter().map(|broker| (*broker, key)));
+                leaders.push((registration.leader, key, topic.as_str() == OFFSETS_TOPIC));
+            } else {
+                note.others.push(key);
+            }
+        }
+
+        let answers = self.ask_all(&asked, marker.producer_id, !note.others.is_empty()).await;
+        let mut is_whole = true;
+        for (leader, key, is_for_groups) in leaders {
+            let answer = answers.get(&(leader, key));
+            let Some((epoch, answer)) =
+                answer.and_then(|it| Some((it.leader_epoch, it.leader.as_ref()?)))
+            else {
+                return Attempt::Again;
+            };
+            if answer.coordinator_epoch > marker.coordinator_epoch {
+                return Attempt::Fenced;
+            }
+
+            for replica in answer.electable.iter().map(|id| (BrokerId::new(*id), key)) {
+                electable.insert(replica);
+                is_whole &=
+                    answers.get(&replica).is_some_and(|it| (0..=epoch).contains(&it.leader_epoch));
+            }
+            note.groups.extend_from_slice(&answer.groups);
+            let producer_id = marker.producer_id.get();
+            match answer.open.clone() {
+                _ if is_for_groups => {}
+                Some(offsets) => {
+                    note.open.push(OpenTransaction { partition: key, producer_id, offsets })
+                }
+                None => note.closed.push(key),
+            }
+        }
+
+        if !note.others.is_empty() {
+            self.note_mixed(image, partitions);
+        }
+        if is_whole { Attempt::Made(note) } else { Attempt::Again }
+    }
+
+    async fn ask_all(
+        &self,
+        asked: &BTreeSet<(BrokerId, PartitionKey)>,
+        producer_id: ProducerId,
+        is_mixed: bool,
+    ) -> BTreeMap<(BrokerId, PartitionKey), Answer> {
+        let mut questions: BTreeMap<BrokerId, Question> = BTreeMap::new();
+        for (broker, key) in asked {
+            let new =
+                || Question { producer_id: producer_id.get(), partitions: Vec::new(), is_mixed };
+            questions.entry(*broker).or_insert_with(new).partitions.push(*key);
+        }
+
+        let ask = |(broker, question): (BrokerId, Question)| async move {
+            let answers = self.ask(broker, &question).await.unwrap_or_default();
+            answers.into_iter().map(move |answer| ((broker, answer.partition), answer))
+        };
+        let calls: Vec<_> = questions.into_iter().map(ask).collect();
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    async fn ask(&self, broker: BrokerId, question: &Question) -> Option<Vec<Answer>> {
+        if broker == self.node_context.config().node_id {
+            return Some(self.answers(question));
+        }
+        let mut request = WriteTxnMarkersRequest::default();
+        request.unknown_tagged_fields.insert(TAG, serde_json::to_vec(question).ok()?.into());
+        let response = self.brokers.call(broker, request).await.ok()?;
+        serde_json::from_slice(response.unknown_tagged_fields.get(TAG)?).ok()
+    }
+
+    /// The response to another coordinator's `request`, if that is a question for a note.
+    pub(crate) fn respond(
+        &self,
+        request: &WriteTxnMarkersRequest,
+    ) -> Option<WriteTxnMarkersResponse> {
+        let question = serde_json::from_slice(request.unknown_tagged_fields.get(TAG)?).ok()?;
+        let answers = serde_json::to_vec(&self.answers(&question)).ok()?;
+        let mut response = WriteTxnMarkersResponse::default();
+        response.unknown_tagged_fields.insert(TAG, answers.into());
+        Some(response)
+    }
+
+    fn answers(&self, question: &Question) -> Vec<Answer> {
+        let answer = |key: &PartitionKey| {
+            let partition = PartitionIndex::new(key.1);
+            let id = TopicIdPartition { topic_id: key.0.topic_id(), partition };
+            let replica = self.partitions.partition_by_id(id)?;
+
+            // The offsets come first, so that the view shows a newer coordinator that changed them.
+            let groups = self.pending_offsets(&replica, question);
+            let view = replica.transaction_view(ProducerId::new(question.producer_id));
+            let leader = view.leader.zip(groups).map(|(leader, groups)| LeaderAnswer {
+                electable: leader.electable.iter().map(|id| id.get()).collect(),
+                open: leader.open.map(|open| open.start.get()..open.end.get()),
+                coordinator_epoch: leader.coordinator_epoch,
+                groups,
+            });
+            Some(Answer { partition: *key, leader_epoch: view.leader_epoch.get(), leader })
+        };
+        question.partitions.iter().filter_map(answer).collect()
+    }
+
+    /// The offsets that the producer's transaction has in `replica`. `None` if they are unknown.
+    fn pending_offsets(
+        &self,
+        replica: &Partition,
+        question: &Question,
+    ) -> Option<Vec<GroupOffsets>> {
+        if replica.topic_partition().topic.as_str() != OFFSETS_TOPIC {
+            return Some(Vec::new());
+        }
+        let shard = replica.id().partition;
+        let producer = ProducerId::new(question.producer_id);
+        let pending = self.groups.read_shard_at(shard, |it| it.pending_offsets(producer)).ok()?;
+
+        let group = |(group, offsets): (keld_types::GroupId, Vec<_>)| GroupOffsets {
+            group: group.to_string(),
+            shard: shard.get(),
+            transactional: true,
+            is_noted: !question.is_mixed,
+            offsets: offsets.iter().map(catalog_offset).collect(),
+        };
+        let groups: Vec<GroupOffsets> = pending.into_iter().map(group).collect();
+        let noted = groups.iter().filter(|it| it.is_noted);
+        locked(&self.noted_groups)
+            .extend(noted.filter_map(|it| Some((it.group.clone(), it.position()?))));
+        Some(groups)
+    }
+
+    /// Sets `is_noted` for all `groups` that this node coordinates, and forgets the other groups.
+    pub(crate) fn flag_noted(&self, groups: &mut [GroupOffsets]) {
+        let mut noted = locked(&self.noted_groups);
+        let mut before = std::mem::take(&mut *noted);
+        for group in groups {
+            let Some(position) = before.remove(&group.group) else { continue };
+            // While a noted commit is pending, the one before it is most likely noted too.
+            group.is_noted = group.position() <= Some(position);
+            if group.is_noted {
+                noted.insert(group.group.clone(), position);
+            }
+        }
+    }
+
+    fn note_mixed(&self, image: &ClusterImage, partitions: &[TopicPartition]) {
+        let now = self.node_context.env.clock.monotonic();
+        let topics = partitions.iter().map(|it| &it.topic);
+        let topics = topics.filter(|topic| is_object_topic(image, topic.as_str()));
+        locked(&self.mixed).extend(topics.map(|topic| (topic.clone(), now)));
+    }
+
+    /// The object topics that recently shared a transaction with another kind of topic.
+    pub(crate) fn mixed_topics(&self) -> Vec<String> {
+        let (now, image) = (self.node_context.env.clock.monotonic(), self.node_context.image());
+        let mut mixed = locked(&self.mixed);
+        mixed.retain(|topic, at| {
+            now < *at + MIXED_REPORTED_FOR && is_object_topic(&image, topic.as_str())
+        });
+        mixed.keys().take(MIXED_TOPICS_MAX).map(ToString::to_string).collect()
+    }
+}
+
+/// A group's offset in the form of the catalog.
+pub(crate) fn catalog_offset(offset: &keld_coordinator::PlacedOffset) -> CommittedOffset {
+    let (topic, partition) = Id::of_partition(offset.partition);
+    CommittedOffset {
+        topic,
+        partition,
+        offset: offset.offset.get(),
+        metadata: offset.metadata.to_string(),
+        position: Some(offset.record_offset.get()),
+    }
+}

@@ -1,0 +1,43 @@
+//! Extends the survey of an object partition by the records that only its rounds have.
+
+use super::restorable_offsets::Survey;
+use keld_catalog::{RoundHistory, StoredRange};
+
+/// The part of a [`Survey`] that comes from rounds.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RoundSurvey {
+    /// The end of the records that are known to be committed, and are in the store.
+    pub(super) committed_end: i64,
+    /// The end of the committed records, if a gap keeps the restore from reaching it.
+    pub(super) unreached_end: Option<i64>,
+}
+
+/// `survey` has the segments or the copy, and `limit` is the highest end that the restore may have.
+pub(super) fn extend(survey: &mut Survey, ranges: &[StoredRange], limit: i64) -> RoundSurvey {
+    let stored_end = survey.offsets.end;
+    let Some(history) = RoundHistory::new(ranges) else {
+        return RoundSurvey { committed_end: stored_end, unreached_end: None };
+    };
+    survey.leader_epoch = survey.leader_epoch.max(history.writer_epoch());
+
+    let mut pieces = history.pieces(stored_end..limit, survey.last_epoch);
+    let reached = pieces.last().map_or(stored_end, |piece| piece.offsets.end);
+    // The rounds of trimmed records can be swept before a mark has the new log start.
+    if reached < history.log_start() && history.log_start() <= limit {
+        survey.offsets = history.log_start()..history.log_start();
+        pieces = history.pieces(history.log_start()..limit, None);
+    }
+    for piece in &pieces {
+        survey.transactional |= piece.source.range.is_transactional;
+        let bytes = &piece.source.range.bytes;
+        survey.add_round(piece.offsets.clone(), bytes.end.saturating_sub(bytes.start));
+    }
+
+    let committed_end = history.committed_end().min(limit);
+    RoundSurvey {
+        committed_end: committed_end
+            .max(stored_end)
+            .clamp(survey.offsets.start, survey.offsets.end),
+        unreached_end: (committed_end > survey.offsets.end).then_some(committed_end),
+    }
+}

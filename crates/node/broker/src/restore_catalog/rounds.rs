@@ -1,0 +1,51 @@
+//! The tasks of object topics (`docs/design/object-topics.md`): they write rounds, find out when a
+//! partition is covered, and sweep the rounds that are no longer needed.
+
+mod coverage;
+mod lost_clusters;
+mod round_writer;
+mod sweeper;
+
+use super::broker_handles::CatalogParts;
+use super::compacted_log_copier::Copier;
+use super::writer::Writer;
+use coverage::Coverage;
+use keld_catalog::{CatalogResponse, EndsQuery, EndsReport, Id};
+use round_writer::RoundWriter;
+use std::sync::Arc;
+use sweeper::Sweeper;
+
+#[derive(Debug)]
+pub(super) struct Rounds {
+    coverage: Arc<Coverage>,
+    writer: Arc<RoundWriter>,
+    sweeper: Sweeper,
+}
+
+impl Rounds {
+    pub(super) fn new(
+        parts: &Arc<CatalogParts>,
+        copier: &Arc<Copier>,
+        catalog: &Arc<Writer>,
+    ) -> Self {
+        let coverage = Arc::new(Coverage::new(Arc::clone(parts), Arc::clone(copier)));
+        Self {
+            writer: Arc::new(RoundWriter::new(Arc::clone(parts), Arc::clone(&coverage))),
+            sweeper: Sweeper::new(Arc::clone(parts), Arc::clone(catalog), Arc::clone(&coverage)),
+            coverage,
+        }
+    }
+
+    pub(super) async fn run(&self) {
+        tokio::join!(biased; self.writer.run(), self.coverage.run(), self.sweeper.run());
+    }
+
+    pub(super) fn ends(&self, query: EndsQuery) -> EndsReport {
+        self.coverage.ends(query)
+    }
+
+    /// Answers the query [`keld_catalog::CatalogQuery::Sweep`].
+    pub(super) fn sweep(&self, request: Id) -> CatalogResponse {
+        self.sweeper.urge(request)
+    }
+}

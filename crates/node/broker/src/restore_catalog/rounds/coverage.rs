@@ -1,0 +1,320 @@
+//! Gets the object partitions that this broker leads covered, and reports how far they are.
+//!
+//! A partition is covered once the catalog has it as an object partition, and segments or its copy
+//! have the records below the leader's first round. A new leader cannot know where the rounds of
+//! earlier ones begin, so it stores those records too.
+
+use crate::data_plane::replicas::settings::{has_rounds, is_object_topic};
+use crate::restore_catalog::broker_handles::CatalogParts;
+use crate::restore_catalog::cluster_description::storage_of;
+use crate::restore_catalog::compacted_log_copier::Copier;
+use crate::restore_catalog::object_io::{read_version, versions};
+use crate::tiering::flush;
+use keld_catalog::{
+    EndsQuery, EndsReport, Id, Mark, Metadata, PartitionEnds, Problem, Storage, object_keys,
+};
+use keld_diagnostics::ObjectTopicStatus;
+use keld_metadata::ClusterImage;
+use keld_replication::{LeaderView, Partition, Role};
+use keld_tiering::Lineage;
+use keld_types::{Backoff, TopicIdPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The time between two checks while something is not covered. It reaches its maximum otherwise.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+
+const PASS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+/// The least time between two flushes, so that a failing one does not roll many small segments.
+const FLUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(60));
+
+#[derive(Debug)]
+pub(super) struct Coverage {
+    parts: Arc<CatalogParts>,
+    copier: Arc<Copier>,
+    state: Mutex<State>,
+    flush_wanted: Notify,
+    flushed: Notify,
+    rounds: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The partition count of each topic whose records the catalog expects in the store.
+    named: BTreeMap<Id, i32>,
+    /// The topics that a complete mark has as object topics.
+    marked: BTreeSet<Id>,
+    catalog_problem: Option<String>,
+    /// The partitions that a sweep wants stored now.
+    urged: BTreeSet<TopicIdPartition>,
+    flush_problem: Option<String>,
+    /// Since when each partition that this broker leads is not covered, in Unix milliseconds.
+    uncovered: BTreeMap<TopicIdPartition, i64>,
+}
+
+impl Coverage {
+    pub(super) fn new(parts: Arc<CatalogParts>, copier: Arc<Copier>) -> Self {
+        Self {
+            parts,
+            copier,
+            state: Mutex::default(),
+            flush_wanted: Notify::new(),
+            flushed: Notify::new(),
+            rounds: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) async fn run(&self) {
+        tokio::join!(biased; self.follow(), self.flush());
+    }
+
+    /// Returns the number of this process's next round.
+    pub(super) fn count_round(&self) -> u64 {
+        self.rounds.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Whether a restore would create the partition, so that it may commit records.
+    pub(super) fn is_in_catalog(&self, id: TopicIdPartition) -> bool {
+        let (topic, index) = Id::of_partition(id);
+        self.state().named.get(&topic).is_some_and(|count| index < *count)
+    }
+
+    /// The offset up to which segments or the copy have a leader's records, or 0 if unknown.
+    pub(super) fn stored_end(&self, replica: &Partition, view: &LeaderView) -> i64 {
+        if replica.settings().log.compact {
+            return self.copier.copied_end(Id::of_partition(replica.id()));
+        }
+        let lineage = Lineage { epochs: &view.epochs, log_end: view.offsets.log_end };
+        let last =
+            self.parts.remote.metadata.with_index(replica.id(), |it| it.last_offset(lineage));
+        last.ok().flatten().map_or(0, |last| last.next().get())
+    }
+
+    pub(super) fn ends(&self, query: EndsQuery) -> EndsReport {
+        let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
+        let mut partitions = Vec::new();
+        for topic in self.parts.partitions.topics() {
+            let is_stored =
+                || storage_of(&node, &image, &topic.name).is_some_and(|it| it != Storage::Local);
+            if !(has_rounds(&node, &image, &topic.name) || (query.is_for_all && is_stored())) {
+                continue;
+            }
+
+            for replica in topic.partitions.values() {
+                let Some(view) = replica.leader_view() else { continue };
+                let ends = PartitionEnds {
+                    partition: Id::of_partition(replica.id()),
+                    leader_epoch: view.leader_epoch.get(),
+                    log_start: view.offsets.log_start.get(),
+                    last_stable: view.offsets.last_stable.get(),
+                    high_watermark: view.offsets.high_watermark.get(),
+                    log_end: view.offsets.log_end.get(),
+                    stored: self.stored_end(replica, &view),
+                };
+                if query.flush && ends.stored.max(ends.log_start) < ends.log_end {
+                    self.state().urged.insert(replica.id());
+                    self.flush_wanted.notify_one();
+                }
+                partitions.push(ends);
+            }
+        }
+        EndsReport { partitions, rounds: self.rounds.load(Ordering::Relaxed) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn follow(&self) {
+        let node_context = &self.parts.node_context;
+        let clock = &node_context.env.clock;
+        let mut backoff = BACKOFF;
+        loop {
+            let image = node_context.image();
+            let topics = object_topics(&self.parts, &image);
+
+            // Followers read it too, so that they can commit as soon as they lead.
+            self.state().marked.retain(|id| topics.contains_key(id));
+            if !self.knows_all(&topics) {
+                let problem = self.read_catalog().await.err();
+                self.state().catalog_problem = problem.map(|problem| problem.message);
+            }
+            self.report(&image);
+
+            // A pass visits every topic, so a burst of metadata updates gets only a few.
+            self.parts.sleep(PASS_INTERVAL_MIN).await;
+            let until = clock.monotonic() + backoff.next_delay();
+            tokio::select! {
+                biased;
+                () = self.flushed.notified() => {}
+                () = self.until_changed(&image) => backoff = BACKOFF,
+                () = clock.sleep_until(until), if !topics.is_empty() => {}
+            }
+        }
+    }
+
+    /// Completes when the topics, their leaders or any options are no longer those of `image`.
+    async fn until_changed(&self, image: &ClusterImage) {
+        let mut published = self.parts.node_context.watch_published();
+        loop {
+            let now = self.parts.node_context.image();
+            if !Arc::ptr_eq(&now.topics, &image.topics)
+                || !Arc::ptr_eq(&now.configs, &image.configs)
+            {
+                return;
+            }
+            if published.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    fn knows_all(&self, topics: &BTreeMap<Id, usize>) -> bool {
+        let state = self.state();
+        topics.iter().all(|(id, count)| {
+            let named = state.named.get(id).and_then(|named| usize::try_from(*named).ok());
+            state.marked.contains(id) && named >= Some(*count)
+        })
+    }
+
+    /// Reads the newest versions of this cluster's catalog, as a restore would.
+    async fn read_catalog(&self) -> Result<(), Problem> {
+        let Some(id) = self.parts.catalog_id() else { return Ok(()) };
+        let store = self.parts.store();
+        let (metadata, marks) = (object_keys::metadata(id), object_keys::marks(id));
+        let Some(mark_ms) = versions(store, &marks).await?.pop() else { return Ok(()) };
+        let Some(metadata_ms) = versions(store, &metadata).await?.pop() else { return Ok(()) };
+
+        let unreadable = |reason| Problem::new(reason, "run `keld restore --flush`");
+        let metadata: Metadata =
+            read_version(store, &metadata, metadata_ms).await?.map_err(unreadable)?;
+        let stored = metadata.topics.iter().filter(|topic| topic.storage != Storage::Local);
+        self.state().named = stored.map(|topic| (topic.id, topic.partitions)).collect();
+
+        let mark: Mark = read_version(store, &marks, mark_ms).await?.map_err(unreadable)?;
+        if mark.has_all_commits {
+            self.state().marked.extend(mark.object_topics);
+        }
+        Ok(())
+    }
+
+    /// Publishes the status of the object topics, and has uncovered partitions flushed.
+    fn report(&self, image: &ClusterImage) {
+        let now_ms = self.parts.now_ms();
+        let before = std::mem::take(&mut self.state().uncovered);
+        let mut uncovered = BTreeMap::new();
+        let mut statuses = Vec::new();
+        for topic in self.parts.partitions.topics() {
+            let mut status =
+                ObjectTopicStatus { topic: topic.name.to_string(), ..ObjectTopicStatus::default() };
+            for replica in topic.partitions.values().take_while(|it| it.settings().is_object) {
+                if !matches!(replica.role(), Role::Leader(_)) {
+                    continue;
+                }
+                status.led_partitions += 1;
+                let Some(obstacle) = self.obstacle(replica) else {
+                    status.covered_partitions += 1;
+                    continue;
+                };
+
+                let since_ms = before.get(&replica.id()).copied().unwrap_or(now_ms);
+                uncovered.insert(replica.id(), since_ms);
+                if status.uncovered_since_ms.is_none_or(|oldest_ms| since_ms < oldest_ms) {
+                    (status.uncovered_since_ms, status.obstacle) = (Some(since_ms), Some(obstacle));
+                }
+            }
+            // `_schemas` has rounds without the option, so users cannot turn them off there.
+            if status.led_partitions > 0 && is_object_topic(image, topic.name.as_str()) {
+                statuses.push(status);
+            }
+        }
+
+        if !uncovered.is_empty() {
+            self.flush_wanted.notify_one();
+        }
+        self.state().uncovered = uncovered;
+        let mixed_topics = self.parts.transactions.notes.mixed_topics();
+        self.parts.remote.rounds.report(|report| {
+            (report.topics, report.rounds.mixed_topics) = (statuses, mixed_topics);
+        });
+    }
+
+    /// What keeps a leader's partition from being covered.
+    fn obstacle(&self, replica: &Partition) -> Option<String> {
+        let name = replica.topic_partition();
+        let with = |text: String, cause: &Option<String>| match cause {
+            Some(cause) => Some(format!("{text}: {cause}")),
+            None => Some(text),
+        };
+        let Some(view) = replica.leader_view() else {
+            return Some(format!("the leader of {name} does not serve it yet"));
+        };
+
+        let is_marked = self.state().marked.contains(&replica.topic_id().into());
+        if !is_marked || !self.is_in_catalog(replica.id()) {
+            return with(format!("the catalog lacks {name}"), &self.state().catalog_problem);
+        }
+        let start = self.unstored_start(replica, &view)?;
+        with(
+            format!("the records of {name} below offset {start} are being stored"),
+            &self.state().flush_problem,
+        )
+    }
+
+    /// The offset of the leader's first round, if records below it are not stored.
+    fn unstored_start(&self, replica: &Partition, view: &LeaderView) -> Option<i64> {
+        let start = view.rounds_start?.get();
+        (self.stored_end(replica, view).max(view.offsets.log_start.get()) < start).then_some(start)
+    }
+
+    /// Stores the records of uncovered and of urged partitions in segments and copies.
+    async fn flush(&self) {
+        let mut backoff = FLUSH_BACKOFF;
+        loop {
+            self.flush_wanted.notified().await;
+            let urged = std::mem::take(&mut self.state().urged);
+            let mut due = self.parts.partitions.partitions();
+            due.retain(|replica| {
+                let is_unstored = |view| self.unstored_start(replica, &view).is_some();
+                urged.contains(&replica.id())
+                    || (replica.has_rounds() && replica.leader_view().is_some_and(is_unstored))
+            });
+            if due.is_empty() {
+                continue;
+            }
+
+            let (copied, tiered): (Vec<_>, Vec<_>) =
+                due.into_iter().partition(|it| it.settings().log.compact);
+            let copy = async {
+                let result = if copied.is_empty() { Ok(()) } else { self.copier.copy_all().await };
+                result.err().map(|problem| problem.message)
+            };
+            let upload = async {
+                flush::upload_all(&self.parts.remote, tiered)
+                    .await
+                    .err()
+                    .map(|error| error.to_string())
+            };
+            let (copy_problem, upload_problem) = tokio::join!(biased; copy, upload);
+
+            let problem = copy_problem.or(upload_problem);
+            if problem.is_none() {
+                backoff = FLUSH_BACKOFF;
+            }
+            self.state().flush_problem = problem;
+            self.flushed.notify_one();
+            self.parts.sleep(backoff.next_delay()).await;
+        }
+    }
+}
+
+/// The partition count of each topic whose records go into rounds.
+pub(super) fn object_topics(parts: &CatalogParts, image: &ClusterImage) -> BTreeMap<Id, usize> {
+    let node = parts.node_context.config();
+    let topics = image.topics.values().filter(|topic| has_rounds(&node, image, &topic.name));
+    topics.map(|topic| (topic.id.into(), topic.partitions.len())).collect()
+}

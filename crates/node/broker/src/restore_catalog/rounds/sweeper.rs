@@ -1,0 +1,407 @@
+//! Deletes the rounds whose records are stored for good (O5). The catalog's writer runs it.
+//!
+//! A sweep lists the rounds, waits until the marks have the transactions that they note, takes the
+//! partitions' log ends, and waits until those are stored. It keeps no state in the store, so a new
+//! writer starts over.
+
+use super::coverage::{Coverage, object_topics};
+use super::lost_clusters::LostClusters;
+use crate::data_plane::replicas::settings::has_rounds;
+use crate::restore_catalog::broker_handles::{CatalogParts, cluster_problem};
+use crate::restore_catalog::cluster_description::storage_of;
+use crate::restore_catalog::stored_rounds;
+use crate::restore_catalog::writer::Writer;
+use crate::tiering::planner_input::topic_config;
+use futures_util::future::join_all;
+use keld_catalog::{
+    CatalogQuery, CatalogResponse, EndsQuery, EndsReport, Id, PartitionKey, Problem, RoundName,
+    Storage, SweepObstacle, SweepTargets,
+};
+use keld_env::Monotonic;
+use keld_metadata::ClusterImage;
+use keld_types::{Backoff, BrokerId, TopicName};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The time between two queries of a sweep for which a command waits.
+const URGENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The time after which such a sweep names its obstacle, and asks the leaders to flush again.
+const URGENT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The number of catalog intervals after which any other sweep names its obstacle.
+const INTERVALS_BEFORE_REPORT: u32 = 5;
+
+/// The most requests for a sweep that are remembered. A forgotten one gets another sweep.
+const REQUESTS_MAX: usize = 64;
+
+#[derive(Debug)]
+pub(super) struct Sweeper {
+    parts: Arc<CatalogParts>,
+    catalog: Arc<Writer>,
+    coverage: Arc<Coverage>,
+    requests: Mutex<Requests>,
+    urged: Notify,
+}
+
+/// The sweeps that commands wait for. They are numbered in the order in which they begin.
+#[derive(Debug, Default)]
+struct Requests {
+    /// Each request, with the first sweep that began after it.
+    waiting: VecDeque<(Id, u64)>,
+    begun: u64,
+    wanted: u64,
+    finished: u64,
+    /// The directories of earlier clusters' rounds that the last finished sweep had to keep.
+    kept: Vec<String>,
+}
+
+/// The memory of one term as the catalog's writer.
+#[derive(Debug, Default)]
+struct Term {
+    /// Each broker's number of rounds when a listing last found none. `None` if there may be some.
+    idle_counts: Option<BTreeMap<BrokerId, u64>>,
+    had_object_topics: bool,
+    /// The topics that were trimmed beyond their stored records, each with the end of its delay.
+    trimmed: BTreeMap<Id, i64>,
+    /// The rounds that stay for a deleted or trimmed topic, each with those topics.
+    held: BTreeMap<RoundName, BTreeSet<Id>>,
+    lost_clusters: LostClusters,
+}
+
+impl Sweeper {
+    pub(super) fn new(
+        parts: Arc<CatalogParts>,
+        catalog: Arc<Writer>,
+        coverage: Arc<Coverage>,
+    ) -> Self {
+        Self { parts, catalog, coverage, requests: Mutex::default(), urged: Notify::new() }
+    }
+
+    /// Starts a sweep that flushes the partitions, unless `request` has done so, and returns its state.
+    pub(super) fn urge(&self, request: Id) -> CatalogResponse {
+        if !self.catalog.is_elected() {
+            return CatalogResponse::Failed(cluster_problem("the catalog's writer has changed"));
+        }
+        let mut requests = self.requests();
+        let known = requests.waiting.iter().find(|(id, _)| *id == request).map(|(_, sweep)| *sweep);
+        let sweep = known.unwrap_or_else(|| {
+            let sweep = self.request(&mut requests);
+            requests.waiting.push_front((request, sweep));
+            requests.waiting.truncate(REQUESTS_MAX);
+            sweep
+        });
+
+        if requests.finished >= sweep {
+            return CatalogResponse::RelatedBackups(requests.kept.clone());
+        }
+        let obstacle = self.parts.remote.rounds.report(|it| it.rounds.sweep_obstacle.clone());
+        match obstacle.filter(|_| requests.begun >= sweep) {
+            Some(obstacle) => CatalogResponse::Failed(cluster_problem(obstacle)),
+            None => CatalogResponse::Working { done: 0, total: 0 },
+        }
+    }
+
+    fn request(&self, requests: &mut Requests) -> u64 {
+        requests.wanted = requests.begun + 1;
+        self.urged.notify_one();
+        requests.wanted
+    }
+
+    fn requests(&self) -> MutexGuard<'_, Requests> {
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) async fn run(&self) {
+        let Some(interval) = self.parts.interval() else { return };
+        loop {
+            self.until(|| self.catalog.is_elected() && self.parts.catalog_id().is_some()).await;
+            tokio::select! {
+                biased;
+                () = self.until(|| !self.catalog.is_elected()) => {}
+                () = self.follow_purges() => {}
+                () = self.sweep_repeatedly(interval) => {}
+            }
+            self.report(None);
+        }
+    }
+
+    async fn until(&self, condition: impl Fn() -> bool) {
+        let mut published = self.parts.node_context.watch_published();
+        while !condition() {
+            if published.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    async fn follow_purges(&self) {
+        loop {
+            let purged = self.parts.node_context.config().topics.purged_ids.clone();
+            self.until(|| self.parts.node_context.config().topics.purged_ids != purged).await;
+            self.request(&mut self.requests());
+        }
+    }
+
+    async fn sweep_repeatedly(&self, interval: Duration) {
+        let mut term = Term::default();
+        let mut backoff = Backoff::new(URGENT_POLL_INTERVAL, interval);
+        let mut failing_since = None;
+        loop {
+            let (number, is_urgent) = {
+                let mut requests = self.requests();
+                requests.begun += 1;
+                (requests.begun, requests.wanted > requests.finished)
+            };
+            // An urgent sweep runs to its end, so that repeated requests cannot starve it.
+            let result = tokio::select! {
+                biased;
+                () = self.until_urged(), if !is_urgent => {
+                    self.report(None);
+                    continue;
+                }
+                result = self.sweep(&mut term, is_urgent) => result,
+            };
+
+            if let Err(problem) = result {
+                let since = *failing_since.get_or_insert(self.now());
+                // The store's own fault says enough to a cluster that has no rounds.
+                if term.had_object_topics || (is_urgent && !self.requests().waiting.is_empty()) {
+                    self.report_if_lasting(problem.message, since + self.tolerance(is_urgent));
+                }
+                self.parts.sleep(backoff.next_delay()).await;
+                continue;
+            }
+            (backoff, failing_since) = (Backoff::new(URGENT_POLL_INTERVAL, interval), None);
+            self.report(None);
+            if is_urgent {
+                let mut requests = self.requests();
+                (requests.finished, requests.kept) = (number, term.lost_clusters.kept(&self.parts));
+            }
+            tokio::select! {
+                biased;
+                () = self.until_urged() => {}
+                () = self.parts.sleep(interval) => {}
+            }
+        }
+    }
+
+    async fn until_urged(&self) {
+        let is_urged = || {
+            let requests = self.requests();
+            requests.wanted > requests.finished
+        };
+        while !is_urged() {
+            self.urged.notified().await;
+        }
+    }
+
+    async fn sweep(&self, term: &mut Term, is_urgent: bool) -> Result<(), Problem> {
+        let parts = &*self.parts;
+        let Some(catalog) = parts.catalog_id() else { return Ok(()) };
+        self.sweep_lost_clusters(term, is_urgent).await?;
+
+        // An idle cluster sends no request to the store.
+        let has_object_topics = !object_topics(parts, &parts.node_context.image()).is_empty();
+        let mut counts = term.idle_counts.clone().unwrap_or_default();
+        if has_object_topics || term.had_object_topics {
+            let reports = self.ask_all(EndsQuery { is_for_all: false, flush: false }).await;
+            counts = reports.iter().map(|(broker, report)| (*broker, report.rounds)).collect();
+        }
+        let has_release =
+            term.held.values().any(|topics| topics.is_disjoint(&self.held_topics(term)));
+        if !is_urgent && !has_release && term.idle_counts.as_ref() == Some(&counts) {
+            term.had_object_topics = has_object_topics;
+            return Ok(());
+        }
+
+        // A round that was in flight when it was counted is found by the next sweep.
+        let is_quiet = term.idle_counts.take().is_none();
+        term.had_object_topics |= has_object_topics;
+        let mut listed = stored_rounds::list(parts.store(), catalog).await?;
+        let held_topics = if is_urgent { BTreeSet::new() } else { self.held_topics(term) };
+        term.held.retain(|_, topics| !topics.is_disjoint(&held_topics));
+        listed.retain(|round| !term.held.contains_key(round));
+        if listed.is_empty() {
+            term.idle_counts = is_quiet.then_some(counts);
+            return Ok(());
+        }
+
+        term.had_object_topics = true;
+        self.wait_until_stored(&listed, term, is_urgent).await?;
+        if !is_urgent {
+            self.hold(&mut listed, term).await?;
+        }
+        parts.stored_rounds.delete(&listed).await
+    }
+
+    async fn sweep_lost_clusters(&self, term: &mut Term, is_urgent: bool) -> Result<(), Problem> {
+        let began = self.now();
+        let mut flush = is_urgent;
+        while term.lost_clusters.has_restored(&self.parts).await? {
+            let reports = self.ask_all(EndsQuery { is_for_all: true, flush }).await;
+            let ends = reports.into_values().flat_map(|report| report.partitions).collect();
+            let is_done = term.lost_clusters.sweep(&self.parts, ends).await?;
+            if is_done || !is_urgent {
+                break;
+            }
+            if self.now() > began + URGENT_TIMEOUT {
+                return Err(cluster_problem(
+                    "the records of restored topics are not stored again yet",
+                ));
+            }
+            flush = false;
+            self.parts.sleep(URGENT_POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn wait_until_stored(
+        &self,
+        listed: &[RoundName],
+        term: &mut Term,
+        is_urgent: bool,
+    ) -> Result<(), Problem> {
+        let parts = &*self.parts;
+        let newest = listed.iter().map(|round| round.metadata_offset).max().unwrap_or(0);
+        self.until(|| parts.node_context.image().provenance.offset.get() >= newest).await;
+
+        // The first mark waits for the commits under way, and the second has their groups' offsets.
+        for _ in 0..2 {
+            self.catalog.write_complete_mark().await?;
+        }
+
+        // A mixed transaction's note is all that ties its partitions until they are all stored.
+        let is_for_all = listed.iter().any(|round| round.is_mixed);
+        let image = parts.node_context.image();
+        let topics =
+            image.topics.values().filter(|it| self.is_awaited(&image, &it.name, is_for_all));
+        let mut targets = SweepTargets::new(topics.flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.map(|(index, it)| ((topic.id.into(), index.get()), it.leader_epoch.get()))
+        }));
+
+        let began = self.now();
+        let mut flush_at = began;
+        let interval =
+            if is_urgent { URGENT_POLL_INTERVAL } else { parts.interval().unwrap_or_default() };
+        loop {
+            let flush = is_urgent && self.now() >= flush_at;
+            if flush {
+                flush_at = self.now() + URGENT_TIMEOUT;
+            }
+            let reports = self.ask_all(EndsQuery { is_for_all, flush }).await;
+            targets.observe(reports.values().flat_map(|report| &report.partitions));
+
+            let until_ms = parts.now_ms().saturating_add(parts.remote.deletion_delay_ms(0));
+            term.trimmed.extend(targets.take_trimmed().into_iter().map(|(id, _)| (id, until_ms)));
+            let image = parts.node_context.image();
+            let name_of = |id: Id| image.topic_by_id(id.topic_id()).map(|topic| &topic.name);
+            targets.retain(|(id, _)| {
+                name_of(id).is_some_and(|it| self.is_awaited(&image, it, is_for_all))
+            });
+
+            let Some((key, obstacle)) = targets.obstacle() else { return Ok(()) };
+            if let Some(name) = name_of(key.0) {
+                let mut deadline = began + self.tolerance(is_urgent);
+                if obstacle == SweepObstacle::Upload && !is_urgent {
+                    let roll_ms = topic_config(&parts.node_context, &image, name).tiering.roll_ms;
+                    deadline =
+                        deadline.saturating_add(Duration::from_millis(roll_ms.unsigned_abs()));
+                }
+                self.report_if_lasting(describe(name, key, obstacle), deadline);
+            }
+            parts.sleep(interval).await;
+        }
+    }
+
+    fn is_awaited(&self, image: &ClusterImage, topic: &TopicName, is_for_all: bool) -> bool {
+        let node = self.parts.node_context.config();
+        has_rounds(&node, image, topic)
+            || (is_for_all
+                && storage_of(&node, image, topic).is_some_and(|it| it != Storage::Local))
+    }
+
+    /// The deleted and the trimmed topics whose rounds must stay for now.
+    fn held_topics(&self, term: &Term) -> BTreeSet<Id> {
+        let now_ms = self.parts.now_ms();
+        let trimmed = term.trimmed.iter().filter(|(_, until_ms)| **until_ms > now_ms);
+        trimmed.map(|(id, _)| *id).chain(self.catalog.deleted_object_topics()).collect()
+    }
+
+    /// Moves the rounds that name a held topic from `listed` to the held ones.
+    async fn hold(&self, listed: &mut Vec<RoundName>, term: &mut Term) -> Result<(), Problem> {
+        let now_ms = self.parts.now_ms();
+        term.trimmed.retain(|_, until_ms| *until_ms > now_ms);
+        // The catalog must have seen a topic that was deleted during the wait.
+        if self.catalog.lacks_deletions() {
+            self.catalog.write_complete_mark().await?;
+        }
+        let topics = self.held_topics(term);
+        if topics.is_empty() {
+            return Ok(());
+        }
+
+        let named = self.parts.stored_rounds.topics_of(listed).await?;
+        for (round, mut own) in listed.iter().zip(named) {
+            own.retain(|id| topics.contains(id));
+            if !own.is_empty() {
+                term.held.insert(*round, own);
+            }
+        }
+        listed.retain(|round| !term.held.contains_key(round));
+        Ok(())
+    }
+
+    async fn ask_all(&self, query: EndsQuery) -> BTreeMap<BrokerId, EndsReport> {
+        let (local, image) =
+            (self.parts.node_context.config().node_id, self.parts.node_context.image());
+        let ask = |broker: BrokerId| async move {
+            if broker == local {
+                return Some((broker, self.coverage.ends(query)));
+            }
+            match self.catalog.ask_other(broker, CatalogQuery::Ends(query)).await? {
+                CatalogResponse::Ends(report) => Some((broker, report)),
+                _other => None,
+            }
+        };
+        let calls: Vec<_> =
+            image.brokers.values().filter(|it| !it.fenced).map(|it| ask(it.id)).collect();
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    fn tolerance(&self, is_urgent: bool) -> Duration {
+        match is_urgent {
+            true => URGENT_TIMEOUT,
+            false => {
+                self.parts.interval().unwrap_or_default().saturating_mul(INTERVALS_BEFORE_REPORT)
+            }
+        }
+    }
+
+    fn report_if_lasting(&self, obstacle: String, deadline: Monotonic) {
+        self.report((self.now() >= deadline).then_some(obstacle));
+    }
+
+    fn report(&self, obstacle: Option<String>) {
+        self.parts.remote.rounds.report(|report| report.rounds.sweep_obstacle = obstacle);
+    }
+
+    fn now(&self) -> Monotonic {
+        self.parts.node_context.env.clock.monotonic()
+    }
+}
+
+fn describe(topic: &TopicName, (_, index): PartitionKey, obstacle: SweepObstacle) -> String {
+    let cause = match obstacle {
+        SweepObstacle::NoLeader => "has no leader that responds".to_owned(),
+        SweepObstacle::Uncommitted => "has records that are not committed".to_owned(),
+        SweepObstacle::OpenTransaction(offset) => {
+            format!("has an open transaction at offset {offset}")
+        }
+        SweepObstacle::Upload => "has records that are not uploaded".to_owned(),
+    };
+    format!("{topic}-{index} {cause}")
+}
