@@ -354,7 +354,13 @@ fn view(image: &ClusterImage) -> ClusterView {
         partitions
             .map(move |(index, it)| (TopicPartition::new(topic.name.clone(), *index), view(it)))
     });
-    ClusterView { brokers: brokers.collect(), partitions: partitions.collect() }
+    let racks =
+        keld_broker::leader_racks(image).map(|(topic, rack)| (topic.name.clone(), rack.to_owned()));
+    ClusterView {
+        brokers: brokers.collect(),
+        partitions: partitions.collect(),
+        leader_racks: racks.collect(),
+    }
 }
 
 /// The replicas whose log directory is offline although their broker is up.

@@ -30,6 +30,7 @@ pub use data_plane::replicas::logs::LogsError;
 pub use data_plane::schema_validation_settings::{
     ExpectedSchema, SchemaError, SchemaProvider, Validator,
 };
+pub use keld_controller::leader_racks;
 pub use keld_quorum::QuorumError;
 pub use membership::rollout::{Rollout, StopBlocker, SyncProgress, has_running_quorum};
 pub use node::{Node, StartError};

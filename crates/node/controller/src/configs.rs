@@ -381,6 +381,7 @@ impl Controller {
                 check_tierable(&topic, all)?;
                 if let Some(known) = image.topic(&topic) {
                     conditional_append::check_configs(image, known, all)?;
+                    crate::leader_rack::check_change(image, existing, all)?;
                 }
                 if keld_links::is_cluster_internal(&topic)
                     && all.keys().any(|name| ErasureOption::parse(name).is_some())

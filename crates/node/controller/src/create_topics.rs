@@ -5,6 +5,7 @@ use crate::command::{DecideContext, Decision, Reply};
 use crate::conditional_append;
 use crate::configs::{ConfigOperation, clear_elr_records};
 use crate::controller::Controller;
+use crate::leader_rack::leader_rack;
 use crate::mirrors::{epoch_min, mirror_records};
 use crate::rename_topic::Rename;
 use crate::replica_placement::{Assignment, place, seed, validate_manual};
@@ -164,7 +165,8 @@ impl Controller {
             None => lineage.map_or(TopicId::new(random), |it| it.new_id(random)),
         };
         let short_of_space = self.reports.short_of_space();
-        let mut assignments = assignments(image, &short_of_space, node, topic, topic_id)?;
+        let mut assignments =
+            assignments(image, &short_of_space, node, topic, (topic_id, leader_rack(&configs)))?;
         let replicas = assignments.iter().flat_map(|(assignment, _)| &assignment.replicas);
         conditional_append::check_new_topic(image, &configs, replicas)?;
         let mut leader_epoch = epoch_min(&configs);
@@ -387,7 +389,7 @@ fn assignments(
     short_of_space: &BTreeSet<BrokerId>,
     node: &NodeConfig,
     topic: &CreatableTopic,
-    topic_id: TopicId,
+    (topic_id, leader_rack): (TopicId, Option<&str>),
 ) -> Result<Vec<(Assignment, Vec<BrokerId>)>, ApiError> {
     if !topic.assignments.is_empty() {
         return manual_assignments(image, topic);
@@ -416,7 +418,7 @@ fn assignments(
         ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, why)
     };
     let partitions = usize::try_from(partitions).unwrap_or(0);
-    let placed = place(image, short_of_space, partitions, factor, seed(topic_id, 0))
+    let placed = place(image, short_of_space, partitions, factor, (seed(topic_id, 0), leader_rack))
         .map_err(|error| unable(error.message.as_deref().unwrap_or_default()))?;
     placed
         .into_iter()

@@ -2,6 +2,7 @@
 
 use crate::command::{Command, DecideContext, Decision, Reply};
 use crate::controller::Controller;
+use crate::leader_rack;
 use crate::reassignment::list_reassignments;
 use crate::received_reports::BrokerReports;
 use keld_metadata::{ClusterImage, MetadataRecord};
@@ -17,11 +18,27 @@ impl Controller {
         context: &mut DecideContext<'_>,
     ) -> Decision {
         self.sessions.observe(context.now);
+        let decision = self.dispatch(image, command, context);
+        if leader_rack::is_changed_by(&decision.records) {
+            self.periodic.start_leader_racks(context.now);
+        }
+        decision
+    }
+
+    fn dispatch(
+        &mut self,
+        image: &ClusterImage,
+        command: Command,
+        context: &mut DecideContext<'_>,
+    ) -> Decision {
         match command {
             Command::Activate { bootstrap, in_transaction } => {
                 self.sessions.activate(image, self.node_id, context.now);
                 self.reports = BrokerReports::default();
                 self.periodic.activate(context.now);
+                if leader_rack::leader_racks(image).next().is_some() {
+                    self.periodic.start_leader_racks(context.now);
+                }
                 self.activate(image, bootstrap, in_transaction)
             }
             Command::Heartbeat(request) => {

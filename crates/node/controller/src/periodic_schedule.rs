@@ -3,6 +3,10 @@
 use keld_config::NodeConfig;
 use std::time::Duration;
 
+/// The interval at which leaders move into their topics' racks. It is much shorter than that of
+/// preferred elections, because traffic between racks costs money in the meantime.
+const LEADER_RACK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// A periodic task's interval and next due time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeriodicTask {
@@ -32,13 +36,15 @@ pub(crate) struct PeriodicTasks {
     /// The schedule of the periodic removal of expired delegation tokens. `None` unless
     /// `delegation.token.secret.key` is set.
     pub(crate) tokens: Option<PeriodicTask>,
+    /// The schedule of the elections for `keld.leader.rack`. `None` while no topic has that option.
+    pub(crate) leader_racks: Option<PeriodicTask>,
 }
 
 impl PeriodicTasks {
     pub(crate) fn new(config: Option<&NodeConfig>) -> Self {
         let time = |value: i64| u64::try_from(value).unwrap_or(1).max(1);
         let Some(config) = config else {
-            return Self { balance: None, unclean: None, tokens: None };
+            return Self { balance: None, unclean: None, tokens: None, leader_racks: None };
         };
         let (replication, delegation) = (&config.replication, &config.delegation);
         let balance_s = time(replication.leader_imbalance_check_interval_seconds);
@@ -51,7 +57,13 @@ impl PeriodicTasks {
             tokens: delegation.secret.as_ref().map(|_| {
                 PeriodicTask::new(Duration::from_millis(time(delegation.check_interval_ms)))
             }),
+            leader_racks: None,
         }
+    }
+
+    /// Schedules the elections for `keld.leader.rack`, starting at once.
+    pub(crate) fn start_leader_racks(&mut self, now: Duration) {
+        self.leader_racks = Some(PeriodicTask { interval: LEADER_RACK_INTERVAL, due_at: now });
     }
 
     pub(crate) fn activate(&mut self, now: Duration) {
@@ -63,7 +75,8 @@ impl PeriodicTasks {
 
     /// Returns the time from `now` until the controller's next periodic task is due.
     pub(crate) fn due_in(&self, now: Duration) -> Duration {
-        let tasks = [self.balance, self.unclean, self.tokens].into_iter().flatten();
+        let tasks =
+            [self.balance, self.unclean, self.tokens, self.leader_racks].into_iter().flatten();
         tasks.map(|task| task.due_at.saturating_sub(now)).min().unwrap_or(Duration::MAX)
     }
 

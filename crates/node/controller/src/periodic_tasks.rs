@@ -1,9 +1,10 @@
 //! The active controller's periodic work: fencing brokers with expired sessions, preferred and
-//! unclean leader elections, and removing expired delegation tokens.
+//! unclean leader elections, those for `keld.leader.rack`, and removing expired delegation tokens.
 
 use crate::api_error::ApiError;
 use crate::command::DecideContext;
 use crate::controller::Controller;
+use crate::leader_rack::leader_racks;
 use crate::periodic_schedule::PeriodicTasks;
 use keld_metadata::{ClusterImage, VersionedRecord};
 
@@ -29,6 +30,12 @@ impl Controller {
         if PeriodicTasks::begin(&mut self.periodic.unclean, now) {
             let (records, has_more) = self.elect_uncleanly(image)?;
             PeriodicTasks::end(&mut self.periodic.unclean, now, has_more);
+            return Ok((records, ()));
+        }
+        if PeriodicTasks::begin(&mut self.periodic.leader_racks, now) {
+            self.periodic.leader_racks.take_if(|_| leader_racks(image).next().is_none());
+            let (records, has_more) = self.move_leaders_to_racks(image)?;
+            PeriodicTasks::end(&mut self.periodic.leader_racks, now, has_more);
             return Ok((records, ()));
         }
         if PeriodicTasks::begin(&mut self.periodic.tokens, now) {

@@ -54,10 +54,10 @@ fn is_usable(broker: &BrokerRegistration) -> bool {
     broker.directories.is_empty() || broker.directories.iter().any(|id| !cordoned.contains(id))
 }
 
-/// The brokers that `keld cluster drain` has marked to be emptied of replicas.
-fn drained_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
+/// The brokers that `keld cluster drain` has listed in the cluster-wide `option`.
+pub(crate) fn listed_brokers(image: &ClusterImage, option: &str) -> BTreeSet<BrokerId> {
     let defaults = image.config(&ConfigResource::broker_default());
-    let listed = defaults.and_then(|options| options.get(BalancerConfig::DRAINED));
+    let listed = defaults.and_then(|options| options.get(option));
     let ids = listed.into_iter().flat_map(|list| list.split(','));
     ids.filter_map(|id| id.trim().parse().ok()).map(BrokerId::new).collect()
 }
@@ -66,13 +66,14 @@ fn drained_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
 /// `StripedReplicaPlacer`. `seed` picks the first rack and broker, and each further partition
 /// starts at the next ones. A partition's replicas span as many racks as possible. Its first
 /// replica is on an unfenced broker, and fenced brokers come last. Drained brokers and those that
-/// are `short_of_space` get replicas only if the others are too few.
+/// are `short_of_space` get replicas only if the others are too few. With a `leader_rack`,
+/// every partition starts at that rack.
 pub(crate) fn place(
     image: &ClusterImage,
     short_of_space: &BTreeSet<BrokerId>,
     partitions: usize,
     replication_factor: i16,
-    seed: u64,
+    (seed, leader_rack): (u64, Option<&str>),
 ) -> Result<Vec<Assignment>, ApiError> {
     let refuse = |why: String| Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, why));
     let Some(factor) = usize::try_from(replication_factor).ok().filter(|factor| *factor > 0) else {
@@ -81,7 +82,7 @@ pub(crate) fn place(
              positive."
         ));
     };
-    let drained = drained_brokers(image);
+    let drained = listed_brokers(image, BalancerConfig::DRAINED);
     let mut racks = Racks::new(image, Random(seed), &(&drained | short_of_space));
     if racks.unfenced < factor {
         racks = Racks::new(image, Random(seed), &drained);
@@ -102,7 +103,7 @@ pub(crate) fn place(
              broker(s) are registered or some brokers have all their log directories cordoned."
         ));
     }
-    Ok((0..partitions).map(|_| Assignment::new(image, racks.place(factor))).collect())
+    Ok((0..partitions).map(|_| Assignment::new(image, racks.place(factor, leader_rack))).collect())
 }
 
 /// A SplitMix64 pseudo-random number generator. Replica placement needs an even spread, not
@@ -161,6 +162,7 @@ impl RoundRobin {
 
 #[derive(Clone, Debug, Default)]
 struct Rack {
+    name: Option<String>,
     unfenced: RoundRobin,
     fenced: RoundRobin,
 }
@@ -191,6 +193,7 @@ impl Racks {
         };
         for broker in image.brokers.values().filter(usable) {
             let rack = by_name.entry(broker.rack.as_deref()).or_default();
+            rack.name.clone_from(&broker.rack);
             let turns = if broker.fenced { &mut rack.fenced } else { &mut rack.unfenced };
             turns.brokers.push(broker.id);
             total += 1;
@@ -208,7 +211,7 @@ impl Racks {
 
     /// Picks the brokers for the replicas of the next new partition, up to the replication factor
     /// `factor`.
-    fn place(&mut self, factor: usize) -> Vec<BrokerId> {
+    fn place(&mut self, factor: usize, leader_rack: Option<&str>) -> Vec<BrokerId> {
         // Every starting point has been used. Shuffle to avoid repeating the same replica sets.
         if self.epoch == self.unfenced && self.unfenced > 1 {
             self.shuffle();
@@ -216,6 +219,9 @@ impl Racks {
         }
         let count = self.racks.len();
         self.offset %= count.max(1);
+        let is_wanted = |rack: &Rack| leader_rack.is_some() && rack.name.as_deref() == leader_rack;
+        let wanted = self.racks.iter().position(is_wanted);
+        self.offset = wanted.unwrap_or(self.offset);
         let mut replicas = Vec::with_capacity(factor);
         let mut leading = None;
         for step in 0..count {
@@ -228,6 +234,10 @@ impl Racks {
             }
         }
         let mut index = self.offset;
+        if wanted.is_some() && leading == wanted && count > 1 {
+            // The other racks take turns, or the next one would get every second replica.
+            index = (index + 1 + self.epoch % (count - 1)) % count;
+        }
         let mut empty = 0;
         while replicas.len() < factor && empty < count {
             // Skip the leader's rack once.

@@ -5,6 +5,7 @@ use crate::command::{Decision, Reply};
 use crate::conditional_append;
 use crate::controller::Controller;
 use crate::create_topics::new_partition;
+use crate::leader_rack::leader_rack;
 use crate::mirrors::epoch_of_more;
 use crate::replica_placement::{Assignment, place, seed, validate_manual};
 use keld_metadata::{ClusterImage, MetadataRecord, TopicImage, VersionedRecord};
@@ -267,7 +268,9 @@ fn new_assignments(
     let has = topic.partitions.len();
     let Some(given) = &request.assignments else {
         let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-        return place(image, short_of_space, additional, factor, seed(topic.id, has));
+        let configs = Controller::topic_overrides(image, &topic.name);
+        let start = (seed(topic.id, has), leader_rack(&configs));
+        return place(image, short_of_space, additional, factor, start);
     };
     given
         .iter()

@@ -264,6 +264,7 @@ impl Balancer {
             eligible: self.eligible.clone(),
             space: disks.filter_map(|(id, it)| Some((*id, it.as_ref().ok()?.space?))).collect(),
             partitions: cluster.partitions.keys().cloned().zip(assignments).collect(),
+            leader_racks: cluster.leader_racks.clone(),
         };
         let policy = Policy {
             tolerance_percent: config.tolerance_percent,

@@ -15,10 +15,11 @@ const STATES: [BalancerState; 8] = [
     BalancerState::Moving,
 ];
 
-const GOALS: [Goal; 8] = [
+const GOALS: [Goal; 9] = [
     Goal::Racks,
     Goal::LostReplica,
     Goal::Drain,
+    Goal::LeaderRack,
     Goal::Disk,
     Goal::Leaders,
     Goal::Traffic,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use keld_types::{BrokerEpoch, BrokerId, TopicId, TopicPartition};
+use keld_types::{BrokerEpoch, BrokerId, TopicId, TopicName, TopicPartition};
 
 use super::throttle::LatencyHistogram;
 use crate::placement_plan::Space;
@@ -32,6 +32,8 @@ pub struct ClusterView {
     pub brokers: BTreeMap<BrokerId, BrokerView>,
     /// All partitions, including those of internal topics.
     pub partitions: BTreeMap<TopicPartition, PartitionView>,
+    /// `keld.leader.rack` of the topics that set it.
+    pub leader_racks: BTreeMap<TopicName, String>,
 }
 
 /// A registered broker.

@@ -1,7 +1,8 @@
 //! Plans replica and leader placement. All functions are pure.
 //!
 //! A plan never puts two replicas on one broker, and only adds replicas to eligible brokers. It
-//! preserves rack diversity where possible. Only `resize` changes a replication factor.
+//! preserves rack diversity where possible. Only `resize` changes a replication factor. The
+//! first replica of a topic with `keld.leader.rack` stays in that rack, or moves there.
 
 mod balance;
 mod load_gauge;
@@ -14,13 +15,15 @@ mod working_layout;
 #[cfg(test)]
 mod goal_tests;
 #[cfg(test)]
+mod leader_rack_tests;
+#[cfg(test)]
 mod tests;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use keld_types::{BrokerId, TopicPartition};
+use keld_types::{BrokerId, TopicName, TopicPartition};
 
 pub use self::balance::{Rebalance, rebalance};
 pub use self::reason::Reason;
@@ -128,6 +131,8 @@ pub struct Layout {
     pub space: BTreeMap<BrokerId, Space>,
     /// Each partition's assignment.
     pub partitions: BTreeMap<TopicPartition, Assignment>,
+    /// `keld.leader.rack` of the topics that set it.
+    pub leader_racks: BTreeMap<TopicName, String>,
 }
 
 /// A change of one partition's replicas or of their order.
@@ -189,6 +194,27 @@ impl Layout {
             }
         }
         layout
+    }
+
+    /// Whether `broker` is in the rack that `keld.leader.rack` of `topic` names.
+    pub fn is_in_leader_rack(&self, topic: &TopicName, broker: BrokerId) -> bool {
+        let rack = self.racks.get(&broker).and_then(Option::as_ref);
+        rack.is_some() && rack == self.leader_racks.get(topic)
+    }
+
+    /// Moves the first eligible replica in the topic's leader rack to the front, as the controller
+    /// would after the move.
+    fn order_for_leader_rack(&self, topic: &TopicName, replicas: &mut [BrokerId]) {
+        let is_wanted =
+            |id: &BrokerId| self.eligible.contains(id) && self.is_in_leader_rack(topic, *id);
+        if let Some(at) = replicas.iter().position(is_wanted) {
+            replicas[..=at].rotate_right(1);
+        }
+    }
+
+    /// Whether `replicas` lack one in the topic's leader rack. Always true without such a rack.
+    fn lacks_leader_rack(&self, topic: &TopicName, replicas: &[BrokerId]) -> bool {
+        !replicas.iter().any(|id| self.is_in_leader_rack(topic, *id))
     }
 
     /// The number of distinct racks among `replicas`. A broker without a rack counts as its own
@@ -285,7 +311,11 @@ pub fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFewBrokers
         };
         let best =
             eligible.iter().copied().filter(|target| !placed.replicas.contains(target)).min_by_key(
-                |target| (Reverse(layout.spread(&with(*target))), loads.weight(*target), *target),
+                |target| {
+                    let replicas = with(*target);
+                    let lacks_rack = layout.lacks_leader_rack(&name.topic, &replicas);
+                    (Reverse(layout.spread(&replicas)), lacks_rack, loads.weight(*target), *target)
+                },
             );
         let Some(target) = best else {
             return Err(TooFewBrokers {
@@ -299,6 +329,7 @@ pub fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFewBrokers
             // Prefer an in-sync replica as leader over the new, still empty one.
             put_first(&mut to, |id| placed.in_sync.contains(&id) && id != target, &loads);
         }
+        layout.order_for_leader_rack(&name.topic, &mut to);
         loads.remove(&placed.replicas, placed.bytes);
         loads.add(&to, placed.bytes);
         moves.push(Move {
@@ -327,6 +358,7 @@ pub fn leaders_away(layout: &Layout, node: BrokerId) -> Vec<Move> {
             continue;
         }
         put_first(&mut to, is_fit, &loads);
+        put_first(&mut to, |id| is_fit(id) && layout.is_in_leader_rack(&name.topic, id), &loads);
         to.push(node);
         loads.remove(&placed.replicas, placed.bytes);
         loads.add(&to, placed.bytes);

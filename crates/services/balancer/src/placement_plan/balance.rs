@@ -1,6 +1,6 @@
 //! Plans a rebalance (`docs/design/balancing.md`). It first replaces the replicas on dead and
-//! drained brokers and restores rack diversity. It then evens out disk use, leaders, traffic and
-//! replica counts, in that order.
+//! drained brokers and restores rack diversity, and moves leaders into their topics' racks. It then
+//! evens out disk use, leaders, traffic and replica counts, in that order.
 //!
 //! Each step lowers the imbalance of its own goal, and never raises that of an earlier goal. So
 //! planning terminates, and planning again on the resulting layout yields no moves.
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::load_gauge::Band;
 use super::reason::{Cause, Extremes, Goal, HotPartition, Obstacle};
-use super::repair::repair;
+use super::repair::{lead_from_racks, repair};
 use super::transfer_strategies::{self, Pair, Transfer};
 use super::working_layout::Draft;
 use super::{Layout, Move, Policy};
@@ -50,6 +50,7 @@ pub struct Rebalance {
 pub fn rebalance(layout: &Layout, policy: &Policy) -> Rebalance {
     let mut draft = Draft::new(layout, policy);
     let mut obstacles = repair(&mut draft, policy);
+    lead_from_racks(&mut draft);
     draft.set_targets();
     let is_waiting = draft.partitions.iter().any(|partition| partition.is_pinned);
     let hot = pin_hot_partitions(&mut draft);
@@ -133,6 +134,11 @@ fn obstacle(draft: &Draft<'_>, goal: Goal) -> Option<Obstacle> {
     let [to, .., from] = draft.ranking(goal)[..] else { return None };
     // Counts that differ by one are as even as they can be.
     if !gauge.is_uneven(from, to, Band::Wide) || gauge.gap(from, to) < 1.5 {
+        return None;
+    }
+    // The user has asked for an imbalance that a leader rack causes.
+    let is_bound = |index: &usize| !draft.may_lead(*index, to);
+    if draft.brokers[from].led.iter().any(is_bound) && goal == Goal::Leaders {
         return None;
     }
     let held = draft.brokers[from].held.iter().copied();

@@ -18,6 +18,8 @@ pub enum Goal {
     LostReplica,
     /// Move all replicas off a broker that is being drained.
     Drain,
+    /// Lead a partition from the rack that its topic's `keld.leader.rack` names.
+    LeaderRack,
     /// Even out disk use.
     Disk,
     /// Even out the number of leaders.
@@ -41,6 +43,7 @@ impl Goal {
             Self::Racks => "racks",
             Self::LostReplica => "lost_replica",
             Self::Drain => "drain",
+            Self::LeaderRack => "leader_rack",
             Self::Disk => "disk",
             Self::Leaders => "leaders",
             Self::Traffic => "traffic",
@@ -62,6 +65,7 @@ pub enum Reason {
     Dead(BrokerId),
     FailedDisk(BrokerId),
     Drained(BrokerId),
+    LeaderRack(BrokerId),
     /// The move reduces the load difference between the brokers `from` and `to`. `before` and
     /// `after` are that difference, in the unit of `goal`.
     Gap {
@@ -113,6 +117,7 @@ impl Reason {
             Self::SharedRack { .. } => Goal::Racks,
             Self::Dead(_) | Self::FailedDisk(_) => Goal::LostReplica,
             Self::Drained(_) => Goal::Drain,
+            Self::LeaderRack(_) => Goal::LeaderRack,
             Self::Gap { goal, .. } | Self::Exchange { goal, .. } => goal,
             Self::ReplicationFactor { .. } => Goal::ReplicationFactor,
             Self::InProgress => Goal::Unknown,
@@ -148,6 +153,9 @@ impl fmt::Display for Reason {
                 write!(f, "rebuilds the replica on a failed disk of broker {broker}")
             }
             Self::Drained(broker) => write!(f, "drains broker {broker}"),
+            Self::LeaderRack(broker) => {
+                write!(f, "broker {broker} is in the rack that `keld.leader.rack` names")
+            }
             Self::Gap { goal, from, to, before, after } => write!(
                 f,
                 "narrows the gap in {} between brokers {from} and {to} from {} to {}",

@@ -1,5 +1,5 @@
 //! Plans the moves that protect data: replacing the replicas on dead and drained brokers and on
-//! failed disks, and spreading replicas across racks.
+//! failed disks, and spreading replicas across racks. Also plans the moves into leader racks.
 
 use std::collections::BTreeMap;
 
@@ -62,20 +62,53 @@ pub(super) fn repair(draft: &mut Draft<'_>, policy: &Policy) -> Vec<Obstacle> {
     stranded.into_iter().filter_map(obstacle).collect()
 }
 
+/// Puts the first replica of each partition in its topic's leader rack. If no replica is there, one
+/// moves. That cannot lower the number of racks, because the partition did not use this one.
+pub(super) fn lead_from_racks(draft: &mut Draft<'_>) {
+    for index in 0..draft.partitions.len() {
+        let partition = &draft.partitions[index];
+        let Some(rack) = partition.leader_rack else { continue };
+        let Some(&first) = partition.replicas.first() else { continue };
+        // A repair must end in the order that the controller would give the replicas.
+        let must_stay = partition.is_pinned && partition.reasons.is_empty();
+        if must_stay || draft.may_lead(index, first) {
+            continue;
+        }
+
+        let in_rack = || draft.members.iter().copied().filter(|it| draft.brokers[*it].rack == rack);
+        let reason = |to: usize| Reason::LeaderRack(draft.brokers[to].id);
+        if let Some(to) = in_rack().find(|it| partition.replicas.contains(it)) {
+            draft.promote(index, to, reason(to));
+        } else if !partition.is_pinned && !draft.uses_rack(index, first, rack) {
+            let load = |it: &usize| draft.disk.ratio(*it) + draft.replicas.ratio(*it);
+            let with_room = in_rack().filter(|it| draft.can_take(index, *it));
+            if let Some(to) = with_room.min_by(|a, b| load(a).total_cmp(&load(b))) {
+                draft.replace(index, first, to, reason(to));
+            }
+        }
+    }
+}
+
 fn shares_rack(draft: &Draft<'_>, partition: usize, broker: usize) -> bool {
     draft.uses_rack(partition, broker, draft.brokers[broker].rack)
 }
 
-/// Chooses the broker that takes over a replica: one in an unused rack if possible, and among those
-/// the least loaded.
+/// Chooses the broker that takes over a replica: one in an unused rack if possible, among those one
+/// in the leader rack if the partition needs it, and then the least loaded.
 fn destination(draft: &Draft<'_>, partition: usize, from: usize) -> Option<usize> {
-    let mut best: Option<((bool, f64), usize)> = None;
+    let mut best: Option<((bool, bool, f64), usize)> = None;
+    let needed_rack = draft.partitions[partition].leader_rack;
+    let needed_rack = needed_rack.filter(|rack| !draft.uses_rack(partition, from, *rack));
     for to in draft.members.iter().copied() {
         let load = draft.disk.ratio(to) + draft.replicas.ratio(to);
-        if best.is_some_and(|(rank, _)| rank <= (false, load)) || !draft.can_take(partition, to) {
+        if best.is_some_and(|(rank, _)| rank <= (false, false, load))
+            || !draft.can_take(partition, to)
+        {
             continue;
         }
-        let rank = (draft.uses_rack(partition, from, draft.brokers[to].rack), load);
+        let rack = draft.brokers[to].rack;
+        let is_elsewhere = needed_rack.is_some_and(|needed| needed != rack);
+        let rank = (draft.uses_rack(partition, from, rack), is_elsewhere, load);
         if best.is_none_or(|(best, _)| rank < best) {
             best = Some((rank, to));
         }

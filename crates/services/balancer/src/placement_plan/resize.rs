@@ -42,12 +42,13 @@ pub fn resize(layout: &Layout, topic: &TopicName, factor: usize) -> Result<Vec<M
         if placed.leader.is_none() {
             return Err(ResizeError::Offline(name.clone()));
         }
-        let to = match placed.replicas.len() < factor {
-            true => grown(layout, placed, factor, &loads)
+        let mut to = match placed.replicas.len() < factor {
+            true => grown(layout, topic, placed, factor, &loads)
                 .map_err(|brokers| ResizeError::TooFewBrokers { partition: name.clone(), brokers }),
             false => shrunk(layout, placed, factor, &loads)
                 .map_err(|in_sync| ResizeError::OutOfSync { partition: name.clone(), in_sync }),
         }?;
+        layout.order_for_leader_rack(topic, &mut to);
         loads.remove(&placed.replicas, placed.bytes);
         loads.add(&to, placed.bytes);
         moves.push(Move {
@@ -62,11 +63,12 @@ pub fn resize(layout: &Layout, topic: &TopicName, factor: usize) -> Result<Vec<M
 }
 
 /// Returns a partition's replica list, extended to `factor` replicas. It prefers brokers in racks
-/// that the partition does not use yet, then the least loaded ones.
+/// that the partition does not use yet, then those in the leader rack, then the least loaded ones.
 ///
 /// If there are too few eligible brokers, fails with the highest possible replication factor.
 fn grown(
     layout: &Layout,
+    topic: &TopicName,
     placed: &Assignment,
     factor: usize,
     loads: &Loads,
@@ -75,7 +77,9 @@ fn grown(
     while replicas.len() < factor {
         let others = layout.eligible.iter().copied().filter(|id| !replicas.contains(id));
         let racks = |id: BrokerId| layout.spread(&[&replicas[..], &[id]].concat());
-        let best = others.min_by_key(|id| (Reverse(racks(*id)), loads.weight(*id), *id));
+        let lacks_rack = |id| layout.lacks_leader_rack(topic, &[&replicas[..], &[id]].concat());
+        let best =
+            others.min_by_key(|id| (Reverse(racks(*id)), lacks_rack(*id), loads.weight(*id), *id));
         replicas.push(best.ok_or(replicas.len())?);
     }
     Ok(replicas)

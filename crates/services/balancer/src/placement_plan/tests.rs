@@ -30,6 +30,7 @@ pub(super) fn layout(brokers: i32, racks: i32, partitions: &[(Vec<i32>, u64)]) -
         racks: brokers.iter().map(|id| (BrokerId::new(*id), rack(*id))).collect(),
         eligible: ids(&brokers).into_iter().collect(),
         space: BTreeMap::new(),
+        leader_racks: BTreeMap::new(),
         partitions: partitions
             .iter()
             .map(placed)

@@ -78,12 +78,14 @@ fn take_nearest(
 }
 
 /// Returns the replicas that may move from broker `from` to broker `to`, smallest first. Returns
-/// `None` if moving any of them would reduce its partition's rack diversity.
+/// `None` if moving any of them would reduce its partition's rack diversity, or take its
+/// leader out of its topic's leader rack.
 fn movable_replicas(draft: &Draft<'_>, Pair { from, to, .. }: Pair) -> Option<Vec<Candidate>> {
     let (mut candidates, mut suits_rack) = (Vec::new(), false);
     for index in draft.brokers[from].held.iter().copied() {
         let partition = &draft.partitions[index];
-        if !partition.is_pinned && draft.keeps_racks(index, from, to) {
+        let keeps_leader = partition.replicas[0] != from || draft.may_lead(index, to);
+        if !partition.is_pinned && keeps_leader && draft.keeps_racks(index, from, to) {
             suits_rack = true;
             if draft.can_take(index, to) {
                 candidates.push((partition.bytes, index));
@@ -97,7 +99,9 @@ fn movable_replicas(draft: &Draft<'_>, Pair { from, to, .. }: Pair) -> Option<Ve
 /// traffic first.
 fn movable_leaders(draft: &Draft<'_>, from: usize, to: usize) -> Vec<Candidate> {
     let led = draft.brokers[from].led.iter().map(|index| (&draft.partitions[*index], *index));
-    let shared = led.filter(|(it, _)| !it.is_pinned && it.replicas.contains(&to));
+    let shared = led.filter(|(it, index)| {
+        !it.is_pinned && it.replicas.contains(&to) && draft.may_lead(*index, to)
+    });
     sorted(shared.map(|(partition, index)| (partition.traffic, index)).collect())
 }
 
@@ -152,7 +156,8 @@ pub(super) fn leader_chain(draft: &mut Draft<'_>, Pair { from, to, .. }: Pair) -
         let led = draft.brokers[broker].led.iter().copied();
         for index in led.filter(|index| !draft.partitions[*index].is_pinned) {
             for next in draft.partitions[index].replicas.iter().skip(1).copied() {
-                if next != from && draft.brokers[next].is_member && !reached.contains_key(&next) {
+                let is_fit = draft.brokers[next].is_member && draft.may_lead(index, next);
+                if next != from && is_fit && !reached.contains_key(&next) {
                     reached.insert(next, (broker, index));
                     queue.push_back(next);
                 }

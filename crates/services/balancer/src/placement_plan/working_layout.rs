@@ -24,7 +24,10 @@ pub(super) struct DraftPartition<'a> {
     /// Whether the partition must not be moved merely to even out load. It may still move to leave
     /// a dead or drained broker, or to restore rack diversity.
     pub(super) is_pinned: bool,
-    reasons: Vec<Reason>,
+    /// The [`DraftBroker::rack`] in which the first replica should be. `None` if the topic names no
+    /// rack, or no broker in it takes part in balancing.
+    pub(super) leader_rack: Option<usize>,
+    pub(super) reasons: Vec<Reason>,
 }
 
 /// A broker in a rebalance plan under construction, with the partitions that it holds after the
@@ -92,7 +95,12 @@ impl<'a> Draft<'a> {
             let is_sound =
                 |id: &BrokerId| placed.in_sync.contains(id) || policy.leaving(*id).is_some();
             let index = |id: &BrokerId| ids.partition_point(|other| other < id);
+            let leader_rack = layout.leader_racks.get(&name.topic).and_then(|rack| {
+                let rack = *racks.get(rack.as_str())?;
+                draft.members.iter().any(|it| draft.brokers[*it].rack == rack).then_some(rack)
+            });
             draft.add(DraftPartition {
+                leader_rack,
                 name,
                 current: placed,
                 replicas: placed.replicas.iter().map(index).collect(),
@@ -171,6 +179,11 @@ impl<'a> Draft<'a> {
     pub(super) fn keeps_racks(&self, partition: usize, from: usize, to: usize) -> bool {
         !self.uses_rack(partition, from, self.brokers[to].rack)
             || self.uses_rack(partition, from, self.brokers[from].rack)
+    }
+
+    /// Whether `broker` may be the first replica of `partition`.
+    pub(super) fn may_lead(&self, partition: usize, broker: usize) -> bool {
+        self.partitions[partition].leader_rack.is_none_or(|rack| rack == self.brokers[broker].rack)
     }
 
     /// Whether broker `to` can receive a replica of `partition`: it has none yet, and has enough

@@ -217,8 +217,9 @@ impl ReassignmentPlan {
         let snapshot = ClusterSnapshot::take(admin).await?;
         snapshot.check_for_planning()?;
         let live = snapshot.brokers.iter().filter(|(_, broker)| !broker.is_fenced);
+        let leader_racks = super::planner_input::leader_racks(admin, &snapshot).await?;
         let plan = Self {
-            layout: super::planner_input::layout(&snapshot),
+            layout: super::planner_input::layout(&snapshot, leader_racks),
             live: live.map(|(id, _)| *id).collect(),
             leaders: Vec::new(),
             moves: Vec::new(),

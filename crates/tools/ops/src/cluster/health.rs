@@ -11,6 +11,7 @@ mod dead_letters;
 mod disks;
 mod finding;
 mod lag;
+mod leader_racks;
 mod links;
 mod object_topics;
 mod pipes;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use keld_balancer::placement_plan::{Assignment, Layout, Space};
-use keld_types::{BrokerId, TopicPartition};
+use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType};
+use keld_types::{BrokerId, TopicName, TopicPartition};
 use keld_wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use super::state_snapshot::{self, ClusterSnapshot};
@@ -19,8 +20,26 @@ pub(super) fn space(directories: &[DescribeLogDirsResult]) -> Option<Space> {
     Some(space)
 }
 
+/// Reads `keld.leader.rack` of the topics that set it, as far as the user may describe their configs.
+pub(super) async fn leader_racks(
+    admin: &Admin,
+    snapshot: &ClusterSnapshot,
+) -> Result<BTreeMap<TopicName, String>, ClientError> {
+    let resource = |name: &TopicName| ConfigResource::new(ConfigResourceType::Topic, name.as_str());
+    let topics: Vec<ConfigResource> = snapshot.topics.keys().map(resource).collect();
+    let described = admin.describe_config(&topics, "keld.leader.rack").await?;
+    let racks = described.into_iter().filter_map(|(topic, entry)| {
+        let rack = entry.value?.trim().to_owned();
+        (!rack.is_empty()).then(|| (TopicName::new(topic.name), rack))
+    });
+    Ok(racks.collect())
+}
+
 /// Builds the cluster's replica layout as it will be once the ongoing reassignments complete.
-pub(super) fn layout(snapshot: &ClusterSnapshot) -> Layout {
+pub(super) fn layout(
+    snapshot: &ClusterSnapshot,
+    leader_racks: BTreeMap<TopicName, String>,
+) -> Layout {
     let sizes = snapshot.sizes();
     let racks = snapshot.brokers.iter().map(|(id, broker)| (*id, broker.rack.clone()));
     let mut layout = Layout {
@@ -30,6 +49,7 @@ pub(super) fn layout(snapshot: &ClusterSnapshot) -> Layout {
             .filter_map(|(id, found)| Some((*id, space(found.as_ref().ok()?)?)))
             .collect(),
         partitions: BTreeMap::new(),
+        leader_racks,
     };
     for topic in snapshot.topics.values() {
         for found in &topic.partitions {

@@ -30,6 +30,7 @@ pub(super) async fn check(
 ) -> Vec<Finding> {
     let sources = vec![
         source(Area::Balance, balance::check(admin, snapshot)),
+        source(Area::Balance, super::leader_racks::check(admin, snapshot)),
         source(Area::Certificates, certificates::check(admin, snapshot)),
         source(Area::DeadLetters, dead_letters::of_share_groups(admin, snapshot)),
         source(Area::Groups, views::check(admin, snapshot)),
