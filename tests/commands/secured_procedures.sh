@@ -132,6 +132,7 @@ admin group explain billing
 admin group reset billing orders --to 2h --execute
 admin topic usage
 admin cluster slow
+admin cluster cost
 admin cluster scrub
 admin cluster balancer on
 admin cluster balancer advise

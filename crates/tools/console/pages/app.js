@@ -32,6 +32,7 @@ const PLACES = [
   ['p', 'Pipes', ['pipes']],
   ['b', 'Brokers', ['brokers']],
   ['m', 'Reassignments', ['moves']],
+  ['c', 'Cost', ['cost']],
   ['a', 'Security', ['access']],
   ['l', 'Cluster links', ['links']],
   ['u', 'Audit log', ['audit']],
@@ -48,15 +49,17 @@ const onDemand = (heading, load) => (visit) => ({
 });
 
 const dashboards = onDemand('Dashboards', () => import('./dashboards.js'));
+const cost = onDemand('Cost', () => import('./cost.js'));
 const views = onDemand('Views', () => import('./views.js'));
 
-const PAGES = { '': overview, flow, dashboards, views, topics, sql, groups, letters, schemas, pipes, brokers, moves, access, links, audit };
+const PAGES = { '': overview, flow, dashboards, views, topics, sql, groups, letters, schemas, pipes, brokers, moves, cost, access, links, audit };
 const ONE = { topics: topic, groups: group, schemas: subject, links: link, pipes: pipe };
 
 // The sections that Apache Kafka does not have: the title, the feature, and what to do instead.
 const KELD_ONLY = {
   pipes: ['Pipes', 'Running built-in connectors', 'Kafka Connect has its own REST API.'],
   links: ['Cluster links', 'Mirroring with cluster links', 'To mirror this cluster, create the link on a Keld cluster.'],
+  cost: ['Cost', 'Measuring traffic between racks', 'Kafka counts bytes by topic, but not by rack.'],
   audit: ['Audit log', 'The audit log', 'Kafka writes denied requests to its authorizer log.'],
 };
 

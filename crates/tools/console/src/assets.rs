@@ -79,6 +79,7 @@ pub(crate) static ASSETS: &[Asset] = &assets![
     "sql_results.js" SCRIPT,
     "sql_query.js" SCRIPT,
     "views.js" SCRIPT,
+    "cost.js" SCRIPT,
     "dashboards.js" SCRIPT,
     "dashboard_forms.js" SCRIPT,
 ];

@@ -1,6 +1,7 @@
 //! Cluster operations: descriptions, health checks, draining and rebalancing.
 
 pub mod balancer;
+pub mod cost;
 pub mod drain_and_rebalance;
 pub mod drained_and_demoted;
 mod execute_reassignment;

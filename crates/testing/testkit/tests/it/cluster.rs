@@ -20,6 +20,7 @@ mod network_faults;
 mod network_namespaces;
 mod partial_outages;
 mod paused_nodes;
+mod racks;
 mod reassignment_crashes;
 mod rejected_nodes;
 mod replaced_quorum;

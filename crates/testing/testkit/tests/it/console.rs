@@ -248,6 +248,7 @@ fn every_page_shows_data_and_its_actions_work() {
         ("pipes", "pipes", &["No pipes"]),
         ("brokers", "brokers", &["online", "free", "Controller quorum"]),
         ("moves", "moves", &["No reassignments in progress", "The cluster is balanced"]),
+        ("cost", "cost", &["Price per GB between racks", "unknown", "keld cluster cost"]),
         ("schemas", "schemas", &["decoded-value", "AVRO"]),
         ("schema", "schemas/decoded-value", &["backward and forward compatible", "\"note\""]),
         ("access", "access", &["Possible access:", "is open to every process on this machine"]),

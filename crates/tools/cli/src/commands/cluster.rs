@@ -2,6 +2,7 @@
 //! rebalancing.
 
 mod balancer;
+mod cost;
 mod health;
 pub(super) mod reassign;
 mod rollback;
@@ -36,6 +37,7 @@ Examples:
   keld cluster moves --watch
   keld cluster moves --cancel
   keld cluster slow                  # the slowest requests of the last hour
+  keld cluster cost                  # traffic between racks and store requests, per month
   keld cluster scrub                 # verify all stored records now
   keld cluster info
   keld cluster quorum
@@ -101,6 +103,8 @@ pub(super) enum Cluster {
         #[command(flatten)]
         shown: OutputArgs,
     },
+    /// Show the monthly cost of each topic's traffic between racks and its store requests.
+    Cost(cost::Cost),
     /// Verify all stored records and indexes now. Exit status 0 means that no damage remains.
     #[command(after_help = SCRUB_HELP)]
     Scrub {
@@ -191,6 +195,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
             print_list(terminal, shown.form(), &columns, &report.brokers);
             report.outcome?;
         }
+        Cluster::Cost(verb) => return cost::run(terminal, env, verb).await,
         Cluster::Balancer(verb) => return balancer::run(terminal, env, verb).await,
         Cluster::Undrain(verb) => return reassign::undrain(terminal, env, verb).await,
         Cluster::Drain(verb) => return reassign::drain(terminal, env, verb).await,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use keld_client::Admin;
 use keld_http::access::{AclOperation, Rule};
 use keld_ops::cluster::balancer::requests;
+use keld_ops::cluster::cost::{self, CostRequest, Prices};
 use keld_ops::cluster::drain_and_rebalance::ReassignmentPlan;
 use keld_ops::cluster::health::{self, FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
 use keld_ops::cluster::{info, reassignments};
@@ -19,6 +20,12 @@ use crate::rebalance::MOVES_STOP;
 
 const WHY: &[Param] = &[positional("name"), option("is", "--is"), option("watch", "--watch")];
 
+const PRICES: &[Param] = &[
+    option("price_gb", "--price-gb"),
+    option("price_put", "--price-put"),
+    option("price_get", "--price-get"),
+];
+
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     get("health", "cluster health", &[], |call| Box::pin(check_health(call))),
     get("brokers", "cluster info", &[], |call| Box::pin(brokers(call))),
@@ -26,6 +33,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     get("features", "cluster features", &[], |call| Box::pin(features(call))),
     get("disks", "cluster dirs", &[], |call| Box::pin(log_dirs(call))),
     get("slow", "cluster slow", &[], |call| Box::pin(slow_requests(call))),
+    get("cost", "cluster cost", PRICES, |call| Box::pin(report_cost(call))),
     get("flow", "flow", &[positional("name")], |call| Box::pin(flow(call))),
     get("why", "why", WHY, |call| Box::pin(diagnose(call))),
     get("moves", "cluster moves", &[], |call| Box::pin(list_moves(call))),
@@ -76,6 +84,16 @@ async fn log_dirs(call: Call) -> Handled {
 
 async fn slow_requests(call: Call) -> Handled {
     reply(slow_requests::slowest(&call.admin).await?)
+}
+
+async fn report_cost(Call { admin, params }: Call) -> Handled {
+    let default = Prices::DEFAULT;
+    let prices = Prices {
+        per_gb: params.optional("price_gb")?.unwrap_or(default.per_gb),
+        per_million_puts: params.optional("price_put")?.unwrap_or(default.per_million_puts),
+        per_million_gets: params.optional("price_get")?.unwrap_or(default.per_million_gets),
+    };
+    reply(cost::report(&admin, CostRequest { prices, measure: None }).await?)
 }
 
 async fn diagnose(call: Call) -> Handled {

@@ -46,6 +46,7 @@ fn pages_work_against_kafka(visitor: &mut Visitor, kafka: &str) {
         ("letters", &["keld group letters"]),
         ("pipes", &["built-in connectors", not_keld]),
         ("links", &["Mirroring", not_keld]),
+        ("cost", &["Measuring traffic between racks", not_keld]),
         ("audit", &["The audit log", not_keld]),
         ("brokers", &["online", "free", "Controller quorum", not_keld]),
         ("brokers/1?match=log.retention.ms", &["static broker config"]),
