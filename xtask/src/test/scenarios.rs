@@ -54,7 +54,8 @@ const MULTI_NODE_TARGETS: [&str; 5] = [
 const SIMULATION_TARGETS: [&str; 2] = ["--package=keld-broker", "--lib"];
 
 const LONG_WORKLOADS: [(&str, &str); 2] = [("KELD_TEST_ROUNDS", "10"), ("KELD_TEST_MINUTES", "5")];
-const SEEDS: [(&str, &str); 4] = [
+const SEEDS: [(&str, &str); 5] = [
+    ("KELD_SIM_OBJECT_SEEDS", "1000"),
     ("KELD_SIM_SEEDS", "500"),
     ("KELD_SIM_NETWORK_SEEDS", "200"),
     ("KELD_SIM_LINK_SEEDS", "100"),

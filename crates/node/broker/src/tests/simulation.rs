@@ -8,7 +8,7 @@
 //! every twenty-fifth a second cluster that mirrors this one ([`mirror`]). The invariants
 //! ([`replication_invariants`]) are checked every 10 simulated milliseconds. At the end all faults are healed, the
 //! cluster must converge, and every record is read back. [`links`] is a second simulation, of two
-//! clusters, and [`tiering`] a third, of tiered storage.
+//! clusters, [`tiering`] a third, of tiered storage, and [`object_topics`] a fourth.
 //!
 //! `KELD_SIM_SEEDS` is the number of seeds and `KELD_SIM_BASE` the first. `KELD_SIM_SEED` runs one
 //! alone.
@@ -21,6 +21,7 @@ mod links;
 mod metadata_log;
 mod mirror;
 mod nodes;
+mod object_topics;
 pub(super) mod profiles;
 mod replication_invariants;
 mod run;

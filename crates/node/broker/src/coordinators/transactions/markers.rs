@@ -141,7 +141,7 @@ impl Markers {
     /// Writes a transaction marker to local and remote partitions, retrying until each partition
     /// has the marker or is deleted. Returns `false` if this node is no longer the transaction's
     /// coordinator.
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         marker: TransactionMarker,
         partitions: Vec<TopicPartition>,

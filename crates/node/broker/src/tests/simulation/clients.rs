@@ -10,6 +10,7 @@ use keld_types::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use keld_wire::messages as wire;
 use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -48,6 +49,13 @@ pub(super) struct Topic {
     pub(super) id: Uuid,
 }
 
+impl Topic {
+    /// The key of a record with `value`. A compacted topic needs one, and none may repeat.
+    pub(super) fn key_of<'a>(&self, value: &'a [u8]) -> Option<&'a [u8]> {
+        self.name.ends_with("-compacted").then_some(value)
+    }
+}
+
 /// The state that all simulated clients share.
 #[derive(Debug)]
 pub(super) struct Clients {
@@ -61,10 +69,14 @@ pub(super) struct Clients {
 
 impl Clients {
     pub(super) fn new(env: &Env, nodes: i32, topics: Vec<Topic>) -> Arc<Self> {
+        Self::of_nodes(env, 1..=nodes, topics)
+    }
+
+    pub(super) fn of_nodes(env: &Env, nodes: RangeInclusive<i32>, topics: Vec<Topic>) -> Arc<Self> {
         let peer = |id| (id, Peer::new(env, "simulated", Address { host: host(id), port: 9092 }));
         Arc::new(Self {
             env: env.clone(),
-            peers: (1..=nodes).map(peer).collect(),
+            peers: nodes.map(peer).collect(),
             topics,
             leaders: Mutex::default(),
             history: Mutex::default(),
@@ -210,7 +222,9 @@ impl Clients {
             let mut builder = BatchBuilder::new(Compression::None).producer(producer);
             let now_ms = self.env.clock.wall_ms();
             for value in &values {
-                builder.append(now_ms, None, Some(&value[..]), &[]).unwrap();
+                builder
+                    .append(now_ms, self.topics[key.0].key_of(value), Some(&value[..]), &[])
+                    .unwrap();
             }
             let records = builder.finish().unwrap();
             let base = self.send(key, &records).await?;
@@ -361,7 +375,7 @@ impl Clients {
 
     /// Records the fetched `records` in the history of what simulated consumers have read, and
     /// returns the next offset to fetch.
-    fn take(&self, key: Key, position: i64, records: Bytes) -> Result<i64, String> {
+    pub(super) fn take(&self, key: Key, position: i64, records: Bytes) -> Result<i64, String> {
         let mut next = position;
         // The last batch may be incomplete.
         for batch in batches(records).map_while(Result::ok) {

@@ -2,7 +2,7 @@
 //!
 //! `KELD_SIM_MISTAKE` names one bug to test alone.
 
-use super::{Scenario, THREADS, links, run, run_caught, tiering};
+use super::{Scenario, THREADS, links, object_topics, run, run_caught, tiering};
 use keld_types::InjectedBug;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -55,6 +55,20 @@ const INJECTED_TIERING_BUGS: [(InjectedBug, u64, &str); 3] = [
     (InjectedBug::StoreErrorIsOutOfRange, 1, "T7"),
 ];
 
+/// The same for the simulation of object topics, with the start of the failure's message.
+const INJECTED_OBJECT_BUGS: [(InjectedBug, u64, &str); 10] = [
+    (InjectedBug::UnstoredRecordsCommitted, 1, "O1"),
+    (InjectedBug::NewLeaderStoresOnlyNewRecords, 1, "O"),
+    (InjectedBug::RecoveryTakesLongestRound, 1, "O3"),
+    (InjectedBug::NewEpochHidesOlderRounds, 1, "O3"),
+    (InjectedBug::RoundKeysReused, 1, "O4"),
+    (InjectedBug::SweepUsesHighWatermarks, 1, "O5"),
+    (InjectedBug::EmptyRoundsWritten, 1, "O6"),
+    (InjectedBug::MarkerNotChecked, 1, "the restore"),
+    (InjectedBug::CommitConfirmedBeforeNote, 1, "the restore"),
+    (InjectedBug::RestoreIgnoresNotes, 1, "the restore"),
+];
+
 /// The number of simulation runs, each with another random seed, within which an injected bug must
 /// be detected.
 const SEEDS_PER_BUG: u64 = 1000;
@@ -84,10 +98,24 @@ fn injected_link_bugs_are_detected() {
 
 #[test]
 fn injected_tiering_bugs_violate_their_invariants() {
-    for (bug, first, invariant) in INJECTED_TIERING_BUGS {
+    search_violations(tiering::run, &INJECTED_TIERING_BUGS);
+}
+
+#[test]
+fn injected_object_topic_bugs_violate_their_invariants() {
+    search_violations(object_topics::run, &INJECTED_OBJECT_BUGS);
+}
+
+/// Panics unless the first seed that fails with each bug names that bug's invariant.
+fn search_violations(scenario: Scenario, bugs: &[(InjectedBug, u64, &str)]) {
+    let only = std::env::var("KELD_SIM_MISTAKE").ok();
+    for (bug, first, invariant) in bugs.iter().copied() {
+        if only.as_ref().is_some_and(|only| *only != format!("{bug:?}")) {
+            continue;
+        }
         InjectedBug::plant(Some(bug));
         let mut seeds = first..first + SEEDS_PER_BUG;
-        let failure = seeds.find_map(|seed| run_caught(tiering::run, seed).err());
+        let failure = seeds.find_map(|seed| run_caught(scenario, seed).err());
         InjectedBug::plant(None);
         let failure = failure.unwrap_or_else(|| panic!("{bug:?} is not detected"));
         println!("{bug:?} is detected by seed {}: {}", failure.seed, failure.reason);

@@ -6,7 +6,7 @@
 //! applies writes late and damages bytes. [`oracle`] checks the invariants T1 to T8 of
 //! `docs/design/tiered-storage.md`. `KELD_SIM_TIERING_SEEDS` is the number of seeds.
 
-mod faults;
+pub(super) mod faults;
 mod history;
 mod oracle;
 mod readers;

@@ -44,8 +44,10 @@ enum End {
 
 /// The transaction outcomes that the simulated producers have seen, and the records that the
 /// simulated consumers have read.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Ledger {
+    /// The transaction that each producer has last asked to commit.
+    committing: BTreeMap<u32, i32>,
     /// The outcome of each transaction, by producer number and transaction number.
     ends: BTreeMap<(u32, i32), End>,
     /// The records that the tailing consumer has read from each partition.
@@ -132,6 +134,9 @@ impl TransactionalProducers {
             self.clients.pause(20, 180).await;
             let wants_commit = self.clients.below(3) > 0;
             let written = self.write(&producer, count).await;
+            if wants_commit && written.is_ok() {
+                self.ledger().committing.insert(number, count);
+            }
             let ended = match written {
                 Ok(()) => self.end(&mut producer, wants_commit).await,
                 fenced => fenced,
@@ -248,7 +253,8 @@ impl TransactionalProducers {
         let builder = BatchBuilder::new(Compression::None).producer(of_producer);
         let mut builder = builder.transactional(true);
         let value = format!("{}:{count}", producer.number);
-        builder.append(self.clients.wall_ms(), None, Some(value.as_bytes()), &[]).unwrap();
+        let record_key = self.clients.topic(self.topic).key_of(value.as_bytes());
+        builder.append(self.clients.wall_ms(), record_key, Some(value.as_bytes()), &[]).unwrap();
         let records = builder.finish().unwrap();
         loop {
             let answer = match self.clients.leader(key).await {
@@ -378,6 +384,33 @@ impl TransactionalProducers {
     /// Checks, at the end of the simulation, that the partitions' records and the groups' committed
     /// offsets match the transaction outcomes that the producers saw.
     pub(super) async fn check(self: Arc<Self>) -> Result<(), String> {
+        let first = self.read_whole().await?;
+        for number in 0..TRANSACTIONAL_PRODUCERS {
+            check_offset(&first, number, self.offset(number).await)?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::check`], for a restore to which `clients` connect. `offsets` are its groups'.
+    pub(super) async fn check_restored(
+        self: Arc<Self>,
+        clients: Arc<Clients>,
+        offsets: BTreeMap<String, i64>,
+    ) -> Result<(), String> {
+        let mut ledger = self.ledger().clone();
+        for (number, count) in &ledger.committing {
+            ledger.ends.entry((*number, *count)).or_insert(End::Unknown);
+        }
+        let restored = Self { clients, ledger: Mutex::new(ledger), ..*self };
+
+        let first = restored.read_whole().await?;
+        (0..TRANSACTIONAL_PRODUCERS).try_for_each(|number| {
+            check_offset(&first, number, offsets.get(&group_of(number)).copied())
+        })
+    }
+
+    /// Reads the committed records of all partitions, which must agree, and returns the first one's.
+    async fn read_whole(&self) -> Result<Vec<Written>, String> {
         let first = self.read(0).await?;
         self.compare(0, &first)?;
         for index in 1..self.partitions {
@@ -392,16 +425,7 @@ impl TransactionalProducers {
                 }
             }
         }
-        for number in 0..TRANSACTIONAL_PRODUCERS {
-            let last = of(&first, number).last().map(|count| i64::from(*count));
-            let offset = self.offset(number).await;
-            if offset != last {
-                return Err(format!(
-                    "the last transaction of {number} is {last:?}, its group stands at {offset:?}"
-                ));
-            }
-        }
-        Ok(())
+        Ok(first)
     }
 
     fn compare(&self, index: i32, found: &[Written]) -> Result<(), String> {
@@ -426,6 +450,16 @@ impl TransactionalProducers {
             None => Ok(()),
         }
     }
+}
+
+fn check_offset(written: &[Written], number: u32, offset: Option<i64>) -> Result<(), String> {
+    let last = of(written, number).last().map(|count| i64::from(*count));
+    if offset != last {
+        return Err(format!(
+            "the last transaction of {number} is {last:?}, its group stands at {offset:?}"
+        ));
+    }
+    Ok(())
 }
 
 fn group_of(number: u32) -> String {

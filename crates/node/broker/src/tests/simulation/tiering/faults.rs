@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fault {
+pub(in crate::tests::simulation) enum Fault {
     Kill,
     PowerLoss,
     PowerLossOfAll,
@@ -36,7 +36,7 @@ const FAULTS: [Fault; 8] = [
 /// The kinds of faults that this simulation run may inject, and the faults that are currently in
 /// effect.
 #[derive(Debug)]
-pub(super) struct Faults {
+pub(in crate::tests::simulation) struct Faults {
     random: SplitMix,
     kinds: Vec<Fault>,
     /// The faults that the simulated object store injects while it is not completely unavailable.
@@ -46,7 +46,7 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) fn new(mut random: SplitMix) -> Self {
+    pub(in crate::tests::simulation) fn new(mut random: SplitMix) -> Self {
         let mut kinds: Vec<Fault> = FAULTS.into_iter().filter(|_| random.below(2) == 0).collect();
         if kinds.is_empty() {
             kinds.push(Fault::Kill);
@@ -66,16 +66,16 @@ impl Faults {
         Self { random, kinds, store, outage_ends_at: None, isolation_ends_at: None }
     }
 
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
+    pub(in crate::tests::simulation) fn below(&mut self, bound: u64) -> u64 {
         self.random.below(bound)
     }
 
-    pub(super) fn start(&self, bucket: &SimBucket) {
+    pub(in crate::tests::simulation) fn start(&self, bucket: &SimBucket) {
         bucket.set_faults(self.store);
     }
 
     /// Injects a random fault, and returns it with a description.
-    pub(super) fn inject(
+    pub(in crate::tests::simulation) fn inject(
         &mut self,
         simulation: &Simulation,
         slots: &mut [Slot],
@@ -120,7 +120,7 @@ impl Faults {
     }
 
     /// Ends the injected faults whose duration has elapsed.
-    pub(super) fn expire(
+    pub(in crate::tests::simulation) fn expire(
         &mut self,
         simulation: &Simulation,
         slots: &mut [Slot],
@@ -143,7 +143,12 @@ impl Faults {
         }
     }
 
-    pub(super) fn heal(&mut self, simulation: &Simulation, slots: &mut [Slot], bucket: &SimBucket) {
+    pub(in crate::tests::simulation) fn heal(
+        &mut self,
+        simulation: &Simulation,
+        slots: &mut [Slot],
+        bucket: &SimBucket,
+    ) {
         (self.store, self.outage_ends_at) = (SimFaults::default(), None);
         bucket.set_faults(self.store);
         simulation.net().heal();

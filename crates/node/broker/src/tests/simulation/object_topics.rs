@@ -1,0 +1,114 @@
+//! Simulates three nodes with object topics under exactly-once load, loses all their disks, and
+//! restores another cluster from the store.
+//!
+//! Nodes and the store suffer the faults of the tiered storage simulation. [`oracle`] checks the
+//! invariants of `docs/design/object-topics.md` at every step, and [`restore`] the promise at the end.
+//! `KELD_SIM_OBJECT_SEEDS` is the number of seeds. [`failures`] has single failures.
+
+mod failures;
+mod oracle;
+mod restore;
+mod world;
+
+use super::run::{Failure, Report};
+use super::tiering::faults::{Fault, Faults};
+use super::{check_seeds, variable};
+use keld_env::sim::SplitMix;
+use restore::Loss;
+use std::time::Duration;
+use world::{TopicPlan, World};
+
+/// The number of seeds, unless `KELD_SIM_OBJECT_SEEDS` is set.
+const SEEDS: u64 = 10;
+
+/// Runs the simulation for one seed.
+pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
+    let mut random = SplitMix::new(seed ^ 0x6f62_6a65);
+    let round_ms = [20, 100, 250][random.below(3) as usize].to_string();
+    let interval_ms = [300, 1000, 4000][random.below(3) as usize].to_string();
+    let options =
+        [("keld.remote.round.ms", &*round_ms), ("keld.remote.catalog.interval.ms", &*interval_ms)];
+
+    let mut world = World::new(seed, &options);
+    let result = run_in(&mut world, random);
+    world.finish(result)
+}
+
+fn run_in(world: &mut World, mut random: SplitMix) -> Result<(), String> {
+    let roll_ms = [400, 1500, 3_600_000][random.below(3) as usize].to_string();
+    let tiered = |name, partitions| {
+        TopicPlan::tiered(name, partitions).with("keld.remote.roll.ms", &roll_ms)
+    };
+    let transactional = match random.below(2) {
+        0 => tiered("transactions", 2),
+        _ => TopicPlan::compacted("transactions-compacted", 2),
+    };
+    let switches = random.below(4) == 0;
+    let mut events =
+        tiered("events", 2).with("local.retention.ms", ["1", "-2"][random.below(2) as usize]);
+    events.is_switched = switches;
+    world.create(vec![events, TopicPlan::compacted("state-compacted", 1), transactional])?;
+    world.start_producers(0);
+    world.start_producers(1);
+    world.start_transactions(2);
+
+    let mut faults = Faults::new(SplitMix::new(random.next_u64()));
+    world.note(&format!("roll {roll_ms} ms, {faults:?}"));
+    world.run_for(Duration::from_millis(random.below(4000)))?;
+    faults.start(&world.bucket);
+    let until = world.now() + Duration::from_millis(2000 + random.below(9000));
+    let mut loses_replicas = !switches && random.below(5) == 0;
+    let mut is_object = true;
+    while world.now() < until {
+        let (fault, text) = faults.inject(&world.simulation, &mut world.slots, &world.bucket);
+        world.note(&text);
+        world.report.faults += 1;
+        if fault == Fault::Reassignment {
+            world.reassign(random.below(3));
+        }
+        if switches && random.below(2) == 0 {
+            is_object = !is_object;
+            world.switch_later("events", is_object);
+        }
+
+        let next = until.min(world.now() + Duration::from_millis(random.below(3500)));
+        while world.now() < next {
+            faults.expire(&world.simulation, &mut world.slots, &world.bucket);
+            world.step()?;
+        }
+        if std::mem::take(&mut loses_replicas) {
+            world.lose_replicas();
+        }
+    }
+
+    // The promise holds from the moment at which the topic is covered again.
+    if switches {
+        faults.heal(&world.simulation, &mut world.slots, &world.bucket);
+        world.run_for(Duration::from_secs(3))?;
+        world.switch("events", true)?;
+        world.await_covered("events")?;
+        world.run_for(Duration::from_millis(random.below(2000)))?;
+    }
+
+    let loss = Loss {
+        keeps_running: random.below(4) == 0,
+        keeps_cluster_id: random.below(2) == 0,
+        nodes: if random.below(4) == 0 { 3 } else { 1 },
+    };
+    if !loss.keeps_running {
+        world.destroy();
+    }
+    faults.heal(&world.simulation, &mut world.slots, &world.bucket);
+    restore::restore_and_check(world, loss)
+}
+
+#[test]
+fn a_restore_has_everything_that_was_acknowledged() {
+    check_seeds(run, variable("KELD_SIM_OBJECT_SEEDS").unwrap_or(SEEDS));
+}
+
+#[test]
+fn an_object_topics_seed_is_deterministic() {
+    let runs = [run(1), run(1)].map(|run| run.map_err(|failure| failure.reason));
+    assert_eq!(runs[0], runs[1]);
+}
