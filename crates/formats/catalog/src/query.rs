@@ -52,8 +52,13 @@ pub enum CatalogQuery {
     /// Asks for the offsets of the partitions that the broker leads, for a sweep of rounds.
     Ends(EndsQuery),
     /// Asks the catalog's writer to store all object partitions' records for good, and to delete
-    /// the rounds. The ID tells this request from earlier ones.
-    Sweep(Id),
+    /// the rounds.
+    Sweep {
+        /// Tells this request from earlier ones.
+        request: Id,
+        /// A topic whose rounds must go even if a deleted or trimmed topic has records in them.
+        erased: Option<Id>,
+    },
     /// Commits these transactions in the partitions that the broker is restoring from their topics.
     Commit(Vec<OpenTransaction>),
     /// Asks for the state of the partitions that the broker is restoring.

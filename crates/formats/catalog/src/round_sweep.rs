@@ -4,7 +4,7 @@
 use crate::stored_id::PartitionKey;
 use keld_types::InjectedBug;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The partitions for which a broker is asked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub struct EndsQuery {
 pub struct EndsReport {
     /// The partitions that it leads.
     pub partitions: Vec<PartitionEnds>,
-    /// The number of rounds that its process has begun.
+    /// Grows whenever the broker's process begins or ends a round.
     pub rounds: u64,
 }
 
@@ -60,8 +60,8 @@ pub enum SweepObstacle {
 #[derive(Debug)]
 pub struct SweepTargets {
     waiting: BTreeMap<PartitionKey, Target>,
-    /// The partitions whose log start has passed records that are only in rounds.
-    trimmed: BTreeSet<PartitionKey>,
+    /// The partitions whose log start has passed records that are only in rounds, with that offset.
+    trimmed: BTreeMap<PartitionKey, i64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +82,7 @@ impl SweepTargets {
             obstacle: SweepObstacle::NoLeader,
         };
         let waiting = partitions.into_iter().map(|(key, epoch)| (key, target(epoch))).collect();
-        Self { waiting, trimmed: BTreeSet::new() }
+        Self { waiting, trimmed: BTreeMap::new() }
     }
 
     /// Takes all responses to one query, which began after the listing.
@@ -111,7 +111,7 @@ impl SweepTargets {
             };
 
             if ends.stored < ends.log_start {
-                self.trimmed.insert(ends.partition);
+                self.trimmed.insert(ends.partition, ends.log_start);
             }
             if ends.stored.max(ends.log_start) >= target.end {
                 self.waiting.remove(&ends.partition);
@@ -130,8 +130,9 @@ impl SweepTargets {
         all.min_by_key(|(_, obstacle)| *obstacle == SweepObstacle::Upload)
     }
 
-    /// Takes the partitions that were found trimmed beyond their segments or their copy.
-    pub fn take_trimmed(&mut self) -> BTreeSet<PartitionKey> {
+    /// Takes the partitions that were found trimmed beyond their segments or their copy, each with its
+    /// log start offset.
+    pub fn take_trimmed(&mut self) -> BTreeMap<PartitionKey, i64> {
         std::mem::take(&mut self.trimmed)
     }
 }
@@ -183,6 +184,6 @@ mod tests {
     fn a_trim_ends_the_wait_and_is_reported() {
         let mut targets = SweepTargets::new([(KEY, 0)]);
         assert_eq!(after(&mut targets, PartitionEnds { log_start: 10, ..ends(0, 10, 4) }), None);
-        assert_eq!(targets.take_trimmed(), [KEY].into());
+        assert_eq!(targets.take_trimmed(), [(KEY, 10)].into());
     }
 }

@@ -95,12 +95,19 @@ impl Catalog {
         Ok(!stored_rounds::catalogs(self.parts.store()).await?.is_empty())
     }
 
-    /// Has the catalog's writer sweep all rounds from before the first call with this `request`.
+    /// Has the catalog's writer sweep the `topic`'s rounds from before the first call with `request`.
     /// Returns `None` while it does, and then the directories of earlier clusters' rounds that stay.
-    pub(crate) async fn sweep_rounds(&self, request: Id) -> Result<Option<Vec<String>>, Problem> {
+    pub(crate) async fn sweep_rounds(
+        &self,
+        request: Id,
+        topic: Id,
+    ) -> Result<Option<Vec<String>>, Problem> {
+        let erased = Some(topic);
         let response = match self.writer.elected() {
-            _ if self.writer.is_elected() => Some(self.rounds.sweep(request)),
-            Some(broker) => self.writer.ask_other(broker, CatalogQuery::Sweep(request)).await,
+            _ if self.writer.is_elected() => Some(self.rounds.sweep(request, erased)),
+            Some(broker) => {
+                self.writer.ask_other(broker, CatalogQuery::Sweep { request, erased }).await
+            }
             None => None,
         };
         match response {
@@ -164,7 +171,7 @@ impl Catalog {
                 CatalogResponse::Commits(offset_reports::commits(&self.parts, after).await)
             }
             CatalogQuery::Ends(query) => CatalogResponse::Ends(self.rounds.ends(query)),
-            CatalogQuery::Sweep(request) => self.rounds.sweep(request),
+            CatalogQuery::Sweep { request, erased } => self.rounds.sweep(request, erased),
             CatalogQuery::Commit(commits) => {
                 let committed = restored_transactions::commit(&self.parts, commits).await;
                 committed.map_or_else(CatalogResponse::Failed, CatalogResponse::Committed)

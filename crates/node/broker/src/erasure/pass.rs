@@ -209,7 +209,7 @@ impl EraserParts {
             };
         }
         if let RoundsProgress::Requested(request) = progress.rounds
-            && let Some(kept) = catalog.sweep_rounds(request).await?
+            && let Some(kept) = catalog.sweep_rounds(request, topic.id.into()).await?
         {
             progress.rounds = RoundsProgress::Swept(kept);
         }

@@ -59,6 +59,7 @@ impl Replay<'_> {
             false => self.restore_copy(origin.id, range.clone()).await?,
         }
         self.partition.start_flush();
+        self.trim_first_batch(range.start).await?;
         // Compaction can have removed a copy's last batches before the end.
         match self.position()?.fetch_offset {
             // The markers of noted transactions follow the end, in this cluster's epochs.
@@ -253,6 +254,19 @@ impl Replay<'_> {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Moves the log start to `start`, if that lies within the first batch that was appended.
+    async fn trim_first_batch(&self, start: Offset) -> Result<(), Problem> {
+        let position = self.position()?;
+        if position.log_start >= start {
+            return Ok(());
+        }
+        // The log start cannot pass the high watermark.
+        let epoch = position.leader_epoch;
+        self.partition.committed(position.fetch_offset, epoch).await.map_err(cluster_problem)?;
+        let partition = Arc::clone(self.partition);
+        self.parts.on_log(move || partition.advance_log_start(start, epoch)).await.map(drop)
     }
 
     fn has_own_records(&self) -> bool {

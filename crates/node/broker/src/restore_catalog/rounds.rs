@@ -45,7 +45,7 @@ impl Rounds {
     }
 
     /// Answers the query [`keld_catalog::CatalogQuery::Sweep`].
-    pub(super) fn sweep(&self, request: Id) -> CatalogResponse {
-        self.sweeper.urge(request)
+    pub(super) fn sweep(&self, request: Id, erased: Option<Id>) -> CatalogResponse {
+        self.sweeper.urge(request, erased)
     }
 }

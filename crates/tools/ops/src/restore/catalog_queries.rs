@@ -202,7 +202,8 @@ pub(super) async fn commit(
 /// Has the rounds of object topics swept, which first stores the records of all those topics for
 /// good. Returns at once if the brokers run an earlier version.
 pub(crate) async fn sweep_rounds(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
-    let query = CatalogQuery::Sweep(Id(admin.client().env().random.uuid()));
+    let query =
+        CatalogQuery::Sweep { request: Id(admin.client().env().random.uuid()), erased: None };
     let Some(writer) = brokers(admin).await?.first().copied() else { return Ok(()) };
     ask_if_known(admin, writer, &query, monitor).await.map(drop)
 }

@@ -39,7 +39,8 @@ pub(super) struct Coverage {
     state: Mutex<State>,
     flush_wanted: Notify,
     flushed: Notify,
-    rounds: AtomicU64,
+    begun_rounds: AtomicU64,
+    ended_rounds: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -64,7 +65,8 @@ impl Coverage {
             state: Mutex::default(),
             flush_wanted: Notify::new(),
             flushed: Notify::new(),
-            rounds: AtomicU64::new(0),
+            begun_rounds: AtomicU64::new(0),
+            ended_rounds: AtomicU64::new(0),
         }
     }
 
@@ -73,8 +75,12 @@ impl Coverage {
     }
 
     /// Returns the number of this process's next round.
-    pub(super) fn count_round(&self) -> u64 {
-        self.rounds.fetch_add(1, Ordering::Relaxed)
+    pub(super) fn begin_round(&self) -> u64 {
+        self.begun_rounds.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(super) fn end_round(&self) {
+        self.ended_rounds.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Whether a restore would create the partition, so that it may commit records.
@@ -122,7 +128,8 @@ impl Coverage {
                 partitions.push(ends);
             }
         }
-        EndsReport { partitions, rounds: self.rounds.load(Ordering::Relaxed) }
+        let counts = [&self.begun_rounds, &self.ended_rounds].map(|it| it.load(Ordering::Relaxed));
+        EndsReport { partitions, rounds: counts.iter().sum() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

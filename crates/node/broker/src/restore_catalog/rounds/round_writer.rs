@@ -92,6 +92,7 @@ impl RoundWriter {
             let task = async move {
                 let stop = this.parts.node_context.stop_token();
                 stop.run_until_cancelled(this.store(round, previous, uploaded.0)).await;
+                this.coverage.end_round();
                 drop(confirmed.0);
             };
             node_context.env.spawn.spawn("round", Box::pin(task));
@@ -131,7 +132,7 @@ impl RoundWriter {
             if is_empty && !InjectedBug::EmptyRoundsWritten.is_injected() {
                 return None;
             }
-            name.number = this.coverage.count_round();
+            name.number = this.coverage.begin_round();
             Some(Round::new(name, collected, notes, permit))
         };
         node_context.env.block("round", work).await.flatten()

@@ -54,6 +54,8 @@ struct Requests {
     begun: u64,
     wanted: u64,
     finished: u64,
+    /// The topics whose erasures wait.
+    erased: BTreeSet<Id>,
     /// The directories of earlier clusters' rounds that the last finished sweep had to keep.
     kept: Vec<String>,
 }
@@ -64,9 +66,10 @@ struct Term {
     /// Each broker's number of rounds when a listing last found none. `None` if there may be some.
     idle_counts: Option<BTreeMap<BrokerId, u64>>,
     had_object_topics: bool,
-    /// The topics that were trimmed beyond their stored records, each with the end of its delay.
-    trimmed: BTreeMap<Id, i64>,
-    /// The rounds that stay for a deleted or trimmed topic, each with those topics.
+    /// The partitions that were trimmed beyond their stored records, each with its log start offset
+    /// and the end of its deletion delay.
+    trimmed: BTreeMap<PartitionKey, (i64, i64)>,
+    /// The rounds that stay for a deleted or trimmed topic, each with all topics that it names.
     held: BTreeMap<RoundName, BTreeSet<Id>>,
     lost_clusters: LostClusters,
 }
@@ -81,7 +84,7 @@ impl Sweeper {
     }
 
     /// Starts a sweep that flushes the partitions, unless `request` has done so, and returns its state.
-    pub(super) fn urge(&self, request: Id) -> CatalogResponse {
+    pub(super) fn urge(&self, request: Id, erased: Option<Id>) -> CatalogResponse {
         if !self.catalog.is_elected() {
             return CatalogResponse::Failed(cluster_problem("the catalog's writer has changed"));
         }
@@ -89,6 +92,7 @@ impl Sweeper {
         let known = requests.waiting.iter().find(|(id, _)| *id == request).map(|(_, sweep)| *sweep);
         let sweep = known.unwrap_or_else(|| {
             let sweep = self.request(&mut requests);
+            requests.erased.extend(erased);
             requests.waiting.push_front((request, sweep));
             requests.waiting.truncate(REQUESTS_MAX);
             sweep
@@ -179,6 +183,9 @@ impl Sweeper {
             if is_urgent {
                 let mut requests = self.requests();
                 (requests.finished, requests.kept) = (number, term.lost_clusters.kept(&self.parts));
+                if requests.finished >= requests.wanted {
+                    requests.erased.clear();
+                }
             }
             tokio::select! {
                 biased;
@@ -210,19 +217,18 @@ impl Sweeper {
             let reports = self.ask_all(EndsQuery { is_for_all: false, flush: false }).await;
             counts = reports.iter().map(|(broker, report)| (*broker, report.rounds)).collect();
         }
-        let has_release =
-            term.held.values().any(|topics| topics.is_disjoint(&self.held_topics(term)));
+        let must_stay = self.hold_rule(term, is_urgent);
+        let has_release = !term.held.values().all(&must_stay);
         if !is_urgent && !has_release && term.idle_counts.as_ref() == Some(&counts) {
             term.had_object_topics = has_object_topics;
             return Ok(());
         }
 
-        // A round that was in flight when it was counted is found by the next sweep.
+        // A write that has timed out can still land, so the store is listed once more.
         let is_quiet = term.idle_counts.take().is_none();
         term.had_object_topics |= has_object_topics;
         let mut listed = stored_rounds::list(parts.store(), catalog).await?;
-        let held_topics = if is_urgent { BTreeSet::new() } else { self.held_topics(term) };
-        term.held.retain(|_, topics| !topics.is_disjoint(&held_topics));
+        term.held.retain(|_, topics| must_stay(topics));
         listed.retain(|round| !term.held.contains_key(round));
         if listed.is_empty() {
             term.idle_counts = is_quiet.then_some(counts);
@@ -231,9 +237,7 @@ impl Sweeper {
 
         term.had_object_topics = true;
         self.wait_until_stored(&listed, term, is_urgent).await?;
-        if !is_urgent {
-            self.hold(&mut listed, term).await?;
-        }
+        self.hold(&mut listed, term, is_urgent).await?;
         parts.stored_rounds.delete(&listed).await
     }
 
@@ -296,7 +300,11 @@ impl Sweeper {
             targets.observe(reports.values().flat_map(|report| &report.partitions));
 
             let until_ms = parts.now_ms().saturating_add(parts.remote.deletion_delay_ms(0));
-            term.trimmed.extend(targets.take_trimmed().into_iter().map(|(id, _)| (id, until_ms)));
+            for (key, log_start) in targets.take_trimmed() {
+                if term.trimmed.get(&key).is_none_or(|(known, _)| *known < log_start) {
+                    term.trimmed.insert(key, (log_start, until_ms));
+                }
+            }
             let image = parts.node_context.image();
             let name_of = |id: Id| image.topic_by_id(id.topic_id()).map(|topic| &topic.name);
             targets.retain(|(id, _)| {
@@ -327,30 +335,55 @@ impl Sweeper {
     /// The deleted and the trimmed topics whose rounds must stay for now.
     fn held_topics(&self, term: &Term) -> BTreeSet<Id> {
         let now_ms = self.parts.now_ms();
-        let trimmed = term.trimmed.iter().filter(|(_, until_ms)| **until_ms > now_ms);
-        trimmed.map(|(id, _)| *id).chain(self.catalog.deleted_object_topics()).collect()
+        let trimmed = term.trimmed.iter().filter(|(_, (_, until_ms))| *until_ms > now_ms);
+        trimmed.map(|((id, _), _)| *id).chain(self.catalog.deleted_object_topics()).collect()
     }
 
-    /// Moves the rounds that name a held topic from `listed` to the held ones.
-    async fn hold(&self, listed: &mut Vec<RoundName>, term: &mut Term) -> Result<(), Problem> {
-        let now_ms = self.parts.now_ms();
-        term.trimmed.retain(|_, until_ms| *until_ms > now_ms);
+    /// Decides whether a round that names some topics must stay. An erasure or a purge comes before
+    /// another topic's delay, and it also covers the earlier IDs of its topic, which are not live.
+    fn hold_rule(&self, term: &Term, is_urgent: bool) -> impl Fn(&BTreeSet<Id>) -> bool + use<> {
+        let held = self.held_topics(term);
+        let image = self.parts.node_context.image();
+        let mut erased = self.requests().erased.clone();
+        erased.extend(
+            self.parts
+                .node_context
+                .config()
+                .topics
+                .purged_ids
+                .iter()
+                .filter_map(|it| it.parse::<Id>().ok()),
+        );
+
+        move |named| {
+            let may_stay = |id: &Id| {
+                !erased.contains(id)
+                    && (held.contains(id) || image.topic_by_id(id.topic_id()).is_some())
+            };
+            !named.is_disjoint(&held) && (!is_urgent || named.iter().all(may_stay))
+        }
+    }
+
+    /// Moves the rounds that must stay from `listed` to the held ones.
+    async fn hold(
+        &self,
+        listed: &mut Vec<RoundName>,
+        term: &mut Term,
+        is_urgent: bool,
+    ) -> Result<(), Problem> {
+        let image = self.parts.node_context.image();
+        term.trimmed.retain(|(id, _), _| image.topic_by_id(id.topic_id()).is_some());
         // The catalog must have seen a topic that was deleted during the wait.
         if self.catalog.lacks_deletions() {
             self.catalog.write_complete_mark().await?;
         }
-        let topics = self.held_topics(term);
-        if topics.is_empty() {
+        if self.held_topics(term).is_empty() {
             return Ok(());
         }
 
         let named = self.parts.stored_rounds.topics_of(listed).await?;
-        for (round, mut own) in listed.iter().zip(named) {
-            own.retain(|id| topics.contains(id));
-            if !own.is_empty() {
-                term.held.insert(*round, own);
-            }
-        }
+        let must_stay = self.hold_rule(term, is_urgent);
+        term.held.extend(listed.iter().copied().zip(named).filter(|(_, topics)| must_stay(topics)));
         listed.retain(|round| !term.held.contains_key(round));
         Ok(())
     }

@@ -54,7 +54,14 @@ fn run_in(world: &mut World, mut random: SplitMix) -> Result<(), String> {
 
     let mut faults = Faults::new(SplitMix::new(random.next_u64()));
     world.note(&format!("roll {roll_ms} ms, {faults:?}"));
-    world.run_for(Duration::from_millis(random.below(4000)))?;
+    // Some runs have faults while the catalog and the coordinators are still being created.
+    if random.below(4) > 0 {
+        let has_ended =
+            |world: &World| world.transactions.as_ref().is_some_and(|it| it.ended() > 0);
+        world
+            .wait(|world| has_ended(world).then_some(()).ok_or("no transaction ends".to_owned()))?;
+    }
+    world.run_for(Duration::from_millis(random.below(2000)))?;
     faults.start(&world.bucket);
     let until = world.now() + Duration::from_millis(2000 + random.below(9000));
     let mut loses_replicas = !switches && random.below(5) == 0;

@@ -173,7 +173,7 @@ fn catalog_task(query: &CatalogQuery) -> Option<String> {
         | CatalogQuery::Offsets
         | CatalogQuery::Ends(_)
         // It is polled, and follows an erasure or a purge, which have their own events.
-        | CatalogQuery::Sweep(_)
+        | CatalogQuery::Sweep { .. }
         | CatalogQuery::Commits(_)
         | CatalogQuery::Sources
         | CatalogQuery::Versions(_)

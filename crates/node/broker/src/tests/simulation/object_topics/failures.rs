@@ -19,6 +19,8 @@ use keld_wire::messages as wire;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
+const SWEEP: CatalogQuery =
+    CatalogQuery::Sweep { request: Id(Uuid::from_bytes([1; 16])), erased: None };
 
 /// Runs `scenario` on a cluster that has `topics`, and panics with its journal if that fails.
 fn simulate(
@@ -370,7 +372,7 @@ fn offline_partition(random: &mut SplitMix) {
         // A command's sweep does not wait for the segments to roll.
         world.await_in_sync()?;
         world.stop_producers()?;
-        restore::query(world, 1, &CatalogQuery::Sweep(Id(Uuid::from_parts(1, 1))))?;
+        restore::query(world, 1, &SWEEP)?;
         require(world.rounds().is_empty(), format!("{:?} remain", world.rounds()))
     });
 }
@@ -395,7 +397,7 @@ fn open_transaction(random: &mut SplitMix) {
             world.wait(|world| require(is_open(world), "no transaction is open"))?;
             world.workload.clone().kill();
 
-            let swept = restore::query(world, 1, &CatalogQuery::Sweep(Id(Uuid::from_parts(1, 1))));
+            let swept = restore::query(world, 1, &SWEEP);
             let ends = world
                 .slots
                 .iter()
