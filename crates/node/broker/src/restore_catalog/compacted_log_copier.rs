@@ -317,7 +317,16 @@ impl Copier {
                 let stored = generations(list(store, key).await?);
                 let newest = stored.last().filter(|it| it.resumes_at.is_none());
                 let state = CopyState::new(leader_epoch, newest);
-                CopyState { last_epoch: last_epoch(store, key, state.last).await?, ..state }
+                let last_epoch = last_epoch(store, key, state.last).await?;
+                // A deposed leader would take its successor's records for a truncation of its own
+                // log, and its fork would hide them from a restore.
+                if last_epoch > Some(leader_epoch) {
+                    let name = partition.topic_partition();
+                    return Err(cluster_problem(format!(
+                        "a later leader of {name} has written its copy"
+                    )));
+                }
+                CopyState { last_epoch, ..state }
             }
         };
         self.copies().insert(key, state);

@@ -9,6 +9,9 @@ use keld_object_store::ObjectStore;
 use keld_record::stored_batches;
 use keld_types::LeaderEpoch;
 
+/// How often a chunk is read until two reads agree on its last leader epoch.
+const EPOCH_READS_MAX: usize = 4;
+
 /// Lists the chunk objects in which a compacted partition has been copied to the object store.
 pub(super) async fn list(
     store: &dyn ObjectStore,
@@ -84,9 +87,20 @@ pub(super) async fn last_epoch(
 ) -> Result<Option<LeaderEpoch>, Problem> {
     let Some(last) = last else { return Ok(None) };
     let name = format!("{}/{}", object_keys::copies(key), last.name());
-    let bytes = store.get(&name, None).await.map_err(store_problem)?;
-    let batch = stored_batches(bytes.unwrap_or_default()).last().and_then(Result::ok);
-    Ok(batch.and_then(|batch| known(batch.header().partition_leader_epoch)))
+
+    // No checksum covers the epoch, so damage in transit shows only in a second read.
+    let mut epochs = Vec::new();
+    for _ in 0..EPOCH_READS_MAX {
+        let bytes = store.get(&name, None).await.map_err(store_problem)?;
+        let batch = stored_batches(bytes.unwrap_or_default()).last().and_then(Result::ok);
+        let batch = batch.filter(|batch| batch.header().next_offset().get() == last.end);
+        let epoch = batch.and_then(|batch| known(batch.header().partition_leader_epoch));
+        if epoch.is_some() && epochs.contains(&epoch) {
+            return Ok(epoch);
+        }
+        epochs.push(epoch);
+    }
+    Ok(None)
 }
 
 /// Batches of the oldest formats have no leader epoch.

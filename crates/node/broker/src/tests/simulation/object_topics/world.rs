@@ -400,7 +400,11 @@ impl World {
     /// Advances the simulation by one step, and checks the invariants.
     pub(super) fn step(&mut self) -> Result<(), String> {
         let mut events = Vec::new();
+        let now = self.now();
         for slot in self.slots.iter_mut().chain(&mut self.replaced) {
+            if slot.has_stopped(now) {
+                slot.end(&Crash::Killed, now);
+            }
             if let Some((reason, _)) = slot.failure() {
                 return Err(format!("node {} failed: {reason}", slot.id));
             }
