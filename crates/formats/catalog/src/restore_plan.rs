@@ -27,6 +27,9 @@ pub struct PlanRequest {
     /// cannot be applied.
     #[serde(default)]
     pub is_check: bool,
+    /// Whether the command applies [`Plan::commits`]. An earlier release would abort them instead.
+    #[serde(default)]
+    pub knows_rounds: bool,
 }
 
 /// A summary of one restore catalog in the object store. A cluster starts a new catalog after it

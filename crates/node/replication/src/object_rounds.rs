@@ -216,7 +216,7 @@ impl Partition {
         }
     }
 
-    /// Whether this replica has had all committed records as a follower since its log was opened.
+    /// Whether this replica has had all committed records as a follower, and has stayed in the ISR.
     pub fn has_caught_up(&self) -> bool {
         self.peek_now(|state| state.has_caught_up)
     }
@@ -382,3 +382,6 @@ fn whole_batches(bytes: &Bytes) -> Option<(Offset, usize, bool)> {
     }
     found
 }
+
+#[cfg(test)]
+mod tests;

@@ -238,6 +238,7 @@ impl Partition {
             }
         }
         state.is_out_of_sync = !registration.isr.contains(&state.local);
+        state.has_caught_up &= !state.is_out_of_sync;
         if let State { role: Role::Leader(held), followers, .. } = &mut *state {
             followers.note_removals(&held.isr, &registration.isr);
         }

@@ -262,6 +262,14 @@ impl<'a> Planner<'a> {
             return self.survey(drafts, mark, &RoundIndex::default(), progress).await;
         }
 
+        if !self.request.knows_rounds && !self.request.is_check {
+            let message = "the store has topics with keld.durability=object";
+            return Err(Problem::new(
+                message,
+                "restore them with the `keld` of the brokers' version",
+            ));
+        }
+
         let source = self.selection.source.id;
         let earlier_warnings = self.warnings.len();
         let mut index = self.parts.stored_rounds.read().await?;
@@ -453,7 +461,15 @@ impl<'a> Planner<'a> {
         let partitions: Vec<PartitionPlan> = (0..).zip(&draft.surveys).map(partition).collect();
         let ranges: Vec<_> =
             partitions.iter().map(|it| Offset::new(it.start)..Offset::new(it.end)).collect();
-        let is_other_restore = draft.earlier.as_ref().is_some_and(|earlier| *earlier != ranges);
+        // The rounds of a finished restore are swept.
+        let may_have_shrunk =
+            entry.is_object && draft.target == Target::Restored && self.request.at_ms.is_none();
+        let is_same = |(earlier, now): (&Range<Offset>, &Range<Offset>)| {
+            earlier == now || (may_have_shrunk && earlier.end >= now.end)
+        };
+        let is_other_restore = draft.earlier.as_ref().is_some_and(|earlier| {
+            earlier.len() != ranges.len() || !earlier.iter().zip(&ranges).all(is_same)
+        });
         let origins = draft.origins_after_restore(ranges);
         if origins.len() > VALUE_BYTES_MAX {
             let message = format!("topic {} has too many partitions to restore", entry.name);

@@ -181,6 +181,7 @@ impl Restore {
         };
         Ok(RestoreRequest {
             selection: PlanRequest {
+                knows_rounds: true,
                 topics,
                 rename: rename.map(|name| name.to_string()),
                 source: self.source,

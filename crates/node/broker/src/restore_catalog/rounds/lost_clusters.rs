@@ -58,6 +58,11 @@ impl LostClusters {
         parts: &CatalogParts,
         ends: Vec<PartitionEnds>,
     ) -> Result<bool, Problem> {
+        // The other cluster may still run, unless this one has taken its store.
+        if parts.remote.store.current_role().await.map_err(store_problem)? != StoreRole::Owner {
+            return Ok(true);
+        }
+
         let stored: BTreeMap<_, _> =
             ends.iter().map(|it| (it.partition, it.stored.max(it.log_start))).collect();
         let mut is_done = true;
@@ -77,11 +82,6 @@ impl LostClusters {
                 continue;
             }
 
-            // The other cluster may still run, unless this one has taken its store.
-            if parts.remote.store.current_role().await.map_err(store_problem)? != StoreRole::Owner {
-                self.sources[at].has_more = true;
-                continue;
-            }
             let index = parts.stored_rounds.read().await?;
             let has_more = topics().any(|(id, topic)| {
                 (0..).zip(&topic.ranges).any(|(partition, range)| {

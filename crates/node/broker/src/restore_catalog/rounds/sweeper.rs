@@ -14,8 +14,8 @@ use crate::restore_catalog::writer::Writer;
 use crate::tiering::planner_input::topic_config;
 use futures_util::future::join_all;
 use keld_catalog::{
-    CatalogQuery, CatalogResponse, EndsQuery, EndsReport, Id, PartitionKey, Problem, RoundName,
-    Storage, SweepObstacle, SweepTargets,
+    CatalogQuery, CatalogResponse, EndsQuery, EndsReport, Id, PartitionKey, Problem, ROUNDS,
+    RoundName, Storage, SweepObstacle, SweepTargets,
 };
 use keld_env::Monotonic;
 use keld_metadata::ClusterImage;
@@ -85,6 +85,10 @@ impl Sweeper {
 
     /// Starts a sweep that flushes the partitions, unless `request` has done so, and returns its state.
     pub(super) fn urge(&self, request: Id, erased: Option<Id>) -> CatalogResponse {
+        // A cluster without a catalog can only have found the rounds of another.
+        if self.parts.interval().is_none() || self.parts.catalog_id().is_none() {
+            return CatalogResponse::RelatedBackups(vec![self.parts.store().location(ROUNDS)]);
+        }
         if !self.catalog.is_elected() {
             return CatalogResponse::Failed(cluster_problem("the catalog's writer has changed"));
         }
@@ -248,13 +252,9 @@ impl Sweeper {
             let reports = self.ask_all(EndsQuery { is_for_all: true, flush }).await;
             let ends = reports.into_values().flat_map(|report| report.partitions).collect();
             let is_done = term.lost_clusters.sweep(&self.parts, ends).await?;
-            if is_done || !is_urgent {
+            // The command names the rounds that stay.
+            if is_done || !is_urgent || self.now() > began + URGENT_TIMEOUT {
                 break;
-            }
-            if self.now() > began + URGENT_TIMEOUT {
-                return Err(cluster_problem(
-                    "the records of restored topics are not stored again yet",
-                ));
             }
             flush = false;
             self.parts.sleep(URGENT_POLL_INTERVAL).await;

@@ -47,10 +47,18 @@ fn run_in(world: &mut World, mut random: SplitMix) -> Result<(), String> {
     let mut events =
         tiered("events", 2).with("local.retention.ms", ["1", "-2"][random.below(2) as usize]);
     events.is_switched = switches;
-    world.create(vec![events, TopicPlan::compacted("state-compacted", 1), transactional])?;
+    let mut topics = vec![events, TopicPlan::compacted("state-compacted", 1), transactional];
+    let is_mixed = random.below(8) == 0;
+    if is_mixed {
+        topics.push(TopicPlan {
+            is_switched: true,
+            ..tiered("tiered", 2).with("keld.durability", "fsync")
+        });
+    }
+    world.create(topics)?;
     world.start_producers(0);
     world.start_producers(1);
-    world.start_transactions(2);
+    world.start_transactions_across(2, is_mixed.then_some(3));
 
     let mut faults = Faults::new(SplitMix::new(random.next_u64()));
     world.note(&format!("roll {roll_ms} ms, {faults:?}"));

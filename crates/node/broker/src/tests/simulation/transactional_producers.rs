@@ -65,6 +65,10 @@ pub(super) struct TransactionalProducers {
     topic: usize,
     partitions: i32,
     ledger: Mutex<Ledger>,
+    /// If set, partition 1 is that of this other topic.
+    second_topic: Option<usize>,
+    /// Whether committed transactions may be missing, as long as each is missing as a whole.
+    may_lose: bool,
 }
 
 /// A producer with the id and epoch that the coordinator assigned.
@@ -89,8 +93,19 @@ impl TransactionalProducers {
         topic: usize,
         partitions: i32,
     ) -> Arc<Self> {
-        let clients = Arc::clone(clients);
-        let this = Arc::new(Self { clients, topic, partitions, ledger: Mutex::default() });
+        Self::start_across(clients, readers, (topic, None), partitions)
+    }
+
+    /// Like [`Self::start`], but partition 1 is that of `second_topic` if there is one.
+    pub(super) fn start_across(
+        clients: &Arc<Clients>,
+        readers: &Arc<Clients>,
+        (topic, second_topic): (usize, Option<usize>),
+        partitions: i32,
+    ) -> Arc<Self> {
+        let (clients, ledger) = (Arc::clone(clients), Mutex::default());
+        let this =
+            Arc::new(Self { clients, topic, partitions, ledger, second_topic, may_lose: false });
         for number in 0..TRANSACTIONAL_PRODUCERS {
             this.clients.history().producing += 1;
             let transactor = Arc::clone(&this);
@@ -120,6 +135,10 @@ impl TransactionalProducers {
         let ledger = self.ledger();
         let count = |number| ledger.ends.range((number, 0)..=(number, i32::MAX)).count();
         (0..TRANSACTIONAL_PRODUCERS).map(count).collect()
+    }
+
+    fn key(&self, index: i32) -> Key {
+        (self.second_topic.filter(|_| index == 1).unwrap_or(self.topic), index)
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -244,7 +263,7 @@ impl TransactionalProducers {
 
     /// Sends a record until it is acknowledged.
     async fn produce(&self, producer: &Producer, index: i32, count: i32) -> Result<(), Fenced> {
-        let key = (self.topic, index);
+        let key = self.key(index);
         let of_producer = BatchProducer {
             id: ProducerId::new(producer.id),
             epoch: ProducerEpoch::new(producer.epoch),
@@ -253,7 +272,7 @@ impl TransactionalProducers {
         let builder = BatchBuilder::new(Compression::None).producer(of_producer);
         let mut builder = builder.transactional(true);
         let value = format!("{}:{count}", producer.number);
-        let record_key = self.clients.topic(self.topic).key_of(value.as_bytes());
+        let record_key = self.clients.topic(key.0).key_of(value.as_bytes());
         builder.append(self.clients.wall_ms(), record_key, Some(value.as_bytes()), &[]).unwrap();
         let records = builder.finish().unwrap();
         loop {
@@ -307,7 +326,7 @@ impl TransactionalProducers {
     /// Consumes a partition with `read_committed` forever. Returns only if a guarantee is violated,
     /// with a description of the violation.
     async fn follow(&self, clients: &Clients, index: i32) -> String {
-        let key = (self.topic, index);
+        let key = self.key(index);
         let mut position = 0;
         loop {
             let Some(data) = clients.fetch(key, position, true).await else {
@@ -326,7 +345,7 @@ impl TransactionalProducers {
     /// Reads all committed records of partition `index`. Fails if an open transaction keeps it from
     /// reaching the high watermark for too long.
     async fn read(&self, index: i32) -> Result<Vec<Written>, String> {
-        let key: Key = (self.topic, index);
+        let key = self.key(index);
         let (mut position, mut written) = (0, Vec::new());
         for _ in 0..CLOSED_TRIES_MAX {
             let Some(data) = self.clients.fetch(key, position, true).await else {
@@ -401,11 +420,19 @@ impl TransactionalProducers {
         for (number, count) in &ledger.committing {
             ledger.ends.entry((*number, *count)).or_insert(End::Unknown);
         }
-        let restored = Self { clients, ledger: Mutex::new(ledger), ..*self };
+        // A transaction that also writes to another kind of topic has no promise but to stay whole.
+        let may_lose = self.second_topic.is_some();
+        let restored = Self { clients, ledger: Mutex::new(ledger), may_lose, ..*self };
 
         let first = restored.read_whole().await?;
         (0..TRANSACTIONAL_PRODUCERS).try_for_each(|number| {
-            check_offset(&first, number, offsets.get(&group_of(number)).copied())
+            let offset = offsets.get(&group_of(number)).copied();
+            let last = of(&first, number).last().map_or(0, |count| i64::from(*count));
+            if may_lose && offset <= Some(last) {
+                Ok(())
+            } else {
+                check_offset(&first, number, offset)
+            }
         })
     }
 
@@ -431,7 +458,7 @@ impl TransactionalProducers {
     fn compare(&self, index: i32, found: &[Written]) -> Result<(), String> {
         let ledger = self.ledger();
         let followed = ledger.followed.get(&index).map_or(&[][..], Vec::as_slice);
-        if !found.starts_with(followed) {
+        if !(found.starts_with(followed) || self.may_lose) {
             return Err(format!("partition {index} was read as {followed:?}, and is {found:?}"));
         }
         let mut seen = BTreeSet::new();
@@ -444,7 +471,7 @@ impl TransactionalProducers {
             }
         }
         let committed = ledger.ends.iter().filter(|(_, end)| **end == End::Committed);
-        let mut missing = committed.filter(|(one, _)| !seen.contains(one));
+        let mut missing = committed.filter(|(one, _)| !seen.contains(one) && !self.may_lose);
         match missing.next() {
             Some((one, _)) => Err(format!("partition {index} lacks {one:?}, which was committed")),
             None => Ok(()),

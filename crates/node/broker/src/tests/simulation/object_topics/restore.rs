@@ -70,7 +70,11 @@ pub(super) fn start_new_cluster(world: &mut World, loss: Loss) -> Result<(), Str
 /// Takes over the store and plans. Returns `None` if the first cluster never wrote its catalog.
 pub(super) fn plan(world: &mut World) -> Result<Option<Plan>, String> {
     query(world, FIRST_NODE, &CatalogQuery::TakeOver)?;
-    match query(world, FIRST_NODE, &CatalogQuery::Plan(PlanRequest::default())) {
+    match query(
+        world,
+        FIRST_NODE,
+        &CatalogQuery::Plan(PlanRequest { knows_rounds: true, ..PlanRequest::default() }),
+    ) {
         Ok(CatalogResponse::Plan(plan)) => {
             let ends = plan.topics.iter().map(|it| (&it.name, &it.partitions));
             world.note(&format!(

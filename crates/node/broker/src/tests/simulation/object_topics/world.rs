@@ -221,10 +221,18 @@ impl World {
     }
 
     pub(super) fn start_transactions(&mut self, topic: usize) {
+        self.start_transactions_across(topic, None);
+    }
+
+    pub(super) fn start_transactions_across(&mut self, topic: usize, second_topic: Option<usize>) {
         // A broker responds in order, so producers would wait behind the readers' long polls.
         let (clients, partitions) = (self.clients(), self.topics[topic].partitions);
-        self.transactions =
-            Some(TransactionalProducers::start(&clients, &clients.separate(), topic, partitions));
+        self.transactions = Some(TransactionalProducers::start_across(
+            &clients,
+            &clients.separate(),
+            (topic, second_topic),
+            partitions,
+        ));
     }
 
     /// Requests a move of a partition of the first topic to two brokers. The request may be lost.
