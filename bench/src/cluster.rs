@@ -15,6 +15,7 @@ use crate::procfs::{self, Cpu};
 use crate::raw_driver::{Client, NodeReplicas, Placement};
 use crate::server_process::Server;
 use crate::system_under_test::Program;
+use crate::test_store::TestStore;
 
 /// Timeout for any change of the cluster's state.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -34,6 +35,8 @@ pub(crate) struct Cluster {
     nodes: Vec<Server>,
     /// The emulated volume that holds the nodes, if any. It is dropped after them.
     pub(crate) volume: Option<CloudVolume>,
+    /// The object store of the nodes, if the harness runs it. It is dropped after them.
+    pub(crate) store: Option<TestStore>,
 }
 
 impl Cluster {
@@ -45,7 +48,7 @@ impl Cluster {
         nodes: usize,
         configure: impl Fn(&Server) -> anyhow::Result<()>,
     ) -> anyhow::Result<Self> {
-        let mut cluster = Self { nodes: Vec::new(), volume: None };
+        let mut cluster = Self { nodes: Vec::new(), volume: None, store: None };
         for identity in NodeIdentity::of_cluster(nodes)? {
             let node = Server::prepare(identity, program, tools)?;
             for (key, value) in PROMPT_DELETION {

@@ -30,6 +30,7 @@ mod server_process;
 mod setup;
 mod stats;
 mod system_under_test;
+mod test_store;
 mod testbed;
 mod warm_up;
 mod wire_cursor;

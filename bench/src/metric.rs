@@ -65,6 +65,14 @@ pub(crate) const P999: Metric = time("p999_ms", "p99.9, ms");
 pub(crate) const P99_BEFORE: Metric = time("p99_before_ms", "ack p99 before, ms");
 pub(crate) const P99_DURING: Metric = time("p99_after_ms", "ack p99 during the moves, ms");
 pub(crate) const P99_GROWTH: Metric = cost("p99_growth", "p99 during ÷ before");
+pub(crate) const P99_OUTAGE: Metric = time("p99_outage_ms", "ack p99 during the outage, ms");
+pub(crate) const TRANSACTION_TIME: Metric = time("transaction_ms", "commit to commit, ms");
+pub(crate) const BROKER_TRAFFIC: Metric =
+    cost("traffic_percent", "bytes between brokers, % of produced");
+pub(crate) const REQUEST_COST: Metric =
+    cost("dollars_1000_gib", "store requests, USD per 1,000 GiB");
+pub(crate) const IDLE_REQUESTS: Metric = cost("store_requests_s", "all store requests/s");
+pub(crate) const IDLE_ROUNDS: Metric = cost("rounds_s", "rounds written/s");
 pub(crate) const COPY_RATE: Metric = rate("copy_mb_s", "copied MB/s");
 pub(crate) const ACK_GAP: Metric = time("gap_s", "longest gap between acks, s");
 pub(crate) const IN_SYNC: Metric = time("isr_s", "restart to in sync, s");

@@ -6,6 +6,7 @@ mod defaults;
 mod failover;
 mod logs;
 mod node;
+mod object;
 mod partitions;
 mod pipes;
 mod soak;
@@ -23,6 +24,7 @@ pub(crate) const ALL: &[Scenario] = &[
     cloud::SCENARIO,
     node::SCENARIO,
     tiering::SCENARIO,
+    object::SCENARIO,
     pipes::SCENARIO,
     logs::SCENARIO,
     cdc::SCENARIO,

@@ -46,10 +46,14 @@ pub(crate) enum Subject {
     KeldFsync,
     /// `keld.durability=replicated`, which gives Kafka's guarantee.
     KeldReplicated,
+    /// `keld.durability=object`: the object store has the records too before their ack.
+    KeldObject,
     /// The bound for `KeldFsync`.
     Floor,
     /// The floor without its journal, which is the bound for `KeldReplicated`.
     FloorUnsynced,
+    /// The unsynced floor with the delays of rounds, which is the bound for `KeldObject`.
+    FloorDelayed,
     /// rsyslog in place of a pipe, with Keld as its broker.
     Rsyslog,
     /// Debezium in place of a pipe, with Keld as its broker.
@@ -57,7 +61,7 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Kafka,
         Self::KafkaFsync,
         Self::BaselinePipe,
@@ -65,8 +69,10 @@ impl Subject {
         Self::BaselineReplicated,
         Self::KeldFsync,
         Self::KeldReplicated,
+        Self::KeldObject,
         Self::Floor,
         Self::FloorUnsynced,
+        Self::FloorDelayed,
         Self::Rsyslog,
         Self::Debezium,
     ];
@@ -80,7 +86,8 @@ impl Subject {
             Self::BaselineReplicated => "Baseline `replicated`",
             Self::KeldFsync => "Keld default",
             Self::KeldReplicated => "Keld `replicated`",
-            Self::Floor => "Floor",
+            Self::KeldObject => "Keld `object`",
+            Self::Floor | Self::FloorDelayed => "Floor",
             Self::FloorUnsynced => "Unsynced floor",
             Self::Rsyslog => "rsyslog",
             Self::Debezium => "Debezium",
@@ -99,6 +106,8 @@ impl Subject {
             Self::KeldReplicated => "keld replicated",
             Self::Floor => "floor",
             Self::FloorUnsynced => "floor unsynced",
+            Self::KeldObject => "keld object",
+            Self::FloorDelayed => "floor delayed",
             Self::Rsyslog => "rsyslog",
             Self::Debezium => "debezium",
         }
@@ -125,10 +134,11 @@ impl Subject {
             Self::BaselinePipe
             | Self::KeldFsync
             | Self::KeldReplicated
+            | Self::KeldObject
             | Self::Rsyslog
             | Self::Debezium => Program::Keld,
             Self::BaselineFsync | Self::BaselineReplicated => Program::Baseline,
-            Self::Floor | Self::FloorUnsynced => Program::Floor,
+            Self::Floor | Self::FloorUnsynced | Self::FloorDelayed => Program::Floor,
         }
     }
 
@@ -143,7 +153,8 @@ impl Subject {
             | Self::Rsyslog
             | Self::Debezium => &[("keld.durability", "fsync")],
             Self::BaselineReplicated | Self::KeldReplicated => &[("keld.durability", "replicated")],
-            Self::FloorUnsynced => &[floor::UNSYNCED],
+            Self::KeldObject => &[("keld.durability", "object")],
+            Self::FloorUnsynced | Self::FloorDelayed => &[floor::UNSYNCED],
         }
     }
 }

@@ -30,6 +30,7 @@ Scenarios:
   partitions       one write to each of 2,000 and 20,000 partitions
   node             startup time, idle memory and idle CPU time
   tiering          a cold read from the object store
+  object           traffic, latency and request cost of object topics, with a slow store
   pipes            throughput and CPU time of topic-to-topic pipes
   logs             parsing an access log into a topic, beside rsyslog
   cdc              change data capture beside Debezium, and a large transaction to Iceberg
@@ -54,6 +55,7 @@ In place of a scenario:
 
 Requires JDK 17 or later, Maven, and for librdkafka cc, make and OpenSSL (Debian: libssl-dev).
 `logs` also needs rsyslog with its Kafka output (Debian: rsyslog-kafka).
+`object` also needs `ss` (Debian: iproute2).
 `cdc` also needs PostgreSQL's server (Debian: postgresql).
 
 Example:

@@ -89,6 +89,24 @@ impl Client {
         }
     }
 
+    /// Waits until the transactional ID `id` has a coordinator, and returns its node ID.
+    pub(crate) fn transaction_coordinator(&mut self, id: &str) -> anyhow::Result<i32> {
+        const TRANSACTION: i8 = 1;
+        let mut node_id = -1;
+        wait_until("a transaction coordinator", TIMEOUT, || {
+            let mut request = requests::find_coordinator(id);
+            request.key_type = TRANSACTION;
+            match self.call(request, requests::FIND_COORDINATOR_VERSION)? {
+                Response::FindCoordinator(response) => {
+                    node_id = response.node_id;
+                    Ok(response.error_code.is_none())
+                }
+                other => bail!("unexpected response to FindCoordinator: {other:?}"),
+            }
+        })?;
+        Ok(node_id)
+    }
+
     /// Waits until the coordinator of `group` accepts a commit for partition 0 of `topic`. The
     /// first lookup creates `__consumer_offsets`.
     pub(super) fn wait_for_coordinator(&mut self, group: &str, topic: &str) -> anyhow::Result<()> {

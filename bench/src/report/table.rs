@@ -37,11 +37,11 @@ const HEADLINE_COLUMNS: [Column; 3] = [
 ];
 
 /// A scenario's table has those of these columns whose subjects all have results.
-const COLUMNS: [Column; 21] = {
+const COLUMNS: [Column; 25] = {
     use Column::{Change, Comparison, Median, Share, Spread};
     use Subject::{
-        BaselineFsync, BaselinePipe, BaselineReplicated, Debezium, Floor, FloorUnsynced, Kafka,
-        KafkaFsync, KeldFsync, KeldReplicated, Rsyslog,
+        BaselineFsync, BaselinePipe, BaselineReplicated, Debezium, Floor, FloorDelayed,
+        FloorUnsynced, Kafka, KafkaFsync, KeldFsync, KeldObject, KeldReplicated, Rsyslog,
     };
     [
         Spread(Kafka),
@@ -65,6 +65,10 @@ const COLUMNS: [Column; 21] = {
         Share(KeldFsync, Floor, "Default ÷ floor"),
         Median(FloorUnsynced),
         Share(KeldReplicated, FloorUnsynced, "`replicated` ÷ unsynced floor"),
+        Spread(KeldObject),
+        Comparison(KeldObject, Kafka),
+        Median(FloorDelayed),
+        Share(KeldObject, FloorDelayed, "`object` ÷ floor"),
     ]
 };
 
@@ -218,7 +222,10 @@ fn footer(cases: &[CaseResult<'_>]) -> String {
     let versions = distinct(version);
     let arguments = arguments.join(" ");
     let commits = distinct(|run| {
-        let is_keld = matches!(run.subject, Subject::KeldFsync | Subject::KeldReplicated);
+        let is_keld = matches!(
+            run.subject,
+            Subject::KeldFsync | Subject::KeldReplicated | Subject::KeldObject
+        );
         is_keld.then(|| recorded(run, "commit"))
     });
     let mut text = format!("`cargo xtask bench {arguments}`, {dates}, {machines}: {versions}.\n");
@@ -247,8 +254,10 @@ fn version(run: &Measurement) -> Option<String> {
         }
         Subject::Rsyslog => format!("rsyslog {}", recorded(run, "rsyslog")),
         Subject::Debezium => format!("Debezium {}", recorded(run, "debezium")),
-        Subject::Floor | Subject::FloorUnsynced => return None,
-        Subject::KeldFsync | Subject::KeldReplicated => format!("Keld {}", number("keld")?),
+        Subject::Floor | Subject::FloorUnsynced | Subject::FloorDelayed => return None,
+        Subject::KeldFsync | Subject::KeldReplicated | Subject::KeldObject => {
+            format!("Keld {}", number("keld")?)
+        }
     })
 }
 

@@ -161,7 +161,8 @@ fn only_unpublished_results_show_the_baseline() {
     let page = fs::read_to_string(directory.path().join("results.md")).unwrap();
     assert_eq!(page.matches("| Keld ÷ Baseline |").count(), 4, "{page}");
     for Block { name, table, .. } in published_blocks(runs) {
-        assert!(table.contains("Keld default") && !table.contains("aseline"), "{name}: {table}");
+        let ours = if name == "object" { "Keld `object`" } else { "Keld default" };
+        assert!(table.contains(ours) && !table.contains("aseline"), "{name}: {table}");
     }
 }
 

@@ -8,7 +8,7 @@ use std::fs;
 
 use anyhow::ensure;
 
-use self::aiven_plugin::aiven_options;
+pub(super) use self::aiven_plugin::aiven_options;
 use crate::child_process::run_client;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;

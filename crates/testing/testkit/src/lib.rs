@@ -51,7 +51,7 @@ pub use kafka_tools::{ToolOutput, Tools};
 pub use kdc::Kdc;
 pub use keld_env::os::free_port;
 pub use last_release::last_release;
-pub use mock_s3::{MockS3, StoreFault};
+pub use mock_s3::{MockS3, StoreFault, StoreObserver, StoreOperation};
 pub use name_server::NameServer;
 pub use node::{Broker, CLUSTER_ID, NodeOptions, TestNode};
 pub use node_id_and_roles::{Member, Roles};

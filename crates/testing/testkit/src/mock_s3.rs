@@ -32,6 +32,25 @@ pub enum StoreFault {
     StuckUploads,
 }
 
+/// A kind of request, as S3 bills it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StoreOperation {
+    /// A write, or a step of a multipart upload.
+    Put,
+    /// A read.
+    Get,
+    /// A listing.
+    List,
+    /// A deletion.
+    Delete,
+}
+
+/// Sees each request of a [`MockS3`] server, and delays it by blocking.
+pub trait StoreObserver: std::fmt::Debug + Send + Sync {
+    /// Called before the request takes effect. For a listing, `key` is its prefix.
+    fn before(&self, operation: StoreOperation, key: &str);
+}
+
 /// A running mock server. It stops accepting connections when it is dropped.
 #[derive(Debug)]
 pub struct MockS3 {
@@ -48,6 +67,7 @@ struct Server {
 #[derive(Debug, Default)]
 struct State {
     fault: Option<StoreFault>,
+    observer: Option<Arc<dyn StoreObserver>>,
     /// The key of each open multipart upload, by upload ID.
     uploads: BTreeMap<u64, String>,
     next_file: u64,
@@ -115,6 +135,11 @@ impl MockS3 {
         self.server.state().fault = fault;
     }
 
+    /// Shows all requests from now on to `observer`.
+    pub fn set_observer(&self, observer: Arc<dyn StoreObserver>) {
+        self.server.state().observer = Some(observer);
+    }
+
     /// Sets whether a listing of versions gives the objects version IDs. A deletion still leaves
     /// no version behind.
     pub fn set_versioned(&self, is_versioned: bool) {
@@ -145,6 +170,7 @@ impl Server {
         let mut reader = BufReader::new(stream);
         loop {
             let request = read_request(&mut reader)?;
+            self.observe(&request);
             let fault = self.state().fault;
             let Some(Response { status, headers, body }) = self.respond(&request, fault)? else {
                 // Keeps the connection open until the client gives up.
@@ -163,6 +189,17 @@ impl Server {
                 }
             }
         }
+    }
+
+    fn observe(&self, request: &Request) {
+        let Some(observer) = self.state().observer.clone() else { return };
+        let operation = match request.method.as_str() {
+            "GET" if request.key.is_empty() => StoreOperation::List,
+            "GET" | "HEAD" => StoreOperation::Get,
+            "DELETE" => StoreOperation::Delete,
+            _ => StoreOperation::Put,
+        };
+        observer.before(operation, request.query.get("prefix").unwrap_or(&request.key));
     }
 
     fn respond(
