@@ -96,6 +96,9 @@ pub struct LatencyMillis {
     /// Milliseconds that the request waited for other replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<f64>,
+    /// Milliseconds that the request waited for the object store, and for downloads from it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store: Option<f64>,
     /// Milliseconds that the request waited for other components, such as the controller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub others: Option<f64>,
@@ -148,6 +151,9 @@ pub struct PartitionProfile {
     pub awaited: u32,
     /// The number of samples in which a produced batch was waiting for the partition leader's disk.
     pub disk: u32,
+    /// The number of samples in which a produced batch was waiting for the object store.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub store: u32,
     /// For each follower, by broker ID, the number of samples in which a produced batch was waiting
     /// for that follower to replicate it.
     pub replicas: BTreeMap<i32, u32>,
@@ -193,8 +199,8 @@ pub struct ClientProfile {
     pub rejection: Option<String>,
 }
 
-fn is_zero(count: &u64) -> bool {
-    *count == 0
+fn is_zero<T: Default + PartialEq>(count: &T) -> bool {
+    *count == T::default()
 }
 
 /// The sync latency of one log directory.
@@ -354,6 +360,7 @@ impl From<&Request> for SlowRequest {
                 handled: phase(spent.handled),
                 disk: phase(spent.disk),
                 replicas: phase(spent.replicas),
+                store: phase(spent.store),
                 others: phase(spent.others),
                 data: phase(spent.data),
                 quota: phase(spent.quota),

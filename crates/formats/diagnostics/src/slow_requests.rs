@@ -38,6 +38,8 @@ pub struct LatencyBreakdown {
     pub disk: Duration,
     /// Time waiting for other replicas to fetch the records.
     pub replicas: Duration,
+    /// Time waiting for the object store to have the records, and for followers to download them.
+    pub store: Duration,
     /// Time waiting for other components, such as the controller or a coordinator's log.
     pub others: Duration,
     /// Time waiting for new records or for group members. Such waits are normal and do not make a
@@ -77,12 +79,13 @@ pub struct SlowRequestLog(BTreeMap<&'static str, Vec<Request>>);
 
 impl LatencyBreakdown {
     /// Returns each phase of the request's latency as a name and a duration.
-    pub fn parts(&self) -> [(&'static str, Duration); 8] {
+    pub fn parts(&self) -> [(&'static str, Duration); 9] {
         [
             ("queue", self.queue),
             ("handled", self.handled),
             ("disk", self.disk),
             ("replicas", self.replicas),
+            ("store", self.store),
             ("others", self.others),
             ("data", self.data),
             ("quota", self.quota),
@@ -92,8 +95,8 @@ impl LatencyBreakdown {
 
     /// Returns the time until the response was ready, excluding throttling and sending.
     pub fn made(&self) -> Duration {
-        let Self { queue, handled, disk, replicas, others, data, .. } = self;
-        [queue, handled, disk, replicas, others, data].into_iter().sum()
+        let Self { queue, handled, disk, replicas, store, others, data, .. } = self;
+        [queue, handled, disk, replicas, store, others, data].into_iter().sum()
     }
 
     /// Returns the latency by which the slow request log ranks the request. It includes throttling,

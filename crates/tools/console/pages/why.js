@@ -31,7 +31,7 @@ export const day = (days, only) => {
 
 export const causes = (all) => findings(all.map((cause) => ({ ...cause, what: cause.since_ms ? `${cause.what}; since ${time(cause.since_ms).slice(0, 19)}` : cause.what })), () => 'warning');
 
-const PARTS = { queue: 'request queue', handled: 'CPU', disk: 'disk', replicas: 'replication', others: 'other nodes', data: 'waiting for records', quota: 'throttling', sent: 'sending the response' };
+const PARTS = { queue: 'request queue', handled: 'CPU', disk: 'disk', replicas: 'replication', store: 'object store', others: 'other nodes', data: 'waiting for records', quota: 'throttling', sent: 'sending the response' };
 
 const spent = (parts) =>
   Object.entries(parts)

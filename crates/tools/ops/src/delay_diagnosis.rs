@@ -9,6 +9,7 @@ mod disk_limit;
 mod hot_keys;
 mod live_sampling;
 mod metric_history;
+mod store_waits;
 
 #[cfg(test)]
 mod tests;

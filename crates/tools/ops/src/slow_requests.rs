@@ -66,13 +66,14 @@ impl SlowRequestReport {
 
     /// Formats how long the slow request spent in each phase of its handling, longest phase first.
     pub fn breakdown(&self) -> String {
-        let LatencyMillis { queue, handled, disk, replicas, others, data, quota, sent } =
+        let LatencyMillis { queue, handled, disk, replicas, store, others, data, quota, sent } =
             self.request.spent_ms;
         let phases = [
             ("queue", queue),
             ("handled", handled),
             ("disk", disk),
             ("replicas", replicas),
+            ("store", store),
             ("others", others),
             ("data", data),
             ("quota", quota),

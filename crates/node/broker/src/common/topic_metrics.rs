@@ -140,7 +140,6 @@ impl Traffic {
     }
 
     /// See [`BilledCounters::attribute_round`].
-    #[allow(dead_code, reason = "rounds call it")]
     pub(crate) fn attribute_round(&self, requests: RoundRequests, topic_bytes: &[(TopicId, u64)]) {
         self.billed.attribute_round(requests, topic_bytes);
     }

@@ -160,6 +160,11 @@ impl RequestTimer<'_> {
                 topics: response.map_or_else(Vec::new, |response| request_metrics.topics(response)),
                 spent: *spent,
             };
+            let billed = &request_metrics.node_context.traffic.billed;
+            if request.topics.iter().any(|topic| billed.is_object(topic)) {
+                // Followers get an object topic's records only once the store has them.
+                request.spent.store = std::mem::take(&mut request.spent.replicas);
+            }
             request.shorten();
             if is_logged {
                 request_metrics.log(&request);

@@ -10,6 +10,7 @@ use super::cause::Cause;
 use super::hot_keys::HotKey;
 use super::live_sampling::{Samples, topic_partition};
 use super::metric_history::Histories;
+use super::store_waits;
 use crate::groups::OpenTransaction;
 use crate::text_formatting::{plural, shell_arguments};
 
@@ -53,6 +54,7 @@ pub(super) fn topic(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
     let mut causes = Vec::new();
     causes.extend(leaderless(evidence.topic));
     causes.extend(rejections(evidence.samples));
+    causes.extend(store_waits::small_batches(evidence.samples));
     causes.extend(waits(evidence));
     causes.extend(quotas(evidence.samples, &Histories::default()));
     causes.extend(hot(evidence));
@@ -112,8 +114,8 @@ pub(super) fn rejections(samples: &Samples) -> Vec<Cause> {
     by_error.into_iter().map(cause).collect()
 }
 
-/// Reports the slow disks and lagging followers that delay the acknowledgement of a topic's produce
-/// requests.
+/// Reports the slow disks, lagging followers and object store that delay the acknowledgement of a
+/// topic's produce requests.
 fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
     let samples = evidence.samples;
     let looks = samples.profiles().map(|it| i64::from(it.samples)).max().unwrap_or_default();
@@ -131,12 +133,20 @@ fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
     }
     let part = |looks: i64| looks * 100 / awaited;
     let mut causes = Vec::new();
+    let store: i64 = samples.profiles().map(|it| i64::from(it.store)).sum();
+    if part(store) >= REASON_PERCENT_MIN {
+        causes.push((store, store_waits::store(samples, part(store))));
+    }
     replicas.retain(|_, looks| part(*looks) >= REASON_PERCENT_MIN);
     if let Some(looks) = replicas.values().copied().min() {
         let brokers = replicas.keys().map(|id| format!("broker {id}"));
         let brokers = brokers.collect::<Vec<_>>().join(" and ");
         let whose = if replicas.len() == 1 { "its replica was" } else { "their replicas were" };
         let percent = part(looks).min(100);
+        let downloads = match store_waits::is_object_topic(samples) {
+            true => ", and how fast followers in other racks download from the object store",
+            false => "",
+        };
         causes.push((
             looks,
             Cause {
@@ -145,13 +155,16 @@ fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
                     "producers wait for {brokers}: {whose} behind in {percent} % of the waits"
                 ),
                 next: format!(
-                    "run `keld cluster health`, and check the disk, network and load of {brokers}"
+                    "run `keld cluster health`, and check the disk, network and load of {brokers}{downloads}"
                 ),
                 since_ms: None,
             },
         ));
     }
     disks.retain(|_, looks| part(*looks) >= REASON_PERCENT_MIN);
+    disks.retain(|id, _| {
+        !store_waits::hides_sync(samples, samples.disks.get(id).copied().unwrap_or(0))
+    });
     for (&id, &looks) in &disks {
         let round_us = samples.disks.get(&id).copied().unwrap_or_default();
         let slow = evidence.cluster.last("sync_us");

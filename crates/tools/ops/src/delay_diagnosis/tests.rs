@@ -78,6 +78,31 @@ fn causes_of(lines: &[Value], key: Option<&HotKey>) -> Vec<(&'static str, String
 }
 
 #[test]
+fn an_object_topic_waits_for_the_store_and_small_batches_limit_its_rate() {
+    let kinds = |store: u32, round_us: u64, requests: u64, request_bytes: u64| {
+        let lines = [
+            partition(
+                0,
+                &json!({ "awaited": 50, "disk": 45, "store": store, "replicas": { "2": 10 } }),
+            ),
+            json!({ "disk": "/data", "round_us": round_us }),
+            json!({
+                "client": "loader", "user": "anna", "host": "10.0.0.1", "api": "Produce", "topic": "t",
+                "requests": requests, "bytes": requests * request_bytes, "took_ms": requests * 250,
+                "longest_ms": 260, "paused_ms": 0, "quota": "", "limit": 0,
+            }),
+        ];
+        causes_of(&lines, None).into_iter().map(|(kind, _)| kind).collect::<Vec<_>>()
+    };
+    assert_eq!(kinds(40, 4_000, 40, 16 << 10), ["batch-size", "store"]);
+    assert_eq!(kinds(40, 4_000, 40, 1 << 20), ["store"], "the batches are large");
+    assert_eq!(kinds(40, 4_000, 40, 500), ["store"], "the batches are not full");
+    assert_eq!(kinds(40, 4_000, 8, 16 << 10), ["store"], "one request is in flight");
+    assert_eq!(kinds(40, 200_000, 8, 500), ["disk", "store"], "the disk is slow too");
+    assert_eq!(kinds(0, 4_000, 40, 16 << 10), ["disk"], "it is no object topic");
+}
+
+#[test]
 fn each_cause_is_derived_from_the_samples() {
     let waits = |disk, replicas: Value| {
         partition(0, &json!({ "awaited": 40, "disk": disk, "replicas": replicas, "written": 9 }))

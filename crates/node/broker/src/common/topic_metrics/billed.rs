@@ -182,6 +182,11 @@ impl BilledCounters {
         *shared = shared.plus(-attributed, requests);
     }
 
+    /// Whether `topic` has a replica on this broker and `keld.durability=object`.
+    pub(crate) fn is_object(&self, topic: &str) -> bool {
+        self.read(|topics| topics.by_name.get(topic).is_some_and(|it| it.is_object))
+    }
+
     /// The counts of all topics, sorted by name.
     pub(crate) fn report(&self, config: &NodeConfig, uptime: Duration) -> BilledTraffic {
         let counters: Vec<_> = self.read(|it| it.by_id.values().cloned().collect());

@@ -27,7 +27,7 @@ const PARTITIONS_MAX: usize = 1_000;
 const QUOTA_RATIO_MIN: f64 = 0.5;
 
 /// The profiler's counts for one partition: how many samples found a request waiting, and whether
-/// for the disk or for replicas.
+/// for the disk, the object store or replicas.
 #[derive(Debug)]
 struct PartitionSamples {
     partition: Arc<Partition>,
@@ -36,6 +36,7 @@ struct PartitionSamples {
     samples: u32,
     awaited: u32,
     disk: u32,
+    store: u32,
     replicas: BTreeMap<BrokerId, u32>,
 }
 
@@ -45,7 +46,7 @@ impl PartitionSamples {
         let last = first.clone();
         let partition = Arc::clone(partition);
         let (samples, awaited, disk, replicas) = (0, 0, 0, BTreeMap::new());
-        Some(Self { partition, first, last, samples, awaited, disk, replicas })
+        Some(Self { partition, first, last, samples, awaited, disk, store: 0, replicas })
     }
 
     fn sample(&mut self) {
@@ -54,6 +55,7 @@ impl PartitionSamples {
         if let Some(awaited) = &glance.awaited {
             self.awaited += 1;
             self.disk += u32::from(awaited.is_disk);
+            self.store += u32::from(awaited.is_store);
             for id in &awaited.replicas {
                 *self.replicas.entry(*id).or_default() += 1;
             }
@@ -72,6 +74,7 @@ impl PartitionSamples {
             samples: self.samples,
             awaited: self.awaited,
             disk: self.disk,
+            store: self.store,
             replicas: self.replicas.iter().map(|(id, samples)| (id.get(), *samples)).collect(),
             out_of_sync: last.out_of_sync.iter().map(|(id, ms)| (id.get(), *ms)).collect(),
         }

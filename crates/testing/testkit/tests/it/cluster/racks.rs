@@ -1,4 +1,4 @@
-//! `keld.leader.rack` and `keld cluster cost`, on three nodes in three racks.
+//! `keld.leader.rack`, `keld cluster cost` and `keld why` for an object topic, on three nodes in three racks.
 
 use super::ok;
 use crate::console::keld;
@@ -6,7 +6,7 @@ use keld_testkit::{ClusterPlan, TestCluster, ask_at, eventually, setup};
 use keld_wire::messages::FetchRequest;
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use serde_json::Value;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 /// The bytes of the values that the cost test writes.
 const WRITTEN: f64 = 500_000.0;
@@ -147,4 +147,40 @@ fn cost_counts_bytes_between_racks_and_store_requests() {
     assert!(orders["cost"].is_null() && report["cost"].is_null(), "{report}");
     let table = run(&cluster, "cluster cost", "");
     assert!(table.contains("total: unknown") && table.contains("note: broker 3 "), "{table}");
+}
+
+#[test]
+fn an_object_topic_costs_rounds_and_why_names_its_small_batches() {
+    let bucket = tempfile::tempdir().expect("a directory");
+    let plan = three_racks().with("keld.remote.location", &bucket.path().display().to_string());
+    let cluster = ok(TestCluster::start(plan));
+    let options = "-c remote.storage.enable=true -c keld.durability=object";
+    run(&cluster, &format!("topic create clicks -p 1 -r 3 {options}"), "");
+    run(&cluster, "produce clicks", "first\n");
+
+    let load = "bench produce -t clicks --size 1000 --seconds 120 -X batch.size=16384";
+    let mut command = Command::new(ok(setup::keld_binary()));
+    command.args(load.split(' ')).args(["-b", &cluster.bootstrap()]);
+    let mut producer = ok(command.stdout(Stdio::null()).spawn().map_err(Into::into));
+    let why = eventually("`keld why` names the batches", || {
+        let why: Value =
+            serde_json::from_str(&run(&cluster, "why clicks --json", "")).expect("JSON");
+        if why["causes"][0]["kind"] == "batch-size" { Ok(why) } else { Err(why) }
+    });
+    let (clicks, _) = cost(&cluster, "clicks", " --measure 2");
+    producer.kill().and_then(|()| producer.wait()).expect("the producer ends");
+
+    let causes = why["causes"].as_array().expect("causes");
+    let kinds: Vec<&Value> = causes.iter().map(|cause| &cause["kind"]).collect();
+    assert_eq!(kinds, ["batch-size", "store"], "{why}");
+    let slow = why["slow"].as_array().expect("slow requests");
+    assert!(slow.iter().all(|request| request["spent_ms"]["replicas"].is_null()), "{why}");
+    assert!(slow.iter().any(|request| request["spent_ms"]["store"].is_number()), "{why}");
+
+    // A round takes one PUT, one GET of the marker, and one GET for each of the two followers.
+    let number = |value: &Value| value.as_f64().unwrap_or_else(|| panic!("{clicks}"));
+    let gets_per_put = number(&clicks["requests"]["get"]) / number(&clicks["requests"]["put"]);
+    assert!((2.0..4.0).contains(&gets_per_put), "{clicks}");
+    let replicated = number(&clicks["replication_bytes"]) / number(&clicks["unknown_rack_bytes"]);
+    assert!(clicks["is_object"] == true && replicated > 0.0 && replicated < 0.1, "{clicks}");
 }
