@@ -6,12 +6,14 @@ mod references;
 mod views;
 
 use keld_client::Admin;
+use keld_config::is_object_topic;
 use keld_types::{ErrorCode, TopicName};
 
 use super::{exclusive, relations, write_fence};
 use crate::backup::save;
 use crate::command_error::Failure;
 use crate::progress_reporter::Monitor;
+use crate::restore;
 use crate::shared_reports::Done;
 
 /// A request to rename a topic.
@@ -110,10 +112,25 @@ async fn run(
         };
         Box::pin(switch.run(admin, monitor)).await?
     };
+    if is_object_topic(&saved.configs) {
+        record_name(admin, to, monitor).await;
+    }
     for reference in references {
         monitor.note(&format!("warning: {reference}"));
     }
     Ok(done)
+}
+
+/// Puts the new name of an object topic, and its groups' offsets, into the catalog now. The rename
+/// is complete, so a failure is only a warning.
+async fn record_name(admin: &Admin, topic: &TopicName, monitor: &mut dyn Monitor) {
+    if let Err(failure) = Box::pin(restore::flush_catalog(admin, monitor)).await {
+        monitor.note(&format!(
+            "warning: until the catalog's next update, a restore may lack the name {topic} or its \
+             groups' offsets: {}",
+            failure.message()
+        ));
+    }
 }
 
 /// Adds a hint to `failure` if only the new name exists, as after a complete rename.
