@@ -58,7 +58,9 @@ pub use node_id_and_roles::{Member, Roles};
 pub use proxy::{Network, Proxy};
 pub use seaweedfs::SeaweedFs;
 pub use small_disk::SmallDisk;
-pub use stock_clients::{CODECS, Client, Serializer, start_browser, start_share_driver};
+pub use stock_clients::{
+    CODECS, Client, Serializer, start_browser, start_exactly_once, start_share_driver,
+};
 pub use virtual_switch::{Namespace, in_own_network};
 pub use wait::{eventually, eventually_within, now_ms, try_within};
 pub use workload::{Outcome, Reader, Workload};

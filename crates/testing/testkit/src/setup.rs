@@ -302,6 +302,11 @@ pub fn java_driver() -> Result<PathBuf> {
     )
 }
 
+/// Returns the path of the compiled exactly-once application.
+pub fn java_exactly_once() -> Result<PathBuf> {
+    javac("java-exactly-once", &kafka_jars()?, &["ExactlyOnce.java"])
+}
+
 /// Returns the path of the compiled test program that runs `keytool` and connects with keystores.
 pub fn java_keystores() -> Result<PathBuf> {
     javac("java-keystores", &kafka_jars()?, &["Keystores.java"])

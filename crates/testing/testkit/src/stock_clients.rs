@@ -145,6 +145,17 @@ pub fn start_share_driver(bootstrap: &str) -> Result<Driver> {
     Ok(driver)
 }
 
+/// Starts the exactly-once application of `client`, without connecting it to a broker.
+pub fn start_exactly_once(client: Client) -> Result<Driver> {
+    let command = if client == Client::Java {
+        newest_java(&setup::java_exactly_once()?, "ExactlyOnce")?
+    } else {
+        anyhow::ensure!(client == Client::ConfluentPython, "{} has none", client.name());
+        python("exactly_once.py")?
+    };
+    Driver::start(client.name(), command)
+}
+
 /// Starts the test program that controls a Chromium browser, and opens `url`.
 /// `tests/js/browser_driver.js` lists its commands.
 pub fn start_browser(url: &str) -> Result<Driver> {
