@@ -85,7 +85,8 @@ fn check_released_topic(world: &World) -> Result<()> {
 }
 
 /// Health must be green and have no warning, except of pipes whose input topic is deleted. Groups
-/// may lag, because no consumer stays in them.
+/// may lag, because no consumer stays in them, and the clients' transactions span object topics and
+/// others.
 pub(crate) fn check_health(world: &World, model: &Model) -> Result<()> {
     let report = advice::report(world, &world.cluster.bootstrap(), "0")?;
     let is_of_waiting_pipe = |finding: &&advice::Finding| {
@@ -93,6 +94,7 @@ pub(crate) fn check_health(world: &World, model: &Model) -> Result<()> {
         pipes.any(|pipe| finding.what.starts_with(&format!("pipe {} is failing", pipe.name)))
     };
     let warnings = report.findings.iter().filter(|it| !it.is_note && it.area != "groups");
+    let warnings = warnings.filter(|it| !it.what.contains("topics without keld.durability=object"));
     let (expected, unexpected): (Vec<_>, Vec<_>) = warnings.partition(is_of_waiting_pipe);
     ensure!(unexpected.is_empty(), "{unexpected:?}");
     ensure!(report.is_green || !expected.is_empty(), "health is not green: {report:?}");

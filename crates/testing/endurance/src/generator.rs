@@ -16,7 +16,7 @@ const SUBSET_PERCENTS: [usize; 3] = [35, 55, 80];
 
 /// The starts of the names of the operations that change a topic's identity or its stored copies.
 /// One sequence in three uses only these, so that such changes form long chains.
-const HISTORY_OPERATIONS: [&str; 14] = [
+const HISTORY_OPERATIONS: [&str; 15] = [
     "cluster-take-over",
     "overlap-",
     "rolling-",
@@ -24,6 +24,7 @@ const HISTORY_OPERATIONS: [&str; 14] = [
     "topic-cleanup",
     "topic-create",
     "topic-delete",
+    "topic-durability",
     "topic-erase",
     "topic-purge",
     "topic-rename",

@@ -141,4 +141,10 @@ mod replay {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
         keld_scenario::check(&directory, 2, Run::default);
     }
+
+    #[test]
+    fn long_sequences_keep_the_four_rules() {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("long-scenarios");
+        keld_scenario::check(&directory, 1, Run::default);
+    }
 }

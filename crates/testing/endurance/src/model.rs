@@ -50,6 +50,8 @@ pub(crate) struct Topic {
     /// Whether compaction was ever on, so that replicas and mirrors may lack different records.
     pub(crate) was_ever_compacted: bool,
     pub(crate) is_tiered: bool,
+    /// Whether the topic has `keld.durability=object`, so that it must stay tiered or compacted.
+    pub(crate) is_object: bool,
     /// Whether conditional append is on, so that the topic refuses transactions.
     pub(crate) is_conditional: bool,
     /// The numbers of the records that another topic may have put in the object store too.

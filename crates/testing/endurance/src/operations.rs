@@ -45,6 +45,7 @@ mod topic_compact;
 mod topic_copy;
 mod topic_create;
 mod topic_delete;
+mod topic_durability;
 mod topic_erase;
 mod topic_erase_in_cutover;
 mod topic_expire;
@@ -121,6 +122,7 @@ pub(crate) static ALL: &[Operation] = &[
     topic_copy::OPERATION,
     topic_create::OPERATION,
     topic_delete::OPERATION,
+    topic_durability::OPERATION,
     topic_erase::OPERATION,
     topic_erase_in_cutover::OPERATION,
     topic_expire::OPERATION,

@@ -39,6 +39,7 @@ fn check_settings(world: &World, name: &str, topic: &Topic) -> Result<()> {
     for (option, is_set) in [
         ("cleanup.policy=compact", topic.is_compacted),
         ("remote.storage.enable=true", topic.is_tiered),
+        ("keld.durability=object", topic.is_object),
         ("keld.conditional.append.enable=true", topic.is_conditional),
     ] {
         let verb = if is_set { "lacks" } else { "has" };

@@ -64,6 +64,14 @@ fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
 
     let erase = ["topic", "erase", name, "--key", "k0-1", "--execute"];
     let report = rules::require(COMMANDS, || world.keld_at(&target, &erase))?;
+    // The lost cluster's rounds also hold topics that were not restored, so the report names them.
+    for rounds in fs::read_dir(store.path().join("keld/rounds")).into_iter().flatten() {
+        let rounds = rounds?.path();
+        if report.contains(&format!("{}, the rounds of", rounds.display())) {
+            fs::remove_dir_all(rounds)?;
+        }
+    }
+
     // The report may name segments that the lost cluster had trimmed, but not deleted yet.
     let has_named_copy = report.contains("may still have them");
     removed_bytes::require_absent_from(world, store.path(), topic, |partition, record| {

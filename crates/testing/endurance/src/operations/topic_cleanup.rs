@@ -18,7 +18,9 @@ pub(super) const OPERATION: Operation = Operation {
 
 fn precondition(model: &Model, step: &Step) -> bool {
     model.topics.get(step.topic()).is_some_and(|topic| {
-        !topic.is_tiered && topic.is_compacted != (step.text("policy") == "compact")
+        !topic.is_tiered
+            && !topic.is_object
+            && topic.is_compacted != (step.text("policy") == "compact")
     })
 }
 

@@ -16,7 +16,7 @@ pub(super) const OPERATION: Operation = Operation {
 };
 
 fn precondition(model: &Model, step: &Step) -> bool {
-    model.topics.get(step.topic()).is_some_and(|topic| topic.is_tiered)
+    model.topics.get(step.topic()).is_some_and(|topic| topic.is_tiered && !topic.is_object)
 }
 
 fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
