@@ -155,6 +155,16 @@ fn schema_registry_output_matches_the_docs() {
 }
 
 #[test]
+fn object_topics_output_matches_the_docs() {
+    let start = |data: &Path| {
+        let mut dev = std::process::Command::new(crate::KELD);
+        dev.args(["dev", "--no-sql", "--tiered-storage"]).arg(data.join("store"));
+        Dev::spawn(&mut dev, &data.join("node"), &[])
+    };
+    run_first_examples(start, &[("applications/object-topics.md", "## When to choose it")]);
+}
+
+#[test]
 fn sql_output_matches_the_docs() {
     let pages = [
         ("applications/sql.md", "## Common commands"),
