@@ -26,6 +26,9 @@ pub struct Metadata {
     /// The names of the cluster's other state that the catalog does not hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted: Vec<String>,
+    /// The offset of the cluster metadata from which a stored version was made. 0 if unknown.
+    #[serde(default)]
+    pub metadata_offset: i64,
 }
 
 /// A topic's metadata as saved in the restore catalog.

@@ -123,6 +123,8 @@ pub enum InjectedBug {
     CommitConfirmedBeforeNote,
     /// Injected bug: a restore aborts the open transactions that commit notes name.
     RestoreIgnoresNotes,
+    /// Injected bug: a broker with outdated metadata replaces another broker's catalog.
+    OutdatedCatalogWritten,
 }
 
 #[cfg(debug_assertions)]

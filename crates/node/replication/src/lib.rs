@@ -30,6 +30,7 @@ mod repair;
 mod replica_selector;
 mod replication_context;
 mod round_pointers;
+mod round_progress;
 mod settings;
 mod stats;
 mod tail_cache;

@@ -13,6 +13,7 @@ use crate::partition::Partition;
 use crate::partition_state::{Role, State};
 use crate::read::{Offsets, offsets_of};
 use crate::round_pointers::RoundPointer;
+use crate::round_progress::RoundProgress;
 use bytes::Bytes;
 use keld_log::{LogError, PartitionLog, ReadBounds};
 use keld_record::stored_batches;
@@ -71,24 +72,6 @@ pub enum Unstored {
     Later,
     /// The next batches. The replica reports itself again if it has more.
     Batches(RoundClaim, Bytes),
-}
-
-/// Exists while this node leads an object partition.
-#[derive(Debug)]
-pub(crate) struct RoundProgress {
-    id: TopicIdPartition,
-    start: Offset,
-    /// The first offset that no round has taken.
-    claimed: Offset,
-    pub(crate) uploaded: Offset,
-    pub(crate) confirmed: Offset,
-    /// Whether the writer of rounds knows that there are unclaimed records.
-    is_queued: bool,
-    /// Since when the records from `confirmed` on have waited, at least, in monotonic milliseconds.
-    waiting_since_ms: Option<i64>,
-    backlog_bytes: usize,
-    /// Consecutive pointers that end at `uploaded`, each with the time of its upload.
-    pointers: VecDeque<(RoundPointer, i64)>,
 }
 
 impl Partition {

@@ -1,3 +1,5 @@
+//! Tests of the cut with commit notes.
+
 use super::*;
 use crate::offset_checkpoint::{Commit, CommittedOffset, PartitionMark};
 use crate::stored_id::Id;

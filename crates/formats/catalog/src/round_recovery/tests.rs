@@ -1,3 +1,5 @@
+//! Tests of the choice among the ranges of rounds.
+
 use super::*;
 use crate::stored_id::Id;
 use keld_types::Uuid;

@@ -112,6 +112,7 @@ pub(super) fn metadata(node_context: &NodeContext, image: &ClusterImage) -> Meta
         settings: settings(image),
         scram_users: users.into_iter().cloned().collect(),
         omitted: omitted(image),
+        metadata_offset: 0,
     }
 }
 

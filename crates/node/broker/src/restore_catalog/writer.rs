@@ -23,7 +23,7 @@ use keld_catalog::{
 use keld_diagnostics::RestorePoint;
 use keld_links::{Origins, REMOTE_ORIGIN};
 use keld_metadata::{ClusterImage, ConfigResourceType};
-use keld_types::{BrokerId, TopicName};
+use keld_types::{BrokerId, InjectedBug, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -44,6 +44,10 @@ const ROUND_BACKOFF: Duration = Duration::from_millis(200);
 const DELETES_MAX: usize = 100;
 /// The time between two checks that the store still has the newest versions of the catalog.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// For this many milliseconds, a version with a higher metadata offset proves that the writer's own
+/// metadata is outdated. If that is known to be current afterwards, the quorum has lost records.
+const OUTDATED_PROOF_MS: i64 = 60_000;
 
 /// Writes the restore catalog's cluster metadata and marks (offset snapshots) to the object store.
 #[derive(Debug)]
@@ -78,6 +82,8 @@ struct Stored {
     /// The highest timestamp that has been used to name a version of the restore catalog in the
     /// object store. Writes that may have failed count too.
     last_ms: i64,
+    /// Whether the store was listed since this writer's last version of the metadata.
+    is_listed: bool,
 }
 
 impl Writer {
@@ -252,6 +258,9 @@ impl Writer {
             Some(stored) if Some(stored.id) == parts.catalog_id() => stored,
             unknown => unknown.insert(self.load(builder).await?),
         };
+        if !InjectedBug::OutdatedCatalogWritten.is_injected() {
+            self.follow_other_writers(stored, builder, &image, &metadata).await?;
+        }
         let time_ms = now_ms.max(stored.last_ms + 1);
         let swept =
             self.sweep(&image, builder.newest(), stored.metadata.as_ref(), &mut metadata).await;
@@ -260,8 +269,10 @@ impl Writer {
             metadata.deleted_topics.iter().filter(|it| it.is_object).map(|it| (it.id, true));
         *self.object_topics() = live.chain(deleted).collect();
 
+        metadata.metadata_offset = stored.metadata.as_ref().map_or(0, |it| it.metadata_offset);
         if stored.metadata.as_ref() != Some(&metadata) {
-            stored.last_ms = time_ms;
+            metadata.metadata_offset = image.provenance.offset.get();
+            (stored.last_ms, stored.is_listed) = (time_ms, false);
             write_version(store, &object_keys::metadata(stored.id), time_ms, &metadata).await?;
             stored.metadata_times.push_back(time_ms);
             stored.metadata = Some(metadata);
@@ -293,6 +304,44 @@ impl Writer {
         self.prune(&object_keys::metadata(stored.id), &mut stored.metadata_times, before_ms)
             .await?;
         swept.map(|()| builder.is_complete())
+    }
+
+    /// Two brokers can both act as the writer for a while. One that is behind must not replace the
+    /// other's version, because an object topic commits records on the strength of it. So the store
+    /// is listed before the `metadata` of `image` is written, and once afterwards.
+    async fn follow_other_writers(
+        &self,
+        stored: &mut Stored,
+        builder: &mut MarkBuilder,
+        image: &ClusterImage,
+        metadata: &Metadata,
+    ) -> Result<(), Problem> {
+        let is_same = |known: &Metadata| {
+            let (deleted_topics, metadata_offset) = (Vec::new(), 0);
+            Metadata { deleted_topics, metadata_offset, ..known.clone() } == *metadata
+        };
+        if !stored.is_listed || !stored.metadata.as_ref().is_some_and(is_same) {
+            let times = versions(self.parts.store(), &object_keys::metadata(stored.id)).await?;
+            if times.last() > stored.metadata_times.back() {
+                let last_ms = stored.last_ms;
+                *stored = self.load(builder).await?;
+                stored.last_ms = stored.last_ms.max(last_ms);
+            }
+            stored.is_listed = true;
+        }
+
+        let known = stored.metadata.as_ref().zip(stored.metadata_times.back());
+        let current_ms = self.parts.node_context.image_as_of_ms().min(self.parts.now_ms());
+        let is_behind = known.is_some_and(|(known, time_ms)| {
+            known.metadata_offset > image.provenance.offset.get()
+                && current_ms < time_ms.saturating_add(OUTDATED_PROOF_MS)
+        });
+        match is_behind {
+            true => {
+                Err(cluster_problem("another broker has written the catalog from newer metadata"))
+            }
+            false => Ok(()),
+        }
     }
 
     /// Collects every broker's offsets and transaction commits into `builder`, for the next mark
@@ -408,6 +457,7 @@ impl Writer {
             metadata_times: metadata_times.into(),
             mark_times: mark_times.into(),
             last_ms,
+            is_listed: true,
         })
     }
 

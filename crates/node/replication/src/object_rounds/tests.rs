@@ -1,3 +1,5 @@
+//! Tests of an object partition's leader.
+
 use super::*;
 use crate::partition::tests::{World, append, batch_of_sizes, registration, settings, world};
 use crate::{

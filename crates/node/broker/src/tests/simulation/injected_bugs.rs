@@ -56,7 +56,7 @@ const INJECTED_TIERING_BUGS: [(InjectedBug, u64, &str); 3] = [
 ];
 
 /// The same for the simulation of object topics, with the start of the failure's message.
-const INJECTED_OBJECT_BUGS: [(InjectedBug, u64, &str); 10] = [
+const INJECTED_OBJECT_BUGS: [(InjectedBug, u64, &str); 11] = [
     (InjectedBug::UnstoredRecordsCommitted, 1, "O1"),
     (InjectedBug::NewLeaderStoresOnlyNewRecords, 1, "O"),
     (InjectedBug::RecoveryTakesLongestRound, 1, "O3"),
@@ -67,6 +67,7 @@ const INJECTED_OBJECT_BUGS: [(InjectedBug, u64, &str); 10] = [
     (InjectedBug::MarkerNotChecked, 1, "the restore"),
     (InjectedBug::CommitConfirmedBeforeNote, 1, "the restore"),
     (InjectedBug::RestoreIgnoresNotes, 1, "the restore"),
+    (InjectedBug::OutdatedCatalogWritten, 256, "the restore"),
 ];
 
 /// The number of simulation runs, each with another random seed, within which an injected bug must
@@ -119,6 +120,9 @@ fn search_violations(scenario: Scenario, bugs: &[(InjectedBug, u64, &str)]) {
         InjectedBug::plant(None);
         let failure = failure.unwrap_or_else(|| panic!("{bug:?} is not detected"));
         println!("{bug:?} is detected by seed {}: {}", failure.seed, failure.reason);
+        if only.is_some() {
+            println!("{}", failure.journal);
+        }
         assert!(failure.reason.starts_with(invariant), "{bug:?} is detected for another reason");
     }
 }

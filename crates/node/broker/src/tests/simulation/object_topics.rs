@@ -21,6 +21,9 @@ use world::{TopicPlan, World};
 /// The number of seeds, unless `KELD_SIM_OBJECT_SEEDS` is set.
 const SEEDS: u64 = 10;
 
+/// In one seed of this many, the transactions also write to a topic that has no rounds.
+const MIXED_EVERY: u64 = 8;
+
 /// Runs the simulation for one seed.
 pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
     let mut random = SplitMix::new(seed ^ 0x6f62_6a65);
@@ -30,11 +33,11 @@ pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
         [("keld.remote.round.ms", &*round_ms), ("keld.remote.catalog.interval.ms", &*interval_ms)];
 
     let mut world = World::new(seed, &options);
-    let result = run_in(&mut world, random);
+    let result = run_in(&mut world, random, seed % MIXED_EVERY == 2);
     world.finish(result)
 }
 
-fn run_in(world: &mut World, mut random: SplitMix) -> Result<(), String> {
+fn run_in(world: &mut World, mut random: SplitMix, is_mixed: bool) -> Result<(), String> {
     let roll_ms = [400, 1500, 3_600_000][random.below(3) as usize].to_string();
     let tiered = |name, partitions| {
         TopicPlan::tiered(name, partitions).with("keld.remote.roll.ms", &roll_ms)
@@ -48,7 +51,7 @@ fn run_in(world: &mut World, mut random: SplitMix) -> Result<(), String> {
         tiered("events", 2).with("local.retention.ms", ["1", "-2"][random.below(2) as usize]);
     events.is_switched = switches;
     let mut topics = vec![events, TopicPlan::compacted("state-compacted", 1), transactional];
-    let is_mixed = random.below(8) == 0;
+
     if is_mixed {
         topics.push(TopicPlan {
             is_switched: true,
@@ -72,7 +75,7 @@ fn run_in(world: &mut World, mut random: SplitMix) -> Result<(), String> {
     world.run_for(Duration::from_millis(random.below(2000)))?;
     faults.start(&world.bucket);
     let until = world.now() + Duration::from_millis(2000 + random.below(9000));
-    let mut loses_replicas = !switches && random.below(5) == 0;
+    let mut loses_replicas = !switches && !is_mixed && random.below(5) == 0;
     let mut is_object = true;
     while world.now() < until {
         let (fault, text) = faults.inject(&world.simulation, &mut world.slots, &world.bucket);

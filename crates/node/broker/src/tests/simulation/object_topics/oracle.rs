@@ -8,7 +8,8 @@ use crate::tests::simulation::clients::Topic;
 use crate::tests::simulation::nodes::Slot;
 use bytes::Bytes;
 use keld_catalog::{
-    Chunk, Id, PartitionKey, RoundHeader, RoundHistory, RoundName, StoredRange, object_keys,
+    Chunk, Id, Metadata, PartitionKey, RoundHeader, RoundHistory, RoundName, StoredRange,
+    object_keys,
 };
 use keld_object_store::sim::{SimBucket, SimEvent};
 use keld_tiering::Manifest;
@@ -92,7 +93,11 @@ impl Oracle {
     fn note_written(&mut self, key: &str, bytes: Bytes) -> Result<Option<String>, String> {
         let Some(round) = RoundName::parse(key) else {
             self.note_base(key, &bytes);
-            return Ok(None);
+            let metadata = keld_catalog::decode::<Metadata>(&bytes).ok();
+            let objects = |it: Metadata| it.topics.iter().filter(|topic| topic.is_object).count();
+            return Ok(metadata
+                .map(objects)
+                .map(|count| format!("{key} has {count} object topics")));
         };
         if self.written.insert(round, bytes.clone()).is_some_and(|before| before != bytes) {
             return Err(format!("O4: {key} is written with other bytes"));

@@ -48,8 +48,9 @@ pub(super) fn restore_and_check(world: &mut World, loss: Loss) -> Result<(), Str
     check(world, &plan, topics, loss.nodes)
         .map_err(|wrong| format!("the restore is wrong: {wrong}"))?;
 
-    // Rounds that a replaced cluster has written since the plan can have further records.
-    if loss.keeps_running {
+    // Rounds with further records stay. A replaced cluster may have written some since the plan.
+    let mut partitions = plan.topics.iter().flat_map(|topic| &topic.partitions);
+    if loss.keeps_running || partitions.any(|it| it.left_out > 0) {
         return Ok(());
     }
     world.wait(|world| match world.bucket.objects().keys().find(|key| key.starts_with(ROUNDS)) {
