@@ -5,6 +5,7 @@ use super::broker_handles::CatalogParts;
 use super::copy_objects;
 use super::object_io::store_problem;
 use super::stored_history::StoredHistory;
+use super::stored_rounds;
 use keld_catalog::{Id, Problem, object_keys};
 use keld_links::RelatedTopic;
 use keld_object_store::ObjectStore;
@@ -20,9 +21,24 @@ pub(super) async fn query(parts: &CatalogParts, topics: &[Id]) -> Result<Vec<Str
     let topics: Vec<TopicId> = topics.iter().copied().map(Id::topic_id).collect();
     let mut found = locations(parts, &history, &topics).await?;
     found.extend(unpurged(parts, &history, &topics).await?);
+    found.extend(lost_rounds(parts, &history, &topics).await?);
     found.sort_unstable();
     found.dedup();
     Ok(found)
+}
+
+/// The directories of lost clusters' rounds that may have records of the sources of `topics`. They
+/// stay while they are the only copy of another topic's records.
+async fn lost_rounds(
+    parts: &CatalogParts,
+    history: &StoredHistory,
+    topics: &[TopicId],
+) -> Result<Vec<String>, Problem> {
+    let sources = topics.iter().flat_map(|topic| history.topics.ancestors(*topic));
+    let ids: BTreeSet<Id> = sources.map(|source| source.id.into()).collect();
+    let mut found = stored_rounds::other_catalogs(parts).await?;
+    found.retain(|(_, topics)| topics.iter().any(|it| it.is_object && ids.contains(&it.id)));
+    Ok(found.iter().map(|(catalog, _)| stored_rounds::location(parts, *catalog)).collect())
 }
 
 /// Answers the query for the deleted topics that a purge can still remove from the store.

@@ -3,11 +3,13 @@
 //! Read the rounds before the segments or the copy: a round that a sweep takes meanwhile then has
 //! its records there.
 
-use super::object_io::store_problem;
+use super::broker_handles::CatalogParts;
+use super::object_io::{read_version, store_problem, versions};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use keld_catalog::{
-    CommitNote, Id, PartitionKey, Piece, Problem, ROUNDS, RoundHeader, RoundName, StoredRange,
+    CommitNote, Id, Metadata, PartitionKey, Piece, Problem, ROUNDS, RoundHeader, RoundName,
+    StoredRange, TopicEntry, object_keys,
 };
 use keld_env::{Clock, Monotonic};
 use keld_object_store::{FailureKind, ObjectStore, RetryingStore};
@@ -233,6 +235,27 @@ impl StoredRounds {
 pub(super) async fn catalogs(store: &dyn ObjectStore) -> Result<Vec<Id>, Problem> {
     let names = store.list_directories(ROUNDS).await.map_err(store_problem)?;
     Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+}
+
+/// The catalogs of other clusters that have rounds, each with its topics.
+pub(super) async fn other_catalogs(
+    parts: &CatalogParts,
+) -> Result<Vec<(Id, Vec<TopicEntry>)>, Problem> {
+    let store = parts.store();
+    let mut found = Vec::new();
+    for catalog in catalogs(store).await?.into_iter().filter(|it| Some(*it) != parts.catalog_id()) {
+        let directory = object_keys::metadata(catalog);
+        let Some(time_ms) = versions(store, &directory).await?.pop() else { continue };
+        if let Ok(metadata) = read_version::<Metadata>(store, &directory, time_ms).await? {
+            found.push((catalog, metadata.topics));
+        }
+    }
+    Ok(found)
+}
+
+/// The directory of a catalog's rounds, as the store's own tools name it.
+pub(super) fn location(parts: &CatalogParts, catalog: Id) -> String {
+    parts.store().location(&format!("{ROUNDS}/{catalog}"))
 }
 
 /// The rounds of one catalog, oldest first for each broker.

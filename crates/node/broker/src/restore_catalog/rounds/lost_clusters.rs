@@ -3,9 +3,9 @@
 
 use crate::restore_catalog::broker_handles::{CatalogParts, overrides};
 use crate::restore_catalog::cluster_description::is_restoring;
-use crate::restore_catalog::object_io::{read_version, store_problem, versions};
+use crate::restore_catalog::object_io::store_problem;
 use crate::restore_catalog::stored_rounds;
-use keld_catalog::{Id, Metadata, PartitionEnds, Problem, ROUNDS, RoundHistory, object_keys};
+use keld_catalog::{Id, PartitionEnds, Problem, RoundHistory};
 use keld_links::Origins;
 use keld_tiering::StoreRole;
 use keld_types::Offset;
@@ -47,8 +47,7 @@ impl LostClusters {
 
     /// The directories of the rounds that remain.
     pub(super) fn kept(&self, parts: &CatalogParts) -> Vec<String> {
-        let directories = self.sources.iter().map(|source| format!("{ROUNDS}/{}", source.catalog));
-        directories.map(|directory| parts.store().location(&directory)).collect()
+        self.sources.iter().map(|source| stored_rounds::location(parts, source.catalog)).collect()
     }
 
     /// Deletes the rounds that the leaders' `ends` make unnecessary. Returns `false` if others wait
@@ -122,20 +121,10 @@ async fn find_sources(
     parts: &CatalogParts,
     restored: &BTreeMap<Id, Restored>,
 ) -> Result<Vec<Source>, Problem> {
-    let store = parts.store();
     let mut sources = Vec::new();
-    for catalog in stored_rounds::catalogs(store).await? {
-        let directory = object_keys::metadata(catalog);
-        if Some(catalog) == parts.catalog_id() {
-            continue;
-        }
-        let Some(time_ms) = versions(store, &directory).await?.pop() else { continue };
-        let Ok(metadata) = read_version::<Metadata>(store, &directory, time_ms).await? else {
-            continue;
-        };
-
-        if metadata.topics.iter().any(|topic| restored.contains_key(&topic.id)) {
-            let topics = metadata.topics.iter().filter(|topic| topic.is_object);
+    for (catalog, topics) in stored_rounds::other_catalogs(parts).await? {
+        if topics.iter().any(|topic| restored.contains_key(&topic.id)) {
+            let topics = topics.iter().filter(|topic| topic.is_object);
             sources.push(Source {
                 catalog,
                 object_topics: topics.map(|it| it.id).collect(),
