@@ -125,6 +125,8 @@ pub enum InjectedBug {
     RestoreIgnoresNotes,
     /// Injected bug: a broker with outdated metadata replaces another broker's catalog.
     OutdatedCatalogWritten,
+    /// Injected bug: a leader serves the part of its log that it had recovered before a restart.
+    InterruptedRecoveryEnds,
 }
 
 #[cfg(debug_assertions)]

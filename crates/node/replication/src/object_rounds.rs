@@ -204,6 +204,17 @@ impl Partition {
         self.peek_now(|state| state.has_caught_up)
     }
 
+    /// Whether an interrupted recovery from the store may have left this object partition's log. No
+    /// recovered record is committed before all of them are on disk.
+    pub fn may_be_half_recovered(&self) -> bool {
+        let is_uncommitted =
+            |log: &mut PartitionLog| log.high_watermark() <= log.local_start_offset();
+        self.settings().is_object
+            && !self.has_caught_up()
+            && !InjectedBug::InterruptedRecoveryEnds.is_injected()
+            && self.with_log(is_uncommitted) == Some(true)
+    }
+
     /// Replaces the records from `start` on with `batches` from the store, while the leader in
     /// `leader_epoch` awaits the remote end. Returns `false` if it no longer does. Blocks on I/O.
     pub fn append_recovered(

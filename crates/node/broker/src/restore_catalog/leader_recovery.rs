@@ -91,7 +91,7 @@ impl Recovery {
     }
 
     async fn attempt(&self) -> Result<(), Problem> {
-        // A follower that has seen the leader's empty log knows that no round has a committed record.
+        // A follower that has caught up knows that no round has a further committed record.
         let may_lack_rounds = match self.cause {
             RecoveryCause::UncleanElection => true,
             RecoveryCause::EmptyLog => !self.replica.has_caught_up(),
@@ -106,6 +106,9 @@ impl Recovery {
         if let Some(index) = index {
             let (parts, replica, leader_epoch) = (&*self.parts, &self.replica, self.leader_epoch);
             Box::pin(RoundReplay { parts, replica, leader_epoch }.run(&index)).await?;
+            // Once the high watermark has moved, no later leader would complete the log.
+            let end = replica.offsets().map_or(Offset::ZERO, |it| it.log_end);
+            replica.durable(end, leader_epoch).await.map_err(cluster_problem)?;
         }
 
         let (replica, epoch) = (Arc::clone(&self.replica), self.leader_epoch);

@@ -123,7 +123,8 @@ impl TieringManager {
             }
 
             let is_empty = replica.offsets().is_some_and(|it| it.log_end == Offset::ZERO);
-            if is_empty || registration.leader_recovery_state == LeaderRecoveryState::Recovering {
+            let is_unclean = registration.leader_recovery_state == LeaderRecoveryState::Recovering;
+            if is_empty || is_unclean || replica.may_be_half_recovered() {
                 replica.await_remote_end();
             }
         }

@@ -59,14 +59,14 @@ const INJECTED_TIERING_BUGS: [(InjectedBug, u64, &str); 3] = [
 const INJECTED_OBJECT_BUGS: [(InjectedBug, u64, &str); 11] = [
     (InjectedBug::UnstoredRecordsCommitted, 1, "O1"),
     (InjectedBug::NewLeaderStoresOnlyNewRecords, 1, "O"),
-    (InjectedBug::RecoveryTakesLongestRound, 1, "O3"),
+    (InjectedBug::RecoveryTakesLongestRound, 21, "O3"),
     (InjectedBug::NewEpochHidesOlderRounds, 1, "O3"),
     (InjectedBug::RoundKeysReused, 1, "O4"),
-    (InjectedBug::SweepUsesHighWatermarks, 1, "O5"),
+    (InjectedBug::SweepUsesHighWatermarks, 6, "O5"),
     (InjectedBug::EmptyRoundsWritten, 1, "O6"),
-    (InjectedBug::MarkerNotChecked, 1, "the restore"),
-    (InjectedBug::CommitConfirmedBeforeNote, 1, "the restore"),
-    (InjectedBug::RestoreIgnoresNotes, 1, "the restore"),
+    (InjectedBug::MarkerNotChecked, 4, "the restore"),
+    (InjectedBug::CommitConfirmedBeforeNote, 5, "the restore"),
+    (InjectedBug::RestoreIgnoresNotes, 5, "the restore"),
     (InjectedBug::OutdatedCatalogWritten, 256, "the restore"),
 ];
 

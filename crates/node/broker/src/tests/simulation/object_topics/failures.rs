@@ -441,6 +441,35 @@ fn growth(random: &mut SplitMix) {
     });
 }
 
+/// All nodes restart while a leader has taken only some of its records from the store.
+fn interrupted_recovery(random: &mut SplitMix) {
+    simulate(random, vec![TopicPlan::compacted("state-compacted", 1)], |world| {
+        world.start_producers(0);
+        world.await_covered("state-compacted")?;
+        world.run_for(5 * SECOND)?;
+        world.lose_replicas();
+        world.bucket.set_faults(SimFaults { delay_max: SECOND / 2, ..SimFaults::default() });
+        world.wait(|world| {
+            let nodes = world.slots.iter().filter_map(|slot| slot.node());
+            let mut replicas = nodes.flat_map(|node| node.partitions.partitions());
+            let has_begun = replicas.any(|it| {
+                it.awaits_remote_end() && it.offsets().is_some_and(|it| it.log_end.get() > 0)
+            });
+            require(has_begun, "no leader recovers")
+        })?;
+
+        let now = world.now();
+        for slot in &mut world.slots {
+            slot.end(&Crash::Killed, now);
+        }
+        world.bucket.set_faults(SimFaults::default());
+        world.await_covered("state-compacted")?;
+        world.run_for(2 * SECOND)?;
+        world.destroy();
+        restore::restore_and_check(world, Loss::TOTAL)
+    });
+}
+
 #[test]
 fn a_slow_store_delays_no_other_topic() {
     profiles::run(slow_store);
@@ -494,6 +523,18 @@ fn a_sweep_waits_for_an_open_transaction() {
 #[test]
 fn a_new_partition_commits_only_what_a_restore_finds() {
     profiles::run(growth);
+}
+
+#[test]
+fn a_leader_completes_an_interrupted_recovery() {
+    profiles::run(interrupted_recovery);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn a_half_recovered_log_is_detected() {
+    let bug = keld_types::InjectedBug::InterruptedRecoveryEnds;
+    profiles::assert_detected(bug, interrupted_recovery, "O3");
 }
 
 #[cfg(debug_assertions)]
