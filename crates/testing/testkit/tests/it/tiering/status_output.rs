@@ -2,6 +2,7 @@
 //! describe`, the health report and the console.
 
 use super::fixture::{LATEST, await_remote_only, files, findings, keld, list_offset, try_keld};
+use super::object_topics::await_covered;
 use crate::support::{numbered, produce, read, start};
 use keld_testkit::{Client, eventually, free_port, setup, start_browser};
 use serde_json::{Value, json};
@@ -87,5 +88,10 @@ fn a_development_node_tiers_to_a_directory_and_reports_it() {
     for part in ["Local size 0 B", "Upload lag 0 B", "cache hit rate", "%", " GET, "] {
         assert!(facts.contains(part) && !facts.contains("unknown"), "{part} in {facts}");
     }
+
+    keld(&address, "config set topic:orders keld.durability=object");
+    await_covered(&address, "orders");
+    browser.call("go", json!({ "url": format!("{url}/partitions") }));
+    browser.call("see", json!({ "text": "covered (1 of 1 partition)" }));
     assert_eq!(browser.call("troubles", json!({})), json!([]));
 }
