@@ -1,5 +1,6 @@
 //! Commands on object topics whose newest records the store has only in rounds.
 
+use super::super::backup_safety::warnings_of;
 use super::super::erasure::traces;
 use super::super::fixture::{await_no_problem, files, keld, try_keld};
 use super::super::history::{TOPICS, await_absent, write};
@@ -164,6 +165,23 @@ fn a_purge_leaves_nothing_in_rounds_and_keeps_the_other_topic() {
         site.lose_disk();
         site.assert_has(kept, 0..10);
     }
+}
+
+#[test]
+fn an_erasure_and_a_purge_name_the_rounds_of_a_partly_restored_cluster() {
+    let mut site = Site::start(&[]);
+    site.node.kill();
+    site.node = start_node(site.options.clone());
+    site.keld("restore orders --take-over");
+
+    let erased = report(&site.node.bootstrap(), "topic erase orders --key 7 --execute");
+    assert_eq!(erased["complete"], false, "{erased}");
+    assert!(erased["not_covered"].to_string().contains("keld/rounds/"), "{erased}");
+    let warnings = warnings_of(&site.node.bootstrap(), "topic delete orders --purge");
+    assert!(warnings.contains("keld/rounds/"), "{warnings}");
+
+    site.keld("restore people");
+    site.assert_has("people", 0..10);
 }
 
 #[test]
