@@ -139,11 +139,20 @@ pub(super) fn of_baseline(cases: &[CaseResult<'_>]) -> String {
 pub(super) fn headlines(cases: &[CaseResult<'_>]) -> String {
     let is_shown = |subject| HEADLINE_COLUMNS.iter().any(|it| it.subjects().contains(&subject));
     let cases: Vec<_> = cases.iter().filter_map(|result| result.only(is_shown)).collect();
-    let mut rows = Vec::new();
-    for result in &cases {
-        rows.extend(result.headlines().map(|(label, metric)| (label, result, metric)));
+    let (mut rows, mut sources) = (Vec::new(), String::new());
+    for scenario in cases.chunk_by(|one, next| one.scenario.id == next.scenario.id) {
+        let first = rows.len() + 1;
+        for result in scenario {
+            rows.extend(result.headlines().map(|(label, metric)| (label, result, metric)));
+        }
+        match rows.len() {
+            last if last < first => continue,
+            last if last == first => sources += &format!("Row {last}: "),
+            last => sources += &format!("Rows {first} to {last}: "),
+        }
+        sources += &footer(scenario);
     }
-    render(&["Workload"], &HEADLINE_COLUMNS, &rows) + &footer(&cases)
+    render(&["Workload"], &HEADLINE_COLUMNS, &rows) + &sources
 }
 
 fn by_case(cases: &[CaseResult<'_>], select: fn(&[Metric]) -> Vec<Metric>) -> String {

@@ -282,6 +282,9 @@ fn each_table_names_its_command_date_cpu_and_versions() {
     let expected = "`cargo xtask bench node`, 2026-01-02, 2 cores (Xeon): \
                     Apache Kafka 4.4.0 and Keld 0.4.0.\nKeld's commit: abc123.\n";
     assert!(block(&runs, "node").table.ends_with(expected));
+    let headlines = block(&runs, "headlines").table;
+    assert!(headlines.contains("\nRow 6: `cargo xtask bench failover`"), "{headlines}");
+    assert!(headlines.ends_with(&format!("\nRows 7 to 8: {expected}")), "{headlines}");
     let pipes = block(&runs, "pipes").table;
     assert!(pipes.contains("pipes --baseline PATH`") && pipes.contains("version 0.1.0"), "{pipes}");
 }
