@@ -237,7 +237,9 @@ impl Lifecycle {
             if is_known || self.node_context.is_stopping() {
                 return;
             }
-            if image.features.metadata_version().has_controller_registration() {
+            // Its earlier registration shows that a leader's snapshot is of the same history.
+            let is_behind = me.is_some() && self.node_context.image_as_of_ms() == i64::MIN;
+            if image.features.metadata_version().has_controller_registration() && !is_behind {
                 let record = self.registration.controller();
                 let reply = self.parts.controller.decide(Command::RegisterController(record)).await;
                 if let Reply::Refused(error) = reply {
