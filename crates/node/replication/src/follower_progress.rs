@@ -374,6 +374,7 @@ mod tests {
     fn trailing_sync_reports_keep_a_follower_in_sync_and_never_move_it_back() {
         let id = BrokerId::new(2);
         let report = FollowerFetch {
+            wants_pointers: false,
             id,
             broker_epoch: NO_EPOCH,
             log_start: Offset::ZERO,

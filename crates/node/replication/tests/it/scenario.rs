@@ -75,6 +75,7 @@ fn error_name(error: &PartitionError) -> &'static str {
         PartitionError::Offline { .. } => "Offline",
         PartitionError::NotEnoughReplicas { .. } => "NotEnoughReplicas",
         PartitionError::NotEnoughReplicasAfterAppend { .. } => "NotEnoughReplicasAfterAppend",
+        PartitionError::StoreStalled { .. } => "StoreStalled",
         PartitionError::UnknownReplica { .. } => "UnknownReplica",
         PartitionError::StaleReplica { .. } => "StaleReplica",
         PartitionError::RefusedAnswer { .. } => "RefusedAnswer",

@@ -249,6 +249,7 @@ const REFUSED: &[Check] = &[
 const TESTED_ELSEWHERE: &[(Scope, &str, &str)] = &[
     (Scope::Topic, "errors.deadletterqueue.group.enable", "src/tests/shares/dead_letters.rs"),
     (Scope::Broker, "keld.shutdown.state.queue", "../../../tests/python/operations/chart_rollouts.py"),
+    (Scope::Topic, "keld.leader.rack", "../controller/scenarios/49-leader-rack.txt"),
     (Scope::Topic, "keld.remote.origin", "../../testing/testkit/tests/it/tiering/restore.rs"),
     (Scope::Topic, "unclean.leader.election.enable", "../controller/scenarios/20-unclean-election-turned-on.txt"),
     (Scope::Link, "pipes", "../../testing/testkit/tests/it/pipes/link_failover.rs"),
