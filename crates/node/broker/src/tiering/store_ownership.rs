@@ -230,10 +230,19 @@ impl RemoteStore {
             None => self.read_marker().await?,
         };
         let owner = MarkerOwner { incarnation, generation: claim.generation };
-        let marker = match found {
+        let mut marker = match found {
             Some(marker) => marker,
             None => self.create_marker(Some(owner)).await?,
         };
+        // A slow probe can create a marker without an owner after this cluster's first claim.
+        if marker.owner.is_none() && marker.role(cluster_id, incarnation, claim) == StoreRole::Guest
+        {
+            let catalogs = self.client.list_directories(CATALOGS).await?;
+            if catalogs.iter().all(|catalog| *catalog == incarnation.to_string()) {
+                self.client.put(StoreWork::Marker, MARKER_KEY, self.marker(Some(owner))).await?;
+                marker.owner = Some(owner);
+            }
+        }
         Ok(self.conclude(marker.role(cluster_id, incarnation, claim), marker, began))
     }
 
