@@ -50,8 +50,8 @@ pub(crate) struct CommitNotes {
     /// For the groups that this node coordinates, the position of the last commit that was noted in
     /// a transaction on object topics alone.
     noted_groups: Mutex<BTreeMap<String, i64>>,
-    /// The object topics of mixed transactions, each with the time of the last.
-    mixed: Mutex<BTreeMap<TopicName, Monotonic>>,
+    /// The object topics of mixed transactions, each with the last of them.
+    mixed: Mutex<BTreeMap<TopicName, MixedTransaction>>,
     /// The transactions whose notes are stored, and whose markers are being written.
     stored: Mutex<BTreeSet<(TransactionalId, LeaderEpoch)>>,
     /// Notified when a note is stored.
@@ -76,6 +76,9 @@ struct Question {
     partitions: Vec<PartitionKey>,
     is_mixed: bool,
 }
+
+/// The time of a mixed transaction, and its topics that have no rounds.
+type MixedTransaction = (Monotonic, Arc<BTreeSet<Id>>);
 
 /// One replica's answer for one partition.
 #[derive(Debug, Serialize, Deserialize)]
@@ -257,7 +260,7 @@ impl CommitNotes {
         }
 
         if !note.others.is_empty() {
-            self.note_mixed(image, partitions);
+            self.note_mixed(image, partitions, &note.others);
         }
         if is_whole { Attempt::Made(note) } else { Attempt::Again }
     }
@@ -366,19 +369,32 @@ impl CommitNotes {
         }
     }
 
-    fn note_mixed(&self, image: &ClusterImage, partitions: &[TopicPartition]) {
+    fn note_mixed(
+        &self,
+        image: &ClusterImage,
+        partitions: &[TopicPartition],
+        others: &[PartitionKey],
+    ) {
         let now = self.node_context.env.clock.monotonic();
+        let others = Arc::new(others.iter().map(|(topic, _)| *topic).collect::<BTreeSet<_>>());
         let topics = partitions.iter().map(|it| &it.topic);
         let topics = topics.filter(|topic| is_object_topic(image, topic.as_str()));
-        locked(&self.mixed).extend(topics.map(|topic| (topic.clone(), now)));
+        locked(&self.mixed).extend(topics.map(|topic| (topic.clone(), (now, Arc::clone(&others)))));
     }
 
     /// The object topics that recently shared a transaction with another kind of topic.
     pub(crate) fn mixed_topics(&self) -> Vec<String> {
         let (now, image) = (self.node_context.env.clock.monotonic(), self.node_context.image());
         let mut mixed = locked(&self.mixed);
-        mixed.retain(|topic, at| {
-            now < *at + MIXED_REPORTED_FOR && is_object_topic(&image, topic.as_str())
+        let is_other = |id: &Id| {
+            image
+                .topic_by_id(id.topic_id())
+                .is_some_and(|it| !is_object_topic(&image, it.name.as_str()))
+        };
+        mixed.retain(|topic, (at, others)| {
+            now < *at + MIXED_REPORTED_FOR
+                && is_object_topic(&image, topic.as_str())
+                && others.iter().any(is_other)
         });
         mixed.keys().take(MIXED_TOPICS_MAX).map(ToString::to_string).collect()
     }

@@ -38,7 +38,9 @@ pub(super) struct Coverage {
     copier: Arc<Copier>,
     state: Mutex<State>,
     flush_wanted: Notify,
-    flushed: Notify,
+    catalog_wanted: Notify,
+    /// Notified after a flush, and when the catalog has all partitions.
+    progressed: Notify,
     begun_rounds: AtomicU64,
     ended_rounds: AtomicU64,
 }
@@ -64,14 +66,15 @@ impl Coverage {
             copier,
             state: Mutex::default(),
             flush_wanted: Notify::new(),
-            flushed: Notify::new(),
+            catalog_wanted: Notify::new(),
+            progressed: Notify::new(),
             begun_rounds: AtomicU64::new(0),
             ended_rounds: AtomicU64::new(0),
         }
     }
 
     pub(super) async fn run(&self) {
-        tokio::join!(biased; self.follow(), self.flush());
+        tokio::join!(biased; self.follow(), self.follow_catalog(), self.flush());
     }
 
     /// Returns the number of this process's next round.
@@ -136,6 +139,7 @@ impl Coverage {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Keeps the status current. It never waits for the store, whose outage it must report.
     async fn follow(&self) {
         let node_context = &self.parts.node_context;
         let clock = &node_context.env.clock;
@@ -147,8 +151,7 @@ impl Coverage {
             // Followers read it too, so that they can commit as soon as they lead.
             self.state().marked.retain(|id| topics.contains_key(id));
             if !self.knows_all(&topics) {
-                let problem = self.read_catalog().await.err();
-                self.state().catalog_problem = problem.map(|problem| problem.message);
+                self.catalog_wanted.notify_one();
             }
             self.report(&image);
 
@@ -157,9 +160,20 @@ impl Coverage {
             let until = clock.monotonic() + backoff.next_delay();
             tokio::select! {
                 biased;
-                () = self.flushed.notified() => {}
+                () = self.progressed.notified() => {}
                 () = self.until_changed(&image) => backoff = BACKOFF,
                 () = clock.sleep_until(until), if !topics.is_empty() => {}
+            }
+        }
+    }
+
+    async fn follow_catalog(&self) {
+        loop {
+            self.catalog_wanted.notified().await;
+            let problem = self.read_catalog().await.err();
+            self.state().catalog_problem = problem.map(|problem| problem.message);
+            if self.knows_all(&object_topics(&self.parts, &self.parts.node_context.image())) {
+                self.progressed.notify_one();
             }
         }
     }
@@ -313,7 +327,7 @@ impl Coverage {
                 backoff = FLUSH_BACKOFF;
             }
             self.state().flush_problem = problem;
-            self.flushed.notify_one();
+            self.progressed.notify_one();
             self.parts.sleep(backoff.next_delay()).await;
         }
     }

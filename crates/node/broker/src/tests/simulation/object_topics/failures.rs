@@ -12,6 +12,7 @@ use keld_metadata::ConfigResourceType;
 use keld_object_store::sim::{Outage, SimFaults};
 use keld_record::{BatchBuilder, Compression};
 use keld_replication::TransactionMarker;
+use keld_tiering::{ClusterMarker, MARKER_KEY};
 use keld_types::{
     ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition, Uuid,
 };
@@ -441,6 +442,57 @@ fn growth(random: &mut SplitMix) {
     });
 }
 
+/// The mode is turned off and on again while the store hangs, and records commit in between.
+fn switch_in_an_outage(random: &mut SplitMix) {
+    let topic = TopicPlan { is_switched: true, ..TopicPlan::compacted("state-compacted", 1) };
+    simulate(random, vec![topic], |world| {
+        world.start_producers(0);
+        world.await_covered("state-compacted")?;
+        world.bucket.set_faults(SimFaults { delay_max: 3600 * SECOND, ..SimFaults::default() });
+        // The catalog's reader hangs too.
+        world.create_topics(&[TopicPlan::tiered("new", 1)])?;
+        for is_object in [false, true] {
+            world.switch("state-compacted", is_object)?;
+            world.run_for(2 * SECOND)?;
+        }
+
+        let statuses = world.statuses().into_iter().flat_map(|status| status.object_topics);
+        let mut covered: Vec<_> = statuses.map(|it| (it.topic, it.covered_partitions)).collect();
+        covered.sort();
+        let expected = ["new", "state-compacted"].map(|topic| (topic.to_owned(), 0));
+        require(covered == expected, format!("the covered partitions are {covered:?}"))
+    });
+}
+
+/// Health names the object topic of a mixed transaction only while the other topic lacks the mode.
+fn mixed_transactions(random: &mut SplitMix) {
+    let other = unchecked("tiered", 2).with("keld.durability", "fsync");
+    simulate(random, vec![TopicPlan::tiered("transactions", 2), other], |world| {
+        let is_named = |world: &World| {
+            world.round_statuses().iter().any(|it| it.mixed_topics == ["transactions"])
+        };
+        world.start_transactions_across(0, Some(1));
+        world.wait(|world| require(is_named(world), "no topic is named"))?;
+        world.switch("tiered", true)?;
+        world.run_for(5 * SECOND)?;
+        require(!is_named(world), "the topic is still named")
+    });
+}
+
+/// A probe's marker, which names no owner, arrives after the cluster has claimed the store.
+fn late_marker(random: &mut SplitMix) {
+    simulate(random, vec![TopicPlan::tiered("events", 1)], |world| {
+        let marker = |world: &World| ClusterMarker::parse(&world.bucket.objects()[MARKER_KEY]);
+        world.await_covered("events")?;
+        let owned = marker(world).unwrap();
+        world
+            .bucket
+            .replace(MARKER_KEY, ClusterMarker { owner: None, ..owned.clone() }.encode().into());
+        world.start_producers(0);
+        world.wait(|world| require(marker(world).unwrap() == owned, "the marker has no owner"))
+    });
+}
+
 /// All nodes restart while a leader has taken only some of its records from the store.
 fn interrupted_recovery(random: &mut SplitMix) {
     simulate(random, vec![TopicPlan::compacted("state-compacted", 1)], |world| {
@@ -523,6 +575,21 @@ fn a_sweep_waits_for_an_open_transaction() {
 #[test]
 fn a_new_partition_commits_only_what_a_restore_finds() {
     profiles::run(growth);
+}
+
+#[test]
+fn coverage_is_current_while_the_store_hangs() {
+    profiles::run(switch_in_an_outage);
+}
+
+#[test]
+fn the_warning_of_mixed_transactions_ends_with_its_cause() {
+    profiles::run(mixed_transactions);
+}
+
+#[test]
+fn a_new_cluster_owns_its_store_despite_a_late_probe() {
+    profiles::run(late_marker);
 }
 
 #[test]
