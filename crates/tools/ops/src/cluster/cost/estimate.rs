@@ -213,6 +213,10 @@ impl Measurements {
         self.latest.iter().fold(BilledRequests::default(), |all, (id, latest)| {
             let start = self.earlier(*id).map(|it| it.broker.clone()).unwrap_or_default();
             let counted = latest.broker.shared_requests.plus(-1.0, start.shared_requests);
+            // A round's requests count as shared until it is complete, so a count can fall.
+            let [put, get, list, delete] =
+                [counted.put, counted.get, counted.list, counted.delete].map(|it| it.max(0.0));
+            let counted = BilledRequests { put, get, list, delete };
             all.plus(per_month(latest.broker.uptime_ms - start.uptime_ms), counted)
         })
     }

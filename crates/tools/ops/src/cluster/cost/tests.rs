@@ -129,6 +129,17 @@ fn a_measured_period_leaves_out_earlier_counts_unless_they_restarted() {
 }
 
 #[test]
+fn a_round_in_flight_at_the_start_gives_no_negative_cost() {
+    let mut measurements = cluster(&[steady("orders", 10_000_000)]);
+    measurements.earlier = measurements.latest.clone();
+    for earlier in measurements.earlier.values_mut() {
+        earlier.broker.uptime_ms -= 2_000;
+        earlier.broker.shared_requests.get += 2.0;
+    }
+    assert_near(priced(&measurements).shared_cost, 0.0);
+}
+
+#[test]
 fn a_price_is_a_number_that_is_not_negative() {
     assert_eq!("0.02".parse(), Ok(Prices::DEFAULT.per_gb));
     for text in ["-1", "NaN", "inf", "$5", ""] {
