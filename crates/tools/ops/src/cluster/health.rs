@@ -18,6 +18,7 @@ mod pipes;
 mod pipes_and_lag;
 mod quorum;
 mod registry;
+mod restores;
 mod settings;
 mod snapshot_checks;
 mod storage;

@@ -25,14 +25,23 @@ pub(super) async fn leader_racks(
     admin: &Admin,
     snapshot: &ClusterSnapshot,
 ) -> Result<BTreeMap<TopicName, String>, ClientError> {
+    topic_option(admin, snapshot, "keld.leader.rack").await
+}
+
+/// Reads the values of the option `name` that are not empty, of the topics that the user may describe.
+pub(super) async fn topic_option(
+    admin: &Admin,
+    snapshot: &ClusterSnapshot,
+    name: &str,
+) -> Result<BTreeMap<TopicName, String>, ClientError> {
     let resource = |name: &TopicName| ConfigResource::new(ConfigResourceType::Topic, name.as_str());
     let topics: Vec<ConfigResource> = snapshot.topics.keys().map(resource).collect();
-    let described = admin.describe_config(&topics, "keld.leader.rack").await?;
-    let racks = described.into_iter().filter_map(|(topic, entry)| {
-        let rack = entry.value?.trim().to_owned();
-        (!rack.is_empty()).then(|| (TopicName::new(topic.name), rack))
+    let described = admin.describe_config(&topics, name).await?;
+    let values = described.into_iter().filter_map(|(topic, entry)| {
+        let value = entry.value?.trim().to_owned();
+        (!value.is_empty()).then(|| (TopicName::new(topic.name), value))
     });
-    Ok(racks.collect())
+    Ok(values.collect())
 }
 
 /// Builds the cluster's replica layout as it will be once the ongoing reassignments complete.

@@ -39,6 +39,7 @@ pub(super) async fn check(
         source(Area::Settings, clocks::check(admin, snapshot)),
         source(Area::Settings, settings::check(admin, snapshot, voters)),
         source(Area::Tiering, tiering::check(admin, snapshot)),
+        source(Area::Tiering, super::restores::check(admin, snapshot)),
     ];
     let mut checks = Vec::new();
     for (area, check) in sources {
