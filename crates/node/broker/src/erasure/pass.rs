@@ -222,7 +222,10 @@ impl EraserParts {
         let options = image.config(&ConfigResource::topic(topic.name.as_str()));
         if Origins::of(options.map(|it| &**it)).0.iter().any(|origin| origin.ranges.is_some()) {
             let named = |directory| {
-                format!("{directory}, the rounds of a cluster that was not restored whole")
+                format!(
+                    "{directory}, the rounds of a lost cluster, which stay while they may be the only \
+     copy of a topic's records (delete the directory if you need none)"
+                )
             };
             result.unsearched.extend(kept.iter().map(named));
         }

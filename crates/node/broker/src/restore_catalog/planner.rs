@@ -539,6 +539,15 @@ impl<'a> Planner<'a> {
 
     fn warn(&mut self, drafts: &[Draft<'_>], topics: &[TopicPlan]) {
         type Concerns = fn(Storage, &Survey, &PartitionPlan) -> bool;
+        let is_written = !self.rounds.is_empty() && self.notes.is_none();
+        let is_written = is_written && self.request.at_ms.is_none() && !self.request.salvage;
+        let left_out = if is_written {
+            "the newest records are left out, because their cluster is still writing; a restore after \
+     its loss has all that object topics have acknowledged"
+        } else {
+            "records are left out, because other parts of their transactions are not in the store \
+     (--partial-transactions includes them)"
+        };
         let warnings: [(&str, Concerns); 6] = [
             ("restored empty, because they were neither tiered nor copied", |storage, _, plan| {
                 storage == Storage::Local && plan.not_stored > 0
@@ -553,11 +562,7 @@ impl<'a> Planner<'a> {
                 "restored empty, but --at can bring back records that retention or a trim has removed",
                 |_, survey, plan| survey.has_removed && plan.start == plan.end,
             ),
-            (
-                "records are left out, because other parts of their transactions are not in the store \
-                 (--partial-transactions includes them)",
-                |_, _, plan| plan.left_out > 0,
-            ),
+            (left_out, |_, _, plan| plan.left_out > 0),
             (
                 "compaction may have removed values that were current at that time",
                 |_, survey, plan| survey.is_compacted_later(plan.end),

@@ -36,9 +36,9 @@ async fn lost_rounds(
 ) -> Result<Vec<String>, Problem> {
     let sources = topics.iter().flat_map(|topic| history.topics.ancestors(*topic));
     let ids: BTreeSet<Id> = sources.map(|source| source.id.into()).collect();
-    let mut found = stored_rounds::other_catalogs(parts).await?;
+    let mut found = stored_rounds::other_catalogs(parts.store(), parts.catalog_id()).await?;
     found.retain(|(_, topics)| topics.iter().any(|it| it.is_object && ids.contains(&it.id)));
-    Ok(found.iter().map(|(catalog, _)| stored_rounds::location(parts, *catalog)).collect())
+    Ok(found.iter().map(|(catalog, _)| stored_rounds::location(parts.store(), *catalog)).collect())
 }
 
 /// Answers the query for the deleted topics that a purge can still remove from the store.

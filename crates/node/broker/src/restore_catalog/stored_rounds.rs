@@ -3,7 +3,6 @@
 //! Read the rounds before the segments or the copy: a round that a sweep takes meanwhile then has
 //! its records there.
 
-use super::broker_handles::CatalogParts;
 use super::object_io::{read_version, store_problem, versions};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -239,11 +238,15 @@ pub(super) async fn catalogs(store: &dyn ObjectStore) -> Result<Vec<Id>, Problem
 
 /// The catalogs of other clusters that have rounds, each with its topics.
 pub(super) async fn other_catalogs(
-    parts: &CatalogParts,
+    store: &dyn ObjectStore,
+    own: Option<Id>,
 ) -> Result<Vec<(Id, Vec<TopicEntry>)>, Problem> {
-    let store = parts.store();
     let mut found = Vec::new();
-    for catalog in catalogs(store).await?.into_iter().filter(|it| Some(*it) != parts.catalog_id()) {
+    for catalog in catalogs(store).await?.into_iter().filter(|it| Some(*it) != own) {
+        // Some stores keep empty directories.
+        if list(store, catalog).await?.is_empty() {
+            continue;
+        }
         let directory = object_keys::metadata(catalog);
         let Some(time_ms) = versions(store, &directory).await?.pop() else { continue };
         if let Ok(metadata) = read_version::<Metadata>(store, &directory, time_ms).await? {
@@ -254,8 +257,8 @@ pub(super) async fn other_catalogs(
 }
 
 /// The directory of a catalog's rounds, as the store's own tools name it.
-pub(super) fn location(parts: &CatalogParts, catalog: Id) -> String {
-    parts.store().location(&format!("{ROUNDS}/{catalog}"))
+pub(super) fn location(store: &dyn ObjectStore, catalog: Id) -> String {
+    store.location(&format!("{ROUNDS}/{catalog}"))
 }
 
 /// The rounds of one catalog, oldest first for each broker.

@@ -47,7 +47,10 @@ impl LostClusters {
 
     /// The directories of the rounds that remain.
     pub(super) fn kept(&self, parts: &CatalogParts) -> Vec<String> {
-        self.sources.iter().map(|source| stored_rounds::location(parts, source.catalog)).collect()
+        self.sources
+            .iter()
+            .map(|source| stored_rounds::location(parts.store(), source.catalog))
+            .collect()
     }
 
     /// Deletes the rounds that the leaders' `ends` make unnecessary. Returns `false` if others wait
@@ -122,7 +125,9 @@ async fn find_sources(
     restored: &BTreeMap<Id, Restored>,
 ) -> Result<Vec<Source>, Problem> {
     let mut sources = Vec::new();
-    for (catalog, topics) in stored_rounds::other_catalogs(parts).await? {
+    for (catalog, topics) in
+        stored_rounds::other_catalogs(parts.store(), parts.catalog_id()).await?
+    {
         if topics.iter().any(|topic| restored.contains_key(&topic.id)) {
             let topics = topics.iter().filter(|topic| topic.is_object);
             sources.push(Source {
