@@ -71,6 +71,8 @@ struct State {
     /// The key of each open multipart upload, by upload ID.
     uploads: BTreeMap<u64, String>,
     next_file: u64,
+    /// The storage class of each key that was written with one.
+    storage_classes: BTreeMap<String, String>,
     is_versioned: bool,
     is_stopped: bool,
 }
@@ -135,6 +137,11 @@ impl MockS3 {
         self.server.state().fault = fault;
     }
 
+    /// The storage class of each key that was written with one.
+    pub fn storage_classes(&self) -> BTreeMap<String, String> {
+        self.server.state().storage_classes.clone()
+    }
+
     /// Shows all requests from now on to `observer`.
     pub fn set_observer(&self, observer: Arc<dyn StoreObserver>) {
         self.server.state().observer = Some(observer);
@@ -192,6 +199,9 @@ impl Server {
     }
 
     fn observe(&self, request: &Request) {
+        if let Some(class) = request.headers.get("x-amz-storage-class") {
+            self.state().storage_classes.insert(request.key.clone(), class.clone());
+        }
         let Some(observer) = self.state().observer.clone() else { return };
         let operation = match request.method.as_str() {
             "GET" if request.key.is_empty() => StoreOperation::List,

@@ -50,7 +50,9 @@ pub async fn restore(
         let owner = plan.prefix_owner.take();
         let selection = PlanRequest { source: Some(plan.source.id), ..request.selection.clone() };
         (plan, reuses_schemas) = prepare(admin, request, &selection, monitor).await?;
-        apply::Restore { admin, request, plan: &plan, reuses_schemas }.run(monitor).await?;
+        let restore = apply::Restore { admin, request, plan: &plan, reuses_schemas };
+        restore.run(monitor).await?;
+        restore.resume_object_topics(monitor).await?;
         plan.prefix_owner = owner;
     } else if !request.dry_run {
         apply::Restore { admin, request, plan: &plan, reuses_schemas }.run(monitor).await?;

@@ -7,7 +7,7 @@ use keld_catalog::{AclEntry, AdoptionState, Configs, GroupOffsets, Plan, Target,
 use keld_client::{
     Admin, ConfigOperation, ConfigResource, ConfigResourceType, GroupOffset, NewTopic, OffsetSpec,
 };
-use keld_config::is_object_topic;
+use keld_config::{DURABILITY, is_object_topic};
 use keld_links::MIRROR_OPTIONS;
 use keld_security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use keld_types::{
@@ -84,6 +84,24 @@ impl Restore<'_> {
         if owns_prefix && self.unfinished().any(|topic| is_object_topic(&topic.configs)) {
             catalog_queries::cover_restored(self.admin, monitor).await;
         }
+        Ok(())
+    }
+
+    /// After a take-over, gives `object` back to the topics that an earlier run restored with `fsync`.
+    pub(super) async fn resume_object_topics(&self, monitor: &mut dyn Monitor) -> Outcome {
+        let topics = self.plan.topics.iter();
+        let topics =
+            topics.filter(|it| it.target == Target::Restored && is_object_topic(&it.configs));
+        let change = || vec![(DURABILITY.to_owned(), ConfigOperation::Set("object".to_owned()))];
+        let changes: BTreeMap<_, _> = topics.map(|topic| (resource(topic), change())).collect();
+        if changes.is_empty() {
+            return Ok(());
+        }
+
+        self.alter(&changes).await?;
+        let names = Vec::from_iter(changes.keys().map(|topic| topic.name.as_str())).join(", ");
+        monitor.note(&format!("set {DURABILITY}=object again: {names}"));
+        catalog_queries::cover_restored(self.admin, monitor).await;
         Ok(())
     }
 

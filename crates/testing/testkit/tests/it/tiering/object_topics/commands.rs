@@ -2,7 +2,7 @@
 
 use super::super::backup_safety::warnings_of;
 use super::super::erasure::traces;
-use super::super::fixture::{await_no_problem, files, keld, try_keld};
+use super::super::fixture::{await_finding, await_no_problem, files, keld, try_keld};
 use super::super::history::{TOPICS, await_absent, write};
 use super::super::restore::{flush, report};
 use super::{OBJECT, await_covered, options_on, start_node};
@@ -10,7 +10,7 @@ use crate::links::{alone_with, link};
 use crate::raw_requests::{batch, produce};
 use crate::registry::{call, registry};
 use anyhow::ensure;
-use keld_testkit::{NodeOptions, TestNode, eventually};
+use keld_testkit::{MockS3, NodeOptions, TestNode, eventually};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
@@ -265,6 +265,44 @@ fn a_drill_restores_as_fsync_and_a_take_over_fences_the_old_cluster() {
     keld(&successor.bootstrap(), "restore --take-over");
     assert_ne!(produce(&site.node.bootstrap(), "orders", batch(10)).0, 0);
     TOPICS.iter().for_each(|(topic, _)| assert_has(&successor, topic, 0..12));
+}
+
+#[test]
+fn a_take_over_after_a_plain_restore_turns_the_mode_on_again() {
+    let mut site = Site::start(&[]);
+    site.node.kill();
+    site.node = start_node(site.options.clone());
+    site.keld("restore");
+    site.keld("restore --take-over");
+    assert_eq!(TOPICS.map(|(topic, _)| durability(&site.node, topic)), ["object", "object"]);
+
+    site.lose_disk();
+    TOPICS.iter().for_each(|(topic, _)| site.assert_has(topic, 0..10));
+}
+
+#[test]
+fn health_names_the_topics_of_an_unfinished_restore() {
+    let site = Site::start(&[]);
+    site.keld("topic create half -c keld.mirror.link=keld.restore");
+    await_finding(&site.node.bootstrap(), &["a restore is not finished", "half"]);
+}
+
+#[test]
+fn rounds_ignore_the_storage_class() {
+    let root = tempfile::tempdir().expect("a directory");
+    let store = MockS3::start(root.path()).expect("a store");
+    let options = store.options().into_iter();
+    let options = options.fold(options_on(root.path()), |all, (name, it)| all.with(name, &it));
+    let node = start_node(options.with("keld.remote.s3.storage.class", "STANDARD_IA"));
+    let brokers = node.bootstrap();
+    keld(&brokers, &format!("topic create orders -p 1 {OBJECT} -c remote.storage.enable=true"));
+    write(&brokers, "orders", 0..10);
+    assert_in_rounds(&store.objects().join("keld/rounds"), "orders=9;");
+    flush(&brokers);
+
+    let classes = store.storage_classes();
+    assert!(classes.keys().any(|key| key.contains("orders-")), "{classes:?}");
+    assert!(!classes.keys().any(|key| key.contains("keld/rounds")), "{classes:?}");
 }
 
 #[test]
