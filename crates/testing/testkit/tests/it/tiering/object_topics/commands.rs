@@ -3,7 +3,7 @@
 use super::super::backup_safety::warnings_of;
 use super::super::erasure::traces;
 use super::super::fixture::{await_finding, await_no_problem, files, keld, try_keld};
-use super::super::history::{TOPICS, await_absent, write};
+use super::super::history::{TOPICS, await_absent, upload, write};
 use super::super::restore::{flush, report};
 use super::{OBJECT, await_covered, options_on, start_node};
 use crate::links::{alone_with, link};
@@ -298,7 +298,7 @@ fn rounds_ignore_the_storage_class() {
     keld(&brokers, &format!("topic create orders -p 1 {OBJECT} -c remote.storage.enable=true"));
     write(&brokers, "orders", 0..10);
     assert_in_rounds(&store.objects().join("keld/rounds"), "orders=9;");
-    flush(&brokers);
+    upload(&brokers);
 
     let classes = store.storage_classes();
     assert!(classes.keys().any(|key| key.contains("orders-")), "{classes:?}");
