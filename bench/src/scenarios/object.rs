@@ -41,7 +41,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
         case("idle", &[IDLE_ROUNDS, IDLE_REQUESTS], 6.0, idle),
         Case {
             extra_subjects: &[Subject::Kafka],
-            ..case("32 MiB/s per broker", &[BROKER_TRAFFIC, REQUEST_COST, MB_S], 11.0, traffic)
+            ..case("32 MiB/s per broker", &[BROKER_TRAFFIC, REQUEST_COST, MB_S], 22.0, traffic)
         },
         beside_floor(case("200 requests/s", &[P50, P99], 5.5, latency)),
         beside_floor(case("consecutive transactions", &[TRANSACTION_TIME], 5.0, transactions)),
@@ -174,7 +174,8 @@ fn traffic(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     // The smoke test writes 2 MiB/s, which an unoptimized build can take.
     let rate = if plan.quick { 8 } else { 131 };
     // Kafka's share does not depend on the duration, and a cold JVM may fall far behind.
-    let seconds = plan.seconds(if subject == Subject::Kafka { 2 } else { 6 });
+    // Keld's run must fill much of a segment, whose upload has requests that do not depend on its size.
+    let seconds = plan.seconds(if subject == Subject::Kafka { 2 } else { 16 });
     let flags =
         format!("--rate {rate} --seconds {seconds} --records 250 --connections 24 --depth 5");
 
