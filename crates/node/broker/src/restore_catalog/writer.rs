@@ -82,8 +82,8 @@ struct Stored {
     /// The highest timestamp that has been used to name a version of the restore catalog in the
     /// object store. Writes that may have failed count too.
     last_ms: i64,
-    /// Whether the store was listed since this writer's last version of the metadata.
-    is_listed: bool,
+    /// The cluster metadata at the last listing, if this writer has written no version since.
+    listed_with: Option<ClusterImage>,
 }
 
 impl Writer {
@@ -272,7 +272,7 @@ impl Writer {
         metadata.metadata_offset = stored.metadata.as_ref().map_or(0, |it| it.metadata_offset);
         if stored.metadata.as_ref() != Some(&metadata) {
             metadata.metadata_offset = image.provenance.offset.get();
-            (stored.last_ms, stored.is_listed) = (time_ms, false);
+            (stored.last_ms, stored.listed_with) = (time_ms, None);
             write_version(store, &object_keys::metadata(stored.id), time_ms, &metadata).await?;
             stored.metadata_times.push_back(time_ms);
             stored.metadata = Some(metadata);
@@ -320,14 +320,17 @@ impl Writer {
             let (deleted_topics, metadata_offset) = (Vec::new(), 0);
             Metadata { deleted_topics, metadata_offset, ..known.clone() } == *metadata
         };
-        if !stored.is_listed || !stored.metadata.as_ref().is_some_and(is_same) {
+        // Another writer may have stored an option that has been changed back since.
+        let is_listed =
+            stored.listed_with.as_ref().is_some_and(|it| Arc::ptr_eq(&it.configs, &image.configs));
+        if !is_listed || !stored.metadata.as_ref().is_some_and(is_same) {
             let times = versions(self.parts.store(), &object_keys::metadata(stored.id)).await?;
             if times.last() > stored.metadata_times.back() {
                 let last_ms = stored.last_ms;
                 *stored = self.load(builder).await?;
                 stored.last_ms = stored.last_ms.max(last_ms);
             }
-            stored.is_listed = true;
+            stored.listed_with = Some(image.clone());
         }
 
         let known = stored.metadata.as_ref().zip(stored.metadata_times.back());
@@ -457,7 +460,7 @@ impl Writer {
             metadata_times: metadata_times.into(),
             mark_times: mark_times.into(),
             last_ms,
-            is_listed: true,
+            listed_with: None,
         })
     }
 

@@ -217,9 +217,15 @@ impl Coverage {
         self.state().named = stored.map(|topic| (topic.id, topic.partitions)).collect();
 
         let mark: Mark = read_version(store, &marks, mark_ms).await?.map_err(unreadable)?;
+        let mut state = self.state();
         if mark.has_all_commits {
-            self.state().marked.extend(mark.object_topics);
+            state.marked.extend(mark.object_topics);
         }
+        // The mark can be from before the mode was turned off, and a restore goes by the metadata.
+        let is_object =
+            metadata.topics.iter().filter(|topic| topic.is_object).map(|topic| topic.id);
+        let is_object: BTreeSet<Id> = is_object.collect();
+        state.marked.retain(|id| is_object.contains(id));
         Ok(())
     }
 
