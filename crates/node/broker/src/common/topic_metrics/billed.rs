@@ -6,7 +6,7 @@
 
 use arc_swap::Guard;
 use keld_catalog::object_keys::COPIES;
-use keld_config::{Durability, NodeConfig};
+use keld_config::{NodeConfig, is_object_topic};
 use keld_diagnostics::{BilledRequests, BilledTraffic, BrokerTraffic, TopicTraffic};
 use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType, LoadedDelta, TopicImage};
 use keld_object_store::RequestKind;
@@ -117,9 +117,6 @@ impl BilledCounters {
         for resource in &delta.changed_configs {
             if resource.resource_type == ConfigResourceType::Topic {
                 changed.extend(after.topic_ids.get(resource.name.as_str()));
-            } else {
-                // The default durability may have changed.
-                changed.extend(self.read(|it| it.by_id.keys().copied().collect::<Vec<_>>()));
             }
         }
 
@@ -127,7 +124,7 @@ impl BilledCounters {
             let local = after.topic_by_id(id).filter(|topic| {
                 topic.partitions.values().any(|it| it.replicas.contains(&config.node_id))
             });
-            let wanted = local.map(|topic| (&topic.name, is_object(config, after, topic)));
+            let wanted = local.map(|topic| (&topic.name, is_object(after, topic)));
             self.update(id, wanted, millis(uptime));
         }
     }
@@ -314,12 +311,8 @@ fn topic_of_key(key: &str) -> Option<(Option<TopicName>, TopicId)> {
     Some((Some(name), id))
 }
 
-fn is_object(config: &NodeConfig, image: &ClusterImage, topic: &TopicImage) -> bool {
-    let overrides = image.config(&ConfigResource::topic(topic.name.as_str()));
-    match overrides.and_then(|overrides| overrides.get("keld.durability")) {
-        Some(durability) => durability.trim() == "object",
-        None => config.topic_defaults.durability == Durability::Object,
-    }
+fn is_object(image: &ClusterImage, topic: &TopicImage) -> bool {
+    image.config(&ConfigResource::topic(topic.name.as_str())).is_some_and(|it| is_object_topic(it))
 }
 
 fn add(count: &AtomicU64, more: usize) {

@@ -13,11 +13,12 @@ use crate::tiering::flush;
 use keld_catalog::{
     EndsQuery, EndsReport, Id, Mark, Metadata, PartitionEnds, Problem, Storage, object_keys,
 };
+use keld_config::NodeConfig;
 use keld_diagnostics::ObjectTopicStatus;
 use keld_metadata::ClusterImage;
 use keld_replication::{LeaderView, Partition, Role};
 use keld_tiering::Lineage;
-use keld_types::{Backoff, TopicIdPartition};
+use keld_types::{Backoff, TopicIdPartition, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -107,9 +108,7 @@ impl Coverage {
         let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
         let mut partitions = Vec::new();
         for topic in self.parts.partitions.topics() {
-            let is_stored =
-                || storage_of(&node, &image, &topic.name).is_some_and(|it| it != Storage::Local);
-            if !(has_rounds(&node, &image, &topic.name) || (query.is_for_all && is_stored())) {
+            if !is_awaited(&node, &image, &topic.name, query.is_for_all) {
                 continue;
             }
 
@@ -270,7 +269,7 @@ impl Coverage {
         });
     }
 
-    /// What keeps a leader's partition from being covered.
+    /// The reason why a leader's partition is not covered.
     fn obstacle(&self, replica: &Partition) -> Option<String> {
         let name = replica.topic_partition();
         let with = |text: String, cause: &Option<String>| match cause {
@@ -337,6 +336,17 @@ impl Coverage {
             self.parts.sleep(backoff.next_delay()).await;
         }
     }
+}
+
+/// Whether a sweep waits for `topic`. With `is_for_all`, it waits for every tiered or copied topic.
+pub(super) fn is_awaited(
+    node: &NodeConfig,
+    image: &ClusterImage,
+    topic: &TopicName,
+    is_for_all: bool,
+) -> bool {
+    has_rounds(node, image, topic)
+        || (is_for_all && storage_of(node, image, topic).is_some_and(|it| it != Storage::Local))
 }
 
 /// The partition count of each topic whose records go into rounds.

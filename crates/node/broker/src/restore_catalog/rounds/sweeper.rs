@@ -4,21 +4,18 @@
 //! partitions' log ends, and waits until those are stored. It keeps no state in the store, so a new
 //! writer starts over.
 
-use super::coverage::{Coverage, object_topics};
+use super::coverage::{Coverage, is_awaited, object_topics};
 use super::lost_clusters::LostClusters;
-use crate::data_plane::replicas::settings::has_rounds;
 use crate::restore_catalog::broker_handles::{CatalogParts, cluster_problem};
-use crate::restore_catalog::cluster_description::storage_of;
 use crate::restore_catalog::stored_rounds;
 use crate::restore_catalog::writer::Writer;
 use crate::tiering::planner_input::topic_config;
 use futures_util::future::join_all;
 use keld_catalog::{
     CatalogQuery, CatalogResponse, EndsQuery, EndsReport, Id, PartitionKey, Problem, ROUNDS,
-    RoundName, Storage, SweepObstacle, SweepTargets,
+    RoundName, SweepObstacle, SweepTargets,
 };
 use keld_env::Monotonic;
-use keld_metadata::ClusterImage;
 use keld_types::{Backoff, BrokerId, TopicName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -272,7 +269,7 @@ impl Sweeper {
         let newest = listed.iter().map(|round| round.metadata_offset).max().unwrap_or(0);
         self.until(|| parts.node_context.image().provenance.offset.get() >= newest).await;
 
-        // The first mark waits for the commits under way, and the second has their groups' offsets.
+        // The first mark waits for the commits in flight, and the second has their groups' offsets.
         for _ in 0..2 {
             self.catalog.write_complete_mark().await?;
         }
@@ -280,8 +277,10 @@ impl Sweeper {
         // A mixed transaction's note is all that ties its partitions until they are all stored.
         let is_for_all = listed.iter().any(|round| round.is_mixed);
         let image = parts.node_context.image();
-        let topics =
-            image.topics.values().filter(|it| self.is_awaited(&image, &it.name, is_for_all));
+        let topics = image
+            .topics
+            .values()
+            .filter(|it| is_awaited(&parts.node_context.config(), &image, &it.name, is_for_all));
         let mut targets = SweepTargets::new(topics.flat_map(|topic| {
             let partitions = topic.partitions.iter();
             partitions.map(|(index, it)| ((topic.id.into(), index.get()), it.leader_epoch.get()))
@@ -308,7 +307,9 @@ impl Sweeper {
             let image = parts.node_context.image();
             let name_of = |id: Id| image.topic_by_id(id.topic_id()).map(|topic| &topic.name);
             targets.retain(|(id, _)| {
-                name_of(id).is_some_and(|it| self.is_awaited(&image, it, is_for_all))
+                name_of(id).is_some_and(|it| {
+                    is_awaited(&parts.node_context.config(), &image, it, is_for_all)
+                })
             });
 
             let Some((key, obstacle)) = targets.obstacle() else { return Ok(()) };
@@ -323,13 +324,6 @@ impl Sweeper {
             }
             parts.sleep(interval).await;
         }
-    }
-
-    fn is_awaited(&self, image: &ClusterImage, topic: &TopicName, is_for_all: bool) -> bool {
-        let node = self.parts.node_context.config();
-        has_rounds(&node, image, topic)
-            || (is_for_all
-                && storage_of(&node, image, topic).is_some_and(|it| it != Storage::Local))
     }
 
     /// The deleted and the trimmed topics whose rounds must stay for now.
