@@ -1,4 +1,4 @@
-//! What a cloud bills a broker for: bytes between racks and object store requests, by topic
+//! A broker's billed traffic: bytes between racks and object store requests, by topic
 //! (`docs/design/cost.md`).
 
 use serde::{Deserialize, Serialize};

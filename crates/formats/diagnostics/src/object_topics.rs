@@ -36,6 +36,6 @@ pub struct ObjectTopicStatus {
     pub covered_partitions: u32,
     /// Since when the partition that has waited longest is not covered, in Unix milliseconds.
     pub uncovered_since_ms: Option<i64>,
-    /// What that partition waits for.
+    /// The reason why that partition is not covered.
     pub obstacle: Option<String>,
 }

@@ -73,7 +73,7 @@ struct Planner<'a> {
     /// read.
     marks: Vec<Mark>,
     unread_marks: usize,
-    /// What the rounds add to each object partition.
+    /// Each object partition's committed offsets, according to its rounds.
     rounds: BTreeMap<PartitionKey, RoundSurvey>,
     /// The commit notes. `None` if there are no object topics, or their cluster is still writing.
     notes: Option<Vec<CommitNote>>,

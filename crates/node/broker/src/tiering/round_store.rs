@@ -24,7 +24,7 @@ pub(crate) struct RoundStore {
     status: Mutex<RoundReport>,
 }
 
-/// What the tasks of object topics report for the broker's status.
+/// The part of the broker's status that the tasks of object topics update.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoundReport {
     pub(crate) rounds: RoundsStatus,

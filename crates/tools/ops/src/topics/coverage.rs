@@ -19,7 +19,7 @@ pub struct TopicCoverage {
     pub covered_partitions: u32,
     /// Since when the partition that has waited longest is not covered, in Unix milliseconds.
     pub uncovered_since_ms: Option<i64>,
-    /// What that partition waits for.
+    /// The reason why that partition is not covered.
     pub waits_for: Option<String>,
     /// Why the state of some partitions is unknown, if it is.
     pub unknown: Option<String>,

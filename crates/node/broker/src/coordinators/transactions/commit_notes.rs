@@ -71,7 +71,7 @@ impl Drop for Announcement<'_> {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Question {
+struct TransactionQuery {
     producer_id: i64,
     partitions: Vec<PartitionKey>,
     is_mixed: bool,
@@ -80,16 +80,16 @@ struct Question {
 /// The time of a mixed transaction, and its topics that have no rounds.
 type MixedTransaction = (Monotonic, Arc<BTreeSet<Id>>);
 
-/// One replica's answer for one partition.
+/// One replica's response for one partition.
 #[derive(Debug, Serialize, Deserialize)]
-struct Answer {
+struct ReplicaResponse {
     partition: PartitionKey,
     leader_epoch: i32,
-    leader: Option<LeaderAnswer>,
+    leader: Option<LeaderResponse>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct LeaderAnswer {
+struct LeaderResponse {
     electable: Vec<i32>,
     open: Option<Range<i64>>,
     coordinator_epoch: i32,
@@ -270,15 +270,18 @@ impl CommitNotes {
         asked: &BTreeSet<(BrokerId, PartitionKey)>,
         producer_id: ProducerId,
         is_mixed: bool,
-    ) -> BTreeMap<(BrokerId, PartitionKey), Answer> {
-        let mut questions: BTreeMap<BrokerId, Question> = BTreeMap::new();
+    ) -> BTreeMap<(BrokerId, PartitionKey), ReplicaResponse> {
+        let mut questions: BTreeMap<BrokerId, TransactionQuery> = BTreeMap::new();
         for (broker, key) in asked {
-            let new =
-                || Question { producer_id: producer_id.get(), partitions: Vec::new(), is_mixed };
+            let new = || TransactionQuery {
+                producer_id: producer_id.get(),
+                partitions: Vec::new(),
+                is_mixed,
+            };
             questions.entry(*broker).or_insert_with(new).partitions.push(*key);
         }
 
-        let ask = |(broker, question): (BrokerId, Question)| async move {
+        let ask = |(broker, question): (BrokerId, TransactionQuery)| async move {
             let answers = self.ask(broker, &question).await.unwrap_or_default();
             answers.into_iter().map(move |answer| ((broker, answer.partition), answer))
         };
@@ -286,7 +289,11 @@ impl CommitNotes {
         join_all(calls).await.into_iter().flatten().collect()
     }
 
-    async fn ask(&self, broker: BrokerId, question: &Question) -> Option<Vec<Answer>> {
+    async fn ask(
+        &self,
+        broker: BrokerId,
+        question: &TransactionQuery,
+    ) -> Option<Vec<ReplicaResponse>> {
         if broker == self.node_context.config().node_id {
             return Some(self.answers(question));
         }
@@ -308,7 +315,7 @@ impl CommitNotes {
         Some(response)
     }
 
-    fn answers(&self, question: &Question) -> Vec<Answer> {
+    fn answers(&self, question: &TransactionQuery) -> Vec<ReplicaResponse> {
         let answer = |key: &PartitionKey| {
             let partition = PartitionIndex::new(key.1);
             let id = TopicIdPartition { topic_id: key.0.topic_id(), partition };
@@ -317,13 +324,13 @@ impl CommitNotes {
             // The offsets come first, so that the view shows a newer coordinator that changed them.
             let groups = self.pending_offsets(&replica, question);
             let view = replica.transaction_view(ProducerId::new(question.producer_id));
-            let leader = view.leader.zip(groups).map(|(leader, groups)| LeaderAnswer {
+            let leader = view.leader.zip(groups).map(|(leader, groups)| LeaderResponse {
                 electable: leader.electable.iter().map(|id| id.get()).collect(),
                 open: leader.open.map(|open| open.start.get()..open.end.get()),
                 coordinator_epoch: leader.coordinator_epoch,
                 groups,
             });
-            Some(Answer { partition: *key, leader_epoch: view.leader_epoch.get(), leader })
+            Some(ReplicaResponse { partition: *key, leader_epoch: view.leader_epoch.get(), leader })
         };
         question.partitions.iter().filter_map(answer).collect()
     }
@@ -332,7 +339,7 @@ impl CommitNotes {
     fn pending_offsets(
         &self,
         replica: &Partition,
-        question: &Question,
+        question: &TransactionQuery,
     ) -> Option<Vec<GroupOffsets>> {
         if replica.topic_partition().topic.as_str() != OFFSETS_TOPIC {
             return Some(Vec::new());

@@ -33,7 +33,7 @@ use tokio::sync::Notify;
 /// all their markers.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long EndTxn waits for its commit note before the client is told to retry. Its connection
+/// How long EndTxn waits for its commit note before it returns a retriable error. Its connection
 /// serves no other request meanwhile.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
 

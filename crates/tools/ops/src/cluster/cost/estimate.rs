@@ -32,7 +32,7 @@ pub struct CostReport {
     pub shared_requests: Option<BilledRequests>,
     /// The cost of `shared_requests`.
     pub shared_cost: Option<f64>,
-    /// What `object` would save on all topics that do not have it yet. It is at least the sum of
+    /// The saving with `object` on all topics that do not have it yet. It is at least the sum of
     /// their savings, because they would share rounds.
     pub saving_if_all_object: Option<f64>,
     /// The topics, most expensive first.
@@ -69,7 +69,7 @@ pub struct TopicCost {
     pub request_cost: Option<f64>,
     /// The sum of both costs.
     pub cost: Option<f64>,
-    /// What `object` saves, or would save if only this topic were changed. Negative if it costs more.
+    /// The saving with `object`, now or if only this topic were changed. Negative if it costs more.
     pub object_saving: Option<f64>,
 }
 
@@ -328,7 +328,7 @@ impl<'a> Rounds<'a> {
         Self { measurements, prices, existing }
     }
 
-    /// What is saved if the topics of `changed` get `object`.
+    /// The saving if the topics of `changed` get `object`.
     fn saving_of_change<'r>(
         &self,
         changed: impl IntoIterator<Item = (&'r BrokerId, &'r Rates)>,

@@ -62,7 +62,7 @@ impl Downloads {
         Self { source, recent: None, failures: 0, bytes_until, has_lost_round: false }
     }
 
-    /// What the next fetch from `leader` asks for. Bytes from the same rack cost nothing.
+    /// Chooses pointers or bytes for the next fetch from `leader`. Bytes from the same rack cost nothing.
     pub(super) fn request(
         &mut self,
         node_context: &NodeContext,

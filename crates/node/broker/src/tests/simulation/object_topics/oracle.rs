@@ -26,7 +26,7 @@ pub(super) struct Oracle {
     pub(super) trace: u64,
 }
 
-/// What the store has of a partition that has the promise.
+/// The stored offsets of an object partition whose records must all be restorable.
 #[derive(Default)]
 struct Stored {
     name: String,
