@@ -7,8 +7,8 @@ use crate::features::EXTENDED_CRATES;
 
 const FILE: &str = "xtask/test-plan.txt";
 
-/// The crates whose integration tests `cargo xtask scenarios` builds.
-const SCENARIO_CRATES: [&str; 3] = ["keld-sql", "keld-streams", "keld-testkit"];
+/// The crates whose tests `cargo xtask scenarios` builds.
+const SCENARIO_CRATES: [&str; 4] = ["keld-endurance", "keld-sql", "keld-streams", "keld-testkit"];
 
 /// The commands that run a test. The file's header explains each tier.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]

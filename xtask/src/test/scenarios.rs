@@ -44,12 +44,14 @@ const IN_BOTH_LAYOUTS: [&str; 4] = [
 /// This test locks a broker out, but dedicated controllers always make the broker a super user.
 const ONLY_COMBINED: &str = "nodes_that_reject_each_other";
 
-const MULTI_NODE_TARGETS: [&str; 5] = [
+const MULTI_NODE_TARGETS: [&str; 7] = [
+    "--package=keld-endurance",
     "--package=keld-testkit",
     "--package=keld-streams",
     "--features=keld-testkit/spark",
     "--test=it",
     "--test=sql",
+    "--bin=keld-endurance",
 ];
 const SIMULATION_TARGETS: [&str; 2] = ["--package=keld-broker", "--lib"];
 
