@@ -11,6 +11,7 @@ mod topic_leases;
 
 pub(crate) use pass::EraserParts;
 
+use crate::common::locks::locked;
 use crate::data_plane::replicas::cleaner::erasure::{LocalErasureError, pending_records};
 use applied_lists::{list_ids, records_of};
 use keld_config::TopicConfig;
@@ -22,7 +23,7 @@ use mirror_links::MirrorLinks;
 use pass::{FAILURE_BACKOFF, Job, PassResult, Progress};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use topic_leases::TopicLeases;
@@ -56,10 +57,6 @@ struct TopicTask {
     watched: Mutex<Vec<String>>,
     latest: Mutex<Option<(Job, PassResult)>>,
     processed_bytes: AtomicU64,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn shortened(mut messages: Vec<String>) -> Vec<String> {

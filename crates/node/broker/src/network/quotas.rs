@@ -10,6 +10,7 @@ mod limits;
 mod topic_byte_rates;
 mod usage;
 
+use crate::common::locks::locked;
 use crate::common::node_context::NodeContext;
 use arc_swap::ArcSwap;
 use client_sampling::{MeteringState, Sampler};
@@ -25,7 +26,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use topic_byte_rates::TopicLimits;
 pub(crate) use usage::QuotaDelay;
@@ -435,10 +436,6 @@ impl Quotas {
         stats.truncate(STATS_MAX);
         stats
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn ms(time: Monotonic) -> i64 {

@@ -7,6 +7,7 @@ mod latency_histogram;
 mod trace_span_buffer;
 mod wait_times;
 
+use crate::common::locks::locked;
 use crate::common::node_context::NodeContext;
 use crate::network::request_context::RequestContext;
 use keld_diagnostics::{LatencyBreakdown, Request, SLOW_MIN, SlowRequest, SlowRequestLog};
@@ -17,7 +18,7 @@ pub(crate) use latency_histogram::{BUCKETS, Latency};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 pub(crate) use trace_span_buffer::{FirstRange, TracedBatch, Traces};
 pub(crate) use wait_times::WaitKind;
@@ -96,10 +97,6 @@ pub(crate) struct RequestTimer<'a> {
     pub(crate) request_metrics: &'a Arc<RequestMetrics>,
     /// When the last byte of the request arrived.
     pub(crate) began: Monotonic,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn ns(time: Duration) -> u64 {

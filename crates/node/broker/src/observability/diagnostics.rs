@@ -8,6 +8,7 @@ mod metric_history;
 mod wait_profiler;
 
 use super::consumer_lag::ConsumerLag;
+use crate::common::locks::locked;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
 use crate::network::listeners::Listeners;
@@ -21,7 +22,7 @@ use keld_env::Monotonic;
 use keld_replication::GroupCommitters;
 use keld_types::TopicId;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::Semaphore;
 
 /// The maximum number of topics, groups and clients for which a 24-hour metric history is kept.
@@ -65,10 +66,6 @@ struct PreviousSample {
     written: BTreeMap<TopicId, i64>,
     received: u64,
     sent: u64,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Diagnostics {

@@ -1,8 +1,9 @@
 //! The erasures that the tiering tasks of this broker's leaders are asked to do, with their results.
 
+use crate::common::locks::locked;
 use keld_types::{ErasedOffsets, TopicIdPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 /// The requests by partition. A request ends when its requester drops it.
 #[derive(Debug, Default)]
@@ -34,10 +35,6 @@ pub(crate) struct RemoteOutcome {
     pub(crate) blocked: Vec<String>,
     pub(crate) unsearched: Vec<String>,
     pub(crate) related_topics: Vec<String>,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl ErasureRequests {

@@ -4,6 +4,7 @@
 //! counts begin when the broker gets a replica of it, not when it becomes leader. The brokers' rates
 //! therefore add up to the topic's, wherever its leaders were.
 
+use crate::common::locks::locked;
 use arc_swap::Guard;
 use keld_catalog::object_keys::COPIES;
 use keld_config::{NodeConfig, is_object_topic};
@@ -16,7 +17,7 @@ use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::{FetchResponse, ShareFetchResponse};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 /// The size of a partition's entry in a Fetch response without records and tagged fields. It is
@@ -321,10 +322,6 @@ fn add(count: &AtomicU64, more: usize) {
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

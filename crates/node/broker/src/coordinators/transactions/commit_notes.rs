@@ -4,6 +4,7 @@
 //! The coordinator asks the partitions' replicas with a WriteTxnMarkers request that has no markers,
 //! because that is relayed around a cut link. Its tagged field and the response's hold JSON.
 
+use crate::common::locks::locked;
 use crate::common::node_context::NodeContext;
 use crate::common::routed_client::RoutedClient;
 use crate::controller_client::OFFSETS_TOPIC;
@@ -24,7 +25,7 @@ use keld_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -109,10 +110,6 @@ pub(super) fn needs_note(image: &ClusterImage, partitions: &[TopicPartition]) ->
     let mut by_topic =
         partitions.chunk_by(|one, other| one.topic == other.topic).flat_map(<[_]>::first);
     by_topic.any(|it| is_object_topic(image, it.topic.as_str()))
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl CommitNotes {

@@ -9,7 +9,8 @@
 //! | | `sync_us` | duration of a group commit round |
 //! | | `out_of_sync` | under-replicated partitions that this node leads |
 
-use super::{Diagnostics, locked};
+use super::Diagnostics;
+use crate::common::locks::locked;
 use crate::network::quotas::QuotaOwner;
 use keld_diagnostics::Subject;
 use std::collections::BTreeMap;

@@ -2,7 +2,8 @@
 
 use super::download::Span;
 use super::error::{Blocked, RemoteError};
-use super::handle::{RemoteReader, lineage_of, locked};
+use super::handle::{RemoteReader, lineage_of};
+use crate::common::locks::locked;
 use keld_log::{FetchData, ReadBounds};
 use keld_replication::{
     Allowance, Blocking, Partition, Read, ReadFrom, ReadRequest, RemoteView, ServedBy, Throttled,

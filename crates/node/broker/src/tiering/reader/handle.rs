@@ -17,7 +17,7 @@ use keld_replication::{Partition, PartitionError, RateWindow, RemoteView, Thrott
 use keld_tiering::{Lineage, RemotePartition, SegmentIndex};
 use keld_types::{Offset, Uuid};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The backoff of a read whose segment metadata is still loading or incomplete.
@@ -38,10 +38,6 @@ pub(crate) struct RemoteReader {
     pub(super) quota: Mutex<RateWindow>,
     pub(super) recent: Mutex<RecentReads>,
     gap_log: LogRateLimiter,
-}
-
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(super) fn lineage_of(view: &RemoteView) -> Lineage<'_> {

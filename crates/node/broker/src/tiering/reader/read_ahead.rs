@@ -5,7 +5,8 @@
 //! only one chunk, and no read-ahead competes with it for bandwidth.
 
 use super::download::Span;
-use super::handle::{RemoteReader, lineage_of, locked, remote_partition};
+use super::handle::{RemoteReader, lineage_of, remote_partition};
+use crate::common::locks::locked;
 use keld_replication::{Partition, RemoteView};
 use keld_tiering::SegmentIndex;
 use keld_types::Offset;

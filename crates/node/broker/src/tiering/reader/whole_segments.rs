@@ -2,7 +2,8 @@
 
 use super::download::Span;
 use super::error::{Blocked, RemoteError};
-use super::handle::{RemoteReader, locked, remote_partition};
+use super::handle::{RemoteReader, remote_partition};
+use crate::common::locks::locked;
 use bytes::Bytes;
 use keld_replication::Partition;
 use keld_tiering::RemoteSegment;
