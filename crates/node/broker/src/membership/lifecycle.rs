@@ -20,6 +20,7 @@
 //! ([`NodeContext::broker_epoch`](crate::common::node_context::NodeContext::broker_epoch)).
 
 use crate::common::fatal_error::Failure;
+use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::{NodeContext, NodeContextWriter};
 use crate::controller_client::ControllerClient;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
@@ -289,6 +290,7 @@ impl Lifecycle {
         let timeout_ms = config.replication.initial_broker_registration_timeout_ms;
         let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
         let mut rejected_since = None;
+        let repeats = LogRateLimiter::default();
         loop {
             let request = self.registration.broker();
             let asked = self.parts.controller.decide(Command::RegisterBroker(request));
@@ -305,6 +307,11 @@ impl Lifecycle {
                     self.registered(epoch);
                     return true;
                 }
+                // A registration's response has no message.
+                Reply::Refused(error) if error.code == ErrorCode::UNSUPPORTED_VERSION => format!(
+                    "{error}; the cluster uses a feature that this broker lacks, such as the object \
+                     store of an object topic, and the active controller's log names it"
+                ),
                 Reply::Refused(error) => error.to_string(),
                 other => format!("{other:?}"),
             };
@@ -317,7 +324,9 @@ impl Lifecycle {
                     .fail(format!("the broker was not registered within {timeout:?}: {error}"));
                 return false;
             }
-            tracing::warn!(error, "the broker is not registered yet");
+            if let Some(repeats) = repeats.should_log(error.clone(), now) {
+                tracing::warn!(error, repeats, "the broker is not registered yet");
+            }
             tokio::select! {
                 biased;
                 () = self.node_context.stopped() => return false,
