@@ -92,6 +92,10 @@ pub async fn alter(admin: &Admin, request: AlterRequest) -> Result<Altered, Fail
     let hint = meant(resource.resource_type, settings(&operations));
     let units = unit_hint(settings(&operations));
     let short = settings(&operations).find_map(|(name, value)| retention_warning(name, value));
+    let mut set = operations.iter().filter(|(_, it)| matches!(it, ConfigOperation::Set(_)));
+    let unknown = set
+        .find_map(|(name, _)| unknown_broker_option(name))
+        .filter(|_| resource.resource_type == ConfigResourceType::Broker);
     let changes = BTreeMap::from([(resource.clone(), operations)]);
     for result in admin.alter_configs(&changes, validate_only).await?.into_values() {
         result.map_err(|error| {
@@ -108,8 +112,26 @@ pub async fn alter(admin: &Admin, request: AlterRequest) -> Result<Altered, Fail
         done: format!("{verdict}: {} {}", resource_name(&resource), names.join(", ")),
         warning: hint
             .map(|hint| format!("warning: an unknown config has no effect; {hint}"))
+            .or(unknown.map(|unknown| format!("warning: {unknown}")))
             .or(short),
     })
+}
+
+/// Warns about a name that is no broker option. Brokers store it without an error, as Kafka's do.
+pub(crate) fn unknown_broker_option(name: &str) -> Option<String> {
+    let is_scoped = ["listener.name.", "keld.link."].iter().any(|it| name.starts_with(it));
+    if is_scoped || keld_config::definition(Scope::Broker, name).is_some() {
+        return None;
+    }
+
+    let hint = match keld_config::meant(Scope::Broker, name, "") {
+        Some(meant) => format!(": did you mean {meant}?"),
+        None if keld_config::definition(Scope::Topic, name).is_some() => {
+            ": set it on each topic".to_owned()
+        }
+        None => String::new(),
+    };
+    Some(format!("{name} is not a broker option{hint}"))
 }
 
 /// Warns about a `retention.ms` below one second, which probably lacks its unit.
@@ -256,6 +278,18 @@ pub fn explain(name: &str) -> Result<Vec<ConfigDoc>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_that_brokers_would_ignore_gets_a_warning() {
+        assert_eq!(
+            unknown_broker_option("keld.leader.rack").expect("a warning"),
+            "keld.leader.rack is not a broker option: set it on each topic"
+        );
+        assert_eq!(unknown_broker_option("xyz").expect("a warning"), "xyz is not a broker option");
+        for name in ["log.retention.ms", "listener.name.internal.ssl.keystore.type"] {
+            assert_eq!(unknown_broker_option(name), None);
+        }
+    }
 
     #[test]
     fn resources_and_settings_are_parsed() {

@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use keld_config::{Properties, Scope, Text, definition, meant, stray_syntax};
+use keld_config::{Properties, Text, stray_syntax};
 use keld_security::acl::Permission;
 
 use super::desired_state::DesiredState;
 use super::file_names;
 use crate::acl_mistakes;
 use crate::command_error::Failure;
+use crate::configs::unknown_broker_option;
 
 /// A lower byte rate was probably meant in KB or MB.
 const BYTE_RATE_MIN: f64 = 100.0;
@@ -80,14 +81,8 @@ pub(super) fn check(directory: &Path, desired: &DesiredState) -> Result<BTreeSet
         }
     }
 
-    // Brokers store an unknown option without an error, as Kafka's do.
-    for (name, _) in desired.brokers.iter().flatten() {
-        let is_scoped = ["listener.name.", "keld.link."].iter().any(|it| name.starts_with(it));
-        if !is_scoped && definition(Scope::Broker, name).is_none() {
-            let hint = meant(Scope::Broker, name, "").map(|it| format!(": did you mean {it}?"));
-            warnings.insert(format!("{name} is not a broker option{}", hint.unwrap_or_default()));
-        }
-    }
+    let options = desired.brokers.iter().flatten();
+    warnings.extend(options.filter_map(|(name, _)| unknown_broker_option(name)));
     Ok(warnings)
 }
 
