@@ -127,6 +127,8 @@ pub enum InjectedBug {
     OutdatedCatalogWritten,
     /// Injected bug: a leader serves the part of its log that it had recovered before a restart.
     InterruptedRecoveryEnds,
+    /// Injected bug: a leader's recovery takes a round with a damaged header for absent.
+    DamagedRoundsSkipped,
 }
 
 #[cfg(debug_assertions)]

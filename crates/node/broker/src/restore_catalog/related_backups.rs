@@ -37,7 +37,10 @@ async fn lost_rounds(
     let sources = topics.iter().flat_map(|topic| history.topics.ancestors(*topic));
     let ids: BTreeSet<Id> = sources.map(|source| source.id.into()).collect();
     let mut found = stored_rounds::other_catalogs(parts.store(), parts.catalog_id()).await?;
-    found.retain(|(_, topics)| topics.iter().any(|it| it.is_object && ids.contains(&it.id)));
+    found.retain(|(_, topics)| match topics {
+        Some(topics) => topics.iter().any(|it| it.is_object && ids.contains(&it.id)),
+        None => !ids.is_empty(),
+    });
     Ok(found.iter().map(|(catalog, _)| stored_rounds::location(parts.store(), *catalog)).collect())
 }
 

@@ -11,7 +11,7 @@ use keld_catalog::{Id, Problem, RoundHistory, generations, object_keys};
 use keld_log::RemoteState;
 use keld_record::stored_batches;
 use keld_replication::Partition;
-use keld_types::{LeaderEpoch, Offset};
+use keld_types::{InjectedBug, LeaderEpoch, Offset};
 use std::sync::Arc;
 
 pub(super) struct RoundReplay<'a> {
@@ -28,15 +28,14 @@ struct LocalLog {
 }
 
 fn lost(message: String) -> Problem {
-    Problem::new(
-        message,
-        "put the object back, or set keld.durability=fsync to give up its records",
-    )
+    let hint = "put the object back, or delete it to give up its records and the later ones";
+    Problem::new(message, hint)
 }
 
 impl RoundReplay<'_> {
     /// `index` must be older than the knowledge of the segments.
     pub(super) async fn run(&self, index: &RoundIndex) -> Result<(), Problem> {
+        self.check_headers(index)?;
         if self.replica.settings().log.compact {
             self.append_copy().await?;
         }
@@ -57,6 +56,15 @@ impl RoundReplay<'_> {
             pieces = history.pieces(start..i64::MAX, None);
             self.restart_at(Offset::new(start)).await?;
         }
+        let end = pieces.last().map_or(local.end.max(start), |piece| piece.offsets.end);
+        if end < history.committed_end() {
+            tracing::error!(
+                partition = %self.replica.topic_partition(),
+                from = end,
+                to = history.committed_end(),
+                "committed records are lost, because a round is missing from the store"
+            );
+        }
         let Some(last) = pieces.last() else { return Ok(()) };
         tracing::warn!(
             partition = %self.replica.topic_partition(),
@@ -71,6 +79,16 @@ impl RoundReplay<'_> {
             self.append(piece.offsets.start, batches.map_err(lost)?).await?;
         }
         Ok(())
+    }
+
+    /// Fails while a round that may have the partition's records cannot be read.
+    fn check_headers(&self, index: &RoundIndex) -> Result<(), Problem> {
+        // A partition's first leader has no earlier leader's records to find.
+        if self.leader_epoch.get() == 0 || InjectedBug::DamagedRoundsSkipped.is_injected() {
+            return Ok(());
+        }
+        let damage = self.parts.catalog_id().and_then(|catalog| index.damage(catalog).next());
+        damage.map_or(Ok(()), |message| Err(lost(message.clone())))
     }
 
     /// Replaces the uncommitted records with those of the copy, if that reaches further.

@@ -177,26 +177,22 @@ impl StoredRounds {
         stream::iter(keys).map(delete).buffered(CONCURRENT_REQUESTS).try_collect().await
     }
 
-    /// The topics that each of `rounds` has records or transactions of.
+    /// The topics that each of `rounds` has records or transactions of. `None` for a damaged one.
     pub(super) async fn topics_of(
         &self,
         rounds: &[RoundName],
-    ) -> Result<Vec<BTreeSet<Id>>, Problem> {
+    ) -> Result<Vec<Option<BTreeSet<Id>>>, Problem> {
         let mut headers = headers(&self.store, rounds.to_vec());
         let mut topics = Vec::new();
         while let Some((_, header)) = headers.try_next().await? {
             topics.push(match header {
                 Header::Found(header, _) => {
                     let noted = header.notes.iter().flat_map(CommitNote::partitions);
-                    header
-                        .ranges
-                        .iter()
-                        .map(|it| it.partition)
-                        .chain(noted)
-                        .map(|it| it.0)
-                        .collect()
+                    let partitions = header.ranges.iter().map(|it| it.partition).chain(noted);
+                    Some(partitions.map(|it| it.0).collect())
                 }
-                Header::Missing | Header::Damaged(_) => BTreeSet::new(),
+                Header::Missing => Some(BTreeSet::new()),
+                Header::Damaged(_) => None,
             });
         }
         Ok(topics)
@@ -236,11 +232,11 @@ pub(super) async fn catalogs(store: &dyn ObjectStore) -> Result<Vec<Id>, Problem
     Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
 }
 
-/// The catalogs of other clusters that have rounds, each with its topics.
+/// The catalogs of other clusters that have rounds, each with its topics if they can be read.
 pub(super) async fn other_catalogs(
     store: &dyn ObjectStore,
     own: Option<Id>,
-) -> Result<Vec<(Id, Vec<TopicEntry>)>, Problem> {
+) -> Result<Vec<(Id, Option<Vec<TopicEntry>>)>, Problem> {
     let mut found = Vec::new();
     for catalog in catalogs(store).await?.into_iter().filter(|it| Some(*it) != own) {
         // Some stores keep empty directories.
@@ -249,9 +245,8 @@ pub(super) async fn other_catalogs(
         }
         let directory = object_keys::metadata(catalog);
         let Some(time_ms) = versions(store, &directory).await?.pop() else { continue };
-        if let Ok(metadata) = read_version::<Metadata>(store, &directory, time_ms).await? {
-            found.push((catalog, metadata.topics));
-        }
+        let metadata = read_version::<Metadata>(store, &directory, time_ms).await?;
+        found.push((catalog, metadata.ok().map(|it| it.topics)));
     }
     Ok(found)
 }
@@ -344,7 +339,10 @@ async fn read_header(store: &dyn ObjectStore, key: &str) -> Result<Header, Probl
             start = whole;
         }
         match RoundHeader::decode(&start) {
-            Ok(header) => return Ok(Header::Found(header, position)),
+            Ok(header) if RoundHeader::payload_position(&start).is_ok_and(|it| it == position) => {
+                return Ok(Header::Found(header, position));
+            }
+            Ok(_) => reason = format!("cannot read {}: two reads differ", store.location(key)),
             Err(error) => reason = format!("cannot read {}: {error}", store.location(key)),
         }
     }

@@ -30,7 +30,7 @@ struct Restored {
 struct Source {
     catalog: Id,
     object_topics: Vec<Id>,
-    /// Whether the restore has left out committed records.
+    /// Whether the restore has left out committed records, or a damaged object may hide some.
     has_more: bool,
 }
 
@@ -91,7 +91,7 @@ impl LostClusters {
                     history.is_some_and(|it| it.committed_end() > range.end.get())
                 })
             });
-            if has_more {
+            if has_more || index.damage(source.catalog).next().is_some() {
                 self.sources[at].has_more = true;
             } else {
                 parts.stored_rounds.delete(&index.rounds_of(source.catalog)).await?;
@@ -128,6 +128,10 @@ async fn find_sources(
     for (catalog, topics) in
         stored_rounds::other_catalogs(parts.store(), parts.catalog_id()).await?
     {
+        let Some(topics) = topics else {
+            sources.push(Source { catalog, object_topics: Vec::new(), has_more: true });
+            continue;
+        };
         if topics.iter().any(|topic| restored.contains_key(&topic.id)) {
             let topics = topics.iter().filter(|topic| topic.is_object);
             sources.push(Source {

@@ -16,7 +16,7 @@ use keld_catalog::{
     RoundName, SweepObstacle, SweepTargets,
 };
 use keld_env::Monotonic;
-use keld_types::{Backoff, BrokerId, TopicName};
+use keld_types::{Backoff, BrokerId, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -371,11 +371,15 @@ impl Sweeper {
         if self.catalog.lacks_deletions() {
             self.catalog.write_complete_mark().await?;
         }
-        if self.held_topics(term).is_empty() {
+        let mut any_topic = self.held_topics(term);
+        if any_topic.is_empty() {
             return Ok(());
         }
 
+        // A damaged round may have a held topic's records, and those of a topic that is erased.
+        any_topic.insert(TopicId::ZERO.into());
         let named = self.parts.stored_rounds.topics_of(listed).await?;
+        let named = named.into_iter().map(|topics| topics.unwrap_or_else(|| any_topic.clone()));
         let must_stay = self.hold_rule(term, is_urgent);
         term.held.extend(listed.iter().copied().zip(named).filter(|(_, topics)| must_stay(topics)));
         listed.retain(|round| !term.held.contains_key(round));

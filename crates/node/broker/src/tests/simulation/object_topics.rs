@@ -3,11 +3,15 @@
 //!
 //! Nodes and the store suffer the faults of the tiered storage simulation. [`oracle`] checks the
 //! invariants of `docs/design/object-topics.md` at every step, and [`restore`] the promise at the end.
-//! `KELD_SIM_OBJECT_SEEDS` is the number of seeds. [`failures`] has single failures.
+//! `KELD_SIM_OBJECT_SEEDS` is the number of seeds. [`failures`], [`recovery`] and [`sweeps`] have
+//! single failures.
 
 mod failures;
 mod oracle;
+mod recovery;
 mod restore;
+mod steps;
+mod sweeps;
 mod world;
 
 use super::run::{Failure, Report};

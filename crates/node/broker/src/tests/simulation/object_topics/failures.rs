@@ -1,121 +1,17 @@
-//! Single failures of a cluster with object topics, and what must follow each.
+//! A slow or absent store, and other writers in it, beside a cluster with object topics.
 
-use super::restore::{self, Loss};
+use super::steps::{SECOND, plain, require, simulate, unchecked};
 use super::world::{TopicPlan, World};
 use crate::tests::audit::alter;
-use crate::tests::simulation::clients::Clients;
 use crate::tests::simulation::profiles;
-use keld_catalog::{CatalogQuery, Id, Metadata, ROUNDS, RoundHeader, RoundName};
+use keld_catalog::Metadata;
 use keld_diagnostics::RoundsStatus;
 use keld_env::sim::{Crash, SplitMix};
 use keld_metadata::ConfigResourceType;
 use keld_object_store::sim::{Outage, SimFaults};
-use keld_record::{BatchBuilder, Compression};
 use keld_replication::TransactionMarker;
 use keld_tiering::{ClusterMarker, MARKER_KEY};
-use keld_types::{
-    ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition, Uuid,
-};
-use keld_wire::messages as wire;
-use std::time::Duration;
-
-const SECOND: Duration = Duration::from_secs(1);
-const SWEEP: CatalogQuery =
-    CatalogQuery::Sweep { request: Id(Uuid::from_bytes([1; 16])), erased: None };
-
-/// Runs `scenario` on a cluster that has `topics`, and panics with its journal if that fails.
-fn simulate(
-    random: &mut SplitMix,
-    topics: Vec<TopicPlan>,
-    scenario: fn(&mut World) -> Result<(), String>,
-) {
-    let mut world = World::new(random.next_u64(), &[]);
-    let result = world.create(topics).and_then(|()| scenario(&mut world));
-    if let Err(failure) = world.finish(result) {
-        println!("{}", failure.journal);
-        panic!("{}", failure.reason);
-    }
-}
-
-fn require(condition: bool, failure: impl Into<String>) -> Result<(), String> {
-    condition.then_some(()).ok_or(failure.into())
-}
-
-/// An object topic whose promise the scenario may end.
-fn unchecked(name: &str, partitions: i32) -> TopicPlan {
-    TopicPlan { is_switched: true, ..TopicPlan::tiered(name, partitions) }
-}
-
-fn plain(name: &str, partitions: i32) -> TopicPlan {
-    unchecked(name, partitions)
-        .with("keld.durability", "fsync")
-        .with("remote.storage.enable", "false")
-}
-
-impl World {
-    fn rounds(&self) -> Vec<String> {
-        self.bucket.objects().into_keys().filter(|key| key.starts_with(ROUNDS)).collect()
-    }
-
-    fn round_statuses(&self) -> Vec<RoundsStatus> {
-        self.statuses().into_iter().filter_map(|status| status.store?.rounds).collect()
-    }
-
-    fn await_swept(&mut self) -> Result<(), String> {
-        self.wait(|world| {
-            require(world.rounds().is_empty(), format!("{:?} remain", world.rounds()))
-        })
-    }
-
-    fn await_obstacle(&mut self, text: &str) -> Result<(), String> {
-        self.wait(|world| {
-            let obstacles: Vec<_> =
-                world.round_statuses().into_iter().filter_map(|it| it.sweep_obstacle).collect();
-            require(
-                obstacles.iter().any(|it| it.contains(text)),
-                format!("the obstacles are {obstacles:?}"),
-            )
-        })
-    }
-
-    fn stop_producers(&mut self) -> Result<(), String> {
-        self.clients().end();
-        self.wait(|world| require(world.clients().history().producing == 0, "the producers go on"))
-    }
-
-    /// Produces one record on a new connection. Returns the error code and the latency.
-    fn produce(&mut self, topic: usize, index: i32) -> Result<(ErrorCode, Duration), String> {
-        let known = self.clients();
-        let topics = (0..self.topics.len()).map(|at| known.topic(at).clone()).collect();
-        let clients = Clients::new(self.admin.env(), 3, topics);
-        let clock = std::sync::Arc::clone(&self.admin.env().clock);
-        let outcome = self.call(async move {
-            let mut builder = BatchBuilder::new(Compression::None);
-            builder.append(clients.wall_ms(), None, Some(b"probe"), &[]).ok()?;
-            let records = builder.finish().ok()?;
-            let leader = clients.leader((topic, index)).await?;
-
-            let began = clock.monotonic();
-            let build = |version| clients.produce_request((topic, index), &records, version);
-            let response: wire::ProduceResponse = leader.call_with(5 * SECOND, build).await.ok()?;
-            let code = response.responses.first()?.partition_responses.first()?.error_code;
-            Some((code, clock.monotonic() - began))
-        });
-        outcome?.ok_or("the producer gets no response".to_owned())
-    }
-
-    fn delete_topic(&mut self, name: &str) -> Result<(), String> {
-        let name = Some(name.into());
-        let topics =
-            vec![wire::delete_topics_request::DeleteTopicState { name, ..Default::default() }];
-        self.ask(wire::DeleteTopicsRequest { topics, timeout_ms: 5000, ..Default::default() })
-            .map(drop)
-    }
-
-    fn set_broker_option(&mut self, name: &str, value: &str) -> Result<(), String> {
-        self.ask(alter(ConfigResourceType::Broker.id(), "", &[(name, Some(value))])).map(drop)
-    }
-}
+use keld_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition};
 
 /// Each broker leads a partition of both topics, so their followers share every link.
 fn slow_store(random: &mut SplitMix) {
@@ -217,231 +113,6 @@ fn transactions_beside_an_outage(random: &mut SplitMix) {
     });
 }
 
-fn lost_round(random: &mut SplitMix) {
-    simulate(random, vec![unchecked("events", 1)], |world| {
-        world.bucket.set_faults(SimFaults { delay_max: SECOND / 2, ..SimFaults::default() });
-        world.start_producers(0);
-        world.await_covered("events")?;
-        world.run_for(3 * SECOND)?;
-
-        // Rounds are lost until a follower is the first to notice.
-        let mut known = world.rounds();
-        while world.round_statuses().iter().all(|it| it.failed_downloads == 0) {
-            world.step()?;
-            for key in
-                world.rounds().into_iter().filter(|key| !known.contains(key)).collect::<Vec<_>>()
-            {
-                world.bucket.replace(&key, bytes::Bytes::from_static(b"damaged"));
-                known.push(key);
-            }
-            require(known.len() < 100, "no follower notices a damaged round")?;
-        }
-        world.run_for(5 * SECOND)?;
-        world.await_covered("events")?;
-
-        let damaged =
-            world.bucket.objects().into_iter().filter(|(_, bytes)| bytes.as_ref() == b"damaged");
-        damaged.for_each(|(key, _)| world.bucket.remove(&key));
-        world.destroy();
-        restore::restore_and_check(world, Loss::TOTAL)
-    });
-}
-
-fn gap(random: &mut SplitMix) {
-    simulate(random, vec![unchecked("events", 1)], |world| {
-        world.start_producers(0);
-        world.wait(|world| require(world.rounds().len() > 8, "too few rounds"))?;
-        world.destroy();
-
-        let (key, objects) = (world.rounds().swap_remove(3), world.bucket.objects());
-        let header = RoundHeader::decode(&objects[&key]).map_err(|error| error.to_string())?;
-        let first = header.ranges[0].offsets.start;
-        world.bucket.replace(&key, objects[&key].slice(..20));
-        restore::start_new_cluster(world, Loss::TOTAL)?;
-        let refused = restore::plan(world).err().unwrap_or_default();
-        require(refused.contains(&key) && refused.contains("damaged"), refused)?;
-
-        world.bucket.remove(&key);
-        let plan = restore::plan(world)?.ok_or("no catalog")?;
-        let is_named =
-            plan.warnings.iter().any(|it| it.contains(&format!("events-0: offsets {first} to")));
-        let partition = plan.topics[0].partitions[0];
-        require(is_named && partition.end == first && partition.not_stored > 0, format!("{plan:?}"))
-    });
-}
-
-fn idle(random: &mut SplitMix) {
-    let topics = vec![
-        TopicPlan::tiered("events", 2).with("keld.remote.roll.ms", "1000"),
-        TopicPlan::compacted("state-compacted", 2),
-    ];
-    simulate(random, topics, |world| {
-        world.start_producers(0);
-        world.start_transactions(1);
-        world.run_for(8 * SECOND)?;
-        let late =
-            world.bucket.objects().into_iter().find(|(key, _)| RoundName::parse(key).is_some());
-        world.stop_producers()?;
-        world.await_swept()?;
-
-        // A write that lands after its round was swept goes with the next sweep.
-        let (key, bytes) = late.ok_or("no round")?;
-        world.bucket.replace(&key, bytes);
-        world.await_swept()?;
-
-        world.run_for(10 * SECOND)?;
-        let requests = |world: &World| {
-            world
-                .statuses()
-                .into_iter()
-                .map(|it| it.store.map(|it| it.requests))
-                .collect::<Vec<_>>()
-        };
-        let before = requests(world);
-        world.run_for(30 * SECOND)?;
-        require(requests(world) == before, format!("O6: {before:?} became {:?}", requests(world)))
-    });
-}
-
-fn deletion(random: &mut SplitMix) {
-    simulate(random, vec![unchecked("events", 1), unchecked("other", 1)], |world| {
-        world.set_broker_option("keld.topic.delete.grace.ms", "20000")?;
-        world.start_producers(0);
-        world.start_producers(1);
-        world.run_for(6 * SECOND)?;
-        world.stop_producers()?;
-
-        // The rounds of the first topic outlive a sweep, until its grace period ends.
-        let id = Id(world.clients().topic(0).id);
-        let has_topic = |bytes: &bytes::Bytes| {
-            RoundHeader::decode(bytes)
-                .is_ok_and(|it| it.ranges.iter().any(|it| it.partition.0 == id))
-        };
-        let of_topic =
-            |world: &World| world.bucket.objects().values().filter(|it| has_topic(it)).count();
-        let before = of_topic(world);
-        world.delete_topic("events")?;
-        world.ask(alter(
-            ConfigResourceType::Topic.id(),
-            "other",
-            &[("keld.remote.roll.ms", Some("100"))],
-        ))?;
-        world.run_for(12 * SECOND)?;
-        require(before > 0 && of_topic(world) == before, "rounds go within the grace period")?;
-        require(world.rounds().len() == before, "a deleted topic keeps the rounds of another")?;
-
-        // The last object topic goes too, and so does the broker that sweeps.
-        world.delete_topic("other")?;
-        let now = world.now();
-        world.slots[0].end(&Crash::Killed, now + 3 * SECOND);
-        world.await_swept()
-    });
-}
-
-fn trim(random: &mut SplitMix) {
-    simulate(random, vec![unchecked("events", 1)], |world| {
-        world.set_broker_option("keld.remote.delete.delay.ms", "20000")?;
-        world.start_producers(0);
-        world.run_for(6 * SECOND)?;
-        world.stop_producers()?;
-
-        let before = world.rounds();
-        let replicas = world
-            .slots
-            .iter()
-            .filter_map(|slot| slot.node())
-            .flat_map(|node| node.partitions.partitions());
-        let trimmed = replicas.filter(|it| it.topic_partition().topic.as_str() == "events");
-        require(trimmed.filter(|it| it.delete_records(None).is_ok()).count() == 1, "no leader")?;
-        world.run_for(12 * SECOND)?;
-        require(
-            !before.is_empty() && world.rounds() == before,
-            "rounds go within the deletion delay",
-        )?;
-        world.await_swept()
-    });
-}
-
-fn offline_partition(random: &mut SplitMix) {
-    simulate(random, vec![TopicPlan { replicas: 1, ..TopicPlan::tiered("events", 3) }], |world| {
-        world.start_producers(0);
-        world.run_for(8 * SECOND)?;
-        let now = world.now();
-        world.slots[2].end(&Crash::Killed, now + 20 * SECOND);
-        world.await_obstacle("has no leader")?;
-
-        // A command's sweep does not wait for the segments to roll.
-        world.await_in_sync()?;
-        world.stop_producers()?;
-        restore::query(world, 1, &SWEEP)?;
-        require(world.rounds().is_empty(), format!("{:?} remain", world.rounds()))
-    });
-}
-
-fn open_transaction(random: &mut SplitMix) {
-    simulate(
-        random,
-        vec![TopicPlan::tiered("events", 2).with("keld.remote.roll.ms", "500")],
-        |world| {
-            world.set_broker_option("keld.remote.round.ms", "50")?;
-            world.start_transactions(0);
-            world.run_for(5 * SECOND)?;
-            let is_open = |world: &World| {
-                let replicas = world
-                    .slots
-                    .iter()
-                    .filter_map(|slot| slot.node())
-                    .flat_map(|node| node.partitions.partitions());
-                let ends = replicas.filter(|it| it.has_rounds()).filter_map(|it| it.offsets());
-                ends.filter(|it| it.last_stable < it.high_watermark).count() == 1
-            };
-            world.wait(|world| require(is_open(world), "no transaction is open"))?;
-            world.workload.clone().kill();
-
-            let swept = restore::query(world, 1, &SWEEP);
-            let ends = world
-                .slots
-                .iter()
-                .filter_map(|slot| slot.node())
-                .flat_map(|node| node.partitions.partitions());
-            let is_ended = ends
-                .filter(|it| it.has_rounds())
-                .filter_map(|it| it.offsets())
-                .all(|it| it.last_stable == it.high_watermark);
-            require(
-                swept.is_ok() && is_ended,
-                format!("the sweep ends before the transaction: {swept:?}"),
-            )
-        },
-    );
-}
-
-fn growth(random: &mut SplitMix) {
-    simulate(random, vec![TopicPlan::tiered("events", 1)], |world| {
-        world.start_producers(0);
-        world.await_covered("events")?;
-        let topic = wire::create_partitions_request::CreatePartitionsTopic {
-            name: "events".into(),
-            count: 2,
-            assignments: None,
-            ..Default::default()
-        };
-        world.ask(wire::CreatePartitionsRequest {
-            topics: vec![topic],
-            timeout_ms: 5000,
-            ..Default::default()
-        })?;
-
-        // The disks are lost as soon as the new partition has acknowledged a record.
-        world.clients().start_producers((0, 1), 1);
-        world.wait(|world| {
-            require(world.clients().history().acknowledged_end.contains_key(&(0, 1)), "no record")
-        })?;
-        world.destroy();
-        restore::restore_and_check(world, Loss::TOTAL)
-    });
-}
-
 /// The mode is turned off and on again while the store hangs, and records commit in between.
 fn switch_in_an_outage(random: &mut SplitMix) {
     let topic = TopicPlan { is_switched: true, ..TopicPlan::compacted("state-compacted", 1) };
@@ -518,35 +189,6 @@ fn outdated_writer(random: &mut SplitMix) {
     });
 }
 
-/// All nodes restart while a leader has taken only some of its records from the store.
-fn interrupted_recovery(random: &mut SplitMix) {
-    simulate(random, vec![TopicPlan::compacted("state-compacted", 1)], |world| {
-        world.start_producers(0);
-        world.await_covered("state-compacted")?;
-        world.run_for(5 * SECOND)?;
-        world.lose_replicas();
-        world.bucket.set_faults(SimFaults { delay_max: SECOND / 2, ..SimFaults::default() });
-        world.wait(|world| {
-            let nodes = world.slots.iter().filter_map(|slot| slot.node());
-            let mut replicas = nodes.flat_map(|node| node.partitions.partitions());
-            let has_begun = replicas.any(|it| {
-                it.awaits_remote_end() && it.offsets().is_some_and(|it| it.log_end.get() > 0)
-            });
-            require(has_begun, "no leader recovers")
-        })?;
-
-        let now = world.now();
-        for slot in &mut world.slots {
-            slot.end(&Crash::Killed, now);
-        }
-        world.bucket.set_faults(SimFaults::default());
-        world.await_covered("state-compacted")?;
-        world.run_for(2 * SECOND)?;
-        world.destroy();
-        restore::restore_and_check(world, Loss::TOTAL)
-    });
-}
-
 #[test]
 fn a_slow_store_delays_no_other_topic() {
     profiles::run(slow_store);
@@ -560,46 +202,6 @@ fn an_outage_refuses_only_object_writes_until_the_mode_is_off() {
 #[test]
 fn an_outage_delays_no_transaction_of_another_topic() {
     profiles::run(transactions_beside_an_outage);
-}
-
-#[test]
-fn a_round_that_a_follower_finds_damaged_is_stored_again() {
-    profiles::run(lost_round);
-}
-
-#[test]
-fn a_restore_names_a_damaged_round_and_the_gap_of_a_missing_one() {
-    profiles::run(gap);
-}
-
-#[test]
-fn a_late_round_is_swept_and_an_idle_cluster_sends_no_request() {
-    profiles::run(idle);
-}
-
-#[test]
-fn a_deleted_topics_rounds_stay_for_its_grace_period() {
-    profiles::run(deletion);
-}
-
-#[test]
-fn a_trimmed_topics_rounds_stay_for_the_deletion_delay() {
-    profiles::run(trim);
-}
-
-#[test]
-fn a_sweep_waits_for_an_offline_partition_and_names_it() {
-    profiles::run(offline_partition);
-}
-
-#[test]
-fn a_sweep_waits_for_an_open_transaction() {
-    profiles::run(open_transaction);
-}
-
-#[test]
-fn a_new_partition_commits_only_what_a_restore_finds() {
-    profiles::run(growth);
 }
 
 #[test]
@@ -627,18 +229,6 @@ fn a_writer_with_older_metadata_leaves_the_catalog_alone() {
 fn an_outdated_catalog_is_detected() {
     let bug = keld_types::InjectedBug::OutdatedCatalogWritten;
     profiles::assert_detected(bug, outdated_writer, "outdated metadata");
-}
-
-#[test]
-fn a_leader_completes_an_interrupted_recovery() {
-    profiles::run(interrupted_recovery);
-}
-
-#[cfg(debug_assertions)]
-#[test]
-fn a_half_recovered_log_is_detected() {
-    let bug = keld_types::InjectedBug::InterruptedRecoveryEnds;
-    profiles::assert_detected(bug, interrupted_recovery, "O3");
 }
 
 #[cfg(debug_assertions)]

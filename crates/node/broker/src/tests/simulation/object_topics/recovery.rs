@@ -1,0 +1,186 @@
+//! Followers, leaders and restores that read rounds, some of which are missing or damaged.
+
+use super::restore::{self, Loss};
+use super::steps::{SECOND, require, simulate, unchecked};
+use super::world::TopicPlan;
+use crate::tests::simulation::profiles;
+use keld_catalog::RoundHeader;
+use keld_env::sim::{Crash, SplitMix};
+use keld_object_store::sim::SimFaults;
+use keld_wire::messages as wire;
+
+fn lost_round(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 1)], |world| {
+        world.bucket.set_faults(SimFaults { delay_max: SECOND / 2, ..SimFaults::default() });
+        world.start_producers(0);
+        world.await_covered("events")?;
+        world.run_for(3 * SECOND)?;
+
+        // Rounds are lost until a follower is the first to notice.
+        let mut known = world.rounds();
+        while world.round_statuses().iter().all(|it| it.failed_downloads == 0) {
+            world.step()?;
+            for key in
+                world.rounds().into_iter().filter(|key| !known.contains(key)).collect::<Vec<_>>()
+            {
+                world.bucket.replace(&key, bytes::Bytes::from_static(b"damaged"));
+                known.push(key);
+            }
+            require(known.len() < 100, "no follower notices a damaged round")?;
+        }
+        world.run_for(5 * SECOND)?;
+        world.await_covered("events")?;
+
+        let damaged =
+            world.bucket.objects().into_iter().filter(|(_, bytes)| bytes.as_ref() == b"damaged");
+        damaged.for_each(|(key, _)| world.bucket.remove(&key));
+        world.destroy();
+        restore::restore_and_check(world, Loss::TOTAL)
+    });
+}
+
+fn gap(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 1)], |world| {
+        world.start_producers(0);
+        world.wait(|world| require(world.rounds().len() > 8, "too few rounds"))?;
+        world.destroy();
+
+        let (key, objects) = (world.rounds().swap_remove(3), world.bucket.objects());
+        let header = RoundHeader::decode(&objects[&key]).map_err(|error| error.to_string())?;
+        let first = header.ranges[0].offsets.start;
+        world.bucket.replace(&key, objects[&key].slice(..20));
+        restore::start_new_cluster(world, Loss::TOTAL)?;
+        let refused = restore::plan(world).err().unwrap_or_default();
+        require(refused.contains(&key) && refused.contains("damaged"), refused)?;
+
+        world.bucket.remove(&key);
+        let plan = restore::plan(world)?.ok_or("no catalog")?;
+        let is_named =
+            plan.warnings.iter().any(|it| it.contains(&format!("events-0: offsets {first} to")));
+        let partition = plan.topics[0].partitions[0];
+        require(is_named && partition.end == first && partition.not_stored > 0, format!("{plan:?}"))
+    });
+}
+
+fn growth(random: &mut SplitMix) {
+    simulate(random, vec![TopicPlan::tiered("events", 1)], |world| {
+        world.start_producers(0);
+        world.await_covered("events")?;
+        let topic = wire::create_partitions_request::CreatePartitionsTopic {
+            name: "events".into(),
+            count: 2,
+            assignments: None,
+            ..Default::default()
+        };
+        world.ask(wire::CreatePartitionsRequest {
+            topics: vec![topic],
+            timeout_ms: 5000,
+            ..Default::default()
+        })?;
+
+        // The disks are lost as soon as the new partition has acknowledged a record.
+        world.clients().start_producers((0, 1), 1);
+        world.wait(|world| {
+            require(world.clients().history().acknowledged_end.contains_key(&(0, 1)), "no record")
+        })?;
+        world.destroy();
+        restore::restore_and_check(world, Loss::TOTAL)
+    });
+}
+
+/// All nodes restart while a leader has taken only some of its records from the store.
+fn interrupted_recovery(random: &mut SplitMix) {
+    simulate(random, vec![TopicPlan::compacted("state-compacted", 1)], |world| {
+        world.start_producers(0);
+        world.await_covered("state-compacted")?;
+        world.run_for(5 * SECOND)?;
+        world.lose_replicas();
+        world.bucket.set_faults(SimFaults { delay_max: SECOND / 2, ..SimFaults::default() });
+        world.wait(|world| {
+            let nodes = world.slots.iter().filter_map(|slot| slot.node());
+            let mut replicas = nodes.flat_map(|node| node.partitions.partitions());
+            let has_begun = replicas.any(|it| {
+                it.awaits_remote_end() && it.offsets().is_some_and(|it| it.log_end.get() > 0)
+            });
+            require(has_begun, "no leader recovers")
+        })?;
+
+        let now = world.now();
+        for slot in &mut world.slots {
+            slot.end(&Crash::Killed, now);
+        }
+        world.bucket.set_faults(SimFaults::default());
+        world.await_covered("state-compacted")?;
+        world.run_for(2 * SECOND)?;
+        world.destroy();
+        restore::restore_and_check(world, Loss::TOTAL)
+    });
+}
+
+/// All replicas are lost while the header of the newest round cannot be read.
+fn damaged_header(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 1)], |world| {
+        world.start_producers(0);
+        world.await_covered("events")?;
+        world.run_for(3 * SECOND)?;
+        world.stop_producers()?;
+        world.lose_replicas();
+        let key = world.rounds().pop().ok_or("no round")?;
+        let whole = world.bucket.objects()[&key].clone();
+        world.bucket.replace(&key, whole.slice(..20));
+
+        world.wait(|world| {
+            let replicas = world.statuses().into_iter().flat_map(|status| status.partitions);
+            let is_named = replicas.filter_map(|it| it.fault).any(|it| it.message.contains(&key));
+            require(is_named, "O3: no leader waits for the damaged round")
+        })?;
+
+        // A new topic has no records in that round.
+        world.create_topics(&[TopicPlan::tiered("new", 1)])?;
+        world.await_covered("new")?;
+        world.delete_topic("new")?;
+
+        world.bucket.replace(&key, whole);
+        world.await_covered("events")?;
+        world.destroy();
+        restore::restore_and_check(world, Loss::TOTAL)
+    });
+}
+
+#[test]
+fn a_round_that_a_follower_finds_damaged_is_stored_again() {
+    profiles::run(lost_round);
+}
+
+#[test]
+fn a_restore_names_a_damaged_round_and_the_gap_of_a_missing_one() {
+    profiles::run(gap);
+}
+
+#[test]
+fn a_new_partition_commits_only_what_a_restore_finds() {
+    profiles::run(growth);
+}
+
+#[test]
+fn a_leader_completes_an_interrupted_recovery() {
+    profiles::run(interrupted_recovery);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn a_half_recovered_log_is_detected() {
+    let bug = keld_types::InjectedBug::InterruptedRecoveryEnds;
+    profiles::assert_detected(bug, interrupted_recovery, "O3");
+}
+
+#[test]
+fn a_leader_waits_until_a_damaged_round_is_put_back() {
+    profiles::run(damaged_header);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn a_skipped_round_is_detected() {
+    profiles::assert_detected(keld_types::InjectedBug::DamagedRoundsSkipped, damaged_header, "O3");
+}

@@ -1,0 +1,206 @@
+//! When a sweep deletes rounds, and what it waits for.
+
+use super::restore;
+use super::steps::{SECOND, require, simulate, unchecked};
+use super::world::{TopicPlan, World};
+use crate::tests::audit::alter;
+use crate::tests::simulation::profiles;
+use keld_catalog::{CatalogQuery, Id, RoundHeader, RoundName};
+use keld_env::sim::{Crash, SplitMix};
+use keld_metadata::ConfigResourceType;
+use keld_types::Uuid;
+
+const SWEEP: CatalogQuery =
+    CatalogQuery::Sweep { request: Id(Uuid::from_bytes([1; 16])), erased: None };
+
+fn idle(random: &mut SplitMix) {
+    let topics = vec![
+        TopicPlan::tiered("events", 2).with("keld.remote.roll.ms", "1000"),
+        TopicPlan::compacted("state-compacted", 2),
+    ];
+    simulate(random, topics, |world| {
+        world.start_producers(0);
+        world.start_transactions(1);
+        world.run_for(8 * SECOND)?;
+        let late =
+            world.bucket.objects().into_iter().find(|(key, _)| RoundName::parse(key).is_some());
+        world.stop_producers()?;
+        world.await_swept()?;
+
+        // A write that lands after its round was swept goes with the next sweep.
+        let (key, bytes) = late.ok_or("no round")?;
+        world.bucket.replace(&key, bytes);
+        world.await_swept()?;
+
+        world.run_for(10 * SECOND)?;
+        let requests = |world: &World| {
+            world
+                .statuses()
+                .into_iter()
+                .map(|it| it.store.map(|it| it.requests))
+                .collect::<Vec<_>>()
+        };
+        let before = requests(world);
+        world.run_for(30 * SECOND)?;
+        require(requests(world) == before, format!("O6: {before:?} became {:?}", requests(world)))
+    });
+}
+
+fn deletion(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 1), unchecked("other", 1)], |world| {
+        world.set_broker_option("keld.topic.delete.grace.ms", "20000")?;
+        world.start_producers(0);
+        world.start_producers(1);
+        world.run_for(6 * SECOND)?;
+        world.stop_producers()?;
+
+        // The rounds of the first topic outlive a sweep, until its grace period ends.
+        let id = Id(world.clients().topic(0).id);
+        let has_topic = |bytes: &bytes::Bytes| {
+            RoundHeader::decode(bytes)
+                .is_ok_and(|it| it.ranges.iter().any(|it| it.partition.0 == id))
+        };
+        let of_topic =
+            |world: &World| world.bucket.objects().values().filter(|it| has_topic(it)).count();
+        let before = of_topic(world);
+        world.delete_topic("events")?;
+        world.ask(alter(
+            ConfigResourceType::Topic.id(),
+            "other",
+            &[("keld.remote.roll.ms", Some("100"))],
+        ))?;
+        world.run_for(12 * SECOND)?;
+        require(before > 0 && of_topic(world) == before, "rounds go within the grace period")?;
+        require(world.rounds().len() == before, "a deleted topic keeps the rounds of another")?;
+
+        // The last object topic goes too, and so does the broker that sweeps.
+        world.delete_topic("other")?;
+        let now = world.now();
+        world.slots[0].end(&Crash::Killed, now + 3 * SECOND);
+        world.await_swept()
+    });
+}
+
+fn trim(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 1)], |world| {
+        world.set_broker_option("keld.remote.delete.delay.ms", "20000")?;
+        world.start_producers(0);
+        world.run_for(6 * SECOND)?;
+        world.stop_producers()?;
+
+        let before = world.rounds();
+        let replicas = world
+            .slots
+            .iter()
+            .filter_map(|slot| slot.node())
+            .flat_map(|node| node.partitions.partitions());
+        let trimmed = replicas.filter(|it| it.topic_partition().topic.as_str() == "events");
+        require(trimmed.filter(|it| it.delete_records(None).is_ok()).count() == 1, "no leader")?;
+        world.run_for(12 * SECOND)?;
+        require(
+            !before.is_empty() && world.rounds() == before,
+            "rounds go within the deletion delay",
+        )?;
+        world.await_swept()
+    });
+}
+
+fn offline_partition(random: &mut SplitMix) {
+    simulate(random, vec![TopicPlan { replicas: 1, ..TopicPlan::tiered("events", 3) }], |world| {
+        world.start_producers(0);
+        world.run_for(8 * SECOND)?;
+        let now = world.now();
+        world.slots[2].end(&Crash::Killed, now + 20 * SECOND);
+        world.await_obstacle("has no leader")?;
+
+        // A command's sweep does not wait for the segments to roll.
+        world.await_in_sync()?;
+        world.stop_producers()?;
+        restore::query(world, 1, &SWEEP)?;
+        require(world.rounds().is_empty(), format!("{:?} remain", world.rounds()))
+    });
+}
+
+fn open_transaction(random: &mut SplitMix) {
+    simulate(
+        random,
+        vec![TopicPlan::tiered("events", 2).with("keld.remote.roll.ms", "500")],
+        |world| {
+            world.set_broker_option("keld.remote.round.ms", "50")?;
+            world.start_transactions(0);
+            world.run_for(5 * SECOND)?;
+            let is_open = |world: &World| {
+                let replicas = world
+                    .slots
+                    .iter()
+                    .filter_map(|slot| slot.node())
+                    .flat_map(|node| node.partitions.partitions());
+                let ends = replicas.filter(|it| it.has_rounds()).filter_map(|it| it.offsets());
+                ends.filter(|it| it.last_stable < it.high_watermark).count() == 1
+            };
+            world.wait(|world| require(is_open(world), "no transaction is open"))?;
+            world.workload.clone().kill();
+
+            let swept = restore::query(world, 1, &SWEEP);
+            let ends = world
+                .slots
+                .iter()
+                .filter_map(|slot| slot.node())
+                .flat_map(|node| node.partitions.partitions());
+            let is_ended = ends
+                .filter(|it| it.has_rounds())
+                .filter_map(|it| it.offsets())
+                .all(|it| it.last_stable == it.high_watermark);
+            require(
+                swept.is_ok() && is_ended,
+                format!("the sweep ends before the transaction: {swept:?}"),
+            )
+        },
+    );
+}
+
+fn deletion_with_a_damaged_round(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 1)], |world| {
+        world.set_broker_option("keld.topic.delete.grace.ms", "20000")?;
+        world.start_producers(0);
+        world.run_for(6 * SECOND)?;
+        world.stop_producers()?;
+
+        let key = world.rounds().pop().ok_or("no round")?;
+        world.bucket.replace(&key, bytes::Bytes::from_static(b"damaged"));
+        world.delete_topic("events")?;
+        world.run_for(12 * SECOND)?;
+        require(world.rounds().contains(&key), "the round goes within the grace period")?;
+        world.await_swept()
+    });
+}
+
+#[test]
+fn a_late_round_is_swept_and_an_idle_cluster_sends_no_request() {
+    profiles::run(idle);
+}
+
+#[test]
+fn a_deleted_topics_rounds_stay_for_its_grace_period() {
+    profiles::run(deletion);
+}
+
+#[test]
+fn a_trimmed_topics_rounds_stay_for_the_deletion_delay() {
+    profiles::run(trim);
+}
+
+#[test]
+fn a_sweep_waits_for_an_offline_partition_and_names_it() {
+    profiles::run(offline_partition);
+}
+
+#[test]
+fn a_sweep_waits_for_an_open_transaction() {
+    profiles::run(open_transaction);
+}
+
+#[test]
+fn a_damaged_round_stays_for_a_deleted_topics_grace_period() {
+    profiles::run(deletion_with_a_damaged_round);
+}
