@@ -58,6 +58,9 @@ pub struct TopicEntry {
     /// kept. If the new cluster has a different default, a restore sets the old value as a topic
     /// config.
     pub inherited: Configs,
+    /// The options with the lists of the erasures that are not confirmed yet.
+    #[serde(default, skip_serializing_if = "Configs::is_empty")]
+    pub erasures: Configs,
     /// How long the topic's backup copies stay in the object store after the topic is deleted, in
     /// milliseconds.
     pub delete_grace_ms: i64,

@@ -104,6 +104,9 @@ pub struct TopicPlan {
     /// The configs to create the topic with. They include the options that tell its partition
     /// leaders to restore the records from the object store.
     pub configs: Configs,
+    /// The options with the lists of unconfirmed erasures, to be set once the records are restored.
+    #[serde(default, skip_serializing_if = "Configs::is_empty")]
+    pub erasures: Configs,
     /// The partitions, by index.
     pub partitions: Vec<PartitionPlan>,
 }

@@ -110,6 +110,7 @@ mod tests {
             storage,
             configs: Configs::new(),
             inherited: Configs::new(),
+            erasures: Configs::new(),
             delete_grace_ms: 0,
         };
         let marked = PartitionMark { end, stored, ..PartitionMark::default() };

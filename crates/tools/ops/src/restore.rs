@@ -91,6 +91,7 @@ async fn prepare(
     for topic in &mut plan.topics {
         topic.configs.extend(request.configs.clone());
     }
+    plan.warnings.extend(unconfirmed_erasures(&plan));
     if request.replicas.is_none() {
         let brokers = catalog_queries::brokers(admin).await?.len();
         plan.warnings.extend(fewer_replicas(&plan, brokers));
@@ -158,6 +159,20 @@ async fn check_known_faults(admin: &Admin) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// A warning about the topics whose erasures the restore resumes.
+fn unconfirmed_erasures(plan: &Plan) -> Option<String> {
+    let topics = plan.topics.iter().filter(|topic| !topic.erasures.is_empty());
+    let new = topics.filter(|topic| matches!(topic.target, Target::Absent | Target::Restoring));
+    let names: Vec<&str> = new.map(|topic| topic.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "an erasure was not confirmed, so the brokers continue it; run its `keld topic erase` \
+             again to confirm it: {}",
+            names.join(", ")
+        )
+    })
 }
 
 /// A warning about the topics that get fewer replicas than they had.

@@ -10,7 +10,7 @@ use keld_links::{MirrorOptions, REMOTE_ORIGIN, RESTORE_LINK, is_cluster_internal
 use keld_metadata::{ClusterImage, ConfigResourceType, TopicImage};
 use keld_security::acl::Acl;
 use keld_tiering::METADATA_TOPIC;
-use keld_types::TopicName;
+use keld_types::{ErasureOption, TopicName};
 use std::collections::BTreeSet;
 
 pub(super) use crate::data_plane::replicas::settings::SCHEMAS_TOPIC;
@@ -174,6 +174,7 @@ fn topic_entry(
 ) -> Option<TopicEntry> {
     let storage = storage_of(node, image, &topic.name)?;
     let mut configs = overrides(image, &topic.name).cloned().unwrap_or_default();
+    let erasures = pending_erasures(&configs);
     configs.retain(|name, _| {
         (name == REMOTE_ORIGIN || !is_link_option(name))
             && !name.ends_with(".throttled.replicas")
@@ -194,8 +195,18 @@ fn topic_entry(
         is_object: has_rounds(node, image, &topic.name),
         configs,
         inherited,
+        erasures,
         delete_grace_ms: node.topics.delete_grace_ms,
     })
+}
+
+/// The options of the erasure lists whose records the store may still have.
+fn pending_erasures(configs: &Configs) -> Configs {
+    let lists = ErasureOption::lists(configs.keys().map(String::as_str));
+    let pending = lists.into_iter().filter(|(_, is_confirmed)| !is_confirmed);
+    let options =
+        pending.filter_map(|(id, _)| configs.get_key_value(&ErasureOption::List(id).name()));
+    options.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// The dynamic broker configs, group configs and quotas in `image` that can be restored into

@@ -75,7 +75,9 @@ struct Planner<'a> {
     unread_marks: usize,
     /// Each object partition's committed offsets, according to its rounds.
     rounds: BTreeMap<PartitionKey, RoundSurvey>,
-    /// The commit notes. `None` if there are no object topics, or their cluster is still writing.
+    /// Whether rounds kept arriving during the plan.
+    is_still_written: bool,
+    /// The commit notes, if all of them are known.
     notes: Option<Vec<CommitNote>>,
     warnings: Vec<String>,
 }
@@ -103,6 +105,7 @@ pub(super) async fn plan(
         store,
         marks: Vec::new(),
         rounds: BTreeMap::new(),
+        is_still_written: false,
         notes: None,
         unread_marks,
         warnings,
@@ -277,7 +280,8 @@ impl<'a> Planner<'a> {
             self.warnings.truncate(earlier_warnings);
             self.survey(drafts, mark, &index, progress).await?;
             let later = self.parts.stored_rounds.read().await?;
-            if !later.has_news(&index, &topics) {
+            self.is_still_written = later.has_news(&index, &topics);
+            if !self.is_still_written {
                 self.notes = Some(index.notes(source)).filter(|_| self.request.at_ms.is_none());
                 break;
             }
@@ -394,7 +398,7 @@ impl<'a> Planner<'a> {
                 // A leader that still runs can truncate the rest.
                 let rounds = self.rounds.get(&(draft.entry.id, index));
                 let rounds =
-                    rounds.filter(|_| self.notes.is_none() && self.request.at_ms.is_none());
+                    rounds.filter(|_| self.is_still_written && self.request.at_ms.is_none());
                 let end = end.min(rounds.map_or(i64::MAX, |it| it.committed_end));
                 let restored = restored.and_then(|origin| origin.range(PartitionIndex::new(index)));
                 let restored_end = restored.map_or(0, |range| range.end.get());
@@ -495,6 +499,7 @@ impl<'a> Planner<'a> {
             storage: entry.storage,
             replicas: entry.replicas,
             configs,
+            erasures: entry.erasures.clone(),
             partitions,
         })
     }
@@ -539,9 +544,7 @@ impl<'a> Planner<'a> {
 
     fn warn(&mut self, drafts: &[Draft<'_>], topics: &[TopicPlan]) {
         type Concerns = fn(Storage, &Survey, &PartitionPlan) -> bool;
-        let is_written = !self.rounds.is_empty() && self.notes.is_none();
-        let is_written = is_written && self.request.at_ms.is_none() && !self.request.salvage;
-        let left_out = if is_written {
+        let left_out = if self.is_still_written && self.request.at_ms.is_none() {
             "the newest records are left out, because their cluster is still writing; a restore after \
      its loss has all that object topics have acknowledged"
         } else {

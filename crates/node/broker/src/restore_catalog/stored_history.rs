@@ -300,6 +300,7 @@ mod tests {
             storage: Storage::Copied,
             configs: Configs::new(),
             inherited: Configs::new(),
+            erasures: Configs::new(),
             delete_grace_ms: 0,
         };
         let deleted = DeletedTopic {

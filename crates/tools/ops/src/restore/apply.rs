@@ -75,6 +75,7 @@ impl Restore<'_> {
         for group in &self.plan.share_groups {
             self.set_start_offsets(group).await?;
         }
+        self.resume_erasures().await?;
         self.make_writable().await?;
         if self.request.take_over && self.plan.prefix_owner.is_some() {
             catalog_queries::take_over(self.admin, monitor).await?;
@@ -300,6 +301,16 @@ impl Restore<'_> {
             share_starts::set(self.admin, &id, &name, &starts).await.map_err(|failure| {
                 failure.with_hint(format!("stop its consumers or add --no-offsets, {RUN_AGAIN}"))
             })?;
+        }
+        Ok(())
+    }
+
+    /// Sets the lists of unconfirmed erasures. Each has its own request, because it can have 32 kB.
+    async fn resume_erasures(&self) -> Outcome {
+        for topic in self.unfinished() {
+            for change in set(&topic.erasures) {
+                self.alter(&BTreeMap::from([(resource(topic), vec![change])])).await?;
+            }
         }
         Ok(())
     }

@@ -154,6 +154,35 @@ fn an_erasure_leaves_nothing_in_rounds_and_keeps_the_other_records() {
 }
 
 #[test]
+fn a_restore_continues_an_erasure_that_was_not_confirmed() {
+    let mut site = Site::start(&[]);
+    for (topic, _) in TOPICS {
+        site.keld(&format!("config set topic:{topic} keld.erasure.1=0@0:3"));
+    }
+    flush(&site.node.bootstrap());
+    assert_in_rounds(&site.rounds(), "orders=3;");
+
+    site.node.kill();
+    site.node = start_node(site.options.clone());
+    let broker = site.node.bootstrap();
+    let restored = report(&broker, "restore --take-over");
+    assert!(restored["warnings"].to_string().contains("erasure was not confirmed"), "{restored}");
+    for (topic, _) in TOPICS {
+        eventually("the record is erased", || {
+            let keys = try_keld(&broker, &format!("consume {topic} -o beginning -e -f %k"))?;
+            ensure!(keys == "012456789", "{keys}");
+            Ok(())
+        });
+    }
+
+    for (topic, _) in TOPICS {
+        let erased = report(&broker, &format!("topic erase {topic} --key 3 --execute"));
+        assert_eq!(erased["complete"], true, "{erased}");
+        assert_eq!(traces(site.store.path(), &format!("{topic}=3;")), Vec::<PathBuf>::new());
+    }
+}
+
+#[test]
 fn a_purge_leaves_nothing_in_rounds_and_keeps_the_other_topic() {
     for [(purged, _), (kept, _)] in [TOPICS, [TOPICS[1], TOPICS[0]]] {
         let mut site = Site::start(&[("keld.topic.delete.grace.ms", "3600000")]);
@@ -182,6 +211,22 @@ fn an_erasure_and_a_purge_name_the_rounds_of_a_partly_restored_cluster() {
 
     site.keld("restore people");
     site.assert_has("people", 0..10);
+}
+
+#[test]
+fn a_salvage_keeps_the_lost_clusters_rounds_while_one_is_damaged() {
+    let mut site = Site::start(&[]);
+    write(&site.node.bootstrap(), "orders", 10..11);
+    site.node.kill();
+    let round = traces(&site.rounds(), "orders=10;").pop().expect("a round");
+    std::fs::write(&round, "damaged").expect("written");
+
+    site.node = start_node(site.options.clone());
+    site.keld("restore --take-over --salvage");
+    TOPICS.iter().for_each(|(topic, _)| site.assert_has(topic, 0..10));
+    let erased = report(&site.node.bootstrap(), "topic erase orders --key 7 --execute");
+    assert!(erased["not_covered"].to_string().contains("keld/rounds/"), "{erased}");
+    assert!(round.exists());
 }
 
 #[test]
