@@ -487,6 +487,7 @@ impl Components {
                 quorum: base.quorum.clone(),
                 controller: Arc::clone(&base.controller),
                 liveness: Arc::clone(&membership.liveness),
+                refusal_log: LogRateLimiter::default(),
             }),
         }
     }

@@ -6,6 +6,7 @@ pub(crate) mod node_requests;
 pub(crate) mod raft_rpcs;
 pub(crate) mod raft_voters;
 
+use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ControllerClient;
 use crate::membership::liveness::Liveness;
@@ -19,4 +20,5 @@ pub(crate) struct QuorumApi {
     pub(crate) quorum: QuorumHandle,
     pub(crate) controller: Arc<ControllerClient>,
     pub(crate) liveness: Arc<Liveness>,
+    pub(crate) refusal_log: LogRateLimiter,
 }

@@ -27,13 +27,16 @@ pub(crate) fn register_broker(
     request: wire::BrokerRegistrationRequest,
 ) -> Reply {
     let decided = api.quorum.submit(Command::RegisterBroker(request));
+    let api = Arc::clone(api);
     Reply::later(async move {
         let reply = decided.await;
+        let now = api.node_context.env.clock.monotonic();
         // The response has no field for the reason.
         if let ControllerReply::Refused(error) = &reply
             && error.code == ErrorCode::UNSUPPORTED_VERSION
+            && let Some(repeats) = api.refusal_log.should_log(error.to_string(), now)
         {
-            tracing::warn!(%error, "refused a broker's registration");
+            tracing::warn!(%error, repeats, "refused a broker's registration");
         }
         match reply {
             ControllerReply::Registered(epoch) => wire::BrokerRegistrationResponse {
