@@ -59,7 +59,10 @@ pub fn report(admin: &Admin, request: CostRequest) -> BoxFuture<'_, Result<CostR
         let mut report = estimate::report(&measurements, request.prices);
 
         let hidden = HiddenTopics::find(admin, &snapshot).await?.description();
-        notes.extend(hidden.map(|hidden| format!("the report is partial: {hidden}")));
+        if let Some(hidden) = hidden {
+            notes.push(format!("the report is partial: {hidden}"));
+            (report.cost, report.saving_if_all_object) = (None, None);
+        }
         report.notes.splice(..0, notes);
         Ok(report)
     }
