@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct TieringStatus {
     /// The broker's object store. `None` if tiered storage is off.
     pub store: Option<StoreStatus>,
-    /// Every replica of a tiered partition on the broker.
+    /// Every replica of a tiered partition on the broker, and any other that waits for the store.
     pub partitions: Vec<PartitionTiering>,
     /// The object topics of which the broker leads a partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -263,7 +263,7 @@ impl FaultKind {
             }
             Self::LeaderWaiting => {
                 "Fix the cause; the leader retries. To give up the uploaded records instead, turn \
-                 tiering off for the topic."
+                 tiering off for the topic, or for an object topic delete the damaged object."
             }
             Self::FetchBackUnfinished => {
                 "Fix the cause and keep the store; the replica retries. To fetch less, lower the \

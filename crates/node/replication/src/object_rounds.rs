@@ -82,7 +82,8 @@ impl Partition {
 
     /// How long records have waited for the store, in milliseconds, if writes are refused for it.
     pub fn stalled_ms(&self) -> Option<i64> {
-        self.peek_now(State::stalled_ms)
+        // A leader that is still reading the store has not tried to write to it.
+        self.peek_now(|state| state.stalled_ms().filter(|_| !state.awaits_remote_end))
     }
 
     /// Describes the log, if this node is its leader and may serve requests.

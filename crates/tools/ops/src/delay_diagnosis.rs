@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-use futures_util::future::{join4, try_join};
+use futures_util::future::{join5, try_join};
 use futures_util::stream::{self, StreamExt as _};
 use keld_client::{Admin, OutagePolicy};
 use keld_diagnostics::Subject;
@@ -36,6 +36,7 @@ use crate::groups::{self, LagOptions};
 use crate::partial_results::named;
 use crate::slow_requests::{self, SlowRequestReport};
 use crate::text_formatting::plural;
+use crate::tiering_status;
 
 /// Maximum number of groups described concurrently.
 const CONCURRENT_GROUPS_MAX: usize = 16;
@@ -186,8 +187,8 @@ async fn diagnose_subject(admin: &Admin, about: Subject, watch: u32) -> Result<D
     };
     // Without permission to see slow requests, report the rest.
     let slow = async { slow_requests::slowest(admin).await.unwrap_or_default() };
-    let (history, cluster, samples, mut slow) =
-        join4(Histories::take(admin, &about), cluster, samples, slow).await;
+    let (history, cluster, samples, mut slow, outages) =
+        join5(Histories::take(admin, &about), cluster, samples, slow, outages(admin, &about)).await;
     let samples = samples?;
     slow.retain(|request| request.is_about(&about));
     slow.truncate(SLOW_MAX);
@@ -199,6 +200,7 @@ async fn diagnose_subject(admin: &Admin, about: Subject, watch: u32) -> Result<D
         Subject::Group(name) => of_group(admin, name, watch, &history).await?,
         Subject::Client(name) => of_client(admin, name, watch, &samples, &history).await?,
     };
+    causes.splice(..0, outages);
     causes.extend(samples.unresponsive);
 
     let (kind, name) = match about {
@@ -208,6 +210,16 @@ async fn diagnose_subject(admin: &Admin, about: Subject, watch: u32) -> Result<D
         Subject::Client(name) => ("client", Some(name)),
     };
     Ok(Diagnosis { kind, name, causes, summary, history: history.report(), slow })
+}
+
+/// The samples already name a broker that does not respond, or denies the query.
+async fn outages(admin: &Admin, about: &Subject) -> Vec<Cause> {
+    if !matches!(about, Subject::Cluster | Subject::Topic(_)) {
+        return Vec::new();
+    }
+    let brokers = Vec::from_iter(admin.client().metadata().brokers.keys().copied());
+    let statuses = tiering_status::query(admin, &brokers).await.into_values();
+    store_waits::outages(&Vec::from_iter(statuses.flatten().flatten()), about)
 }
 
 async fn of_topic(

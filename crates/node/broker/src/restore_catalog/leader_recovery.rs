@@ -75,9 +75,19 @@ impl Recovery {
     async fn retry(&self, slots: &Semaphore) {
         let mut backoff = BACKOFF;
         let mut failures = 0;
+        let was_object = self.replica.settings().is_object;
         while self.replica.is_online() && self.replica.leader_and_epoch().1 == self.leader_epoch {
             let slot = slots.acquire().await;
-            let Err(problem) = self.attempt().await else { break };
+            let Err(problem) = self.attempt().await else {
+                if failures > 0 && was_object && !self.replica.settings().is_object {
+                    tracing::error!(
+                        partition = %self.replica.topic_partition(),
+                        "keld.durability=object was turned off before the leader could read its \
+                         rounds; any records that only they have are lost"
+                    );
+                }
+                break;
+            };
             drop(slot);
 
             failures += 1;

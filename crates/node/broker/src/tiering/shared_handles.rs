@@ -253,7 +253,11 @@ impl RemoteStorage {
     pub(super) fn retain_faults(&self, is_local: impl Fn(TopicIdPartition) -> bool) {
         self.unreadable().retain(|id, _| is_local(*id));
         self.listings.retain(&is_local);
-        self.faults.retain(|slot| !matches!(slot, FaultSlot::Partition(id, _) if !is_local(id)));
+        self.faults.retain(|slot| match slot {
+            // A recovery clears its own fault, and its partition need not be tiered.
+            FaultSlot::Partition(_, PartitionWork::Recovery) | FaultSlot::Store(_) => true,
+            FaultSlot::Partition(id, _) => is_local(id),
+        });
     }
 
     /// The message of a fault that reports offsets as neither local nor remote, if there is one.

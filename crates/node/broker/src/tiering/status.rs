@@ -26,10 +26,13 @@ impl StatusSource {
     /// Returns the current tiered storage status. Blocks, but sends no request to the object store.
     pub(crate) fn status(&self) -> TieringStatus {
         let replicas = self.partitions.partitions();
-        let tiered = replicas.iter().filter(|replica| replica.is_tiered());
+        let describe = |replica: &Arc<Partition>| match replica.is_tiered() {
+            true => self.partition(replica),
+            false => self.waiting_leader(replica),
+        };
         TieringStatus {
             store: self.remote.as_deref().map(|remote| self.store(remote)),
-            partitions: tiered.filter_map(|replica| self.partition(replica)).collect(),
+            partitions: replicas.iter().filter_map(describe).collect(),
             object_topics: self
                 .remote
                 .iter()
@@ -70,6 +73,28 @@ impl StatusSource {
         let cause = status.stall_cause.take().or_else(|| Some(remote.faults.of_store()?.message));
         status.stall_cause = cause.filter(|_| stalled_ms.is_some());
         (has_topics || status != RoundsStatus::default()).then_some(status)
+    }
+
+    /// The status of a compacted object partition's leader, if its recovery from the store fails.
+    fn waiting_leader(&self, replica: &Partition) -> Option<PartitionTiering> {
+        let fault = self.remote.as_ref()?.faults.of_partition(replica.id());
+        let fault = fault.filter(|fault| fault.kind == FaultKind::LeaderWaiting)?;
+        let (log_start, local_bytes) =
+            replica.with_log(|log| (log.log_start_offset().get(), log.size_bytes()))?;
+
+        let name = replica.topic_partition();
+        Some(PartitionTiering {
+            topic: name.topic.to_string(),
+            partition: name.partition.get(),
+            is_leader: true,
+            log_start,
+            local_start: log_start,
+            local_bytes,
+            remote: None,
+            fault: Some(fault),
+            is_turning_off: false,
+            is_unlisted: false,
+        })
     }
 
     /// The tiered storage status of one replica. `None` if the replica is offline.

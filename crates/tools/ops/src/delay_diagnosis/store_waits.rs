@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 
-use keld_diagnostics::ClientProfile;
+use keld_diagnostics::{ClientProfile, FaultKind, Subject, TieringStatus};
 
 use super::cause::Cause;
 use super::live_sampling::Samples;
@@ -50,6 +50,32 @@ pub(super) fn store(samples: &Samples, percent: i64) -> Cause {
         next: next.to_owned(),
         since_ms: None,
     }
+}
+
+/// Reports the brokers' `statuses` that say that the store keeps `about` from being written. A
+/// topic's samples already show a store that takes no rounds.
+pub(super) fn outages(statuses: &[TieringStatus], about: &Subject) -> Vec<Cause> {
+    let cause = |what: String, since_ms| Cause {
+        kind: "store",
+        what,
+        next: "`keld cluster health` gives the remedy".to_owned(),
+        since_ms,
+    };
+
+    let rounds = statuses.iter().filter_map(|status| status.store.as_ref()?.rounds.as_ref());
+    let since_ms = rounds.filter_map(|rounds| rounds.stalled_since_ms).min();
+    let stall = since_ms.filter(|_| *about == Subject::Cluster).map(|ms| {
+        cause("object topics refuse writes, because the store takes none".to_owned(), Some(ms))
+    });
+
+    let replicas = statuses.iter().flat_map(|status| &status.partitions);
+    let mut faults = replicas
+        .filter(|it| !matches!(about, Subject::Topic(topic) if *topic != it.topic))
+        .filter_map(|it| it.fault.as_ref());
+    let waiting = faults.find(|fault| fault.kind == FaultKind::LeaderWaiting).map(|fault| {
+        cause(format!("a new leader waits for the object store: {}", fault.message), None)
+    });
+    stall.into_iter().chain(waiting).collect()
 }
 
 /// Reports each client whose small requests limit its rate, once for all brokers.

@@ -58,6 +58,8 @@ fn the_mode_is_switched_under_load_and_turned_off_in_an_outage() {
         let code = ErrorCode::from_code(refused.join().expect("a response"));
         assert!(code.is_retriable(), "{code:?}");
     });
+    let why = keld(&brokers, "why");
+    assert!(why.contains("object topics refuse writes"), "{why}");
     assert_eq!(produce_first(&clicks, "clicks", &batch(10)), (0, 0));
     assert!(cluster.partitions("orders").expect("partitions").iter().all(|it| it.isr.len() == 3));
 
