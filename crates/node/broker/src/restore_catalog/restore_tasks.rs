@@ -184,6 +184,13 @@ impl Task {
         else {
             return false;
         };
+        // Once an object topic is writable, its uncommitted records would wait for the catalog.
+        let can_commit = leadership.isr.len() >= leadership.replicas;
+        let is_restored = self.partition.settings().mirror.is_some();
+        if is_restored && can_commit && offsets.high_watermark < offsets.log_end {
+            return false;
+        }
+
         let followers = self.partition.remote_replicas();
         followers.iter().all(|it| !leadership.isr.contains(&it.id) || it.log_end >= offsets.log_end)
     }
