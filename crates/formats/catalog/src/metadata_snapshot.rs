@@ -29,6 +29,9 @@ pub struct Metadata {
     /// The offset of the cluster metadata from which a stored version was made. 0 if unknown.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub metadata_offset: i64,
+    /// Whether a stored version was written before the catalog's first mark.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub precedes_marks: bool,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]

@@ -17,6 +17,8 @@ pub struct StoredRange {
     pub payload_position: u64,
     /// The range, from the round's header.
     pub range: RoundRange,
+    /// Whether its batches are known to be damaged. Its header still counts.
+    pub is_damaged: bool,
 }
 
 /// The offsets to take from one range.
@@ -64,6 +66,11 @@ impl<'a> RoundHistory<'a> {
         self.ranges.iter().map(|it| it.range.high_watermark).max().unwrap_or(0)
     }
 
+    /// The end of the newest range, which can lie beyond a gap.
+    pub fn end(&self) -> i64 {
+        self.newest.offsets.end
+    }
+
     /// The first offset in `offsets` at which a log with `epochs` has another record than this
     /// history, or else their end.
     pub fn agrees_until(&self, epochs: &[(i32, i64)], offsets: Range<i64>) -> i64 {
@@ -81,6 +88,8 @@ impl<'a> RoundHistory<'a> {
 
     /// The pieces that continue a log at `offsets.start`, up to the first gap or `offsets.end`.
     /// `last_epoch` is the leader epoch of that log's last record, if it is known.
+    ///
+    /// A damaged range is chosen only where no other has the offsets.
     pub fn pieces(&self, offsets: Range<i64>, last_epoch: Option<i32>) -> Vec<Piece<'a>> {
         let mut pieces = Vec::new();
         // A round that landed late can outlive the rounds of later leaders.
@@ -103,8 +112,10 @@ impl<'a> RoundHistory<'a> {
             let reach = |it: &StoredRange| {
                 self.agrees_until(&it.range.epochs, next..it.range.offsets.end.min(offsets.end))
             };
-            let best = candidates.iter().map(|it| (reach(it), *it)).max_by_key(|(end, _)| *end);
-            let Some((end, source)) = best.filter(|(end, _)| *end > next) else { break };
+            let usable =
+                candidates.iter().map(|it| (reach(it), *it)).filter(|(end, _)| *end > next);
+            let best = usable.max_by_key(|(end, it)| (!it.is_damaged, *end));
+            let Some((end, source)) = best else { break };
             pieces.push(Piece { source, offsets: next..end });
             next = end;
         }

@@ -17,6 +17,7 @@ fn stored(number: u64, offsets: Range<i64>, epochs: &[(i32, i64)]) -> StoredRang
             is_mixed: false,
         },
         payload_position: 0,
+        is_damaged: false,
         range: RoundRange {
             partition: (ID, 0),
             high_watermark: offsets.start,
@@ -34,6 +35,12 @@ fn stored(number: u64, offsets: Range<i64>, epochs: &[(i32, i64)]) -> StoredRang
 fn recover(ranges: &[StoredRange], start: i64, last_epoch: Option<i32>) -> Vec<(u64, i64)> {
     let pieces = RoundHistory::new(ranges).unwrap().pieces(start..i64::MAX, last_epoch);
     pieces.iter().map(|it| (it.source.round.number, it.offsets.end)).collect()
+}
+
+#[test]
+fn a_damaged_range_supplies_only_what_no_other_has() {
+    let damaged = StoredRange { is_damaged: true, ..stored(1, 0..10, &[(0, 0)]) };
+    assert_eq!(recover(&[damaged, stored(2, 0..5, &[(0, 0)])], 0, None), [(2, 5), (1, 10)]);
 }
 
 #[test]

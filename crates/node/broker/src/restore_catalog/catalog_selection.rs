@@ -235,8 +235,8 @@ async fn catalogs(parts: &CatalogParts, only: Option<Id>) -> Result<Vec<CatalogV
         let marks = versions(store, &object_keys::marks(id)).await?;
         if !metadata.is_empty() && !marks.is_empty() {
             all.push(CatalogVersions { id, metadata, marks });
-        } else if marks.len() + metadata.len() > 1 {
-            // A catalog that is just beginning has one version. More mean that objects are gone.
+        } else if marks.len() + metadata.len() > 1 && !precedes_marks(parts, id, &metadata).await? {
+            // A catalog that is just beginning has one version, unless its writer was interrupted.
             let directory =
                 if marks.is_empty() { object_keys::marks(id) } else { object_keys::metadata(id) };
             let message = format!("the objects in {} are missing", store.location(&directory));
@@ -248,6 +248,14 @@ async fn catalogs(parts: &CatalogParts, only: Option<Id>) -> Result<Vec<CatalogV
     }
     all.sort_by_key(|catalog| Reverse(catalog.marks.last().copied()));
     Ok(all)
+}
+
+/// Whether the newest of a catalog's `metadata` versions says that there was no mark yet.
+async fn precedes_marks(parts: &CatalogParts, id: Id, metadata: &[i64]) -> Result<bool, Problem> {
+    let Some(time_ms) = metadata.last() else { return Ok(false) };
+    let newest =
+        read_version::<Metadata>(parts.store(), &object_keys::metadata(id), *time_ms).await?;
+    Ok(newest.is_ok_and(|it| it.precedes_marks))
 }
 
 impl CatalogVersions {

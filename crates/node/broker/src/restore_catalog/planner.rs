@@ -278,6 +278,11 @@ impl<'a> Planner<'a> {
         let mut index = self.parts.stored_rounds.read().await?;
         for _ in 0..if is_fenced { SURVEYS_MAX } else { 1 } {
             self.warnings.truncate(earlier_warnings);
+            // A listing shows only truncation, and a salvage must not plan on any other damage.
+            if self.request.salvage {
+                let index = Arc::make_mut(&mut index);
+                self.parts.stored_rounds.verify(index, &topics, progress).await?;
+            }
             self.survey(drafts, mark, &index, progress).await?;
             let later = self.parts.stored_rounds.read().await?;
             self.is_still_written = later.has_news(&index, &topics);
@@ -361,12 +366,17 @@ impl<'a> Planner<'a> {
                 let stable = mark.partition(key).map_or(0, |it| it.stable);
                 let limit = if self.request.at_ms.is_some() { stable } else { i64::MAX };
                 let added = round_plan::extend(&mut survey, rounds.ranges(key), limit);
-                self.warnings.extend(added.unreached_end.map(|end| {
-                    format!(
-                        "partition {}-{}: offsets {} to {} are lost, because no round has offset {2}",
-                        draft.entry.name, key.1, survey.offsets.end, end - 1
-                    )
-                }));
+                if let Some(end) = added.unreached_end {
+                    let first = survey.offsets.end;
+                    let lost = format!("offsets {first} to {} are lost", end - 1);
+                    match added.damaged.map(|round| self.parts.store().location(&round.key())) {
+                        Some(round) => survey.losses.push(format!("{lost}: {round} is damaged")),
+                        None => self.warnings.push(format!(
+                            "partition {}-{}: {lost}, because no round has offset {first}",
+                            draft.entry.name, key.1
+                        )),
+                    }
+                }
                 self.rounds.insert(key, added);
             }
             for loss in survey.losses.iter().filter(|_| draft.target != Target::Restored) {

@@ -1,22 +1,24 @@
 //! Extends the survey of an object partition by the records that only its rounds have.
 
 use super::restorable_offsets::Survey;
-use keld_catalog::{RoundHistory, StoredRange};
+use keld_catalog::{RoundHistory, RoundName, StoredRange};
 
 /// The part of a [`Survey`] that comes from rounds.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RoundSurvey {
     /// The end of the records that are known to be committed, and are in the store.
     pub(super) committed_end: i64,
-    /// The end of the committed records, if a gap keeps the restore from reaching it.
+    /// The end of the records, if a gap or damage keeps the restore from committed ones.
     pub(super) unreached_end: Option<i64>,
+    /// The damaged round before which the records end.
+    pub(super) damaged: Option<RoundName>,
 }
 
 /// `survey` has the segments or the copy, and `limit` is the highest end that the restore may have.
 pub(super) fn extend(survey: &mut Survey, ranges: &[StoredRange], limit: i64) -> RoundSurvey {
     let stored_end = survey.offsets.end;
     let Some(history) = RoundHistory::new(ranges) else {
-        return RoundSurvey { committed_end: stored_end, unreached_end: None };
+        return RoundSurvey { committed_end: stored_end, ..RoundSurvey::default() };
     };
     survey.leader_epoch = survey.leader_epoch.max(history.writer_epoch());
 
@@ -27,17 +29,21 @@ pub(super) fn extend(survey: &mut Survey, ranges: &[StoredRange], limit: i64) ->
         survey.offsets = history.log_start()..history.log_start();
         pieces = history.pieces(history.log_start()..limit, None);
     }
-    for piece in &pieces {
+    let damaged = pieces.iter().find(|piece| piece.source.is_damaged);
+    for piece in pieces.iter().take_while(|piece| !piece.source.is_damaged) {
         survey.transactional |= piece.source.range.is_transactional;
         let bytes = &piece.source.range.bytes;
         survey.add_round(piece.offsets.clone(), bytes.end.saturating_sub(bytes.start));
     }
 
     let committed_end = history.committed_end().min(limit);
+    let needed_end = committed_end.max(damaged.map_or(0, |piece| piece.offsets.end));
     RoundSurvey {
         committed_end: committed_end
             .max(stored_end)
             .clamp(survey.offsets.start, survey.offsets.end),
-        unreached_end: (committed_end > survey.offsets.end).then_some(committed_end),
+        unreached_end: (needed_end > survey.offsets.end)
+            .then(|| needed_end.max(history.end()).min(limit)),
+        damaged: damaged.map(|piece| piece.source.round),
     }
 }

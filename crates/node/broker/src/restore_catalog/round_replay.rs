@@ -61,7 +61,7 @@ impl RoundReplay<'_> {
             tracing::error!(
                 partition = %self.replica.topic_partition(),
                 from = end,
-                to = history.committed_end(),
+                to = history.committed_end().max(history.end()),
                 "committed records are lost, because a round is missing from the store"
             );
         }

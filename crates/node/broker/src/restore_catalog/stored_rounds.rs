@@ -3,6 +3,7 @@
 //! Read the rounds before the segments or the copy: a round that a sweep takes meanwhile then has
 //! its records there.
 
+use super::background_queries::Progress;
 use super::object_io::{read_version, store_problem, versions};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -17,6 +18,7 @@ use keld_transport::timer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -38,7 +40,8 @@ const CACHED_FOR: Duration = Duration::from_secs(60);
 /// The headers of all rounds in the store, of every cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RoundIndex {
-    rounds: BTreeSet<RoundName>,
+    /// Each round, with its size in the listing.
+    rounds: BTreeMap<RoundName, u64>,
     ranges: BTreeMap<PartitionKey, Vec<StoredRange>>,
     notes: Vec<(RoundName, CommitNote)>,
     /// The rounds whose headers cannot be read, each with a message.
@@ -61,7 +64,7 @@ impl RoundIndex {
     }
 
     pub(super) fn rounds_of(&self, catalog: Id) -> Vec<RoundName> {
-        self.rounds.iter().filter(|round| round.catalog == catalog).copied().collect()
+        self.rounds.keys().filter(|round| round.catalog == catalog).copied().collect()
     }
 
     pub(super) fn notes(&self, catalog: Id) -> Vec<CommitNote> {
@@ -82,29 +85,33 @@ impl RoundIndex {
             .filter(|(_, note)| note.partitions().any(|it| topics.contains(&it.0)));
         let mut rounds =
             ranges.flat_map(|(_, all)| all).map(|it| &it.round).chain(notes.map(|it| &it.0));
-        rounds.any(|round| !earlier.rounds.contains(round))
+        rounds.any(|round| !earlier.rounds.contains_key(round))
     }
 
-    fn retain(&mut self, listed: &BTreeSet<RoundName>) {
-        self.rounds.retain(|round| listed.contains(round) && !self.damaged.contains_key(round));
-        self.ranges.values_mut().for_each(|all| all.retain(|it| listed.contains(&it.round)));
-        self.notes.retain(|(round, _)| listed.contains(round));
-        self.damaged.clear();
+    /// Forgets the rounds that are gone, and those whose headers must be read again.
+    fn retain(&mut self, listed: &BTreeMap<RoundName, u64>) {
+        let damaged = std::mem::take(&mut self.damaged);
+        let rounds = &mut self.rounds;
+        rounds
+            .retain(|round, size| listed.get(round) == Some(size) && !damaged.contains_key(round));
+        self.ranges.values_mut().for_each(|all| all.retain(|it| rounds.contains_key(&it.round)));
+        self.notes.retain(|(round, _)| rounds.contains_key(round));
     }
 
-    fn add(&mut self, round: RoundName, header: Header) {
+    fn add(&mut self, round: RoundName, size: u64, header: Header) {
         match header {
             Header::Missing => return,
             Header::Damaged(reason) => drop(self.damaged.insert(round, reason)),
             Header::Found(header, payload_position) => {
                 for range in header.ranges {
                     let all = self.ranges.entry(range.partition).or_default();
-                    all.push(StoredRange { round, payload_position, range });
+                    let is_damaged = payload_position.saturating_add(range.bytes.end) > size;
+                    all.push(StoredRange { round, payload_position, range, is_damaged });
                 }
                 self.notes.extend(header.notes.into_iter().map(|note| (round, note)));
             }
         }
-        self.rounds.insert(round);
+        self.rounds.insert(round, size);
     }
 }
 
@@ -126,7 +133,7 @@ impl StoredRounds {
         }
 
         let began = clock.monotonic();
-        let mut listed = BTreeSet::new();
+        let mut listed = BTreeMap::new();
         for catalog in catalogs(store).await? {
             listed.extend(list(store, catalog).await?);
         }
@@ -135,10 +142,10 @@ impl StoredRounds {
         let own = Arc::make_mut(index);
         *listed_at = Monotonic::ZERO;
         own.retain(&listed);
-        let unread: Vec<RoundName> = listed.difference(&own.rounds).copied().collect();
+        let unread = listed.keys().filter(|it| !own.rounds.contains_key(it)).copied().collect();
         let mut headers = headers(store, unread);
         while let Some((round, header)) = headers.try_next().await? {
-            own.add(round, header);
+            own.add(round, listed[&round], header);
         }
         *listed_at = began;
         Ok(Arc::clone(index))
@@ -210,6 +217,29 @@ impl StoredRounds {
         downloads.buffered(CONCURRENT_DOWNLOADS).boxed()
     }
 
+    /// Downloads all ranges of `topics`, and marks the damaged ones in `index`.
+    pub(super) async fn verify(
+        &self,
+        index: &mut RoundIndex,
+        topics: &BTreeSet<Id>,
+        progress: &Progress,
+    ) -> Result<(), Problem> {
+        let mut partitions = Vec::from_iter(&mut index.ranges);
+        partitions.retain(|((topic, _), _)| topics.contains(topic));
+        progress.total.store(partitions.len() as u64, Ordering::Relaxed);
+        progress.done.store(0, Ordering::Relaxed);
+
+        for (_, ranges) in partitions {
+            let whole = |source| Piece { source, offsets: source.range.offsets.clone() };
+            let mut downloads = self.download(&ranges.iter().map(whole).collect::<Vec<_>>());
+            for range in ranges {
+                range.is_damaged = downloads.try_next().await?.is_none_or(|it| it.is_err());
+            }
+            progress.done.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
     /// Frees the headers whenever they have not been used for a while. Never returns.
     pub(super) async fn expire(&self) {
         loop {
@@ -256,19 +286,22 @@ pub(super) fn location(store: &dyn ObjectStore, catalog: Id) -> String {
     store.location(&format!("{ROUNDS}/{catalog}"))
 }
 
-/// The rounds of one catalog, oldest first for each broker.
-pub(super) async fn list(store: &dyn ObjectStore, catalog: Id) -> Result<Vec<RoundName>, Problem> {
+/// The rounds of one catalog with their sizes, oldest first for each broker.
+pub(super) async fn list(
+    store: &dyn ObjectStore,
+    catalog: Id,
+) -> Result<BTreeMap<RoundName, u64>, Problem> {
     let brokers =
         store.list_directories(&format!("{ROUNDS}/{catalog}")).await.map_err(store_problem)?;
-    let mut rounds = Vec::new();
+    let mut rounds = BTreeMap::new();
     for broker in brokers.iter().filter_map(|name| name.parse().ok()) {
         let directory = RoundName::directory(catalog, broker);
         let objects = store.list(&directory, "").await.map_err(store_problem)?;
-        rounds.extend(
-            objects.iter().filter_map(|it| RoundName::parse(&format!("{directory}/{}", it.name))),
-        );
+        for object in objects {
+            let round = RoundName::parse(&format!("{directory}/{}", object.name));
+            rounds.extend(round.map(|round| (round, object.bytes)));
+        }
     }
-    rounds.sort_unstable();
     Ok(rounds)
 }
 

@@ -28,6 +28,7 @@ use keld_wire::Str;
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ pub(super) struct Writer {
     state: tokio::sync::Mutex<State>,
     /// The object topics of the newest stored metadata, each with whether it is deleted.
     object_topics: Mutex<BTreeMap<Id, bool>>,
+    has_seen_object_topic: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -89,7 +91,14 @@ struct Stored {
 impl Writer {
     pub(super) fn new(parts: Arc<CatalogParts>, copier: Arc<Copier>) -> Self {
         let brokers = BrokerClient::new(Arc::clone(&parts.node_context), "catalog", 1);
-        Self { parts, copier, brokers, state: Default::default(), object_topics: Mutex::default() }
+        Self {
+            parts,
+            copier,
+            brokers,
+            state: Default::default(),
+            object_topics: Mutex::default(),
+            has_seen_object_topic: AtomicBool::new(false),
+        }
     }
 
     /// Makes the newest mark one that has all offsets and commits from before this call.
@@ -113,6 +122,11 @@ impl Writer {
             .filter(|(_, is_deleted)| **is_deleted)
             .map(|(id, _)| *id)
             .collect()
+    }
+
+    /// Whether an update has found a live object topic since the last call.
+    pub(super) fn take_seen_object_topic(&self) -> bool {
+        self.has_seen_object_topic.swap(false, Ordering::Relaxed)
     }
 
     /// Whether the catalog has an object topic that is deleted by now.
@@ -267,11 +281,16 @@ impl Writer {
         let live = metadata.topics.iter().filter(|it| it.is_object).map(|it| (it.id, false));
         let deleted =
             metadata.deleted_topics.iter().filter(|it| it.is_object).map(|it| (it.id, true));
+        self.has_seen_object_topic.fetch_or(live.clone().next().is_some(), Ordering::Relaxed);
         *self.object_topics() = live.chain(deleted).collect();
 
-        metadata.metadata_offset = stored.metadata.as_ref().map_or(0, |it| it.metadata_offset);
+        if let Some(known) = &stored.metadata {
+            metadata.metadata_offset = known.metadata_offset;
+            metadata.precedes_marks = known.precedes_marks;
+        }
         if stored.metadata.as_ref() != Some(&metadata) {
             metadata.metadata_offset = image.provenance.offset.get();
+            metadata.precedes_marks = stored.mark_times.is_empty();
             (stored.last_ms, stored.listed_with) = (time_ms, None);
             write_version(store, &object_keys::metadata(stored.id), time_ms, &metadata).await?;
             stored.metadata_times.push_back(time_ms);
@@ -317,8 +336,9 @@ impl Writer {
         metadata: &Metadata,
     ) -> Result<(), Problem> {
         let is_same = |known: &Metadata| {
-            let (deleted_topics, metadata_offset) = (Vec::new(), 0);
-            Metadata { deleted_topics, metadata_offset, ..known.clone() } == *metadata
+            let (deleted_topics, metadata_offset, precedes_marks) = (Vec::new(), 0, false);
+            Metadata { deleted_topics, metadata_offset, precedes_marks, ..known.clone() }
+                == *metadata
         };
         // Another writer may have stored an option that has been changed back since.
         let is_listed =

@@ -213,6 +213,8 @@ impl Sweeper {
 
         // An idle cluster sends no request to the store.
         let has_object_topics = !object_topics(parts, &parts.node_context.image()).is_empty();
+        // A topic can come and go between two sweeps.
+        term.had_object_topics |= self.catalog.take_seen_object_topic();
         let mut counts = term.idle_counts.clone().unwrap_or_default();
         if has_object_topics || term.had_object_topics {
             let reports = self.ask_all(EndsQuery { is_for_all: false, flush: false }).await;
@@ -228,7 +230,8 @@ impl Sweeper {
         // A write that has timed out can still land, so the store is listed once more.
         let is_quiet = term.idle_counts.take().is_none();
         term.had_object_topics |= has_object_topics;
-        let mut listed = stored_rounds::list(parts.store(), catalog).await?;
+        let mut listed =
+            Vec::from_iter(stored_rounds::list(parts.store(), catalog).await?.into_keys());
         term.held.retain(|_, topics| must_stay(topics));
         listed.retain(|round| !term.held.contains_key(round));
         if listed.is_empty() {

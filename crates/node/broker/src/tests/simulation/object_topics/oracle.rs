@@ -111,7 +111,12 @@ impl Oracle {
         for range in header.ranges {
             let Some(stored) = self.partitions.get_mut(&range.partition) else { continue };
             write!(text, " {} {:?} {:?}", stored.name, range.offsets, range.epochs).unwrap();
-            stored.ranges.push(StoredRange { round, payload_position: 0, range });
+            stored.ranges.push(StoredRange {
+                is_damaged: false,
+                round,
+                payload_position: 0,
+                range,
+            });
         }
         for open in header.notes.iter().flat_map(|note| &note.open) {
             write!(text, " note {} {} {:?}", open.producer_id, open.partition.1, open.offsets)

@@ -4,7 +4,7 @@ use super::restore::{self, Loss};
 use super::steps::{SECOND, require, simulate, unchecked};
 use super::world::TopicPlan;
 use crate::tests::simulation::profiles;
-use keld_catalog::RoundHeader;
+use keld_catalog::{Metadata, RoundHeader, object_keys};
 use keld_env::sim::{Crash, SplitMix};
 use keld_object_store::sim::SimFaults;
 use keld_wire::messages as wire;
@@ -145,6 +145,33 @@ fn damaged_header(random: &mut SplitMix) {
         world.destroy();
         restore::restore_and_check(world, Loss::TOTAL)
     });
+}
+
+/// A cluster is lost after it has written two versions of its metadata, but no mark.
+fn no_mark(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 1)], |world| {
+        world.await_covered("events")?;
+        world.destroy();
+        for (key, bytes) in world.bucket.objects() {
+            let metadata = keld_catalog::decode::<Metadata>(&bytes);
+            if metadata.is_ok_and(|it| it.precedes_marks) {
+                let (directory, _) = key.rsplit_once('/').unwrap();
+                world.bucket.replace(&format!("{directory}/{:015}.json", 1), bytes);
+            } else if key.starts_with(object_keys::CATALOGS) {
+                world.bucket.remove(&key);
+            }
+        }
+
+        let keys = world.bucket.objects().into_keys();
+        require(keys.filter(|key| key.contains("/metadata/")).count() == 2, "no first version")?;
+        restore::start_new_cluster(world, Loss::TOTAL)?;
+        require(restore::plan(world)?.is_none(), "the restore finds a catalog")
+    });
+}
+
+#[test]
+fn a_catalog_that_never_had_a_mark_is_not_taken_for_damaged() {
+    profiles::run(no_mark);
 }
 
 #[test]

@@ -20,7 +20,17 @@ pub(super) fn simulate(
     topics: Vec<TopicPlan>,
     scenario: fn(&mut World) -> Result<(), String>,
 ) {
-    let mut world = World::new(random.next_u64(), &[]);
+    simulate_with(random, &[], topics, scenario);
+}
+
+/// Like [`simulate`], with further broker `options`.
+pub(super) fn simulate_with(
+    random: &mut SplitMix,
+    options: &[(&str, &str)],
+    topics: Vec<TopicPlan>,
+    scenario: fn(&mut World) -> Result<(), String>,
+) {
+    let mut world = World::new(random.next_u64(), options);
     let result = world.create(topics).and_then(|()| scenario(&mut world));
     if let Err(failure) = world.finish(result) {
         println!("{}", failure.journal);

@@ -1,11 +1,12 @@
 //! When a sweep deletes rounds, and what it waits for.
 
 use super::restore;
-use super::steps::{SECOND, require, simulate, unchecked};
+use super::steps::{SECOND, require, simulate, simulate_with, unchecked};
 use super::world::{TopicPlan, World};
 use crate::tests::audit::alter;
 use crate::tests::simulation::profiles;
 use keld_catalog::{CatalogQuery, Id, RoundHeader, RoundName};
+use keld_config::DURABILITY;
 use keld_env::sim::{Crash, SplitMix};
 use keld_metadata::ConfigResourceType;
 use keld_types::Uuid;
@@ -79,6 +80,27 @@ fn deletion(random: &mut SplitMix) {
         world.slots[0].end(&Crash::Killed, now + 3 * SECOND);
         world.await_swept()
     });
+}
+
+/// The only object topic comes and goes between two sweeps.
+fn short_life(random: &mut SplitMix) {
+    let options = [("keld.remote.catalog.interval.ms", "30000")];
+    simulate_with(
+        random,
+        &options,
+        vec![unchecked("events", 1).with(DURABILITY, "fsync")],
+        |world| {
+            world.run_for(5 * SECOND)?;
+            world.switch("events", true)?;
+            world.await_covered("events")?;
+            let (code, _) = world.produce(0, 0)?;
+            require(code.is_none() && !world.rounds().is_empty(), format!("no round: {code:?}"))?;
+            world.switch("events", false)?;
+            world.delete_topic("events")?;
+            world.run_for(60 * SECOND)?;
+            world.await_swept()
+        },
+    );
 }
 
 fn trim(random: &mut SplitMix) {
@@ -183,6 +205,11 @@ fn a_late_round_is_swept_and_an_idle_cluster_sends_no_request() {
 #[test]
 fn a_deleted_topics_rounds_stay_for_its_grace_period() {
     profiles::run(deletion);
+}
+
+#[test]
+fn the_rounds_of_a_short_lived_topic_are_swept() {
+    profiles::run(short_life);
 }
 
 #[test]

@@ -83,6 +83,17 @@ fn assert_in_rounds(rounds: &Path, text: &str) {
     assert!(!traces(rounds, text).is_empty(), "no round has {text}");
 }
 
+/// Cuts off or changes the last byte of the round that has `text`. Returns it with its old content.
+fn damage_round(site: &Site, text: &str, is_truncated: bool) -> (PathBuf, Vec<u8>) {
+    let round = traces(&site.rounds(), text).pop().expect("a round");
+    let whole = std::fs::read(&round).expect("read");
+    let mut damaged = whole.clone();
+    let last = damaged.pop().expect("a byte");
+    damaged.extend((!is_truncated).then_some(!last));
+    std::fs::write(&round, damaged).expect("written");
+    (round, whole)
+}
+
 #[test]
 fn a_renamed_topic_is_restored_at_once_and_after_new_writes() {
     for (method, end) in [("in-place", 10), ("in-place", 20), ("by-copy", 10), ("by-copy", 20)] {
@@ -230,6 +241,48 @@ fn a_salvage_keeps_the_lost_clusters_rounds_while_one_is_damaged() {
 }
 
 #[test]
+fn a_salvage_ends_before_damaged_batches_and_counts_all_later_ones() {
+    for is_truncated in [true, false] {
+        let mut site = Site::start(&[]);
+        for key in 10..12 {
+            write(&site.node.bootstrap(), "orders", key..key + 1);
+        }
+        let round = damage_round(&site, "orders=10;", is_truncated).0;
+        let lost = format!("offsets 10 to 11 are lost: {} is damaged", round.display());
+        if is_truncated {
+            let refused = try_keld(&site.node.bootstrap(), "restore --check").expect_err("refused");
+            assert!(refused.to_string().contains(&lost), "{refused}");
+        }
+
+        site.node.kill();
+        site.node = start_node(site.options.clone());
+        let restored = report(&site.node.bootstrap(), "restore --take-over --salvage");
+        assert!(restored["warnings"].to_string().contains(&lost), "{restored}");
+        TOPICS.iter().for_each(|(topic, _)| site.assert_has(topic, 0..10));
+    }
+}
+
+#[test]
+fn health_and_why_name_the_round_that_an_empty_leader_waits_for() {
+    for (topic, _) in TOPICS {
+        let mut site = Site::start(&[]);
+        write(&site.node.bootstrap(), topic, 10..11);
+        site.node.kill();
+        let (round, whole) = damage_round(&site, &format!("{topic}=10;"), true);
+        std::fs::remove_dir_all(site.node.log_dir().join(format!("{topic}-0"))).unwrap();
+        site.node.start().expect("it starts");
+
+        let (broker, name) = (site.node.bootstrap(), round.display().to_string());
+        await_finding(&broker, &["a new leader waits", &name]);
+        let why = keld(&broker, &format!("why {topic}"));
+        assert!(why.contains(&name), "{why}");
+
+        std::fs::write(&round, whole).expect("written");
+        site.assert_has(topic, 0..11);
+    }
+}
+
+#[test]
 fn trimmed_and_deleted_records_can_be_restored_during_the_deletion_delay() {
     let site = Site::start(&[
         ("keld.remote.delete.delay.ms", "3600000"),
@@ -261,6 +314,10 @@ fn a_trim_is_restored_and_the_rounds_go_with_the_last_object_topic() {
     flush(&site.node.bootstrap());
     site.lose_disk();
     site.assert_has("orders", 4..10);
+
+    // A deleted topic would keep the lost cluster's rounds, so that it can be restored again.
+    site.keld("restore --flush");
+    await_absent(&site.rounds(), "orders=9;");
 
     write(&site.node.bootstrap(), "orders", 10..20);
     assert_in_rounds(&site.rounds(), "orders=19;");
