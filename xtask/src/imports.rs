@@ -34,6 +34,7 @@ const BROKER: [(&str, &[&str]); 15] = [
     (
         "common",
         &[
+            "locks",
             "topic_metrics",
             "credential_stores",
             "expiry",
