@@ -7,6 +7,8 @@ use crate::tests::simulation::clients::{Clients, Key, Topic};
 use keld_catalog::{AdoptionState, CatalogQuery, CatalogResponse, Plan, PlanRequest, ROUNDS};
 use keld_links::MIRROR_OPTIONS;
 use keld_metadata::ConfigResourceType;
+use keld_object_store::sim::LATE_MAX;
+use keld_tiering::{ClusterMarker, MARKER_KEY};
 use keld_wire::messages as wire;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,12 +36,21 @@ impl Loss {
 }
 
 pub(super) fn restore_and_check(world: &mut World, loss: Loss) -> Result<(), String> {
+    let late_writes_end = world.now() + LATE_MAX;
     start_new_cluster(world, loss)?;
     let Some(plan) = plan(world)? else {
         let is_empty = world.clients().history().acknowledged.is_empty();
         return is_empty.then_some(()).ok_or("the restore finds no catalog".to_owned());
     };
     let topics = apply(world, &plan, loss.nodes)?;
+
+    // A lost cluster's late write of the marker fences the new one, until an operator claims again.
+    world.run_for(late_writes_end.saturating_sub(world.now()))?;
+    let marker = ClusterMarker::parse(&world.bucket.objects()[MARKER_KEY]);
+    if marker.is_ok_and(|marker| marker.generation() == 0) {
+        world.note("a late write has undone the take-over");
+        query(world, FIRST_NODE, &CatalogQuery::TakeOver)?;
+    }
 
     for mut slot in std::mem::take(&mut world.replaced) {
         slot.end(&keld_env::sim::Crash::Killed, Duration::ZERO);
