@@ -188,7 +188,8 @@ fn a_restore_continues_an_erasure_that_was_not_confirmed() {
 
     for (topic, _) in TOPICS {
         let erased = report(&broker, &format!("topic erase {topic} --key 3 --execute"));
-        assert_eq!(erased["complete"], true, "{erased}");
+        // The report may also name an upload that the kill has interrupted.
+        assert_eq!(erased["outstanding"], json!([]), "{erased}");
         assert_eq!(traces(site.store.path(), &format!("{topic}=3;")), Vec::<PathBuf>::new());
     }
 }
