@@ -52,8 +52,8 @@ pub(super) fn store(samples: &Samples, percent: i64) -> Cause {
     }
 }
 
-/// Reports the brokers' `statuses` that say that the store keeps `about` from being written. A
-/// topic's samples already show a store that takes no rounds.
+/// Reports a store outage, and a leader that cannot recover from the store. For a topic, the samples
+/// already show an outage.
 pub(super) fn outages(statuses: &[TieringStatus], about: &Subject) -> Vec<Cause> {
     let cause = |what: String, since_ms| Cause {
         kind: "store",
@@ -65,7 +65,7 @@ pub(super) fn outages(statuses: &[TieringStatus], about: &Subject) -> Vec<Cause>
     let rounds = statuses.iter().filter_map(|status| status.store.as_ref()?.rounds.as_ref());
     let since_ms = rounds.filter_map(|rounds| rounds.stalled_since_ms).min();
     let stall = since_ms.filter(|_| *about == Subject::Cluster).map(|ms| {
-        cause("object topics refuse writes, because the store takes none".to_owned(), Some(ms))
+        cause("object topics refuse writes, because uploads are failing".to_owned(), Some(ms))
     });
 
     let replicas = statuses.iter().flat_map(|status| &status.partitions);
