@@ -56,12 +56,17 @@ pub struct CommitsReport {
     /// Empty if the broker's report is incomplete, because a transaction commit that began before
     /// the query is still in progress.
     pub shards: BTreeMap<i32, i32>,
+    /// The offset of the broker's cluster metadata when it was asked. 0 from release 0.4.
+    #[serde(default)]
+    pub metadata_offset: i64,
 }
 
 /// The input for one offset checkpoint of the restore catalog: the reports collected from all
 /// brokers, and the partitions that those reports must cover.
 #[derive(Debug, Default)]
 pub struct Round {
+    /// The offset of the writer's cluster metadata.
+    pub metadata_offset: i64,
     /// All partitions whose log offsets the next restore checkpoint should contain.
     pub partitions: BTreeSet<PartitionKey>,
     /// Those of their topics that have `keld.durability=object`.
@@ -99,6 +104,9 @@ pub struct MarkBuilder {
     /// Whether some transaction commits may be missing from the next offset checkpoint. It is reset
     /// once a checkpoint is written for which all transaction coordinators reported.
     has_lost_commits: bool,
+    /// The lowest metadata offset of the writer and the transaction coordinators, in the previous
+    /// round and in the latest one. 0 if a coordinator did not report.
+    informed_offsets: [i64; 2],
 }
 
 impl MarkBuilder {
@@ -112,6 +120,15 @@ impl MarkBuilder {
     /// committed since the mark before it.
     pub fn is_complete(&self) -> bool {
         self.written.as_ref().is_some_and(|mark| mark.has_all_commits)
+    }
+
+    /// The metadata offset from which on the newest mark and the commit notes have every commit.
+    ///
+    /// A coordinator writes notes once its metadata has the object topic. One round waits for the
+    /// commits that began before that, and the next has their groups' offsets.
+    pub fn noted_offset(&self) -> i64 {
+        let mark = self.written.as_ref().filter(|mark| mark.has_all_commits && self.is_settled);
+        mark.map_or(0, |mark| mark.metadata_offset.min(self.informed_offsets[0]))
     }
 
     /// The newest mark in the object store, without its commits.
@@ -130,7 +147,11 @@ impl MarkBuilder {
     /// transaction coordinators.
     pub fn observe(&mut self, mut round: Round) -> bool {
         let mut shards = BTreeMap::new();
+        let mut informed_offset = round.metadata_offset;
         for (broker, mut report) in std::mem::take(&mut round.commits) {
+            if !report.shards.is_empty() {
+                informed_offset = informed_offset.min(report.metadata_offset);
+            }
             let start = JournalPosition { commits: 0, ..report.end };
             let before = self.positions.insert(broker, report.end).unwrap_or(start);
             let commits = before.commits.saturating_add(report.commits.len() as u64);
@@ -142,6 +163,8 @@ impl MarkBuilder {
             (self.pending, self.has_lost_commits) = (Vec::new(), true);
         }
         self.is_settled = shards.len() == round.transaction_shards;
+        self.informed_offsets =
+            [self.informed_offsets[1], if self.is_settled { informed_offset } else { 0 }];
         if self.is_settled {
             let is_unchanged = match &self.coordinators {
                 Some(before) if before.is_empty() => shards.values().all(|epoch| *epoch == 0),
@@ -165,9 +188,9 @@ impl MarkBuilder {
     }
 
     /// Builds the mark (offset checkpoint) for the last round of reports. Returns `None` if it
-    /// would add nothing to the newest stored mark. Partitions and groups that no broker reported
-    /// keep their previous offsets.
-    pub fn next_mark(&self, time_ms: i64) -> Option<Mark> {
+    /// would add nothing to the newest stored mark, unless that has a metadata offset below
+    /// `offset_min`. Partitions and groups that no broker reported keep their previous offsets.
+    pub fn next_mark(&self, time_ms: i64, offset_min: i64) -> Option<Mark> {
         let (written, reports) = (self.written.as_ref(), &self.round.offsets);
         let mut has_all_commits = self.is_settled && !self.has_lost_commits;
         let mut partitions = PartitionMarks::new();
@@ -197,6 +220,7 @@ impl MarkBuilder {
             && !(self.is_settled && self.has_lost_commits)
             && written.is_some_and(|it| {
                 (it.has_all_commits || !has_all_commits)
+                    && it.metadata_offset >= offset_min
                     && it.partitions == partitions
                     && it.groups.len() == groups.len()
                     && it.groups.iter().zip(&groups).all(|(old, new)| old.is_repeated_by(new))
@@ -206,6 +230,7 @@ impl MarkBuilder {
         (!is_known).then(|| Mark {
             time_ms,
             previous_ms: written.map(|it| it.time_ms),
+            metadata_offset: self.round.metadata_offset,
             has_all_commits,
             partitions,
             commits: self.pending.clone(),

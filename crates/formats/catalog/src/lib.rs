@@ -22,6 +22,7 @@ mod round_recovery;
 mod round_sweep;
 mod segment_selection;
 mod stored_id;
+mod version_order;
 
 pub use checkpoint_builder::{CommitsReport, JournalPosition, MarkBuilder, OffsetsReport, Round};
 pub use checksummed_json::{DecodeError, decode, encode};
@@ -46,3 +47,4 @@ pub use round_recovery::{Piece, RoundHistory, StoredRange};
 pub use round_sweep::{EndsQuery, EndsReport, PartitionEnds, SweepObstacle, SweepTargets};
 pub use segment_selection::{StoredSegment, gaps, segment_chain};
 pub use stored_id::{Id, PartitionKey};
+pub use version_order::Version;

@@ -29,13 +29,24 @@ pub struct Metadata {
     /// The offset of the cluster metadata from which a stored version was made. 0 if unknown.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub metadata_offset: i64,
+    /// The time of the last version that its writer had seen, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_ms: Option<i64>,
     /// Whether a stored version was written before the catalog's first mark.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub precedes_marks: bool,
 }
 
+impl Metadata {
+    /// Whether `other` describes the same cluster, whenever either was stored.
+    pub fn has_content_of(&self, other: &Self) -> bool {
+        let Self { metadata_offset, previous_ms, precedes_marks, .. } = *self;
+        *self == Self { metadata_offset, previous_ms, precedes_marks, ..other.clone() }
+    }
+}
+
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-const fn is_zero(number: &i64) -> bool {
+pub(crate) const fn is_zero(number: &i64) -> bool {
     *number == 0
 }
 

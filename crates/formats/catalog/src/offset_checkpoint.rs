@@ -1,6 +1,7 @@
 //! A mark is a checkpoint in the restore catalog. It holds the offsets of all partitions and groups
 //! at one time, and the transactions committed since the previous mark.
 
+use crate::metadata_snapshot::is_zero;
 use crate::stored_id::{Id, PartitionKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,9 @@ pub struct Mark {
     /// The time of the previous mark (offset checkpoint), in Unix milliseconds. `None` for the
     /// first mark.
     pub previous_ms: Option<i64>,
+    /// The offset of the writer's cluster metadata. 0 if unknown.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub metadata_offset: i64,
     /// Whether `commits` lists every transaction that was committed between the previous offset
     /// checkpoint and this one. A transaction counts if its commit began after the previous
     /// checkpoint and one of its commit markers is below this checkpoint's end offsets. If `true`,

@@ -59,6 +59,8 @@ pub enum CatalogQuery {
         /// A topic whose rounds must go even if a deleted or trimmed topic has records in them.
         erased: Option<Id>,
     },
+    /// Asks the catalog's writer for versions that have the cluster metadata up to this offset.
+    Confirm(i64),
     /// Commits these transactions in the partitions that the broker is restoring from their topics.
     Commit(Vec<OpenTransaction>),
     /// Asks for the state of the partitions that the broker is restoring.

@@ -125,6 +125,10 @@ pub enum InjectedBug {
     RestoreIgnoresNotes,
     /// Injected bug: a broker with outdated metadata replaces another broker's catalog.
     OutdatedCatalogWritten,
+    /// Injected bug: the catalog's last version counts, although an outdated writer stored it.
+    OutdatedCatalogRead,
+    /// Injected bug: a topic needs no new confirmation after its mode was turned off and on.
+    CoverageOutlastsSwitch,
     /// Injected bug: a leader serves the part of its log that it had recovered before a restart.
     InterruptedRecoveryEnds,
     /// Injected bug: a leader's recovery takes a round with a damaged header for absent.

@@ -36,6 +36,7 @@ mod stored_rounds;
 mod upload_query;
 mod version_query;
 mod writer;
+mod written_versions;
 
 pub(crate) use broker_handles::CatalogParts;
 pub(crate) use stored_history::StoredHistory;
@@ -103,18 +104,10 @@ impl Catalog {
         topic: Id,
     ) -> Result<Option<Vec<String>>, Problem> {
         let erased = Some(topic);
-        let response = match self.writer.elected() {
-            _ if self.writer.is_elected() => Some(self.rounds.sweep(request, erased)),
-            Some(broker) => {
-                self.writer.ask_other(broker, CatalogQuery::Sweep { request, erased }).await
-            }
-            None => None,
-        };
-        match response {
-            Some(CatalogResponse::RelatedBackups(kept)) => Ok(Some(kept)),
-            Some(CatalogResponse::Working { .. }) => Ok(None),
-            Some(CatalogResponse::Failed(problem)) => Err(problem),
-            _other => Err(broker_handles::cluster_problem("the catalog's writer does not respond")),
+        let own = async { self.rounds.sweep(request, erased) };
+        match self.writer.ask_elected(CatalogQuery::Sweep { request, erased }, own).await? {
+            CatalogResponse::RelatedBackups(kept) => Ok(Some(kept)),
+            _working => Ok(None),
         }
     }
 
@@ -172,6 +165,7 @@ impl Catalog {
             }
             CatalogQuery::Ends(query) => CatalogResponse::Ends(self.rounds.ends(query)),
             CatalogQuery::Sweep { request, erased } => self.rounds.sweep(request, erased),
+            CatalogQuery::Confirm(offset) => self.rounds.confirm(offset).await,
             CatalogQuery::Commit(commits) => {
                 let committed = restored_transactions::commit(&self.parts, commits).await;
                 committed.map_or_else(CatalogResponse::Failed, CatalogResponse::Committed)

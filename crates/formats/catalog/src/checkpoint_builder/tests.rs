@@ -17,8 +17,10 @@ fn round(end: i64, total: u64, new: usize) -> Round {
         end: JournalPosition { process: TOPIC, commits: total },
         commits: vec![Commit::default(); new],
         shards: [(0, 0)].into(),
+        metadata_offset: 0,
     };
     Round {
+        metadata_offset: 0,
         object_topics: BTreeSet::new(),
         partitions: [(TOPIC, 0)].into(),
         group_shards: 0,
@@ -32,7 +34,7 @@ fn round(end: i64, total: u64, new: usize) -> Round {
 /// whether the mark lists all commits, or `None` if no mark is needed.
 fn step(builder: &mut MarkBuilder, round: Round) -> Option<bool> {
     builder.observe(round);
-    let mark = builder.next_mark(0)?;
+    let mark = builder.next_mark(0, 0)?;
     let is_complete = mark.has_all_commits;
     builder.written(mark);
     Some(is_complete)
@@ -52,6 +54,19 @@ fn an_idle_cluster_needs_no_checkpoint() {
     let mut builder = started();
     assert_eq!(step(&mut builder, round(5, 2, 0)), None);
     assert_eq!(step(&mut builder, round(6, 2, 0)), Some(true));
+}
+
+#[test]
+fn notes_count_from_the_round_after_every_coordinator_has_the_metadata() {
+    let mut builder = started();
+    let mut noted_offset = |coordinator_offset| {
+        let mut round = Round { metadata_offset: 9, ..round(5, 2, 0) };
+        round.commits.values_mut().for_each(|it| it.metadata_offset = coordinator_offset);
+        builder.observe(round);
+        builder.next_mark(0, 9).into_iter().for_each(|mark| builder.written(mark));
+        builder.noted_offset()
+    };
+    assert_eq!([8, 9, 9].map(&mut noted_offset), [0, 8, 9]);
 }
 
 #[test]
@@ -87,7 +102,7 @@ fn a_missing_leader_or_coordinator_report_makes_checkpoints_incomplete() {
         Some(false)
     );
     assert!(!builder.observe(Round { offsets: Vec::new(), ..round(7, 3, 1) }));
-    let mark = builder.next_mark(0).unwrap();
+    let mark = builder.next_mark(0, 0).unwrap();
     assert_eq!((mark.has_all_commits, mark.partition((TOPIC, 0)).unwrap().end), (false, 6));
 }
 
@@ -96,6 +111,6 @@ fn commits_accumulate_until_a_checkpoint_is_stored() {
     let mut builder = started();
     builder.observe(round(6, 3, 1));
     builder.observe(round(7, 5, 2));
-    let mark = builder.next_mark(0).unwrap();
+    let mark = builder.next_mark(0, 0).unwrap();
     assert_eq!((mark.has_all_commits, mark.commits.len()), (true, 3));
 }

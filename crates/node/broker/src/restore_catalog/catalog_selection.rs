@@ -1,13 +1,14 @@
 //! Finds the restore catalogs in the object store, and chooses the version that a restore uses.
 
 use super::broker_handles::{CatalogParts, overrides};
-use super::object_io::{read_marker, read_version, store_problem, versions};
+use super::object_io::{read_marker, read_newest, read_version, store_problem, versions};
 use keld_catalog::{
     History, Id, Mark, Metadata, PartitionMarks, PlanRequest, Problem, Source, Storage, TopicEntry,
-    current_histories, object_keys,
+    Version, current_histories, object_keys,
 };
 use keld_links::Origins;
 use keld_types::TopicName;
+use serde::de::DeserializeOwned;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -231,8 +232,8 @@ async fn catalogs(parts: &CatalogParts, only: Option<Id>) -> Result<Vec<CatalogV
         let Some(id) = name.parse().ok().filter(|id| only.is_none_or(|only| only == *id)) else {
             continue;
         };
-        let metadata = versions(store, &object_keys::metadata(id)).await?;
-        let marks = versions(store, &object_keys::marks(id)).await?;
+        let metadata = valid_versions::<Metadata>(parts, &object_keys::metadata(id)).await?;
+        let marks = valid_versions::<Mark>(parts, &object_keys::marks(id)).await?;
         if !metadata.is_empty() && !marks.is_empty() {
             all.push(CatalogVersions { id, metadata, marks });
         } else if marks.len() + metadata.len() > 1 && !precedes_marks(parts, id, &metadata).await? {
@@ -248,6 +249,18 @@ async fn catalogs(parts: &CatalogParts, only: Option<Id>) -> Result<Vec<CatalogV
     }
     all.sort_by_key(|catalog| Reverse(catalog.marks.last().copied()));
     Ok(all)
+}
+
+/// The times of the versions in `directory`, up to the one that counts.
+async fn valid_versions<T: DeserializeOwned + Version>(
+    parts: &CatalogParts,
+    directory: &str,
+) -> Result<Vec<i64>, Problem> {
+    let mut times = versions(parts.store(), directory).await?;
+    if let Some((newest_ms, _)) = read_newest::<T>(parts.store(), directory, &times).await? {
+        times.retain(|time_ms| *time_ms <= newest_ms);
+    }
+    Ok(times)
 }
 
 /// Whether the newest of a catalog's `metadata` versions says that there was no mark yet.

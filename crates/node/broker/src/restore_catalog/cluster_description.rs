@@ -113,6 +113,7 @@ pub(super) fn metadata(node_context: &NodeContext, image: &ClusterImage) -> Meta
         scram_users: users.into_iter().cloned().collect(),
         omitted: omitted(image),
         metadata_offset: 0,
+        previous_ms: None,
         precedes_marks: false,
     }
 }

@@ -2,9 +2,10 @@
 //! `keld restore`.
 
 use bytes::Bytes;
-use keld_catalog::{Problem, object_keys};
+use keld_catalog::{Problem, Version, object_keys};
 use keld_object_store::{ObjectStore, StoreError};
 use keld_tiering::{ClusterMarker, FormatError, MARKER_KEY};
+use keld_types::InjectedBug;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -53,6 +54,29 @@ pub(super) async fn read_version<T: DeserializeOwned>(
 ) -> Result<Result<T, String>, Problem> {
     read(store, &object_keys::version(directory, time_ms), |bytes| keld_catalog::decode(&bytes))
         .await
+}
+
+/// Reads the version that counts among those at `times`, and returns it with its time. That is the
+/// last one, unless its writer had older metadata than another that wrote at the same moment.
+pub(super) async fn read_newest<T: DeserializeOwned + Version>(
+    store: &dyn ObjectStore,
+    directory: &str,
+    times: &[i64],
+) -> Result<Option<(i64, Result<T, String>)>, Problem> {
+    let Some((&last_ms, earlier)) = times.split_last() else { return Ok(None) };
+    let mut newest = match read_version::<T>(store, directory, last_ms).await? {
+        Ok(last) if !InjectedBug::OutdatedCatalogRead.is_injected() => (last_ms, last),
+        last => return Ok(Some((last_ms, last))),
+    };
+
+    for time_ms in newest.1.concurrent(earlier) {
+        if let Ok(other) = read_version::<T>(store, directory, time_ms).await?
+            && other.metadata_offset() > newest.1.metadata_offset()
+        {
+            newest = (time_ms, other);
+        }
+    }
+    Ok(Some((newest.0, Ok(newest.1))))
 }
 
 pub(super) async fn write_version(

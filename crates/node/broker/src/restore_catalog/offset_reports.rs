@@ -138,12 +138,14 @@ fn group_offsets(shard: &GroupShard, has_positions: bool) -> Vec<(String, Vec<Co
 pub(super) async fn commits(parts: &CatalogParts, after: Option<JournalPosition>) -> CommitsReport {
     let (process, markers) = (Id(parts.node_context.incarnation_id), parts.transactions.markers());
     // The note and the markers of a transaction on object topics each wait for a round.
-    let rounds = if has_object_topics(&parts.node_context.image()) { 4 } else { 0 };
+    let image = parts.node_context.image();
+    let rounds = if has_object_topics(&image) { 4 } else { 0 };
     let timeout = SETTLE_TIMEOUT + parts.round_interval() * rounds;
     let mut shards = parts.transactions.settle_commits(timeout).await;
     // With the catalog off on this broker, nothing can be said about its commits.
     shards.retain(|_, _| markers.journal.is_enabled());
     let skipped = after.filter(|it| it.process == process).map_or(0, |it| it.commits);
     let (commits, count) = markers.journal.read(skipped);
-    CommitsReport { end: JournalPosition { process, commits: count }, commits, shards }
+    let end = JournalPosition { process, commits: count };
+    CommitsReport { end, commits, shards, metadata_offset: image.provenance.offset.get() }
 }

@@ -201,16 +201,21 @@ impl<'a> Planner<'a> {
     async fn read_marks(&mut self, count: usize) -> Result<(), Problem> {
         let (times, directory) =
             (&self.selection.mark_times, object_keys::marks(self.selection.source.id));
-        for _ in 0..count.min(self.unread_marks) {
-            self.unread_marks -= 1;
+        for _ in 0..count {
+            let Some(last) = self.unread_marks.checked_sub(1) else { break };
+            self.unread_marks = last;
             let time_ms = times[self.unread_marks];
             match (
                 read_version::<Mark>(self.store, &directory, time_ms).await?,
                 self.marks.first_mut(),
             ) {
                 (Ok(mut mark), _) => {
-                    mark.has_all_commits &=
-                        mark.previous_ms.as_ref() == times[..self.unread_marks].last();
+                    // The marks since the one that it continues are those of another writer.
+                    match mark.previous_ms.map(|it| times[..last].binary_search(&it)) {
+                        Some(Ok(previous)) => self.unread_marks = previous + 1,
+                        Some(Err(_)) => mark.has_all_commits = false,
+                        None => mark.has_all_commits &= last == 0,
+                    }
                     self.marks.insert(0, mark);
                 }
                 (Err(reason), None) => return Err(unreadable(reason, time_ms)),

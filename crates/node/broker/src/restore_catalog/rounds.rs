@@ -1,6 +1,7 @@
 //! The tasks of object topics (`docs/design/object-topics.md`): they write rounds, find out when a
 //! partition is covered, and sweep the rounds that are no longer needed.
 
+mod confirmation;
 mod coverage;
 mod lost_clusters;
 mod round_writer;
@@ -9,6 +10,7 @@ mod sweeper;
 use super::broker_handles::CatalogParts;
 use super::compacted_log_copier::Copier;
 use super::writer::Writer;
+use confirmation::Confirmation;
 use coverage::Coverage;
 use keld_catalog::{CatalogResponse, EndsQuery, EndsReport, Id};
 use round_writer::RoundWriter;
@@ -17,6 +19,7 @@ use sweeper::Sweeper;
 
 #[derive(Debug)]
 pub(super) struct Rounds {
+    confirmation: Arc<Confirmation>,
     coverage: Arc<Coverage>,
     writer: Arc<RoundWriter>,
     sweeper: Sweeper,
@@ -28,8 +31,12 @@ impl Rounds {
         copier: &Arc<Copier>,
         catalog: &Arc<Writer>,
     ) -> Self {
-        let coverage = Arc::new(Coverage::new(Arc::clone(parts), Arc::clone(copier)));
+        let confirmation = Arc::new(Confirmation::new(Arc::clone(parts), Arc::clone(catalog)));
+        let coverage =
+            Coverage::new(Arc::clone(parts), Arc::clone(copier), Arc::clone(&confirmation));
+        let coverage = Arc::new(coverage);
         Self {
+            confirmation,
             writer: Arc::new(RoundWriter::new(Arc::clone(parts), Arc::clone(&coverage))),
             sweeper: Sweeper::new(Arc::clone(parts), Arc::clone(catalog), Arc::clone(&coverage)),
             coverage,
@@ -37,7 +44,18 @@ impl Rounds {
     }
 
     pub(super) async fn run(&self) {
-        tokio::join!(biased; self.writer.run(), self.coverage.run(), self.sweeper.run());
+        tokio::join!(
+            biased;
+            self.writer.run(),
+            self.coverage.run(),
+            self.confirmation.run(),
+            self.sweeper.run(),
+        );
+    }
+
+    /// Answers the query [`keld_catalog::CatalogQuery::Confirm`].
+    pub(super) async fn confirm(&self, offset: i64) -> CatalogResponse {
+        self.confirmation.answer(offset).await
     }
 
     pub(super) fn ends(&self, query: EndsQuery) -> EndsReport {

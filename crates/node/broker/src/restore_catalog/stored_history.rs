@@ -4,7 +4,7 @@
 //! in the catalogs and in the cluster's metadata.
 
 use super::broker_handles::{CatalogParts, overrides};
-use super::object_io::{read_version, store_problem, versions};
+use super::object_io::{read_newest, read_version, store_problem, versions};
 use keld_catalog::{
     Chunk, Id, Mark, Metadata, PartitionMarks, Problem, Storage, TopicEntry, object_keys,
 };
@@ -267,14 +267,16 @@ async fn ids_in(store: &dyn ObjectStore, directory: &str) -> Result<Vec<Id>, Pro
 }
 
 /// The newest version in `directory`, or the one before it if that is damaged.
-async fn newest<T: DeserializeOwned>(
+async fn newest<T: DeserializeOwned + keld_catalog::Version>(
     store: &dyn ObjectStore,
     directory: &str,
 ) -> Result<Option<T>, Problem> {
-    for time_ms in versions(store, directory).await?.into_iter().rev().take(2) {
-        if let Ok(version) = read_version(store, directory, time_ms).await? {
+    let mut times = versions(store, directory).await?;
+    for _ in 0..2 {
+        if let Some((_, Ok(version))) = read_newest(store, directory, &times).await? {
             return Ok(Some(version));
         }
+        times.pop();
     }
     Ok(None)
 }

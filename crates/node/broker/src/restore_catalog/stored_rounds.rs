@@ -4,7 +4,7 @@
 //! its records there.
 
 use super::background_queries::Progress;
-use super::object_io::{read_version, store_problem, versions};
+use super::object_io::{read_newest, store_problem, versions};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use keld_catalog::{
@@ -274,8 +274,9 @@ pub(super) async fn other_catalogs(
             continue;
         }
         let directory = object_keys::metadata(catalog);
-        let Some(time_ms) = versions(store, &directory).await?.pop() else { continue };
-        let metadata = read_version::<Metadata>(store, &directory, time_ms).await?;
+        let times = versions(store, &directory).await?;
+        let newest = read_newest::<Metadata>(store, &directory, &times).await?;
+        let Some((_, metadata)) = newest else { continue };
         found.push((catalog, metadata.ok().map(|it| it.topics)));
     }
     Ok(found)

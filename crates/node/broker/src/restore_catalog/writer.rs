@@ -8,7 +8,8 @@
 use super::broker_handles::{CatalogParts, cluster_problem};
 use super::compacted_log_copier::Copier;
 use super::deleted_copies::{DeletedCopies, is_restored};
-use super::object_io::{read_version, store_problem, versions, write_version};
+use super::object_io::read_version;
+use super::written_versions::WrittenVersions;
 use super::{cluster_description, offset_reports};
 use crate::common::broker_client::BrokerClient;
 use crate::common::expiry::Limit;
@@ -27,28 +28,24 @@ use keld_types::{BrokerId, InjectedBug, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The delay before the restore catalog is updated ahead of its regular interval: after a metadata
 /// change, or after a mark (offset snapshot) failed or was incomplete.
-const PROMPT_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const PROMPT_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest time between attempts while the catalog cannot be written.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of times that the brokers are asked for their offsets for one mark (offset
 /// snapshot), while some leader or coordinator has not reported.
 const ROUNDS_MAX: u32 = 5;
 const ROUND_BACKOFF: Duration = Duration::from_millis(200);
-/// The maximum number of old versions of a restore catalog object that one catalog update deletes.
-const DELETES_MAX: usize = 100;
+/// The most updates for one confirmation. It takes two, and a new writer's first mark is incomplete.
+const CONFIRMING_UPDATES_MAX: u32 = 4;
 /// The time between two checks that the store still has the newest versions of the catalog.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(3600);
-
-/// For this many milliseconds, a version with a higher metadata offset proves that the writer's own
-/// metadata is outdated. If that is known to be current afterwards, the quorum has lost records.
-const OUTDATED_PROOF_MS: i64 = 60_000;
 
 /// Writes the restore catalog's cluster metadata and marks (offset snapshots) to the object store.
 #[derive(Debug)]
@@ -68,24 +65,10 @@ struct State {
     /// The description of the cluster's metadata that was built for the last update of the restore
     /// catalog. It excludes deleted topics.
     described: Option<Metadata>,
-    stored: Option<Stored>,
+    stored: Option<WrittenVersions>,
     restore_point: RestorePointTracker,
     /// Whether the last update stored a complete mark, for which every broker reported.
     is_current: bool,
-}
-
-/// The versions of this cluster's restore catalog that exist in the object store.
-#[derive(Debug)]
-struct Stored {
-    id: Id,
-    metadata: Option<Metadata>,
-    metadata_times: VecDeque<i64>,
-    mark_times: VecDeque<i64>,
-    /// The highest timestamp that has been used to name a version of the restore catalog in the
-    /// object store. Writes that may have failed count too.
-    last_ms: i64,
-    /// The cluster metadata at the last listing, if this writer has written no version since.
-    listed_with: Option<ClusterImage>,
 }
 
 impl Writer {
@@ -115,6 +98,28 @@ impl Writer {
         ))
     }
 
+    /// Stores metadata and a mark from `offset` or later, even if nothing else has changed, so that
+    /// they count before all versions from older metadata. Returns the offset that they confirm.
+    pub(super) async fn write_through(&self, offset: i64) -> Result<i64, Problem> {
+        for updates in 0..CONFIRMING_UPDATES_MAX {
+            // A coordinator's metadata may be a moment behind.
+            if updates >= 2 {
+                self.parts.sleep(ROUND_BACKOFF).await;
+            }
+            let mut state = self.state.lock().await;
+            self.update_from(&mut state, offset).await?;
+            let stored_offset = state.stored.as_ref().map_or(0, WrittenVersions::metadata_offset);
+            let confirmed = stored_offset.min(state.builder.noted_offset());
+            if confirmed >= offset {
+                return Ok(confirmed);
+            }
+        }
+        Err(cluster_problem(
+            "a transaction coordinator, or the leader of a partition with transactions, has not \
+             reported the latest commits",
+        ))
+    }
+
     /// The deleted object topics whose grace period has not ended.
     pub(super) fn deleted_object_topics(&self) -> Vec<Id> {
         self.object_topics()
@@ -141,7 +146,7 @@ impl Writer {
     }
 
     /// The broker that writes the catalog.
-    pub(super) fn elected(&self) -> Option<BrokerId> {
+    fn elected(&self) -> Option<BrokerId> {
         self.parts.node_context.image().brokers.values().find(|it| it.is_active()).map(|it| it.id)
     }
 
@@ -256,9 +261,13 @@ impl Writer {
     /// Writes new versions of the restore catalog's metadata and mark (offset snapshot), if they
     /// have changed. Returns `false` if the newest mark may lack some transaction commits.
     async fn update(&self) -> Result<bool, Problem> {
-        let (parts, store) = (&*self.parts, self.parts.store());
-        let mut state = self.state.lock().await;
-        let State { builder, described, stored, restore_point, is_current } = &mut *state;
+        self.update_from(&mut *self.state.lock().await, 0).await
+    }
+
+    /// Like [`Self::update`], but also replaces versions with a metadata offset below `offset_min`.
+    async fn update_from(&self, state: &mut State, offset_min: i64) -> Result<bool, Problem> {
+        let parts = &*self.parts;
+        let State { builder, described, stored, restore_point, is_current } = state;
         *is_current = false;
         let asked_ms = parts.now_ms();
         let (image, is_whole, has_all_brokers) = self.observe(builder).await;
@@ -270,10 +279,10 @@ impl Writer {
         let now_ms = parts.now_ms();
         let stored = match stored {
             Some(stored) if Some(stored.id) == parts.catalog_id() => stored,
-            unknown => unknown.insert(self.load(builder).await?),
+            unknown => unknown.insert(WrittenVersions::load(parts, builder).await?),
         };
         if !InjectedBug::OutdatedCatalogWritten.is_injected() {
-            self.follow_other_writers(stored, builder, &image, &metadata).await?;
+            stored.follow_other_writers(parts, builder, &image, &metadata).await?;
         }
         let time_ms = now_ms.max(stored.last_ms + 1);
         let swept =
@@ -284,24 +293,14 @@ impl Writer {
         self.has_seen_object_topic.fetch_or(live.clone().next().is_some(), Ordering::Relaxed);
         *self.object_topics() = live.chain(deleted).collect();
 
-        if let Some(known) = &stored.metadata {
-            metadata.metadata_offset = known.metadata_offset;
-            metadata.precedes_marks = known.precedes_marks;
+        metadata.metadata_offset = image.provenance.offset.get();
+        if !stored.ends_with(&metadata) || stored.metadata_offset() < offset_min {
+            stored.write_metadata(parts, time_ms, metadata).await?;
         }
-        if stored.metadata.as_ref() != Some(&metadata) {
-            metadata.metadata_offset = image.provenance.offset.get();
-            metadata.precedes_marks = stored.mark_times.is_empty();
-            (stored.last_ms, stored.listed_with) = (time_ms, None);
-            write_version(store, &object_keys::metadata(stored.id), time_ms, &metadata).await?;
-            stored.metadata_times.push_back(time_ms);
-            stored.metadata = Some(metadata);
-        }
-        let mark = builder.next_mark(time_ms);
+        let mark = builder.next_mark(time_ms, offset_min);
         let is_changed = mark.is_some();
         if let Some(mark) = mark {
-            stored.last_ms = time_ms;
-            write_version(store, &object_keys::marks(stored.id), time_ms, &mark).await?;
-            stored.mark_times.push_back(time_ms);
+            stored.write_mark(parts, &mark).await?;
             builder.written(mark);
         }
 
@@ -314,57 +313,10 @@ impl Writer {
             let point = RestorePoint { time_ms, limited_by, local_topics };
             parts.remote.report_restore_point(Some(point));
         }
-        if !is_changed {
-            return swept.map(|()| builder.is_complete());
+        if is_changed {
+            stored.prune(parts).await?;
         }
-
-        let before_ms = parts.expired_before_ms();
-        self.prune(&object_keys::marks(stored.id), &mut stored.mark_times, before_ms).await?;
-        self.prune(&object_keys::metadata(stored.id), &mut stored.metadata_times, before_ms)
-            .await?;
         swept.map(|()| builder.is_complete())
-    }
-
-    /// Two brokers can both act as the writer for a while. One that is behind must not replace the
-    /// other's version, because an object topic commits records on the strength of it. So the store
-    /// is listed before the `metadata` of `image` is written, and once afterwards.
-    async fn follow_other_writers(
-        &self,
-        stored: &mut Stored,
-        builder: &mut MarkBuilder,
-        image: &ClusterImage,
-        metadata: &Metadata,
-    ) -> Result<(), Problem> {
-        let is_same = |known: &Metadata| {
-            let (deleted_topics, metadata_offset, precedes_marks) = (Vec::new(), 0, false);
-            Metadata { deleted_topics, metadata_offset, precedes_marks, ..known.clone() }
-                == *metadata
-        };
-        // Another writer may have stored an option that has been changed back since.
-        let is_listed =
-            stored.listed_with.as_ref().is_some_and(|it| Arc::ptr_eq(&it.configs, &image.configs));
-        if !is_listed || !stored.metadata.as_ref().is_some_and(is_same) {
-            let times = versions(self.parts.store(), &object_keys::metadata(stored.id)).await?;
-            if times.last() > stored.metadata_times.back() {
-                let last_ms = stored.last_ms;
-                *stored = self.load(builder).await?;
-                stored.last_ms = stored.last_ms.max(last_ms);
-            }
-            stored.listed_with = Some(image.clone());
-        }
-
-        let known = stored.metadata.as_ref().zip(stored.metadata_times.back());
-        let current_ms = self.parts.node_context.image_as_of_ms().min(self.parts.now_ms());
-        let is_behind = known.is_some_and(|(known, time_ms)| {
-            known.metadata_offset > image.provenance.offset.get()
-                && current_ms < time_ms.saturating_add(OUTDATED_PROOF_MS)
-        });
-        match is_behind {
-            true => {
-                Err(cluster_problem("another broker has written the catalog from newer metadata"))
-            }
-            false => Ok(()),
-        }
     }
 
     /// Collects every broker's offsets and transaction commits into `builder`, for the next mark
@@ -376,7 +328,8 @@ impl Writer {
             let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
             let brokers = image.brokers.values().filter(|broker| !broker.fenced);
             let brokers: Vec<BrokerId> = brokers.map(|broker| broker.id).collect();
-            let mut round = Round::default();
+            let mut round =
+                Round { metadata_offset: image.provenance.offset.get(), ..Round::default() };
             for response in
                 join_all(brokers.iter().map(|id| self.ask(*id, CatalogQuery::Offsets))).await
             {
@@ -433,6 +386,24 @@ impl Writer {
         self.ask_other(broker, query).await
     }
 
+    /// Sends `query` to the broker that writes the catalog. `own` answers it if that is this one.
+    pub(super) async fn ask_elected(
+        &self,
+        query: CatalogQuery,
+        own: impl Future<Output = CatalogResponse>,
+    ) -> Result<CatalogResponse, Problem> {
+        let response = match self.elected() {
+            _ if self.is_elected() => Some(own.await),
+            Some(broker) => self.ask_other(broker, query).await,
+            None => None,
+        };
+        match response {
+            Some(CatalogResponse::Failed(problem)) => Err(problem),
+            Some(response) => Ok(response),
+            None => Err(cluster_problem("the catalog's writer does not respond")),
+        }
+    }
+
     pub(super) async fn ask_other(
         &self,
         broker: BrokerId,
@@ -453,35 +424,6 @@ impl Writer {
         let lines: Vec<String> =
             entries.filter_map(|it| Some(it.value.as_ref()?.to_string())).collect();
         CatalogResponse::parse(&lines)
-    }
-
-    /// Finds the latest versions of this cluster's restore catalog in the object store, so that
-    /// writing can continue from them. If the newest version is damaged, a new one replaces it.
-    async fn load(&self, builder: &mut MarkBuilder) -> Result<Stored, Problem> {
-        let store = self.parts.store();
-        self.parts.remote.store.may_write().await.map_err(store_problem)?;
-        let id =
-            Id::from(self.parts.remote.metadata.ensure_topic().await.map_err(cluster_problem)?);
-        let metadata_times = versions(store, &object_keys::metadata(id)).await?;
-        let mark_times = versions(store, &object_keys::marks(id)).await?;
-        let mut metadata = None;
-        if let Some(time_ms) = metadata_times.last() {
-            metadata = read_version(store, &object_keys::metadata(id), *time_ms).await?.ok();
-        }
-        if let Some(time_ms) = mark_times.last()
-            && let Ok(mark) = read_version::<Mark>(store, &object_keys::marks(id), *time_ms).await?
-        {
-            builder.resume(mark);
-        }
-        let last_ms = metadata_times.last().max(mark_times.last()).copied().unwrap_or(0);
-        Ok(Stored {
-            id,
-            metadata,
-            metadata_times: metadata_times.into(),
-            mark_times: mark_times.into(),
-            last_ms,
-            listed_with: None,
-        })
     }
 
     /// Deletes the object store copies of topics that were deleted or are no longer compacted, once
@@ -548,27 +490,5 @@ impl Writer {
             metadata.deleted_topics.push(topic);
         }
         result
-    }
-
-    /// Deletes the versions of a restore catalog object that a newer version had replaced by
-    /// `before_ms`. `times` lists the versions in `directory`.
-    async fn prune(
-        &self,
-        directory: &str,
-        times: &mut VecDeque<i64>,
-        before_ms: i64,
-    ) -> Result<(), Problem> {
-        for _ in 0..DELETES_MAX {
-            if times.get(1).is_none_or(|next_ms| *next_ms > before_ms) {
-                break;
-            }
-            self.parts
-                .store()
-                .delete(&object_keys::version(directory, times[0]))
-                .await
-                .map_err(store_problem)?;
-            times.pop_front();
-        }
-        Ok(())
     }
 }

@@ -4,21 +4,22 @@
 //! have the records below the leader's first round. A new leader cannot know where the rounds of
 //! earlier ones begin, so it stores those records too.
 
+use super::confirmation::Confirmation;
 use crate::data_plane::replicas::settings::{has_rounds, is_object_topic};
 use crate::restore_catalog::broker_handles::CatalogParts;
 use crate::restore_catalog::cluster_description::storage_of;
 use crate::restore_catalog::compacted_log_copier::Copier;
-use crate::restore_catalog::object_io::{read_version, versions};
+use crate::restore_catalog::object_io::{read_newest, versions};
 use crate::tiering::flush;
 use keld_catalog::{
-    EndsQuery, EndsReport, Id, Mark, Metadata, PartitionEnds, Problem, Storage, object_keys,
+    EndsQuery, EndsReport, Id, Metadata, PartitionEnds, Problem, Storage, object_keys,
 };
 use keld_config::NodeConfig;
 use keld_diagnostics::ObjectTopicStatus;
-use keld_metadata::ClusterImage;
+use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 use keld_replication::{LeaderView, Partition, Role};
 use keld_tiering::Lineage;
-use keld_types::{Backoff, TopicIdPartition, TopicName};
+use keld_types::{Backoff, InjectedBug, TopicIdPartition, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,10 +38,12 @@ const FLUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration
 pub(super) struct Coverage {
     parts: Arc<CatalogParts>,
     copier: Arc<Copier>,
+    confirmation: Arc<Confirmation>,
     state: Mutex<State>,
     flush_wanted: Notify,
     catalog_wanted: Notify,
-    /// Notified after a flush, and when the catalog has all partitions.
+    confirmation_wanted: Notify,
+    /// Notified after a flush, and when the catalog has all partitions or is confirmed.
     progressed: Notify,
     begun_rounds: AtomicU64,
     ended_rounds: AtomicU64,
@@ -50,9 +53,11 @@ pub(super) struct Coverage {
 struct State {
     /// The partition count of each topic whose records the catalog expects in the store.
     named: BTreeMap<Id, i32>,
-    /// The topics that a complete mark has as object topics.
-    marked: BTreeSet<Id>,
     catalog_problem: Option<String>,
+    /// The object topics' options at the last confirmation. Equal options are not enough, because
+    /// the mode may have been off in between, so they are compared by address.
+    confirmed: BTreeMap<Id, Arc<ConfigMap>>,
+    confirmation_problem: Option<String>,
     /// The partitions that a sweep wants stored now.
     urged: BTreeSet<TopicIdPartition>,
     flush_problem: Option<String>,
@@ -61,13 +66,19 @@ struct State {
 }
 
 impl Coverage {
-    pub(super) fn new(parts: Arc<CatalogParts>, copier: Arc<Copier>) -> Self {
+    pub(super) fn new(
+        parts: Arc<CatalogParts>,
+        copier: Arc<Copier>,
+        confirmation: Arc<Confirmation>,
+    ) -> Self {
         Self {
+            confirmation,
             parts,
             copier,
             state: Mutex::default(),
             flush_wanted: Notify::new(),
             catalog_wanted: Notify::new(),
+            confirmation_wanted: Notify::new(),
             progressed: Notify::new(),
             begun_rounds: AtomicU64::new(0),
             ended_rounds: AtomicU64::new(0),
@@ -75,7 +86,7 @@ impl Coverage {
     }
 
     pub(super) async fn run(&self) {
-        tokio::join!(biased; self.follow(), self.follow_catalog(), self.flush());
+        tokio::join!(biased; self.follow(), self.follow_catalog(), self.confirm(), self.flush());
     }
 
     /// Returns the number of this process's next round.
@@ -148,9 +159,11 @@ impl Coverage {
             let topics = object_topics(&self.parts, &image);
 
             // Followers read it too, so that they can commit as soon as they lead.
-            self.state().marked.retain(|id| topics.contains_key(id));
             if !self.knows_all(&topics) {
                 self.catalog_wanted.notify_one();
+            }
+            if !self.are_all_confirmed(&image) {
+                self.confirmation_wanted.notify_one();
             }
             self.report(&image);
 
@@ -177,6 +190,39 @@ impl Coverage {
         }
     }
 
+    /// Has the catalog's writer confirm the object topics that are new, or whose options have changed.
+    async fn confirm(&self) {
+        loop {
+            self.confirmation_wanted.notified().await;
+            let image = self.parts.node_context.image();
+            while !self.are_all_confirmed(&image) {
+                let result = self.confirmation.ask(image.provenance.offset.get()).await;
+                if result == Ok(true) {
+                    let options = object_options(&image).map(|(id, it)| (id, Arc::clone(it)));
+                    self.state().confirmed = options.collect();
+                    self.catalog_wanted.notify_one();
+                    self.progressed.notify_one();
+                }
+
+                let is_working = result == Ok(false);
+                self.state().confirmation_problem = result.err().map(|problem| problem.message);
+                if !is_working {
+                    break;
+                }
+            }
+        }
+    }
+
+    fn are_all_confirmed(&self, image: &ClusterImage) -> bool {
+        object_options(image).all(|(id, options)| self.is_confirmed(id, options))
+    }
+
+    fn is_confirmed(&self, topic: Id, options: &Arc<ConfigMap>) -> bool {
+        self.state().confirmed.get(&topic).is_some_and(|confirmed| {
+            Arc::ptr_eq(confirmed, options) || InjectedBug::CoverageOutlastsSwitch.is_injected()
+        })
+    }
+
     /// Completes when the topics, their leaders or any options are no longer those of `image`.
     async fn until_changed(&self, image: &ClusterImage) {
         let mut published = self.parts.node_context.watch_published();
@@ -197,7 +243,7 @@ impl Coverage {
         let state = self.state();
         topics.iter().all(|(id, count)| {
             let named = state.named.get(id).and_then(|named| usize::try_from(*named).ok());
-            state.marked.contains(id) && named >= Some(*count)
+            named >= Some(*count)
         })
     }
 
@@ -206,25 +252,17 @@ impl Coverage {
         let Some(id) = self.parts.catalog_id() else { return Ok(()) };
         let store = self.parts.store();
         let (metadata, marks) = (object_keys::metadata(id), object_keys::marks(id));
-        let Some(mark_ms) = versions(store, &marks).await?.pop() else { return Ok(()) };
-        let Some(metadata_ms) = versions(store, &metadata).await?.pop() else { return Ok(()) };
+        if versions(store, &marks).await?.is_empty() {
+            return Ok(());
+        }
+        let times = versions(store, &metadata).await?;
+        let Some((_, newest)) = read_newest(store, &metadata, &times).await? else { return Ok(()) };
 
-        let unreadable = |reason| Problem::new(reason, "run `keld restore --flush`");
         let metadata: Metadata =
-            read_version(store, &metadata, metadata_ms).await?.map_err(unreadable)?;
+            newest.map_err(|reason| Problem::new(reason, "run `keld restore --flush`"))?;
         let stored = metadata.topics.iter().filter(|topic| topic.storage != Storage::Local);
         self.state().named = stored.map(|topic| (topic.id, topic.partitions)).collect();
 
-        let mark: Mark = read_version(store, &marks, mark_ms).await?.map_err(unreadable)?;
-        let mut state = self.state();
-        if mark.has_all_commits {
-            state.marked.extend(mark.object_topics);
-        }
-        // The mark can be from before the mode was turned off, and a restore goes by the metadata.
-        let is_object =
-            metadata.topics.iter().filter(|topic| topic.is_object).map(|topic| topic.id);
-        let is_object: BTreeSet<Id> = is_object.collect();
-        state.marked.retain(|id| is_object.contains(id));
         Ok(())
     }
 
@@ -242,7 +280,7 @@ impl Coverage {
                     continue;
                 }
                 status.led_partitions += 1;
-                let Some(obstacle) = self.obstacle(replica) else {
+                let Some(obstacle) = self.obstacle(image, replica) else {
                     status.covered_partitions += 1;
                     continue;
                 };
@@ -270,7 +308,7 @@ impl Coverage {
     }
 
     /// The reason why a leader's partition is not covered.
-    fn obstacle(&self, replica: &Partition) -> Option<String> {
+    fn obstacle(&self, image: &ClusterImage, replica: &Partition) -> Option<String> {
         let name = replica.topic_partition();
         let with = |text: String, cause: &Option<String>| match cause {
             Some(cause) => Some(format!("{text}: {cause}")),
@@ -280,9 +318,15 @@ impl Coverage {
             return Some(format!("the leader of {name} does not serve it yet"));
         };
 
-        let is_marked = self.state().marked.contains(&replica.topic_id().into());
-        if !is_marked || !self.is_in_catalog(replica.id()) {
-            return with(format!("the catalog lacks {name}"), &self.state().catalog_problem);
+        if !self.is_in_catalog(replica.id()) {
+            let state = self.state();
+            let cause = state.catalog_problem.clone().or(state.confirmation_problem.clone());
+            return with(format!("the catalog lacks {name}"), &cause);
+        }
+        let options = image.config(&ConfigResource::topic(name.topic.as_str()));
+        if !options.is_some_and(|it| self.is_confirmed(replica.topic_id().into(), it)) {
+            let text = format!("the catalog may lack the latest options of {}", name.topic);
+            return with(text, &self.state().confirmation_problem);
         }
         let start = self.unstored_start(replica, &view)?;
         with(
@@ -347,6 +391,14 @@ pub(super) fn is_awaited(
 ) -> bool {
     has_rounds(node, image, topic)
         || (is_for_all && storage_of(node, image, topic).is_some_and(|it| it != Storage::Local))
+}
+
+/// The options of each topic that has `keld.durability=object`.
+fn object_options(image: &ClusterImage) -> impl Iterator<Item = (Id, &Arc<ConfigMap>)> {
+    let topics = image.topics.values().filter(|it| is_object_topic(image, it.name.as_str()));
+    topics.filter_map(|it| {
+        Some((it.id.into(), image.config(&ConfigResource::topic(it.name.as_str()))?))
+    })
 }
 
 /// The partition count of each topic whose records go into rounds.

@@ -3,9 +3,10 @@
 //!
 //! Nodes and the store suffer the faults of the tiered storage simulation. [`oracle`] checks the
 //! invariants of `docs/design/object-topics.md` at every step, and [`restore`] the promise at the end.
-//! `KELD_SIM_OBJECT_SEEDS` is the number of seeds. [`failures`], [`recovery`] and [`sweeps`] have
-//! single failures.
+//! `KELD_SIM_OBJECT_SEEDS` is the number of seeds. [`catalog`], [`failures`], [`recovery`] and
+//! [`sweeps`] have single failures.
 
+mod catalog;
 mod failures;
 mod oracle;
 mod recovery;
@@ -25,8 +26,29 @@ use world::{TopicPlan, World};
 /// The number of seeds, unless `KELD_SIM_OBJECT_SEEDS` is set.
 const SEEDS: u64 = 10;
 
-/// In one seed of this many, the transactions also write to a topic that has no rounds.
-const MIXED_EVERY: u64 = 8;
+/// What a seed does to the transactional topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Transactions {
+    /// It keeps the mode.
+    Object,
+    /// Its transactions also write to a topic that has no rounds.
+    Mixed,
+    /// Its mode is switched, and it is covered again before the loss.
+    Switched,
+    /// Its mode is switched until the loss, so its transactions must only stay whole.
+    SwitchedUntilLoss,
+}
+
+impl Transactions {
+    const fn of(seed: u64) -> Self {
+        match seed % 8 {
+            2 => Self::Mixed,
+            4 => Self::Switched,
+            7 => Self::SwitchedUntilLoss,
+            _ => Self::Object,
+        }
+    }
+}
 
 /// Runs the simulation for one seed.
 pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
@@ -37,25 +59,29 @@ pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
         [("keld.remote.round.ms", &*round_ms), ("keld.remote.catalog.interval.ms", &*interval_ms)];
 
     let mut world = World::new(seed, &options);
-    let result = run_in(&mut world, random, seed % MIXED_EVERY == 2);
+    let result = run_in(&mut world, random, Transactions::of(seed));
     world.finish(result)
 }
 
-fn run_in(world: &mut World, mut random: SplitMix, is_mixed: bool) -> Result<(), String> {
+fn run_in(world: &mut World, mut random: SplitMix, kind: Transactions) -> Result<(), String> {
+    let is_mixed = kind == Transactions::Mixed;
     let roll_ms = [400, 1500, 3_600_000][random.below(3) as usize].to_string();
     let tiered = |name, partitions| {
         TopicPlan::tiered(name, partitions).with("keld.remote.roll.ms", &roll_ms)
     };
-    let transactional = match random.below(2) {
+    let mut transactional = match random.below(2) {
         0 => tiered("transactions", 2),
         _ => TopicPlan::compacted("transactions-compacted", 2),
     };
-    let switches = random.below(4) == 0;
+    transactional.is_switched =
+        matches!(kind, Transactions::Switched | Transactions::SwitchedUntilLoss);
+    let switches_events = random.below(4) == 0 && !transactional.is_switched;
     let mut events =
         tiered("events", 2).with("local.retention.ms", ["1", "-2"][random.below(2) as usize]);
-    events.is_switched = switches;
+    events.is_switched = switches_events;
     let mut topics = vec![events, TopicPlan::compacted("state-compacted", 1), transactional];
 
+    let switched = topics.iter().find(|it| it.is_switched).map(|it| it.name.clone());
     if is_mixed {
         topics.push(TopicPlan {
             is_switched: true,
@@ -79,7 +105,7 @@ fn run_in(world: &mut World, mut random: SplitMix, is_mixed: bool) -> Result<(),
     world.run_for(Duration::from_millis(random.below(2000)))?;
     faults.start(&world.bucket);
     let until = world.now() + Duration::from_millis(2000 + random.below(9000));
-    let mut loses_replicas = !switches && !is_mixed && random.below(5) == 0;
+    let mut loses_replicas = switched.is_none() && !is_mixed && random.below(5) == 0;
     let mut is_object = true;
     while world.now() < until {
         let (fault, text) = faults.inject(&world.simulation, &mut world.slots, &world.bucket);
@@ -88,9 +114,11 @@ fn run_in(world: &mut World, mut random: SplitMix, is_mixed: bool) -> Result<(),
         if fault == Fault::Reassignment {
             world.reassign(random.below(3));
         }
-        if switches && random.below(2) == 0 {
+        if let Some(topic) = &switched
+            && random.below(2) == 0
+        {
             is_object = !is_object;
-            world.switch_later("events", is_object);
+            world.switch_later(topic, is_object);
         }
 
         let next = until.min(world.now() + Duration::from_millis(random.below(3500)));
@@ -104,11 +132,16 @@ fn run_in(world: &mut World, mut random: SplitMix, is_mixed: bool) -> Result<(),
     }
 
     // The promise holds from the moment at which the topic is covered again.
-    if switches {
-        faults.heal(&world.simulation, &mut world.slots, &world.bucket);
-        world.run_for(Duration::from_secs(3))?;
-        world.switch("events", true)?;
-        world.await_covered("events")?;
+    if let Some(topic) = &switched {
+        if kind == Transactions::SwitchedUntilLoss {
+            world.switch_later(topic, !is_object);
+            world.may_lose_transactions = true;
+        } else {
+            faults.heal(&world.simulation, &mut world.slots, &world.bucket);
+            world.run_for(Duration::from_secs(3))?;
+            world.switch(topic, true)?;
+            world.await_covered(topic)?;
+        }
         world.run_for(Duration::from_millis(random.below(2000)))?;
     }
 

@@ -411,17 +411,17 @@ impl TransactionalProducers {
     }
 
     /// Like [`Self::check`], for a restore to which `clients` connect. `offsets` are its groups'.
+    /// With `may_lose`, the transactions must only be whole.
     pub(super) async fn check_restored(
         self: Arc<Self>,
         clients: Arc<Clients>,
         offsets: BTreeMap<String, i64>,
+        may_lose: bool,
     ) -> Result<(), String> {
         let mut ledger = self.ledger().clone();
         for (number, count) in &ledger.committing {
             ledger.ends.entry((*number, *count)).or_insert(End::Unknown);
         }
-        // A transaction that also writes to another kind of topic has no promise but to stay whole.
-        let may_lose = self.second_topic.is_some();
         let restored = Self { clients, ledger: Mutex::new(ledger), may_lose, ..*self };
 
         let first = restored.read_whole().await?;

@@ -172,6 +172,7 @@ fn catalog_task(query: &CatalogQuery) -> Option<String> {
         CatalogQuery::Adoptions { retry: false }
         | CatalogQuery::Offsets
         | CatalogQuery::Ends(_)
+        | CatalogQuery::Confirm(_)
         // It is polled, and follows an erasure or a purge, which have their own events.
         | CatalogQuery::Sweep { .. }
         | CatalogQuery::Commits(_)

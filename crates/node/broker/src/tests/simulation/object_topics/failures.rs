@@ -4,7 +4,6 @@ use super::steps::{SECOND, plain, require, simulate, unchecked};
 use super::world::{TopicPlan, World};
 use crate::tests::audit::alter;
 use crate::tests::simulation::profiles;
-use keld_catalog::Metadata;
 use keld_diagnostics::RoundsStatus;
 use keld_env::sim::{Crash, SplitMix};
 use keld_metadata::ConfigResourceType;
@@ -164,31 +163,6 @@ fn late_marker(random: &mut SplitMix) {
     });
 }
 
-/// The store gets a version of the catalog from a broker whose metadata is newer than the writer's.
-fn outdated_writer(random: &mut SplitMix) {
-    simulate(random, vec![unchecked("events", 1)], |world| {
-        let newest = |world: &World| {
-            world.bucket.objects().into_iter().rfind(|(key, _)| key.contains("/metadata/")).unwrap()
-        };
-        world.await_covered("events")?;
-        let (key, bytes) = newest(world);
-        let mut metadata: Metadata = keld_catalog::decode(&bytes).unwrap();
-        metadata.metadata_offset += 1_000_000;
-        let (directory, name) = key.rsplit_once('/').unwrap();
-        let time_ms: i64 = name.trim_end_matches(".json").parse().unwrap();
-        let other = format!("{directory}/{:015}.json", time_ms + 1);
-        world.bucket.replace(&other, keld_catalog::encode(&metadata).into());
-
-        world.switch("events", false)?;
-        world.run_for(20 * SECOND)?;
-        require(newest(world).0 == other, "outdated metadata has replaced the catalog")?;
-
-        // No broker ever gets that far, as after the quorum has lost records.
-        world.run_for(60 * SECOND)?;
-        world.wait(|world| require(newest(world).0 != other, "the catalog is never written again"))
-    });
-}
-
 #[test]
 fn a_slow_store_delays_no_other_topic() {
     profiles::run(slow_store);
@@ -217,18 +191,6 @@ fn the_warning_of_mixed_transactions_ends_with_its_cause() {
 #[test]
 fn a_new_cluster_owns_its_store_despite_a_late_probe() {
     profiles::run(late_marker);
-}
-
-#[test]
-fn a_writer_with_older_metadata_leaves_the_catalog_alone() {
-    profiles::run(outdated_writer);
-}
-
-#[cfg(debug_assertions)]
-#[test]
-fn an_outdated_catalog_is_detected() {
-    let bug = keld_types::InjectedBug::OutdatedCatalogWritten;
-    profiles::assert_detected(bug, outdated_writer, "outdated metadata");
 }
 
 #[cfg(debug_assertions)]

@@ -179,7 +179,8 @@ fn check(world: &mut World, plan: &Plan, created: Vec<Topic>, nodes: i32) -> Res
     world.report.transactions = transactions.ended();
     let offsets =
         plan.groups.iter().filter_map(|it| Some((it.group.clone(), it.offsets.first()?.offset)));
-    world.call(transactions.check_restored(clients, offsets.collect::<BTreeMap<_, _>>()))?
+    let offsets: BTreeMap<_, _> = offsets.collect();
+    world.call(transactions.check_restored(clients, offsets, world.may_lose_transactions))?
 }
 
 /// Reads a partition up to `end` into the history of `clients`.

@@ -73,6 +73,8 @@ pub(super) struct World {
     pub(super) admin: Process,
     pub(super) clients: Option<Arc<Clients>>,
     pub(super) transactions: Option<Arc<TransactionalProducers>>,
+    /// Whether a restore must only keep the transactions whole, because they have no promise.
+    pub(super) may_lose_transactions: bool,
     pub(super) report: Report,
     seed: u64,
     options: Vec<(String, String)>,
@@ -133,6 +135,7 @@ impl World {
             topics: Vec::new(),
             clients: None,
             transactions: None,
+            may_lose_transactions: false,
             report: Report::default(),
             seed,
             options: options
@@ -225,6 +228,7 @@ impl World {
     }
 
     pub(super) fn start_transactions_across(&mut self, topic: usize, second_topic: Option<usize>) {
+        self.may_lose_transactions = second_topic.is_some();
         // A broker responds in order, so producers would wait behind the readers' long polls.
         let (clients, partitions) = (self.clients(), self.topics[topic].partitions);
         self.transactions = Some(TransactionalProducers::start_across(

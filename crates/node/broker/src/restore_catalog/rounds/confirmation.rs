@@ -1,0 +1,91 @@
+//! Lets a broker learn that the catalog is at least as new as its own metadata.
+//!
+//! Reading the store cannot show that: a version from before the mode was turned off looks like one
+//! from after it was turned on again. So the broker asks the catalog's writer, which stores new versions.
+
+use crate::restore_catalog::broker_handles::{CatalogParts, cluster_problem};
+use crate::restore_catalog::writer::{PROMPT_INTERVAL, Writer};
+use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// How long the writer holds a query. Other queries wait behind it on their connection.
+const WAIT: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(super) struct Confirmation {
+    parts: Arc<CatalogParts>,
+    catalog: Arc<Writer>,
+    /// The highest metadata offset that was asked for.
+    wanted: AtomicI64,
+    asked: Notify,
+    outcome: watch::Sender<Outcome>,
+}
+
+#[derive(Debug, Default)]
+struct Outcome {
+    confirmed_offset: i64,
+    /// Why the last attempt failed.
+    problem: Option<Problem>,
+}
+
+impl Confirmation {
+    pub(super) fn new(parts: Arc<CatalogParts>, catalog: Arc<Writer>) -> Self {
+        let outcome = watch::Sender::default();
+        Self { parts, catalog, wanted: AtomicI64::new(0), asked: Notify::new(), outcome }
+    }
+
+    /// Asks the writer for a catalog with the metadata up to `offset`. Returns `false` while it works.
+    pub(super) async fn ask(&self, offset: i64) -> Result<bool, Problem> {
+        let query = CatalogQuery::Confirm(offset);
+        match self.catalog.ask_elected(query, self.answer(offset)).await? {
+            CatalogResponse::Working { .. } => Ok(false),
+            response => Ok(response == CatalogResponse::Done),
+        }
+    }
+
+    /// Answers the query [`CatalogQuery::Confirm`].
+    pub(super) async fn answer(&self, offset: i64) -> CatalogResponse {
+        let mut published = self.parts.node_context.watch_published();
+        let mut outcome = self.outcome.subscribe();
+        let is_behind = || self.parts.node_context.image().provenance.offset.get() < offset;
+        let confirmed = async {
+            while is_behind() && published.changed().await.is_ok() {}
+            self.wanted.fetch_max(offset, Ordering::Relaxed);
+            self.asked.notify_one();
+            outcome.wait_for(|it| it.confirmed_offset >= offset).await.is_ok()
+        };
+        tokio::select! {
+            biased;
+            true = confirmed => return CatalogResponse::Done,
+            () = self.parts.sleep(WAIT) => {}
+        }
+
+        let problem = self.outcome.borrow().problem.clone();
+        problem.map_or(CatalogResponse::Working { done: 0, total: 0 }, CatalogResponse::Failed)
+    }
+
+    /// Has the catalog written for the brokers that ask. They repeat their queries after a failure.
+    pub(super) async fn run(&self) {
+        loop {
+            self.asked.notified().await;
+            let wanted = self.wanted.load(Ordering::Relaxed);
+            if wanted <= self.outcome.borrow().confirmed_offset {
+                continue;
+            }
+
+            let result = match self.catalog.is_elected() {
+                true => self.catalog.write_through(wanted).await,
+                false => Err(cluster_problem("the catalog's writer has changed")),
+            };
+            self.outcome.send_modify(|outcome| match result {
+                Ok(confirmed_offset) => *outcome = Outcome { confirmed_offset, problem: None },
+                Err(problem) => outcome.problem = Some(problem),
+            });
+            // A burst of new topics gets only a few versions.
+            self.parts.sleep(PROMPT_INTERVAL.min(self.parts.interval().unwrap_or(WAIT))).await;
+        }
+    }
+}

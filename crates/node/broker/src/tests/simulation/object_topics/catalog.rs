@@ -1,0 +1,157 @@
+//! The catalog beside object topics: two writers at once, and versions from while the mode was off.
+
+use super::restore::{Loss, restore_and_check};
+use super::steps::{SECOND, require, simulate, unchecked};
+use super::world::{TopicPlan, World};
+use crate::tests::simulation::profiles;
+use keld_catalog::{Mark, Metadata, object_keys};
+use keld_env::sim::SplitMix;
+use keld_object_store::sim::{Outage, SimFaults};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+impl World {
+    /// The key of the last version in the catalog's directory `kind`.
+    fn last_key(&self, kind: &str) -> String {
+        let mut keys = self.bucket.objects().into_keys();
+        keys.rfind(|key| key.rsplit('/').nth(1) == Some(kind)).unwrap()
+    }
+
+    fn last_version<T: DeserializeOwned>(&self, kind: &str) -> T {
+        keld_catalog::decode(&self.bucket.objects()[&self.last_key(kind)]).unwrap()
+    }
+
+    /// Stores a version right after the last one, as another writer would. Returns its key.
+    fn add_version<T: Serialize>(&self, kind: &str, version: impl FnOnce(i64) -> T) -> String {
+        let last = self.last_key(kind);
+        let (directory, name) = last.rsplit_once('/').unwrap();
+        let time_ms = object_keys::version_time(name).unwrap() + 1;
+        let key = object_keys::version(directory, time_ms);
+        self.bucket.replace(&key, keld_catalog::encode(&version(time_ms)).into());
+        key
+    }
+
+    fn stored_object_topics(&self) -> usize {
+        self.last_version::<Metadata>("metadata").topics.iter().filter(|it| it.is_object).count()
+    }
+
+    /// Turns the mode off for all topics, and waits until the catalog has that.
+    fn store_mode_off(&mut self) -> Result<(), String> {
+        for topic in self.topics.clone() {
+            self.await_covered(&topic.name)?;
+            self.switch(&topic.name, false)?;
+        }
+        self.wait(|world| {
+            let is_marked = world.last_version::<Mark>("marks").object_topics.is_empty();
+            require(is_marked && world.stored_object_topics() == 0, "the catalog has the mode")
+        })
+    }
+}
+
+/// The store gets a version of the catalog from a broker whose metadata is newer than the writer's.
+fn outdated_writer(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 1)], |world| {
+        world.await_covered("events")?;
+        world.run_for(5 * SECOND)?;
+        let mut metadata: Metadata = world.last_version("metadata");
+        metadata.metadata_offset += 1_000_000;
+        let other = world.add_version("metadata", |_| metadata);
+
+        world.switch("events", false)?;
+        world.run_for(20 * SECOND)?;
+        require(world.last_key("metadata") == other, "outdated metadata has replaced the catalog")?;
+
+        // No broker ever gets that far, as after the quorum has lost records.
+        world.run_for(60 * SECOND)?;
+        world.wait(|world| {
+            require(world.last_key("metadata") != other, "the catalog is never written again")
+        })
+    });
+}
+
+/// A former writer, which last saw the mode off, finishes its update after the topics are covered.
+fn add_late_update(world: &mut World) -> Result<(), String> {
+    world.start_producers(0);
+    world.start_transactions(1);
+    world.store_mode_off()?;
+    let metadata: Metadata = world.last_version("metadata");
+    let mark: Mark = world.last_version("marks");
+
+    for topic in ["events", "transactions"] {
+        world.switch(topic, true)?;
+        world.await_covered(topic)?;
+    }
+    world.run_for(3 * SECOND)?;
+    world.add_version("metadata", |_| metadata);
+    world.add_version("marks", |time_ms| Mark { time_ms, ..mark });
+    Ok(())
+}
+
+fn busy_topics() -> Vec<TopicPlan> {
+    vec![unchecked("events", 2), unchecked("transactions", 2)]
+}
+
+fn late_update_before_the_loss(random: &mut SplitMix) {
+    simulate(random, busy_topics(), |world| {
+        add_late_update(world)?;
+        world.destroy();
+        restore_and_check(world, Loss::TOTAL)
+    });
+}
+
+/// The writer replaces the outdated metadata, and its next mark does not continue the outdated one.
+fn late_update_between_two_marks(random: &mut SplitMix) {
+    simulate(random, busy_topics(), |world| {
+        add_late_update(world)?;
+        let late = world.last_key("marks");
+        world.wait(|world| {
+            let is_replaced = world.stored_object_topics() == 2 && world.last_key("marks") != late;
+            require(is_replaced, "the outdated versions stay the last")
+        })?;
+        world.destroy();
+        restore_and_check(world, Loss::TOTAL)
+    });
+}
+
+/// The mode is turned on again, but the store keeps the version in which it is off.
+fn switch_without_the_store(random: &mut SplitMix) {
+    simulate(random, vec![unchecked("events", 3)], |world| {
+        world.store_mode_off()?;
+        world.bucket.set_faults(SimFaults { outage: Some(Outage::Full), ..SimFaults::default() });
+        world.switch("events", true)?;
+        for _ in 0..10 {
+            let mut statuses = world.statuses().into_iter().flat_map(|it| it.object_topics);
+            require(statuses.all(|it| it.covered_partitions == 0), "the topic is covered early")?;
+            world.run_for(SECOND)?;
+        }
+
+        world.bucket.set_faults(SimFaults::default());
+        world.await_covered("events")?;
+        require(world.stored_object_topics() == 1, "the catalog lacks the mode")
+    });
+}
+
+#[test]
+fn a_writer_with_older_metadata_leaves_the_catalog_alone() {
+    profiles::run(outdated_writer);
+}
+
+#[test]
+fn a_restore_passes_over_the_late_update_of_a_former_writer() {
+    profiles::run(late_update_before_the_loss);
+    profiles::run(late_update_between_two_marks);
+}
+
+#[test]
+fn a_topic_is_covered_again_only_once_the_catalog_has_the_mode() {
+    profiles::run(switch_without_the_store);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn an_outdated_catalog_is_detected() {
+    use keld_types::InjectedBug as Bug;
+    profiles::assert_detected(Bug::OutdatedCatalogWritten, outdated_writer, "outdated metadata");
+    profiles::assert_detected(Bug::OutdatedCatalogRead, late_update_before_the_loss, "is wrong");
+    profiles::assert_detected(Bug::CoverageOutlastsSwitch, switch_without_the_store, "early");
+}
