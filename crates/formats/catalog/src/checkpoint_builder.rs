@@ -104,8 +104,8 @@ pub struct MarkBuilder {
     /// Whether some transaction commits may be missing from the next offset checkpoint. It is reset
     /// once a checkpoint is written for which all transaction coordinators reported.
     has_lost_commits: bool,
-    /// The lowest metadata offset of the writer and the transaction coordinators, in the previous
-    /// round and in the latest one. 0 if a coordinator did not report.
+    /// The lowest metadata offset of the brokers, in the previous round and in the latest one. 0 if
+    /// a transaction coordinator did not report.
     informed_offsets: [i64; 2],
 }
 
@@ -149,9 +149,7 @@ impl MarkBuilder {
         let mut shards = BTreeMap::new();
         let mut informed_offset = round.metadata_offset;
         for (broker, mut report) in std::mem::take(&mut round.commits) {
-            if !report.shards.is_empty() {
-                informed_offset = informed_offset.min(report.metadata_offset);
-            }
+            informed_offset = informed_offset.min(report.metadata_offset);
             let start = JournalPosition { commits: 0, ..report.end };
             let before = self.positions.insert(broker, report.end).unwrap_or(start);
             let commits = before.commits.saturating_add(report.commits.len() as u64);

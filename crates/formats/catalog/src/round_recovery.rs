@@ -71,6 +71,15 @@ impl<'a> RoundHistory<'a> {
         self.newest.offsets.end
     }
 
+    /// Whether every one of `offsets` was written to some round.
+    pub fn spans(&self, offsets: Range<i64>) -> bool {
+        let reach = |reached: i64, it: &&StoredRange| match it.range.offsets.start <= reached {
+            true => reached.max(it.range.offsets.end),
+            false => reached,
+        };
+        self.ranges.iter().fold(offsets.start, reach) >= offsets.end
+    }
+
     /// The first offset in `offsets` at which a log with `epochs` has another record than this
     /// history, or else their end.
     pub fn agrees_until(&self, epochs: &[(i32, i64)], offsets: Range<i64>) -> i64 {

@@ -368,9 +368,9 @@ impl<'a> Planner<'a> {
             let draft = &mut drafts[owner];
             if draft.entry.is_object {
                 let key = (draft.entry.id, i32::try_from(draft.surveys.len()).unwrap_or(i32::MAX));
-                let stable = mark.partition(key).map_or(0, |it| it.stable);
-                let limit = if self.request.at_ms.is_some() { stable } else { i64::MAX };
-                let added = round_plan::extend(&mut survey, rounds.ranges(key), limit);
+                let marked = mark.partition(key).copied().unwrap_or_default();
+                let limit = if self.request.at_ms.is_some() { marked.stable } else { i64::MAX };
+                let added = round_plan::extend(&mut survey, rounds.ranges(key), marked.end, limit);
                 if let Some(end) = added.unreached_end {
                     let first = survey.offsets.end;
                     let lost = format!("offsets {first} to {} are lost", end - 1);
@@ -440,6 +440,7 @@ impl<'a> Planner<'a> {
                 self.marks.last().and_then(|it| it.partition(**key)).map_or(0, |it| it.end);
             self.notes.is_some()
                 && rounds.unreached_end.is_none()
+                && !rounds.was_off
                 && limits.get(*key).is_some_and(|limit| limit.end >= marked_end)
         };
         let complete = self.rounds.iter().filter(is_complete).map(|(key, _)| *key).collect();

@@ -12,13 +12,24 @@ pub(super) struct RoundSurvey {
     pub(super) unreached_end: Option<i64>,
     /// The damaged round before which the records end.
     pub(super) damaged: Option<RoundName>,
+    /// Whether records after the last mark are in no round. The mode was then off, although the
+    /// catalog has it, and commits among those records have no notes.
+    pub(super) was_off: bool,
 }
 
 /// `survey` has the segments or the copy, and `limit` is the highest end that the restore may have.
-pub(super) fn extend(survey: &mut Survey, ranges: &[StoredRange], limit: i64) -> RoundSurvey {
+/// `marked_end` is the partition's end in the last mark.
+pub(super) fn extend(
+    survey: &mut Survey,
+    ranges: &[StoredRange],
+    marked_end: i64,
+    limit: i64,
+) -> RoundSurvey {
     let stored_end = survey.offsets.end;
+    let unmarked = marked_end.max(survey.offsets.start)..stored_end;
     let Some(history) = RoundHistory::new(ranges) else {
-        return RoundSurvey { committed_end: stored_end, ..RoundSurvey::default() };
+        let was_off = !unmarked.is_empty();
+        return RoundSurvey { committed_end: stored_end, was_off, ..RoundSurvey::default() };
     };
     survey.leader_epoch = survey.leader_epoch.max(history.writer_epoch());
 
@@ -45,5 +56,6 @@ pub(super) fn extend(survey: &mut Survey, ranges: &[StoredRange], limit: i64) ->
         unreached_end: (needed_end > survey.offsets.end)
             .then(|| needed_end.max(history.end()).min(limit)),
         damaged: damaged.map(|piece| piece.source.round),
+        was_off: !history.spans(unmarked),
     }
 }

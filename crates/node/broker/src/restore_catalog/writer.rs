@@ -13,6 +13,7 @@ use super::written_versions::WrittenVersions;
 use super::{cluster_description, offset_reports};
 use crate::common::broker_client::BrokerClient;
 use crate::common::expiry::Limit;
+use crate::common::locks::locked;
 use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::data_plane::replicas::settings::has_rounds;
 use crate::tiering::shared_handles::BackupPart;
@@ -28,9 +29,9 @@ use keld_types::{BrokerId, InjectedBug, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The delay before the restore catalog is updated ahead of its regular interval: after a metadata
@@ -54,8 +55,7 @@ pub(super) struct Writer {
     copier: Arc<Copier>,
     brokers: BrokerClient,
     state: tokio::sync::Mutex<State>,
-    /// The object topics of the newest stored metadata, each with whether it is deleted.
-    object_topics: Mutex<BTreeMap<Id, bool>>,
+    deleted_object_topics: Mutex<Vec<Id>>,
     has_seen_object_topic: AtomicBool,
 }
 
@@ -79,7 +79,7 @@ impl Writer {
             copier,
             brokers,
             state: Default::default(),
-            object_topics: Mutex::default(),
+            deleted_object_topics: Mutex::default(),
             has_seen_object_topic: AtomicBool::new(false),
         }
     }
@@ -102,7 +102,7 @@ impl Writer {
     /// they count before all versions from older metadata. Returns the offset that they confirm.
     pub(super) async fn write_through(&self, offset: i64) -> Result<i64, Problem> {
         for updates in 0..CONFIRMING_UPDATES_MAX {
-            // A coordinator's metadata may be a moment behind.
+            // Another broker's metadata may be a moment behind.
             if updates >= 2 {
                 self.parts.sleep(ROUND_BACKOFF).await;
             }
@@ -115,34 +115,18 @@ impl Writer {
             }
         }
         Err(cluster_problem(
-            "a transaction coordinator, or the leader of a partition with transactions, has not \
-             reported the latest commits",
+            "a broker lacks the latest metadata, or has not reported its transactions",
         ))
     }
 
     /// The deleted object topics whose grace period has not ended.
     pub(super) fn deleted_object_topics(&self) -> Vec<Id> {
-        self.object_topics()
-            .iter()
-            .filter(|(_, is_deleted)| **is_deleted)
-            .map(|(id, _)| *id)
-            .collect()
+        locked(&self.deleted_object_topics).clone()
     }
 
     /// Whether an update has found a live object topic since the last call.
     pub(super) fn take_seen_object_topic(&self) -> bool {
         self.has_seen_object_topic.swap(false, Ordering::Relaxed)
-    }
-
-    /// Whether the catalog has an object topic that is deleted by now.
-    pub(super) fn lacks_deletions(&self) -> bool {
-        let image = self.parts.node_context.image();
-        let is_gone = |id: &Id| image.topic_by_id(id.topic_id()).is_none();
-        self.object_topics().iter().any(|(id, is_deleted)| !is_deleted && is_gone(id))
-    }
-
-    fn object_topics(&self) -> MutexGuard<'_, BTreeMap<Id, bool>> {
-        self.object_topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The broker that writes the catalog.
@@ -287,11 +271,10 @@ impl Writer {
         let time_ms = now_ms.max(stored.last_ms + 1);
         let swept =
             self.sweep(&image, builder.newest(), stored.metadata.as_ref(), &mut metadata).await;
-        let live = metadata.topics.iter().filter(|it| it.is_object).map(|it| (it.id, false));
-        let deleted =
-            metadata.deleted_topics.iter().filter(|it| it.is_object).map(|it| (it.id, true));
-        self.has_seen_object_topic.fetch_or(live.clone().next().is_some(), Ordering::Relaxed);
-        *self.object_topics() = live.chain(deleted).collect();
+        let has_object_topic = metadata.topics.iter().any(|it| it.is_object);
+        self.has_seen_object_topic.fetch_or(has_object_topic, Ordering::Relaxed);
+        let deleted = metadata.deleted_topics.iter().filter(|it| it.is_object);
+        *locked(&self.deleted_object_topics) = deleted.map(|it| it.id).collect();
 
         metadata.metadata_offset = image.provenance.offset.get();
         if !stored.ends_with(&metadata) || stored.metadata_offset() < offset_min {

@@ -241,6 +241,9 @@ impl Sweeper {
 
         term.had_object_topics = true;
         self.wait_until_stored(&listed, term, is_urgent).await?;
+        // A restore expects rounds for all records after the last mark. This also gives the catalog
+        // the topics that were deleted during the wait.
+        self.catalog.write_complete_mark().await?;
         self.hold(&mut listed, term, is_urgent).await?;
         parts.stored_rounds.delete(&listed).await
     }
@@ -370,10 +373,6 @@ impl Sweeper {
     ) -> Result<(), Problem> {
         let image = self.parts.node_context.image();
         term.trimmed.retain(|(id, _), _| image.topic_by_id(id.topic_id()).is_some());
-        // The catalog must have seen a topic that was deleted during the wait.
-        if self.catalog.lacks_deletions() {
-            self.catalog.write_complete_mark().await?;
-        }
         let mut any_topic = self.held_topics(term);
         if any_topic.is_empty() {
             return Ok(());

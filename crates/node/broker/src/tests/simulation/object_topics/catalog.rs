@@ -1,7 +1,7 @@
 //! The catalog beside object topics: two writers at once, and versions from while the mode was off.
 
 use super::restore::{Loss, restore_and_check};
-use super::steps::{SECOND, require, simulate, unchecked};
+use super::steps::{SECOND, require, simulate, simulate_with, unchecked};
 use super::world::{TopicPlan, World};
 use crate::tests::simulation::profiles;
 use keld_catalog::{Mark, Metadata, object_keys};
@@ -129,6 +129,34 @@ fn switch_without_the_store(random: &mut SplitMix) {
         world.await_covered("events")?;
         require(world.stored_object_topics() == 1, "the catalog lacks the mode")
     });
+}
+
+/// The mode is turned off, and segments get commits without notes before the catalog has that.
+fn switch_that_the_catalog_misses(random: &mut SplitMix) {
+    let topic = unchecked("transactions", 2).with("keld.remote.roll.ms", "400");
+    let options = [("keld.remote.catalog.interval.ms", "60000")];
+    simulate_with(random, &options, vec![topic], |world| {
+        world.start_transactions(0);
+        world.await_covered("transactions")?;
+        world.run_for(5 * SECOND)?;
+        let before = world.bucket.objects();
+        world.switch("transactions", false)?;
+        world.run_for(3 * SECOND)?;
+        world.destroy();
+
+        // Neither the catalog's writer nor the leader of partition 1 has reached the store since.
+        let added = world.bucket.objects().into_keys().filter(|key| !before.contains_key(key));
+        for key in added.filter(|key| key.contains("/catalog/") || key.contains("/1/")) {
+            world.bucket.remove(&key);
+        }
+        world.may_lose_transactions = true;
+        restore_and_check(world, Loss::TOTAL)
+    });
+}
+
+#[test]
+fn transactions_stay_whole_if_the_catalog_lacks_the_end_of_the_mode() {
+    profiles::run(switch_that_the_catalog_misses);
 }
 
 #[test]
