@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use keld_client::{Admin, ApiError, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_config::edition::{Unit, switches};
-use keld_config::{Scope, Support};
-use keld_types::ErrorCode;
+use keld_config::{DURABILITY, Scope, Support, is_object_durability};
+use keld_types::{ErrorCode, TopicName};
 use serde::Serialize;
 
 use crate::command_error::Failure;
 use crate::config_units::{unit_hint, without_unit};
 use crate::kafka_error_messages::kafka_message;
 use crate::shared_arguments::{meant, settings};
+use crate::topics::coverage::turn_off_warning;
 
 /// The values of `ConfigEntry::source` that mean a static broker config (4) and a built-in default
 /// (5).
@@ -80,7 +81,7 @@ impl AlterRequest {
 pub struct Altered {
     /// One sentence for the user that says which configs were changed.
     pub done: String,
-    /// A warning about an unknown config name that the broker accepted.
+    /// A warning about a change that the broker accepted, such as one of an unknown config.
     #[serde(skip)]
     pub warning: Option<String>,
 }
@@ -96,6 +97,15 @@ pub async fn alter(admin: &Admin, request: AlterRequest) -> Result<Altered, Fail
     let unknown = set
         .find_map(|(name, _)| unknown_broker_option(name))
         .filter(|_| resource.resource_type == ConfigResourceType::Broker);
+    let ends_object_mode = operations.iter().any(|(name, operation)| {
+        name == DURABILITY
+            && !matches!(operation, ConfigOperation::Set(value) if is_object_durability(name, value))
+    });
+    let mut loss = None;
+    if ends_object_mode && resource.resource_type == ConfigResourceType::Topic {
+        loss = turn_off_warning(admin, &TopicName::new(&*resource.name)).await;
+    }
+
     let changes = BTreeMap::from([(resource.clone(), operations)]);
     for result in admin.alter_configs(&changes, validate_only).await?.into_values() {
         result.map_err(|error| {
@@ -110,8 +120,8 @@ pub async fn alter(admin: &Admin, request: AlterRequest) -> Result<Altered, Fail
     let verdict = if validate_only { "valid" } else { "changed" };
     Ok(Altered {
         done: format!("{verdict}: {} {}", resource_name(&resource), names.join(", ")),
-        warning: hint
-            .map(|hint| format!("warning: an unknown config has no effect; {hint}"))
+        warning: loss
+            .or(hint.map(|hint| format!("warning: an unknown config has no effect; {hint}")))
             .or(unknown.map(|unknown| format!("warning: {unknown}")))
             .or(short),
     })

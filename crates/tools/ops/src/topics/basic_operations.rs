@@ -146,12 +146,16 @@ pub async fn describe(admin: &Admin, topics: &[TopicName]) -> Result<Vec<Partiti
         let named = topic.partitions.into_iter();
         partitions.extend(named.map(|it| (TopicPartition::new(name.clone(), it.index), it)));
     }
-    let all = |spec| partitions.iter().map(|(name, _)| (name.clone(), spec)).collect();
+    let leaders: Vec<_> = partitions.iter().map(|(name, it)| (name.clone(), it.leader)).collect();
+    let stored = StoreReports::read(admin, &leaders).await;
+
+    // A waiting leader would be asked until the timeout.
+    let waiting = stored.waiting_leaders();
+    let served = partitions.iter().filter(|(name, _)| !waiting.contains(name));
+    let all = |spec| served.clone().map(|(name, _)| (name.clone(), spec)).collect();
     let level = IsolationLevel::ReadUncommitted;
     let starts = admin.list_offsets(&all(OffsetSpec::Earliest), level).await?;
     let ends = admin.list_offsets(&all(OffsetSpec::Latest), level).await?;
-    let leaders: Vec<_> = partitions.iter().map(|(name, it)| (name.clone(), it.leader)).collect();
-    let stored = StoreReports::read(admin, &leaders).await;
     let mut tiered = stored.tiered_partitions(&leaders);
     let mut coverages = BTreeMap::new();
     for topic in &stored.object {

@@ -1,14 +1,19 @@
 //! Reports whether an object topic is covered: a restore would have all its acknowledged records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use keld_client::ClientError;
+use keld_client::{Admin, ClientError};
 use keld_diagnostics::TieringStatus;
-use keld_types::BrokerId;
+use keld_types::{BrokerId, TopicName, TopicPartition};
 use serde::Serialize;
 
-use super::tiering::reported_status;
+use super::tiering::{StoreReports, reported_status};
+use crate::shared_arguments::joined;
 use crate::text_formatting::plural;
+
+/// How long a change of the mode waits for the leaders' status. It is the remedy for an outage.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of a whole topic with `keld.durability=object`, as its leaders report it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -27,6 +32,33 @@ pub struct TopicCoverage {
     pub stall: Option<String>,
     /// All of the above in one sentence.
     pub summary: String,
+}
+
+/// The warning before the mode of `topic` is turned off, if a leader has yet to read its rounds.
+pub(crate) async fn turn_off_warning(admin: &Admin, topic: &TopicName) -> Option<String> {
+    let read = async {
+        let described = admin.describe_topics(std::slice::from_ref(topic)).await.ok()?;
+        let partitions = described.into_values().next()?.ok()?.partitions.into_iter();
+        let leaders =
+            partitions.map(|it| (TopicPartition::new(topic.clone(), it.index), it.leader));
+        Some(StoreReports::read(admin, &Vec::from_iter(leaders)).await)
+    };
+    let clock = &admin.client().env().clock;
+    let stored = tokio::select! {
+        biased;
+        stored = Box::pin(read) => stored?,
+        () = clock.sleep_until(clock.monotonic() + STATUS_TIMEOUT) => return None,
+    };
+
+    let mut waiting = stored.waiting_leaders();
+    waiting.retain(|it| it.topic == *topic && stored.object.contains(topic.as_str()));
+    (!waiting.is_empty()).then(|| {
+        format!(
+            "warning: without keld.durability=object, {} will lack any records that only the store's \
+             rounds have, because the leader could not read them; new records get their offsets",
+            joined(&waiting, ", ")
+        )
+    })
 }
 
 /// Combines the `statuses` of the brokers for `topic`, whose partitions have these `leaders`.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType};
 use keld_config::is_object_durability;
-use keld_diagnostics::{PartitionTiering, StoreStatus, TieringFault, TieringStatus};
-use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
+use keld_diagnostics::{FaultKind, PartitionTiering, StoreStatus, TieringFault, TieringStatus};
+use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde::Serialize;
 
 pub use crate::tiering_status::store_activity;
@@ -85,6 +85,21 @@ impl StoreReports {
         let brokers: BTreeSet<BrokerId> = leaders.filter_map(|(_, leader)| *leader).collect();
         reports.statuses = query(admin, &Vec::from_iter(brokers)).await;
         reports
+    }
+
+    /// The partitions whose leaders serve nothing, because they cannot read the store.
+    pub(super) fn waiting_leaders(&self) -> BTreeSet<TopicPartition> {
+        let replicas = self.statuses.values().flatten().flatten().flat_map(|it| &it.partitions);
+        let is_waiting = |replica: &&PartitionTiering| {
+            replica.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::LeaderWaiting)
+        };
+        let name = |replica: &PartitionTiering| {
+            TopicPartition::new(
+                TopicName::new(&*replica.topic),
+                PartitionIndex::new(replica.partition),
+            )
+        };
+        replicas.filter(is_waiting).map(name).collect()
     }
 
     /// Describes those of the partitions in `leaders` that are tiered.

@@ -264,7 +264,7 @@ fn a_salvage_ends_before_damaged_batches_and_counts_all_later_ones() {
 }
 
 #[test]
-fn health_and_why_name_the_round_that_an_empty_leader_waits_for() {
+fn commands_name_the_round_that_an_empty_leader_waits_for() {
     for (topic, _) in TOPICS {
         let mut site = Site::start(&[]);
         write(&site.node.bootstrap(), topic, 10..11);
@@ -277,9 +277,22 @@ fn health_and_why_name_the_round_that_an_empty_leader_waits_for() {
         await_finding(&broker, &["a new leader waits", &name]);
         let why = keld(&broker, &format!("why {topic}"));
         assert!(why.contains(&name), "{why}");
+        let described = &report(&broker, &format!("topic describe {topic}"))[0];
+        assert_eq!(
+            [&described["end"], &described["coverage"]["covered"]],
+            [&json!(null), &json!(false)]
+        );
+        let turn_off = format!("config set topic:{topic} keld.durability=fsync --validate-only");
+        let warning = warnings_of(&broker, &turn_off);
+        assert!(warning.contains(&format!("{topic}-0 will lack any records")), "{warning}");
 
         std::fs::write(&round, whole).expect("written");
         site.assert_has(topic, 0..11);
+        eventually("the warning ends", || {
+            let warning = warnings_of(&broker, &turn_off);
+            ensure!(warning.is_empty(), "{warning}");
+            Ok(())
+        });
     }
 }
 
