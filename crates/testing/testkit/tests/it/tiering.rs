@@ -8,7 +8,7 @@ mod fixture;
 mod history;
 mod kafka_interop;
 mod lifecycle;
-mod object_topics;
+pub(crate) mod object_topics;
 mod purge;
 mod restore;
 mod status_output;

@@ -1,13 +1,15 @@
-//! Three nodes, one of them Apache Kafka, that authenticate each other with mTLS and clients with
-//! passwords.
+//! Three nodes that authenticate each other with mTLS, and clients with passwords.
 
 use super::fixture::{PASSWORD, certify, listen};
 use crate::raw_requests::ask;
 use crate::support::{numbered, offsets, read, unique};
-use keld_testkit::{Broker, CLUSTER_ID, Client, NodeOptions, TestNode, eventually, free_port};
+use crate::tiering::object_topics::await_covered;
+use keld_testkit::{
+    Broker, CLUSTER_ID, Client, Driver, NodeOptions, TestNode, eventually, free_port,
+};
 use keld_wire::Response;
 use keld_wire::messages::MetadataRequest;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The login module that Apache Kafka requires for each SCRAM mechanism.
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
@@ -28,11 +30,10 @@ fn await_leaders(node: &TestNode, topic: &str, wanted: [(i32, usize); 2]) {
     });
 }
 
-#[test]
-fn keld_and_kafka_replicate_over_mtls_and_survive_a_node_failure() {
-    let mut nodes: Vec<TestNode> = [Broker::Keld, Broker::Keld, Broker::Kafka]
-        .map(|kind| TestNode::prepared(kind, NodeOptions::default()).expect("a node"))
-        .into();
+/// Starts the nodes in three racks, and a client that has logged in as anna.
+fn start(kinds: [Broker; 3], options: &NodeOptions) -> (Vec<TestNode>, Driver) {
+    let mut nodes: Vec<TestNode> =
+        kinds.map(|kind| TestNode::prepared(kind, options.clone()).expect("a node")).into();
     let certs = nodes[0].directory().join("certs").display().to_string();
     certify(&certs, &["--host", "localhost", "--host", "127.0.0.1"]);
     let voters: Vec<String> = (1..)
@@ -54,6 +55,7 @@ fn keld_and_kafka_replicate_over_mtls_and_survive_a_node_failure() {
         );
         for (name, value) in [
             ("node.id", id.to_string()),
+            ("broker.rack", format!("zone-{id}")),
             ("controller.quorum.voters", voters.clone()),
             (
                 "listener.security.protocol.map",
@@ -88,11 +90,18 @@ fn keld_and_kafka_replicate_over_mtls_and_survive_a_node_failure() {
     let protection = json!({ "protocol": "SASL_SSL", "ca": format!("{certs}/ca.pem"),
                              "mechanism": "SCRAM-SHA-512", "user": "anna", "password": PASSWORD });
     driver.call("connect", json!({ "bootstrap": entries[2], "protection": protection }));
-    let topic = unique("replicated");
     eventually("all brokers are there", || {
         let found = driver.call("cluster", json!({}))["brokers"].clone();
         if found == json!([1, 2, 3]) { Ok(()) } else { Err(found) }
     });
+    (nodes, driver)
+}
+
+#[test]
+fn keld_and_kafka_replicate_over_mtls_and_survive_a_node_failure() {
+    let kinds = [Broker::Keld, Broker::Keld, Broker::Kafka];
+    let (mut nodes, mut driver) = start(kinds, &NodeOptions::default());
+    let topic = unique("replicated");
     // Node 1 leads both partitions; Keld is next for one and Kafka for the other.
     let create = ["kafka-topics", "--create", "--replica-assignment", "1:2:3,1:3:2", "--topic"];
     let (is_good, output) = super::keld(
@@ -117,5 +126,50 @@ fn keld_and_kafka_replicate_over_mtls_and_survive_a_node_failure() {
         for (found, written) in found.iter().zip(before.iter().chain(&after)) {
             assert_eq!(found["value"], written["value"], "partition {partition}");
         }
+    }
+}
+
+#[test]
+fn a_tenants_object_topic_survives_the_loss_of_a_secured_cluster() {
+    let store = tempfile::tempdir().expect("a directory");
+    let options = NodeOptions::default()
+        .with("keld.remote.location", store.path().to_str().expect("UTF-8"))
+        .with("rlmm.config.remote.log.metadata.topic.num.partitions", "1")
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("ssl.principal.mapping.rules", "RULE:^.*$/broker/")
+        .with("super.users", "User:broker;User:ANONYMOUS");
+    let run = |node: &TestNode, line: &str| {
+        let broker = node.bootstrap();
+        let (is_good, output) =
+            super::keld(&Vec::from_iter(line.split(' ').chain(["-b", &broker])));
+        assert!(is_good, "{line}: {output}");
+    };
+
+    let (mut nodes, mut driver) = start([Broker::Keld; 3], &options);
+    run(&nodes[0], "acl add anna read -t orders -g *");
+    run(&nodes[0], "acl add anna write -t orders");
+    run(
+        &nodes[0],
+        "topic create orders -p 3 -c remote.storage.enable=true -c keld.durability=object",
+    );
+    await_covered(&nodes[0].bootstrap(), "orders");
+    let records = numbered(5, "order");
+    for partition in 0..3 {
+        let write = json!({ "topic": "orders", "partition": partition, "records": records });
+        assert_eq!(offsets(&driver.call("produce", write)), [0, 1, 2, 3, 4]);
+    }
+    for node in &mut nodes {
+        node.kill();
+    }
+
+    // Anna needs the restored ACLs to read.
+    let (nodes, mut driver) = start([Broker::Keld; 3], &options);
+    run(&nodes[0], "restore --take-over");
+    await_covered(&nodes[0].bootstrap(), "orders");
+    for partition in 0..3 {
+        let found = read(&mut driver, "orders", partition, json!({ "offset": 0 }), 5);
+        let values =
+            |records: &[Value]| Vec::from_iter(records.iter().map(|it| it["value"].clone()));
+        assert_eq!(values(&found), values(&records), "partition {partition}");
     }
 }

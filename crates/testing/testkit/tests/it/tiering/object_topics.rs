@@ -35,7 +35,7 @@ fn start_node(options: NodeOptions) -> TestNode {
 }
 
 #[track_caller]
-pub(super) fn await_covered(bootstrap: &str, topic: &str) {
+pub(crate) fn await_covered(bootstrap: &str, topic: &str) {
     eventually(&format!("{topic} is covered"), || {
         let described = try_keld(bootstrap, &format!("topic describe {topic} -o json"))?;
         let coverage = &serde_json::from_str::<Value>(&described)?[0]["coverage"];
