@@ -59,9 +59,13 @@ pub(super) fn restore_and_check(world: &mut World, loss: Loss) -> Result<(), Str
     check(world, &plan, topics, loss.nodes)
         .map_err(|wrong| format!("the restore is wrong: {wrong}"))?;
 
-    // Rounds with further records stay. A replaced cluster may have written some since the plan.
+    // Rounds with further records stay. A replaced cluster may have written some since the plan,
+    // and those of a topic that is not covered yet lie beyond a gap.
+    let may_have_gap = world.may_lose_transactions;
     let mut partitions = plan.topics.iter().flat_map(|topic| &topic.partitions);
-    if loss.keeps_running || partitions.any(|it| it.left_out > 0) {
+    if loss.keeps_running
+        || partitions.any(|it| it.left_out > 0 || (may_have_gap && it.not_stored > 0))
+    {
         return Ok(());
     }
     world.wait(|world| match world.bucket.objects().keys().find(|key| key.starts_with(ROUNDS)) {
