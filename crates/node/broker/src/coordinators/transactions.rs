@@ -17,6 +17,7 @@ mod verification;
 
 pub(crate) use commit_notes::catalog_offset;
 pub(crate) use coordinator::Transactions;
+pub(crate) use marker_order::MarkerOrder;
 pub(crate) use markers::Markers;
 pub(crate) use orphaned_transactions::abort_orphans;
 pub(crate) use verification::{

@@ -51,6 +51,11 @@ impl MarkerOrder {
         request.unknown_tagged_fields.insert(TAG, field.into());
     }
 
+    /// Whether `request` is in the lane for the topics that its sender knows to have no rounds.
+    pub(crate) fn is_for_plain_topics(request: &WriteTxnMarkersRequest) -> bool {
+        RequestStamp::of(request).is_some_and(|stamp| stamp.lane == 0)
+    }
+
     /// Records a received request. Returns `false` if its markers must not be written.
     pub(crate) fn admit(&self, request: &WriteTxnMarkersRequest) -> bool {
         let is_registered =

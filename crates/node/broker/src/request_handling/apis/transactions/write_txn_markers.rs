@@ -3,6 +3,8 @@
 
 use super::TransactionsApi;
 use crate::common::routed_client::answer_probe;
+use crate::coordinators::transactions::MarkerOrder;
+use crate::data_plane::replicas::settings::is_object_topic;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::security::audit::AuditedClient;
@@ -24,7 +26,7 @@ const OWN_EPOCH: i8 = 2;
 pub(crate) fn handle(
     api: &Arc<TransactionsApi>,
     context: &RequestContext,
-    request: WriteTxnMarkersRequest,
+    mut request: WriteTxnMarkersRequest,
 ) -> Reply {
     let is_from_coordinator = is_coordinator(api, context);
     let answers = is_from_coordinator.then(|| api.transactions.notes.respond(&request)).flatten();
@@ -42,6 +44,16 @@ pub(crate) fn handle(
         }
         if is_from_coordinator && !writer.markers.order.admit(&request) {
             return WriteTxnMarkersResponse::default().into();
+        }
+
+        // Such a commit has no note, so its marker must not get into a round. The coordinator sends
+        // it again until both brokers have the same mode.
+        if is_from_coordinator && MarkerOrder::is_for_plain_topics(&request) {
+            let image = writer.node_context.image();
+            request.markers.retain(|marker| {
+                !marker.transaction_result
+                    || !marker.topics.iter().any(|topic| is_object_topic(&image, &topic.name))
+            });
         }
 
         let markers = request.markers.into_iter().map(|it| write(&writer, it, client.as_ref()));

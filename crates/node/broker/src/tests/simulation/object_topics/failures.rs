@@ -3,14 +3,19 @@
 use super::steps::{SECOND, plain, require, simulate, unchecked};
 use super::world::{TopicPlan, World};
 use crate::tests::audit::alter;
+use crate::tests::simulation::nodes::host;
 use crate::tests::simulation::profiles;
 use keld_diagnostics::RoundsStatus;
+use keld_env::Address;
 use keld_env::sim::{Crash, SplitMix};
 use keld_metadata::ConfigResourceType;
 use keld_object_store::sim::{Outage, SimFaults};
 use keld_replication::TransactionMarker;
 use keld_tiering::{ClusterMarker, MARKER_KEY};
+use keld_transport::Peer;
 use keld_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition};
+use keld_wire::messages::WriteTxnMarkersRequest;
+use keld_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 
 /// Each broker leads a partition of both topics, so their followers share every link.
 fn slow_store(random: &mut SplitMix) {
@@ -112,6 +117,45 @@ fn transactions_beside_an_outage(random: &mut SplitMix) {
     });
 }
 
+/// A coordinator learns before the leader that the mode is off, and commits without a note.
+fn commit_without_a_note(random: &mut SplitMix) {
+    simulate(random, vec![TopicPlan::tiered("events", 3)], |world| {
+        world.await_covered("events")?;
+        let node = world.slots[0].node().ok_or("a node is down")?;
+        let (markers, image) = (node.transactions.markers(), node.image());
+        let mut partitions = image.topic(&TopicName::new("events")).unwrap().partitions.iter();
+        let (index, _) = partitions.find(|(_, it)| it.leader.get() == 2).unwrap();
+        let topic = WritableTxnMarkerTopic {
+            name: "events".into(),
+            partition_indexes: vec![index.get()],
+            ..Default::default()
+        };
+        let marker = WritableTxnMarker {
+            producer_id: 1_000_000,
+            transaction_result: true,
+            topics: vec![topic],
+            ..Default::default()
+        };
+
+        for (lane, written) in [(0, 0), (1, 1)] {
+            let mut request =
+                WriteTxnMarkersRequest { markers: vec![marker.clone()], ..Default::default() };
+            markers.order.stamp(&mut request, lane);
+            let peer = Peer::new(
+                world.admin.env(),
+                "broker-1-transactions",
+                Address { host: host(2), port: 9092 },
+            );
+            let response = world.call(async move { peer.call(request, 5 * SECOND).await })?;
+            let results = response.map_err(|error| error.to_string())?.markers;
+            require(results.len() == written, format!("lane {lane} gives {results:?}"))?;
+        }
+        let leader = world.slots[1].node().ok_or("a node is down")?;
+        let offsets = leader.partitions.partition("events", *index).and_then(|it| it.offsets());
+        require(offsets.is_some_and(|it| it.log_end.get() == 1), format!("{offsets:?}"))
+    });
+}
+
 /// The mode is turned off and on again while the store hangs, and records commit in between.
 fn switch_in_an_outage(random: &mut SplitMix) {
     let topic = TopicPlan { is_switched: true, ..TopicPlan::compacted("state-compacted", 1) };
@@ -176,6 +220,11 @@ fn an_outage_refuses_only_object_writes_until_the_mode_is_off() {
 #[test]
 fn an_outage_delays_no_transaction_of_another_topic() {
     profiles::run(transactions_beside_an_outage);
+}
+
+#[test]
+fn a_leader_with_rounds_takes_no_commit_that_may_lack_a_note() {
+    profiles::run(commit_without_a_note);
 }
 
 #[test]
