@@ -98,6 +98,10 @@ fn share_groups(shard: i32, starts: Vec<(SharePartition, Offset)>) -> Vec<GroupO
 /// partition and knows its high watermark.
 fn partition_mark(partition: &Partition) -> Option<PartitionMark> {
     let Role::Leader(leadership) = partition.role() else { return None };
+    // Its log may still lack the records that it is about to take from the store.
+    if partition.awaits_remote_end() {
+        return None;
+    }
     let offsets = partition.offsets().filter(|it| it.high_watermark >= leadership.epoch_start)?;
     Some(PartitionMark {
         start: offsets.log_start.get(),
