@@ -55,6 +55,21 @@ impl CommitNote {
         let rest = self.closed.iter().chain(&self.others).copied();
         self.open.iter().map(|it| it.partition).chain(rest)
     }
+
+    /// Whether the commit began before `mark` was taken, so that the marks account for it.
+    fn precedes(&self, mark: &Mark) -> bool {
+        let has_grown = |open: &OpenTransaction| {
+            mark.partition(open.partition).is_some_and(|marked| marked.end > open.offsets.end)
+        };
+        let is_marked = |noted: &GroupOffsets| {
+            let marked = mark.groups.iter().find(|it| it.group == noted.group);
+            marked.is_some_and(|marked| marked.position() >= noted.position())
+        };
+        match self.open.is_empty() {
+            true => self.groups.iter().any(is_marked),
+            false => self.open.iter().any(has_grown),
+        }
+    }
 }
 
 /// Like [`crate::cut`], but keeps all records of the partitions in `complete`, unless they are tied.
@@ -66,7 +81,8 @@ pub fn cut_with_notes(
     complete: &BTreeSet<PartitionKey>,
     notes: &[CommitNote],
 ) -> NotedCut {
-    let free = untied(limits, complete, notes);
+    let settled = marks.iter().rfind(|mark| mark.has_all_commits);
+    let free = untied(limits, complete, notes, settled);
     let is_applied = |note: &&CommitNote| {
         note.partitions().all(|key| free.contains(&key) || !limits.contains_key(&key))
     };
@@ -76,7 +92,6 @@ pub fn cut_with_notes(
     let mut cut = cut_with(limits, marks, &noted);
 
     // Notes from before the last complete mark may be swept, so they cannot show who is tied there.
-    let settled = marks.iter().rfind(|mark| mark.has_all_commits);
     let is_cut_too_far = |key: &PartitionKey| {
         let settled_end = settled.and_then(|mark| mark.partition(*key)).map_or(0, |it| it.end);
         let end = cut.ends[key];
@@ -106,6 +121,7 @@ fn untied(
     limits: &BTreeMap<PartitionKey, Limit>,
     complete: &BTreeSet<PartitionKey>,
     notes: &[CommitNote],
+    settled: Option<&Mark>,
 ) -> BTreeSet<PartitionKey> {
     let mut free = complete.clone();
     let mut ties: BTreeSet<Vec<PartitionKey>> = BTreeSet::new();
@@ -115,9 +131,12 @@ fn untied(
                 free.remove(&open.partition);
             }
         }
-        // A partition that has become an object partition since has no part in this note.
-        for key in &note.others {
-            free.remove(key);
+        // A partition that has become an object partition since has no part in this note, so it
+        // depends on the marks.
+        if !note.others.is_empty() && !settled.is_some_and(|mark| note.precedes(mark)) {
+            for key in &note.others {
+                free.remove(key);
+            }
         }
         ties.insert(note.partitions().filter(|key| limits.contains_key(key)).collect());
     }

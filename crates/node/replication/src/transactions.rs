@@ -142,7 +142,10 @@ impl Partition {
             matches!(&state.role, Role::Leader(it) if it.isr.len() >= state.min_isr(it));
 
         // Below the minimum, replicas outside the ISR can be elected too.
-        let leader = state.leader(None).ok().filter(|_| has_min_isr).map(|(log, leadership)| {
+        let leader = state.leader(None).ok().filter(|_| has_min_isr);
+        // A restore compares the high watermark with those of earlier leaders.
+        let leader = leader.filter(|(log, it)| log.high_watermark() >= it.epoch_start);
+        let leader = leader.map(|(log, leadership)| {
             electable.extend(&leadership.isr);
             let producer = log.producer(producer_id);
             let first = producer.as_ref().and_then(|it| it.current_txn_start_offset);

@@ -64,6 +64,13 @@ fn a_mixed_transaction_ties_the_partitions_that_notes_connect_to_it() {
 }
 
 #[test]
+fn a_marked_mixed_transaction_ties_nothing_once_all_its_topics_have_the_mode() {
+    let ends = |first| restore(&[mark(10)], &[note(&[0], first, &[(OBJECT, 1)])], 10).0;
+    assert_eq!(ends(8), [20, 20, 20, 10]);
+    assert_eq!(ends(9), [10, 10, 20, 10]);
+}
+
+#[test]
 fn a_note_whose_records_are_not_all_stored_commits_nothing() {
     let (ends, noted) = restore(&[mark(10)], &[note(&[0, 1], 20, &[])], 10);
     assert_eq!((ends, noted.commits), (vec![10, 10, 20, 10], Vec::new()));

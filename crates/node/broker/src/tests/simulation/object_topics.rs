@@ -33,6 +33,8 @@ enum Transactions {
     Object,
     /// Its transactions also write to a topic that has no rounds.
     Mixed,
+    /// The same, but the other topic's mode is switched, and it is covered before the loss.
+    MixedUntilSwitch,
     /// Its mode is switched, and it is covered again before the loss.
     Switched,
     /// Its mode is switched until the loss, so its transactions must only stay whole.
@@ -43,6 +45,7 @@ impl Transactions {
     const fn of(seed: u64) -> Self {
         match seed % 8 {
             2 => Self::Mixed,
+            5 => Self::MixedUntilSwitch,
             4 => Self::Switched,
             7 => Self::SwitchedUntilLoss,
             _ => Self::Object,
@@ -64,7 +67,7 @@ pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
 }
 
 fn run_in(world: &mut World, mut random: SplitMix, kind: Transactions) -> Result<(), String> {
-    let is_mixed = kind == Transactions::Mixed;
+    let is_mixed = matches!(kind, Transactions::Mixed | Transactions::MixedUntilSwitch);
     let roll_ms = [400, 1500, 3_600_000][random.below(3) as usize].to_string();
     let tiered = |name, partitions| {
         TopicPlan::tiered(name, partitions).with("keld.remote.roll.ms", &roll_ms)
@@ -75,18 +78,22 @@ fn run_in(world: &mut World, mut random: SplitMix, kind: Transactions) -> Result
     };
     transactional.is_switched =
         matches!(kind, Transactions::Switched | Transactions::SwitchedUntilLoss);
-    let switches_events = random.below(4) == 0 && !transactional.is_switched;
+    let switches_events =
+        random.below(4) == 0 && matches!(kind, Transactions::Object | Transactions::Mixed);
     let mut events =
         tiered("events", 2).with("local.retention.ms", ["1", "-2"][random.below(2) as usize]);
     events.is_switched = switches_events;
     let mut topics = vec![events, TopicPlan::compacted("state-compacted", 1), transactional];
 
-    let switched = topics.iter().find(|it| it.is_switched).map(|it| it.name.clone());
+    let mut switched = topics.iter().find(|it| it.is_switched).map(|it| it.name.clone());
     if is_mixed {
         topics.push(TopicPlan {
             is_switched: true,
             ..tiered("tiered", 2).with("keld.durability", "fsync")
         });
+    }
+    if kind == Transactions::MixedUntilSwitch {
+        switched = Some("tiered".to_owned());
     }
     world.create(topics)?;
     world.start_producers(0);
@@ -106,7 +113,7 @@ fn run_in(world: &mut World, mut random: SplitMix, kind: Transactions) -> Result
     faults.start(&world.bucket);
     let until = world.now() + Duration::from_millis(2000 + random.below(9000));
     let mut loses_replicas = switched.is_none() && !is_mixed && random.below(5) == 0;
-    let mut is_object = true;
+    let mut is_object = kind != Transactions::MixedUntilSwitch;
     while world.now() < until {
         let (fault, text) = faults.inject(&world.simulation, &mut world.slots, &world.bucket);
         world.note(&text);
@@ -141,6 +148,7 @@ fn run_in(world: &mut World, mut random: SplitMix, kind: Transactions) -> Result
             world.run_for(Duration::from_secs(3))?;
             world.switch(topic, true)?;
             world.await_covered(topic)?;
+            world.may_lose_transactions &= kind != Transactions::MixedUntilSwitch;
         }
         world.run_for(Duration::from_millis(random.below(2000)))?;
     }
