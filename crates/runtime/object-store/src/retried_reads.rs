@@ -10,7 +10,7 @@ use keld_env::Clock;
 use keld_transport::timer;
 use keld_types::Backoff;
 
-use crate::error::StoreError;
+use crate::error::{FailureKind, StoreError};
 use crate::store::{ObjectInfo, ObjectStore, Upload, VersionCount};
 
 /// No attempt starts later than this after a request's first failure, so that a user learns of a
@@ -19,8 +19,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 
-/// An [`ObjectStore`] that repeats a read or listing that failed or timed out. Denied requests and
-/// writes are not repeated.
+/// An [`ObjectStore`] that repeats a read or listing that failed or timed out. Denied requests, reads
+/// past an object's end and writes are not repeated.
 #[derive(Debug)]
 pub struct RetryingStore {
     inner: Arc<dyn ObjectStore>,
@@ -41,6 +41,7 @@ impl RetryingStore {
         let mut deadline = None;
         loop {
             let error = match request().await {
+                Err(error) if error.is(FailureKind::PastEnd) => return Err(error),
                 Err(error @ (StoreError::Failed { .. } | StoreError::Timeout { .. })) => error,
                 result => return result,
             };

@@ -103,9 +103,10 @@ impl StoreClient {
                 Err(StoreError::Timeout { location: self.location(key) })
             }
         };
-        // An archived object is a fault of its partition, which the reader reports.
+        // An archived or truncated object is a fault of its partition, which the reader reports.
         if let Err(error) = &result
             && !error.is(FailureKind::Archived)
+            && !error.is(FailureKind::PastEnd)
         {
             if let (StoreError::Denied { .. }, Some(client)) = (error, &mut self.state().client) {
                 client.is_denied = true;
