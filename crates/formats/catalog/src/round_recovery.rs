@@ -61,9 +61,11 @@ impl<'a> RoundHistory<'a> {
         self.newest.log_start
     }
 
-    /// The offset below which records are known to be committed.
+    /// The offset below which records are known to be committed, and no later leader has given them up.
     pub fn committed_end(&self) -> i64 {
-        self.ranges.iter().map(|it| it.range.high_watermark).max().unwrap_or(0)
+        let end =
+            |it: &&StoredRange| self.agrees_until(&it.range.epochs, 0..it.range.high_watermark);
+        self.ranges.iter().map(end).max().unwrap_or(0)
     }
 
     /// The end of the newest range, which can lie beyond a gap.

@@ -376,6 +376,9 @@ impl<'a> Planner<'a> {
                     let lost = format!("offsets {first} to {} are lost", end - 1);
                     match added.damaged.map(|round| self.parts.store().location(&round.key())) {
                         Some(round) => survey.losses.push(format!("{lost}: {round} is damaged")),
+                        None if self.request.is_check => survey.losses.push(format!(
+                            "{lost}: a round is missing, or the topic is not covered yet"
+                        )),
                         None => self.warnings.push(format!(
                             "partition {}-{}: {lost}, because no round has offset {first}",
                             draft.entry.name, key.1

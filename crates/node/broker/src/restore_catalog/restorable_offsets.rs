@@ -68,6 +68,9 @@ pub(super) struct Survey {
 }
 
 impl Survey {
+    pub(super) fn is_copied(&self) -> bool {
+        !self.copies.is_empty()
+    }
     fn length(&self) -> i64 {
         self.offsets.end - self.offsets.start
     }

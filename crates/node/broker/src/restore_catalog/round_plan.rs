@@ -27,8 +27,12 @@ pub(super) fn extend(
 ) -> RoundSurvey {
     let stored_end = survey.offsets.end;
     let unmarked = marked_end.max(survey.offsets.start)..stored_end;
-    let Some(history) = RoundHistory::new(ranges) else {
-        let was_off = !unmarked.is_empty();
+    let history = RoundHistory::new(ranges);
+    let was_off = !unmarked.is_empty() && !history.as_ref().is_some_and(|it| it.spans(unmarked));
+    // Unlike a segment, a copy does not say whether it has transactions.
+    survey.transactional |=
+        (was_off && survey.is_copied()) || ranges.iter().any(|it| it.range.is_transactional);
+    let Some(history) = history else {
         return RoundSurvey { committed_end: stored_end, was_off, ..RoundSurvey::default() };
     };
     survey.leader_epoch = survey.leader_epoch.max(history.writer_epoch());
@@ -42,7 +46,6 @@ pub(super) fn extend(
     }
     let damaged = pieces.iter().find(|piece| piece.source.is_damaged);
     for piece in pieces.iter().take_while(|piece| !piece.source.is_damaged) {
-        survey.transactional |= piece.source.range.is_transactional;
         let bytes = &piece.source.range.bytes;
         survey.add_round(piece.offsets.clone(), bytes.end.saturating_sub(bytes.start));
     }
@@ -56,6 +59,6 @@ pub(super) fn extend(
         unreached_end: (needed_end > survey.offsets.end)
             .then(|| needed_end.max(history.end()).min(limit)),
         damaged: damaged.map(|piece| piece.source.round),
-        was_off: !history.spans(unmarked),
+        was_off,
     }
 }

@@ -1,10 +1,10 @@
 //! Followers, leaders and restores that read rounds, some of which are missing or damaged.
 
 use super::restore::{self, Loss};
-use super::steps::{SECOND, require, simulate, unchecked};
+use super::steps::{SECOND, require, simulate, simulate_with, unchecked};
 use super::world::TopicPlan;
 use crate::tests::simulation::profiles;
-use keld_catalog::{Metadata, RoundHeader, object_keys};
+use keld_catalog::{CatalogQuery, Id, Metadata, RoundHeader, object_keys};
 use keld_env::sim::{Crash, SplitMix};
 use keld_object_store::sim::SimFaults;
 use keld_wire::messages as wire;
@@ -53,12 +53,45 @@ fn gap(random: &mut SplitMix) {
         let refused = restore::plan(world).err().unwrap_or_default();
         require(refused.contains(&key) && refused.contains("damaged"), refused)?;
 
+        // A read past the end of an object is no outage, so it is not repeated.
+        world.bucket.replace(&key, bytes::Bytes::new());
+        let began = world.now();
+        let refused = restore::plan(world).err().unwrap_or_default();
+        require(refused.contains(&key) && world.now() < began + 10 * SECOND, refused)?;
+
         world.bucket.remove(&key);
         let plan = restore::plan(world)?.ok_or("no catalog")?;
         let is_named =
             plan.warnings.iter().any(|it| it.contains(&format!("events-0: offsets {first} to")));
         let partition = plan.topics[0].partitions[0];
         require(is_named && partition.end == first && partition.not_stored > 0, format!("{plan:?}"))
+    });
+}
+
+/// A tiered partition ends at a missing round. The compacted one has a copy of all its records.
+fn gap_beside_a_copy(random: &mut SplitMix) {
+    let topics = vec![unchecked("transactions", 2), TopicPlan::compacted("state-compacted", 2)];
+    simulate_with(random, &[("keld.remote.catalog.interval.ms", "60000")], topics, |world| {
+        world.await_covered("transactions")?;
+        world.await_covered("state-compacted")?;
+        world.start_transactions_across(0, Some(1));
+        world.run_for(15 * SECOND)?;
+        world.workload.clone().kill();
+        world.run_for(2 * SECOND)?;
+        // A copy follows the query for a mark, which is not stored here.
+        for id in 1..=3 {
+            restore::query(world, id, &CatalogQuery::Offsets)?;
+        }
+        world.run_for(2 * SECOND)?;
+        world.destroy();
+
+        let (tiered, objects) = (Id(world.clients().topic(0).id), world.bucket.objects());
+        let mut rounds = world.rounds().into_iter().filter(|key| {
+            let header = RoundHeader::decode(&objects[key]).unwrap();
+            header.ranges.iter().any(|range| range.partition.0 == tiered)
+        });
+        world.bucket.remove(&rounds.nth(3).ok_or("too few rounds")?);
+        restore::restore_and_check(world, Loss::TOTAL)
     });
 }
 
@@ -182,6 +215,11 @@ fn a_round_that_a_follower_finds_damaged_is_stored_again() {
 #[test]
 fn a_restore_names_a_damaged_round_and_the_gap_of_a_missing_one() {
     profiles::run(gap);
+}
+
+#[test]
+fn a_missing_round_tears_no_transaction_with_a_compacted_topic() {
+    profiles::run(gap_beside_a_copy);
 }
 
 #[test]

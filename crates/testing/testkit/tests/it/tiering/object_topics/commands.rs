@@ -4,7 +4,7 @@ use super::super::backup_safety::warnings_of;
 use super::super::erasure::traces;
 use super::super::fixture::{await_finding, await_no_problem, files, keld, try_keld};
 use super::super::history::{TOPICS, await_absent, upload, write};
-use super::super::restore::{flush, report};
+use super::super::restore::{assert_fails, flush, report};
 use super::{OBJECT, await_covered, options_on, start_node};
 use crate::links::{alone_with, link};
 use crate::raw_requests::{batch, produce};
@@ -261,6 +261,20 @@ fn a_salvage_ends_before_damaged_batches_and_counts_all_later_ones() {
         assert!(restored["warnings"].to_string().contains(&lost), "{restored}");
         TOPICS.iter().for_each(|(topic, _)| site.assert_has(topic, 0..10));
     }
+}
+
+#[test]
+fn a_check_fails_for_a_missing_round() {
+    let (site, (topic, _)) = (Site::start(&[]), TOPICS[0]);
+    let broker = site.node.bootstrap();
+    write(&broker, topic, 10..11);
+    write(&broker, topic, 11..12);
+    write(&broker, topic, 12..13);
+    site.keld("restore --check");
+
+    let round = traces(&site.rounds(), &format!("{topic}=10;")).pop().expect("a round");
+    std::fs::remove_file(round).expect("removed");
+    assert_fails(&broker, "restore --check", &["offsets 10 to 12 are lost", "a round is missing"]);
 }
 
 #[test]
