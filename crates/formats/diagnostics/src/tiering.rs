@@ -262,8 +262,8 @@ impl FaultKind {
                 "A restore would lack the latest changes. Fix the cause; the broker retries."
             }
             Self::LeaderWaiting => {
-                "Fix the cause; the leader retries. To give up the uploaded records instead, turn \
-                 tiering off for the topic, or for an object topic delete the damaged object."
+                "Fix the cause; the leader retries. To give up the uploaded records instead, delete \
+                 an object topic's damaged object, or turn tiering off for any other topic."
             }
             Self::FetchBackUnfinished => {
                 "Fix the cause and keep the store; the replica retries. To fetch less, lower the \

@@ -23,6 +23,7 @@ use keld_diagnostics::FaultKind;
 
 use self::request::SCHEMAS_TOPIC;
 use crate::command_error::{Failure, Outcome};
+use crate::partial_results::named;
 use crate::progress_reporter::Monitor;
 use crate::text_formatting::plural;
 use crate::tiering_status;
@@ -42,6 +43,15 @@ pub async fn restore(
     let (mut plan, mut reuses_schemas) =
         prepare(admin, request, &request.selection, monitor).await?;
     apply::Restore { admin, request, plan: &plan, reuses_schemas }.validate().await?;
+
+    let fenced = admin.client().fenced_brokers().await;
+    if !fenced.is_empty() && !request.dry_run {
+        monitor.note(&format!(
+            "warning: restored topics can get replicas on {}, which is down; a partition with too \
+             few in-sync replicas cannot finish its restore until that broker is back",
+            named(fenced)
+        ));
+    }
 
     // The old cluster may still run. It acknowledges no round after the take-over, so only a plan
     // from after that has all acknowledged records.

@@ -162,8 +162,8 @@ impl Replay<'_> {
             if pieces.last().is_some_and(|last| last.offsets.end == wanted.end) {
                 let mut downloads = rounds.download(&pieces);
                 while let Some(batches) = downloads.try_next().await? {
-                    let hint = "put the object back and run the same command again, or delete the \
-                                topic and restore it with --salvage";
+                    let hint = "put the object back and run the same command again, or delete every \
+                                topic that this restore has created, and add --salvage";
                     let batches = batches.map_err(|message| Problem::new(message, hint))?;
                     self.append(batches, range, "a round").await?;
                 }

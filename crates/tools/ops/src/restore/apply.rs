@@ -252,7 +252,9 @@ impl Restore<'_> {
             if left.len() < count {
                 deadline = clock.monotonic() + METADATA_TIMEOUT;
             } else if clock.monotonic() > deadline {
-                return Err(Failure::failed("cannot commit the restored transactions")
+                let message = "cannot commit the restored transactions, because a partition has no \
+                               leader or too few in-sync replicas";
+                return Err(Failure::failed(message)
                     .with_hint(format!("see `keld cluster health`, {RUN_AGAIN}")));
             } else {
                 clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;

@@ -1,6 +1,7 @@
 //! Creates, lists, describes, grows and deletes topics.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use keld_client::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec};
 use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition};
@@ -14,6 +15,9 @@ use crate::kafka_error_messages::kafka_message;
 use crate::shared_arguments::{meant, topic_name};
 use crate::shared_reports::{Done, Partial};
 use crate::text_formatting::plural;
+
+/// The time within which a new leader reports that it waits for the object store.
+const WAIT_REPORTED_WITHIN: Duration = Duration::from_secs(4);
 
 /// Validates topic names.
 pub fn names(names: &[String]) -> Result<Vec<TopicName>, Failure> {
@@ -147,15 +151,27 @@ pub async fn describe(admin: &Admin, topics: &[TopicName]) -> Result<Vec<Partiti
         partitions.extend(named.map(|it| (TopicPartition::new(name.clone(), it.index), it)));
     }
     let leaders: Vec<_> = partitions.iter().map(|(name, it)| (name.clone(), it.leader)).collect();
-    let stored = StoreReports::read(admin, &leaders).await;
+    let clock = &admin.client().env().clock;
+    let mut is_first = true;
+    let (stored, (starts, ends)) = loop {
+        // A waiting leader would be asked until the timeout.
+        let stored = StoreReports::read(admin, &leaders).await;
+        let waiting = stored.waiting_leaders();
+        let served = partitions.iter().filter(|(name, _)| !waiting.contains(name));
+        let all = |spec| served.clone().map(|(name, _)| (name.clone(), spec)).collect();
+        let level = IsolationLevel::ReadUncommitted;
+        let list = async {
+            let starts = admin.list_offsets(&all(OffsetSpec::Earliest), level).await?;
+            Ok::<_, Failure>((starts, admin.list_offsets(&all(OffsetSpec::Latest), level).await?))
+        };
 
-    // A waiting leader would be asked until the timeout.
-    let waiting = stored.waiting_leaders();
-    let served = partitions.iter().filter(|(name, _)| !waiting.contains(name));
-    let all = |spec| served.clone().map(|(name, _)| (name.clone(), spec)).collect();
-    let level = IsolationLevel::ReadUncommitted;
-    let starts = admin.list_offsets(&all(OffsetSpec::Earliest), level).await?;
-    let ends = admin.list_offsets(&all(OffsetSpec::Latest), level).await?;
+        let may_wait = std::mem::take(&mut is_first) && !stored.statuses.is_empty();
+        tokio::select! {
+            biased;
+            offsets = Box::pin(list) => break (stored, offsets?),
+            () = clock.sleep_until(clock.monotonic() + WAIT_REPORTED_WITHIN), if may_wait => {}
+        }
+    };
     let mut tiered = stored.tiered_partitions(&leaders);
     let mut coverages = BTreeMap::new();
     for topic in &stored.object {

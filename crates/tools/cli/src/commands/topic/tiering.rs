@@ -44,7 +44,8 @@ pub(super) fn print(terminal: &mut Terminal, partitions: &[PartitionInfo]) {
         stores.extend(tiering.store.as_ref().map(|store| (store.broker, &store.status)));
         problems.extend(tiering.unknown.as_ref().map(|it| format!("some sizes are unknown: {it}")));
         let fault = tiering.fault.as_ref();
-        problems.extend(fault.map(|it| format!("{topic}-{partition}: {}", it.message)));
+        let name = format!("{topic}-{partition}: ");
+        problems.extend(fault.map(|it| format!("{name}{}", it.message.trim_start_matches(&name))));
     }
     if rows.is_empty() {
         return;

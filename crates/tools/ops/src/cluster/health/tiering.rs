@@ -151,7 +151,7 @@ fn restore_point(statuses: &[(BrokerId, TieringStatus)], has_all_brokers: bool) 
         return note(unknown("a leader has not listed its objects in the store yet"), check);
     }
     let Some(point) = point else {
-        let cause = "the catalog is turned off, or has not been updated since its broker started";
+        let cause = "the catalog is turned off, or its writer has not had the offsets of every partition yet";
         return note(unknown(cause), "check keld.remote.catalog.interval.ms on the first broker");
     };
 
