@@ -63,7 +63,7 @@ pub struct TopicEntry {
     pub replicas: i16,
     /// Whether and how the object store holds the topic's records.
     pub storage: Storage,
-    /// Whether its newest records are in rounds, because of `keld.durability=object`.
+    /// Whether it may have records in rounds, because it has or recently had `keld.durability=object`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_object: bool,
     /// The topic's config overrides.

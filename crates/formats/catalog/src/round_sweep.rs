@@ -1,18 +1,21 @@
 //! Decides when the rounds that a sweep has listed are no longer needed (invariant O5 of
 //! `docs/design/object-topics.md`).
 
-use crate::stored_id::PartitionKey;
+use crate::stored_id::{Id, PartitionKey};
 use keld_types::InjectedBug;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The partitions for which a broker is asked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct EndsQuery {
     /// Whether all tiered and copied partitions are meant, and not only the object partitions.
     pub is_for_all: bool,
     /// Whether their leaders should store their records now.
     pub flush: bool,
+    /// Further topics, whose mode is off by now. Their records are always stored at once.
+    #[serde(default)]
+    pub former: BTreeSet<Id>,
 }
 
 /// One broker's response to an [`EndsQuery`].
@@ -124,6 +127,11 @@ impl SweepTargets {
         self.waiting.retain(|key, _| is_needed(*key));
     }
 
+    /// The topics that the sweep still waits for.
+    pub fn topics(&self) -> BTreeSet<Id> {
+        self.waiting.keys().map(|(topic, _)| *topic).collect()
+    }
+
     /// The partition with the most serious obstacle, or `None` if the rounds may be deleted.
     pub fn obstacle(&self) -> Option<(PartitionKey, SweepObstacle)> {
         let all = self.waiting.iter().map(|(key, target)| (*key, target.obstacle));
@@ -140,7 +148,6 @@ impl SweepTargets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stored_id::Id;
     use keld_types::Uuid;
 
     const KEY: PartitionKey = (Id(Uuid::from_bytes([1; 16])), 0);

@@ -15,6 +15,7 @@ mod copy_audit;
 mod copy_objects;
 mod deleted_copies;
 mod earlier_topics;
+mod former_object_topics;
 mod group_plan;
 mod inherited_objects;
 mod leader_recovery;
@@ -163,7 +164,7 @@ impl Catalog {
             CatalogQuery::Commits(after) => {
                 CatalogResponse::Commits(offset_reports::commits(&self.parts, after).await)
             }
-            CatalogQuery::Ends(query) => CatalogResponse::Ends(self.rounds.ends(query)),
+            CatalogQuery::Ends(query) => CatalogResponse::Ends(self.rounds.ends(&query)),
             CatalogQuery::Sweep { request, erased } => self.rounds.sweep(request, erased),
             CatalogQuery::Confirm(offset) => self.rounds.confirm(offset).await,
             CatalogQuery::Commit(commits) => {

@@ -58,7 +58,7 @@ impl Rounds {
         self.confirmation.answer(offset).await
     }
 
-    pub(super) fn ends(&self, query: EndsQuery) -> EndsReport {
+    pub(super) fn ends(&self, query: &EndsQuery) -> EndsReport {
         self.coverage.ends(query)
     }
 

@@ -8,6 +8,7 @@
 use super::broker_handles::{CatalogParts, cluster_problem};
 use super::compacted_log_copier::Copier;
 use super::deleted_copies::{DeletedCopies, is_restored};
+use super::former_object_topics::FormerObjectTopics;
 use super::object_io::read_version;
 use super::written_versions::WrittenVersions;
 use super::{cluster_description, offset_reports};
@@ -57,6 +58,7 @@ pub(super) struct Writer {
     state: tokio::sync::Mutex<State>,
     deleted_object_topics: Mutex<Vec<Id>>,
     has_seen_object_topic: AtomicBool,
+    pub(super) former_object_topics: FormerObjectTopics,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +83,7 @@ impl Writer {
             state: Default::default(),
             deleted_object_topics: Mutex::default(),
             has_seen_object_topic: AtomicBool::new(false),
+            former_object_topics: FormerObjectTopics::default(),
         }
     }
 
@@ -267,6 +270,9 @@ impl Writer {
         };
         if !InjectedBug::OutdatedCatalogWritten.is_injected() {
             stored.follow_other_writers(parts, builder, &image, &metadata).await?;
+        }
+        if let Some(before) = &stored.metadata {
+            self.former_object_topics.carry(before, &mut metadata, &image);
         }
         let time_ms = now_ms.max(stored.last_ms + 1);
         let swept =

@@ -115,11 +115,12 @@ impl Coverage {
         last.ok().flatten().map_or(0, |last| last.next().get())
     }
 
-    pub(super) fn ends(&self, query: EndsQuery) -> EndsReport {
+    pub(super) fn ends(&self, query: &EndsQuery) -> EndsReport {
         let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
         let mut partitions = Vec::new();
         for topic in self.parts.partitions.topics() {
-            if !is_awaited(&node, &image, &topic.name, query.is_for_all) {
+            let is_former = query.former.contains(&topic.id.into());
+            if !is_former && !is_awaited(&node, &image, &topic.name, query.is_for_all) {
                 continue;
             }
 
@@ -134,7 +135,7 @@ impl Coverage {
                     log_end: view.offsets.log_end.get(),
                     stored: self.stored_end(replica, &view),
                 };
-                if query.flush && ends.stored.max(ends.log_start) < ends.log_end {
+                if (query.flush || is_former) && ends.stored.max(ends.log_start) < ends.log_end {
                     self.state().urged.insert(replica.id());
                     self.flush_wanted.notify_one();
                 }

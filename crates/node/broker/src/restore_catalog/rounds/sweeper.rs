@@ -7,15 +7,17 @@
 use super::coverage::{Coverage, is_awaited, object_topics};
 use super::lost_clusters::LostClusters;
 use crate::restore_catalog::broker_handles::{CatalogParts, cluster_problem};
+use crate::restore_catalog::cluster_description::storage_of;
 use crate::restore_catalog::stored_rounds;
 use crate::restore_catalog::writer::Writer;
 use crate::tiering::planner_input::topic_config;
 use futures_util::future::join_all;
 use keld_catalog::{
     CatalogQuery, CatalogResponse, EndsQuery, EndsReport, Id, PartitionKey, Problem, ROUNDS,
-    RoundName, SweepObstacle, SweepTargets,
+    RoundName, Storage, SweepObstacle, SweepTargets,
 };
 use keld_env::Monotonic;
+use keld_metadata::ClusterImage;
 use keld_types::{Backoff, BrokerId, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -217,11 +219,12 @@ impl Sweeper {
         term.had_object_topics |= self.catalog.take_seen_object_topic();
         let mut counts = term.idle_counts.clone().unwrap_or_default();
         if has_object_topics || term.had_object_topics {
-            let reports = self.ask_all(EndsQuery { is_for_all: false, flush: false }).await;
+            let reports = self.ask_all(&EndsQuery::default()).await;
             counts = reports.iter().map(|(broker, report)| (*broker, report.rounds)).collect();
         }
         let must_stay = self.hold_rule(term, is_urgent);
-        let has_release = !term.held.values().all(&must_stay);
+        let former = self.catalog.former_object_topics.waiting();
+        let has_release = !former.is_empty() || !term.held.values().all(&must_stay);
         if !is_urgent && !has_release && term.idle_counts.as_ref() == Some(&counts) {
             term.had_object_topics = has_object_topics;
             return Ok(());
@@ -235,6 +238,7 @@ impl Sweeper {
         term.held.retain(|_, topics| must_stay(topics));
         listed.retain(|round| !term.held.contains_key(round));
         if listed.is_empty() {
+            self.catalog.former_object_topics.release(former);
             term.idle_counts = is_quiet.then_some(counts);
             return Ok(());
         }
@@ -252,7 +256,8 @@ impl Sweeper {
         let began = self.now();
         let mut flush = is_urgent;
         while term.lost_clusters.has_restored(&self.parts).await? {
-            let reports = self.ask_all(EndsQuery { is_for_all: true, flush }).await;
+            let query = EndsQuery { is_for_all: true, flush, ..EndsQuery::default() };
+            let reports = self.ask_all(&query).await;
             let ends = reports.into_values().flat_map(|report| report.partitions).collect();
             let is_done = term.lost_clusters.sweep(&self.parts, ends).await?;
             // The command names the rounds that stay.
@@ -275,6 +280,9 @@ impl Sweeper {
         let newest = listed.iter().map(|round| round.metadata_offset).max().unwrap_or(0);
         self.until(|| parts.node_context.image().provenance.offset.get() >= newest).await;
 
+        // A topic's mode can be turned off at any time from here on.
+        let with_rounds = object_topics(parts, &parts.node_context.image());
+
         // The first mark waits for the commits in flight, and the second has their groups' offsets.
         for _ in 0..2 {
             self.catalog.write_complete_mark().await?;
@@ -282,11 +290,13 @@ impl Sweeper {
 
         // A mixed transaction's note is all that ties its partitions until they are all stored.
         let is_for_all = listed.iter().any(|round| round.is_mixed);
+        let former = self.catalog.former_object_topics.waiting();
         let image = parts.node_context.image();
-        let topics = image
-            .topics
-            .values()
-            .filter(|it| is_awaited(&parts.node_context.config(), &image, &it.name, is_for_all));
+        let topics = image.topics.values().filter(|it| {
+            is_awaited(&parts.node_context.config(), &image, &it.name, is_for_all)
+                || former.contains_key(&it.id.into())
+                || with_rounds.contains_key(&it.id.into())
+        });
         let mut targets = SweepTargets::new(topics.flat_map(|topic| {
             let partitions = topic.partitions.iter();
             partitions.map(|(index, it)| ((topic.id.into(), index.get()), it.leader_epoch.get()))
@@ -301,7 +311,13 @@ impl Sweeper {
             if flush {
                 flush_at = self.now() + URGENT_TIMEOUT;
             }
-            let reports = self.ask_all(EndsQuery { is_for_all, flush }).await;
+            let (node, image) = (parts.node_context.config(), parts.node_context.image());
+            let mut query = EndsQuery { is_for_all, flush, former: targets.topics() };
+            query.former.retain(|id| {
+                let topic = image.topic_by_id(id.topic_id());
+                topic.is_some_and(|it| !is_awaited(&node, &image, &it.name, is_for_all))
+            });
+            let reports = self.ask_all(&query).await;
             targets.observe(reports.values().flat_map(|report| &report.partitions));
 
             let until_ms = parts.now_ms().saturating_add(parts.remote.deletion_delay_ms(0));
@@ -312,13 +328,12 @@ impl Sweeper {
             }
             let image = parts.node_context.image();
             let name_of = |id: Id| image.topic_by_id(id.topic_id()).map(|topic| &topic.name);
-            targets.retain(|(id, _)| {
-                name_of(id).is_some_and(|it| {
-                    is_awaited(&parts.node_context.config(), &image, it, is_for_all)
-                })
-            });
+            targets.retain(|(id, _)| name_of(id).is_some_and(|it| self.is_uploaded(&image, it)));
 
-            let Some((key, obstacle)) = targets.obstacle() else { return Ok(()) };
+            let Some((key, obstacle)) = targets.obstacle() else {
+                self.catalog.former_object_topics.release(former);
+                return Ok(());
+            };
             if let Some(name) = name_of(key.0) {
                 let mut deadline = began + self.tolerance(is_urgent);
                 if obstacle == SweepObstacle::Upload && !is_urgent {
@@ -329,6 +344,17 @@ impl Sweeper {
                 self.report_if_lasting(describe(name, key, obstacle), deadline);
             }
             parts.sleep(interval).await;
+        }
+    }
+
+    /// Whether segments or a copy will get the topic's records.
+    fn is_uploaded(&self, image: &ClusterImage, topic: &TopicName) -> bool {
+        let node_context = &self.parts.node_context;
+        match storage_of(&node_context.config(), image, topic) {
+            Some(Storage::Tiered) => {
+                !topic_config(node_context, image, topic).tiering.copy_disabled
+            }
+            storage => storage == Some(Storage::Copied),
         }
     }
 
@@ -388,14 +414,14 @@ impl Sweeper {
         Ok(())
     }
 
-    async fn ask_all(&self, query: EndsQuery) -> BTreeMap<BrokerId, EndsReport> {
+    async fn ask_all(&self, query: &EndsQuery) -> BTreeMap<BrokerId, EndsReport> {
         let (local, image) =
             (self.parts.node_context.config().node_id, self.parts.node_context.image());
         let ask = |broker: BrokerId| async move {
             if broker == local {
                 return Some((broker, self.coverage.ends(query)));
             }
-            match self.catalog.ask_other(broker, CatalogQuery::Ends(query)).await? {
+            match self.catalog.ask_other(broker, CatalogQuery::Ends(query.clone())).await? {
                 CatalogResponse::Ends(report) => Some((broker, report)),
                 _other => None,
             }

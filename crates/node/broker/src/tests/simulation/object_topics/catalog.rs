@@ -154,6 +154,63 @@ fn switch_that_the_catalog_misses(random: &mut SplitMix) {
     });
 }
 
+/// Records are acknowledged with the promise, and then the mode is turned off.
+fn turn_off_after_writes(world: &mut World) -> Result<(), String> {
+    world.start_producers(0);
+    world.await_covered("events")?;
+    world.run_for(2 * SECOND)?;
+    world.stop_producers()?;
+    world.switch("events", false)?;
+    world.wait(|world| {
+        require(world.last_version::<Mark>("marks").object_topics.is_empty(), "the mode is marked")
+    })
+}
+
+#[test]
+fn the_rounds_stay_in_the_catalog_after_the_mode_is_off() {
+    profiles::run(|random| {
+        let options = [("keld.remote.catalog.interval.ms", "20000")];
+        let topic = unchecked("events", 3).with("keld.remote.roll.ms", "20000");
+        simulate_with(random, &options, vec![topic], |world| {
+            turn_off_after_writes(world)?;
+            world.destroy();
+            restore_and_check(world, Loss::TOTAL)
+        });
+    });
+}
+
+#[test]
+fn the_records_are_uploaded_before_the_rounds_of_a_former_object_topic_go() {
+    profiles::run(|random| {
+        simulate(random, vec![unchecked("events", 3)], |world| {
+            turn_off_after_writes(world)?;
+            world.await_swept()?;
+            world
+                .wait(|world| require(world.stored_object_topics() == 0, "it still has rounds"))?;
+            world.destroy();
+            restore_and_check(world, Loss::TOTAL)
+        });
+    });
+}
+
+/// The notes of the earlier, mixed transactions are still in the store.
+#[test]
+fn no_transaction_is_lost_once_its_second_topic_is_covered() {
+    profiles::run(|random| {
+        let other = unchecked("tiered", 2).with("keld.durability", "fsync");
+        simulate(random, vec![TopicPlan::tiered("transactions", 2), other], |world| {
+            world.start_transactions_across(0, Some(1));
+            world.run_for(8 * SECOND)?;
+            world.switch("tiered", true)?;
+            world.await_covered("tiered")?;
+            world.run_for(5 * SECOND)?;
+            world.destroy();
+            world.may_lose_transactions = false;
+            restore_and_check(world, Loss::TOTAL)
+        });
+    });
+}
+
 #[test]
 fn transactions_stay_whole_if_the_catalog_lacks_the_end_of_the_mode() {
     profiles::run(switch_that_the_catalog_misses);
