@@ -49,6 +49,14 @@ impl Mark {
         self.partitions.get(&topic)?.get(&index)
     }
 
+    /// Whether a topic with transactions has got `keld.durability=object` since the mark `previous`.
+    pub fn turns_on_transactional_topic(&self, previous: &Self) -> bool {
+        let turned_on = self.object_topics.difference(&previous.object_topics);
+        let existing = turned_on.filter(|id| previous.partitions.contains_key(id));
+        let mut partitions = existing.filter_map(|id| self.partitions.get(id)).flatten();
+        partitions.any(|(_, marked)| marked.transactional)
+    }
+
     /// Gives the topic `id` the offsets of its ID `earlier`, unless it has its own. The metadata is
     /// stored first, so it can have a rename that the newest checkpoint lacks.
     pub fn follow_rename(&mut self, earlier: Id, id: Id) {

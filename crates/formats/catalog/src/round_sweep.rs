@@ -13,9 +13,9 @@ pub struct EndsQuery {
     pub is_for_all: bool,
     /// Whether their leaders should store their records now.
     pub flush: bool,
-    /// Further topics, whose mode is off by now. Their records are always stored at once.
+    /// Further topics, whose records are always stored now.
     #[serde(default)]
-    pub former: BTreeSet<Id>,
+    pub flushed: BTreeSet<Id>,
 }
 
 /// One broker's response to an [`EndsQuery`].

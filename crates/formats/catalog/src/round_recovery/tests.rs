@@ -79,3 +79,10 @@ fn a_log_agrees_until_its_first_other_epoch() {
     assert_eq!(history.agrees_until(&[(0, 0), (2, 5)], 0..12), 10);
     assert_eq!(history.agrees_until(&[(0, 0), (2, 5)], 0..9), 9);
 }
+
+#[test]
+fn records_that_a_later_leader_gave_up_are_not_committed() {
+    let ranges = [stored(1, 50..60, &[(0, 0)]), stored(2, 20..25, &[(0, 0), (1, 20)])];
+    assert_eq!(RoundHistory::new(&ranges[..1]).unwrap().committed_end(), 50);
+    assert_eq!(RoundHistory::new(&ranges).unwrap().committed_end(), 20);
+}

@@ -3,6 +3,7 @@
 
 mod confirmation;
 mod coverage;
+mod earlier_transactions;
 mod lost_clusters;
 mod round_writer;
 mod sweeper;
@@ -12,6 +13,7 @@ use super::compacted_log_copier::Copier;
 use super::writer::Writer;
 use confirmation::Confirmation;
 use coverage::Coverage;
+use earlier_transactions::EarlierTransactions;
 use keld_catalog::{CatalogResponse, EndsQuery, EndsReport, Id};
 use round_writer::RoundWriter;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use sweeper::Sweeper;
 pub(super) struct Rounds {
     confirmation: Arc<Confirmation>,
     coverage: Arc<Coverage>,
+    earlier_transactions: EarlierTransactions,
     writer: Arc<RoundWriter>,
     sweeper: Sweeper,
 }
@@ -37,6 +40,7 @@ impl Rounds {
         let coverage = Arc::new(coverage);
         Self {
             confirmation,
+            earlier_transactions: EarlierTransactions::new(Arc::clone(parts), Arc::clone(catalog)),
             writer: Arc::new(RoundWriter::new(Arc::clone(parts), Arc::clone(&coverage))),
             sweeper: Sweeper::new(Arc::clone(parts), Arc::clone(catalog), Arc::clone(&coverage)),
             coverage,
@@ -48,7 +52,7 @@ impl Rounds {
             biased;
             self.writer.run(),
             self.coverage.run(),
-            self.confirmation.run(),
+            self.confirmation.run(|| self.earlier_transactions.require_stored(&self.sweeper)),
             self.sweeper.run(),
         );
     }

@@ -71,6 +71,8 @@ struct State {
     restore_point: RestorePointTracker,
     /// Whether the last update stored a complete mark, for which every broker reported.
     is_current: bool,
+    /// Whether a topic with transactions has got `keld.durability=object`.
+    is_turned_on: bool,
 }
 
 impl Writer {
@@ -120,6 +122,12 @@ impl Writer {
         Err(cluster_problem(
             "a broker lacks the latest metadata, or has not reported its transactions",
         ))
+    }
+
+    /// The newest mark, and whether a topic with transactions has got the mode since the last call.
+    pub(super) async fn take_mark(&self) -> Option<(Mark, bool)> {
+        let mut state = self.state.lock().await;
+        Some((state.builder.newest()?.clone(), std::mem::take(&mut state.is_turned_on)))
     }
 
     /// The deleted object topics whose grace period has not ended.
@@ -254,7 +262,7 @@ impl Writer {
     /// Like [`Self::update`], but also replaces versions with a metadata offset below `offset_min`.
     async fn update_from(&self, state: &mut State, offset_min: i64) -> Result<bool, Problem> {
         let parts = &*self.parts;
-        let State { builder, described, stored, restore_point, is_current } = state;
+        let State { builder, described, stored, restore_point, is_current, is_turned_on } = state;
         *is_current = false;
         let asked_ms = parts.now_ms();
         let (image, is_whole, has_all_brokers) = self.observe(builder).await;
@@ -289,6 +297,9 @@ impl Writer {
         let mark = builder.next_mark(time_ms, offset_min);
         let is_changed = mark.is_some();
         if let Some(mark) = mark {
+            *is_turned_on |= builder
+                .newest()
+                .is_some_and(|previous| mark.turns_on_transactional_topic(previous));
             stored.write_mark(parts, &mark).await?;
             builder.written(mark);
         }

@@ -68,7 +68,11 @@ impl Confirmation {
     }
 
     /// Has the catalog written for the brokers that ask. They repeat their queries after a failure.
-    pub(super) async fn run(&self) {
+    /// A confirmation also needs `last_step` to succeed.
+    pub(super) async fn run<F: Future<Output = Result<(), Problem>>>(
+        &self,
+        last_step: impl Fn() -> F,
+    ) {
         loop {
             self.asked.notified().await;
             let wanted = self.wanted.load(Ordering::Relaxed);
@@ -76,10 +80,14 @@ impl Confirmation {
                 continue;
             }
 
-            let result = match self.catalog.is_elected() {
-                true => self.catalog.write_through(wanted).await,
-                false => Err(cluster_problem("the catalog's writer has changed")),
+            let attempt = async {
+                if !self.catalog.is_elected() {
+                    return Err(cluster_problem("the catalog's writer has changed"));
+                }
+                let confirmed_offset = self.catalog.write_through(wanted).await?;
+                last_step().await.map(|()| confirmed_offset)
             };
+            let result = attempt.await;
             self.outcome.send_modify(|outcome| match result {
                 Ok(confirmed_offset) => *outcome = Outcome { confirmed_offset, problem: None },
                 Err(problem) => outcome.problem = Some(problem),

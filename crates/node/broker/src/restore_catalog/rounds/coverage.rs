@@ -119,8 +119,8 @@ impl Coverage {
         let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
         let mut partitions = Vec::new();
         for topic in self.parts.partitions.topics() {
-            let is_former = query.former.contains(&topic.id.into());
-            if !is_former && !is_awaited(&node, &image, &topic.name, query.is_for_all) {
+            let is_flushed = query.flushed.contains(&topic.id.into());
+            if !is_flushed && !is_awaited(&node, &image, &topic.name, query.is_for_all) {
                 continue;
             }
 
@@ -135,7 +135,7 @@ impl Coverage {
                     log_end: view.offsets.log_end.get(),
                     stored: self.stored_end(replica, &view),
                 };
-                if (query.flush || is_former) && ends.stored.max(ends.log_start) < ends.log_end {
+                if (query.flush || is_flushed) && ends.stored.max(ends.log_start) < ends.log_end {
                     self.state().urged.insert(replica.id());
                     self.flush_wanted.notify_one();
                 }

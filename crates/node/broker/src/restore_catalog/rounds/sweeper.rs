@@ -312,8 +312,9 @@ impl Sweeper {
                 flush_at = self.now() + URGENT_TIMEOUT;
             }
             let (node, image) = (parts.node_context.config(), parts.node_context.image());
-            let mut query = EndsQuery { is_for_all, flush, former: targets.topics() };
-            query.former.retain(|id| {
+            // The mode of the further topics is off by now.
+            let mut query = EndsQuery { is_for_all, flush, flushed: targets.topics() };
+            query.flushed.retain(|id| {
                 let topic = image.topic_by_id(id.topic_id());
                 topic.is_some_and(|it| !is_awaited(&node, &image, &it.name, is_for_all))
             });
@@ -348,7 +349,7 @@ impl Sweeper {
     }
 
     /// Whether segments or a copy will get the topic's records.
-    fn is_uploaded(&self, image: &ClusterImage, topic: &TopicName) -> bool {
+    pub(super) fn is_uploaded(&self, image: &ClusterImage, topic: &TopicName) -> bool {
         let node_context = &self.parts.node_context;
         match storage_of(&node_context.config(), image, topic) {
             Some(Storage::Tiered) => {
@@ -414,7 +415,7 @@ impl Sweeper {
         Ok(())
     }
 
-    async fn ask_all(&self, query: &EndsQuery) -> BTreeMap<BrokerId, EndsReport> {
+    pub(super) async fn ask_all(&self, query: &EndsQuery) -> BTreeMap<BrokerId, EndsReport> {
         let (local, image) =
             (self.parts.node_context.config().node_id, self.parts.node_context.image());
         let ask = |broker: BrokerId| async move {

@@ -193,6 +193,25 @@ fn the_records_are_uploaded_before_the_rounds_of_a_former_object_topic_go() {
     });
 }
 
+/// Only one of the two topics gets the mode, after their last common transaction.
+#[test]
+fn a_topic_is_covered_only_once_its_earlier_transactions_are_whole_in_the_store() {
+    profiles::run(|random| {
+        let topics =
+            ["first", "second"].map(|it| unchecked(it, 2).with("keld.durability", "fsync"));
+        simulate(random, topics.into(), |world| {
+            world.start_transactions_across(0, Some(1));
+            world.run_for(5 * SECOND)?;
+            world.stop_producers()?;
+            world.switch("first", true)?;
+            world.await_covered("first")?;
+            world.destroy();
+            world.may_lose_transactions = false;
+            restore_and_check(world, Loss::TOTAL)
+        });
+    });
+}
+
 /// The notes of the earlier, mixed transactions are still in the store.
 #[test]
 fn no_transaction_is_lost_once_its_second_topic_is_covered() {

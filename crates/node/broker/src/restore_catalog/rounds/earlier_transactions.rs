@@ -1,0 +1,58 @@
+//! Has the other topics with transactions flushed when the mode is turned on for one that has some.
+//!
+//! Its earlier transactions have no notes, and may have written to any of them. While their records
+//! are not stored, a restore must end the object topic before those transactions.
+
+use super::sweeper::Sweeper;
+use crate::common::locks::locked;
+use crate::restore_catalog::broker_handles::{CatalogParts, cluster_problem};
+use crate::restore_catalog::writer::Writer;
+use keld_catalog::{EndsQuery, PartitionKey, Problem};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+#[derive(Debug)]
+pub(super) struct EarlierTransactions {
+    parts: Arc<CatalogParts>,
+    catalog: Arc<Writer>,
+    /// The ends that segments or copies must reach.
+    unstored: Mutex<BTreeMap<PartitionKey, i64>>,
+}
+
+impl EarlierTransactions {
+    pub(super) fn new(parts: Arc<CatalogParts>, catalog: Arc<Writer>) -> Self {
+        Self { parts, catalog, unstored: Mutex::default() }
+    }
+
+    /// Fails while some of those records are not stored. Call it after a confirming mark.
+    pub(super) async fn require_stored(&self, sweeper: &Sweeper) -> Result<(), Problem> {
+        let Some((mark, is_turned_on)) = self.catalog.take_mark().await else { return Ok(()) };
+        let image = self.parts.node_context.image();
+        let name_of = |key: &PartitionKey| image.topic_by_id(key.0.topic_id()).map(|it| &it.name);
+
+        let unstored = {
+            let mut unstored = locked(&self.unstored);
+            let others = mark.partitions.iter().filter(|(id, _)| !mark.object_topics.contains(id));
+            for (id, partitions) in others.filter(|_| is_turned_on) {
+                let partitions = partitions.iter().filter(|(_, it)| it.transactional);
+                unstored.extend(partitions.map(|(index, it)| ((*id, *index), it.end)));
+            }
+            unstored.retain(|key, end| {
+                mark.partition(*key).is_some_and(|it| it.stored.max(it.start) < it.end.min(*end))
+                    && name_of(key).is_some_and(|name| sweeper.is_uploaded(&image, name))
+            });
+            Vec::from_iter(unstored.keys().copied())
+        };
+        let Some((name, index)) = unstored.first().and_then(|key| Some((name_of(key)?, key.1)))
+        else {
+            return Ok(());
+        };
+
+        let flushed = unstored.iter().map(|(topic, _)| *topic).collect();
+        sweeper.ask_all(&EndsQuery { flushed, ..EndsQuery::default() }).await;
+        Err(cluster_problem(format!(
+            "the records of {name}-{index} are being stored, because earlier transactions may have \
+             written to it too"
+        )))
+    }
+}
