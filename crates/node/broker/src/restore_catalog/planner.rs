@@ -370,7 +370,7 @@ impl<'a> Planner<'a> {
                 let key = (draft.entry.id, i32::try_from(draft.surveys.len()).unwrap_or(i32::MAX));
                 let marked = mark.partition(key).copied().unwrap_or_default();
                 let limit = if self.request.at_ms.is_some() { marked.stable } else { i64::MAX };
-                let added = round_plan::extend(&mut survey, rounds.ranges(key), marked.end, limit);
+                let added = round_plan::extend(&mut survey, rounds.ranges(key), marked, limit);
                 if let Some(end) = added.unreached_end {
                     let first = survey.offsets.end;
                     let lost = format!("offsets {first} to {} are lost", end - 1);

@@ -1,7 +1,7 @@
 //! Extends the survey of an object partition by the records that only its rounds have.
 
 use super::restorable_offsets::Survey;
-use keld_catalog::{RoundHistory, RoundName, StoredRange};
+use keld_catalog::{PartitionMark, RoundHistory, RoundName, StoredRange};
 
 /// The part of a [`Survey`] that comes from rounds.
 #[derive(Clone, Debug, Default)]
@@ -18,15 +18,15 @@ pub(super) struct RoundSurvey {
 }
 
 /// `survey` has the segments or the copy, and `limit` is the highest end that the restore may have.
-/// `marked_end` is the partition's end in the last mark.
+/// `marked` is from the last mark.
 pub(super) fn extend(
     survey: &mut Survey,
     ranges: &[StoredRange],
-    marked_end: i64,
+    marked: PartitionMark,
     limit: i64,
 ) -> RoundSurvey {
     let stored_end = survey.offsets.end;
-    let unmarked = marked_end.max(survey.offsets.start)..stored_end;
+    let unmarked = marked.end.max(survey.offsets.start)..stored_end;
     let history = RoundHistory::new(ranges);
     let was_off = !unmarked.is_empty() && !history.as_ref().is_some_and(|it| it.spans(unmarked));
     // Unlike a segment, a copy does not say whether it has transactions.
@@ -52,8 +52,11 @@ pub(super) fn extend(
 
     let committed_end = history.committed_end().min(limit);
     let needed_end = committed_end.max(damaged.map_or(0, |piece| piece.offsets.end));
+    // No round says that the last one is committed, but a mark of the same leader does.
+    let marked_end = if marked.leader_epoch == history.writer_epoch() { marked.end } else { 0 };
     RoundSurvey {
         committed_end: committed_end
+            .max(marked_end)
             .max(stored_end)
             .clamp(survey.offsets.start, survey.offsets.end),
         unreached_end: (needed_end > survey.offsets.end)
