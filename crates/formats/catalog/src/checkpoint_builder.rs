@@ -180,6 +180,12 @@ impl MarkBuilder {
                 >= self.round.group_shards
     }
 
+    /// The object topics with a partition that no broker has reported in the latest round.
+    pub fn unreported_object_topics(&self) -> BTreeSet<Id> {
+        let unreported = self.round.partitions.iter().filter(|key| !self.is_reported(**key));
+        unreported.map(|(id, _)| *id).filter(|id| self.round.object_topics.contains(id)).collect()
+    }
+
     fn is_reported(&self, (topic, index): PartitionKey) -> bool {
         let mut topics = self.round.offsets.iter().filter_map(|it| it.partitions.get(&topic));
         topics.any(|partitions| partitions.contains_key(&index))

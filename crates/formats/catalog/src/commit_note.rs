@@ -56,6 +56,21 @@ impl CommitNote {
         self.open.iter().map(|it| it.partition).chain(rest)
     }
 
+    /// Whether the transaction is mixed, and the `usual` cut has all that it wrote to other topics.
+    /// The marks then have all of it, as if the note were swept.
+    fn is_within(&self, usual: &Cut, marks: &[Mark]) -> bool {
+        let is_reached = |mark: &&Mark| {
+            self.others.iter().all(|key| {
+                let ends = usual.ends.get(key).map(|end| (end, mark.partition(*key)));
+                ends.is_none_or(|(end, marked)| marked.is_some_and(|it| *end >= it.end))
+            })
+        };
+        // The mark after the one that precedes has its groups' offsets.
+        let complete = marks.iter().rev().filter(|mark| mark.has_all_commits);
+        !self.others.is_empty()
+            && complete.skip(1).find(is_reached).is_some_and(|it| self.precedes(it))
+    }
+
     /// Whether the commit began before `mark` was taken, so that the marks account for it.
     fn precedes(&self, mark: &Mark) -> bool {
         let has_grown = |open: &OpenTransaction| {
@@ -82,14 +97,19 @@ pub fn cut_with_notes(
     notes: &[CommitNote],
 ) -> NotedCut {
     let settled = marks.iter().rfind(|mark| mark.has_all_commits);
-    let free = untied(limits, complete, notes, settled);
+    let (usual, note_count) = (crate::cut(limits, marks), notes.len());
+    let notes = Vec::from_iter(notes.iter().filter(|note| !note.is_within(&usual, marks)));
+    let free = untied(limits, complete, &notes, settled);
     let is_applied = |note: &&CommitNote| {
         note.partitions().all(|key| free.contains(&key) || !limits.contains_key(&key))
     };
-    let tied_notes = notes.iter().filter(|note| !is_applied(note));
+    let tied_notes = notes.iter().copied().filter(|note| !is_applied(note));
     let tied_groups = tied_notes.flat_map(|note| &note.groups).map(|it| it.group.as_str());
     let noted = Noted { partitions: &free, tied_groups: Some(tied_groups.collect()) };
     let mut cut = cut_with(limits, marks, &noted);
+
+    // Earlier marks can lower the usual cut, on which the notes that were left out depend.
+    cut.needs_earlier_marks |= usual.needs_earlier_marks && notes.len() < note_count;
 
     // Notes from before the last complete mark may be swept, so they cannot show who is tied there.
     let is_cut_too_far = |key: &PartitionKey| {
@@ -98,13 +118,13 @@ pub fn cut_with_notes(
         end < limits[key].end && (free.contains(key) || end < settled_end)
     };
     if free.is_empty() || complete.iter().any(is_cut_too_far) {
-        return NotedCut { cut: crate::cut(limits, marks), commits: Vec::new() };
+        return NotedCut { cut: usual, commits: Vec::new() };
     }
 
     // Only a producer's last transaction in a partition can be open.
     let mut commits: BTreeMap<(PartitionKey, i64), &OpenTransaction> = BTreeMap::new();
     let is_used = !InjectedBug::RestoreIgnoresNotes.is_injected();
-    for note in notes.iter().filter(is_applied).filter(|_| is_used) {
+    for note in notes.iter().copied().filter(is_applied).filter(|_| is_used) {
         for open in note.open.iter().filter(|it| free.contains(&it.partition)) {
             let last = commits.entry((open.partition, open.producer_id)).or_insert(open);
             if last.offsets.start < open.offsets.start {
@@ -120,7 +140,7 @@ pub fn cut_with_notes(
 fn untied(
     limits: &BTreeMap<PartitionKey, Limit>,
     complete: &BTreeSet<PartitionKey>,
-    notes: &[CommitNote],
+    notes: &[&CommitNote],
     settled: Option<&Mark>,
 ) -> BTreeSet<PartitionKey> {
     let mut free = complete.clone();

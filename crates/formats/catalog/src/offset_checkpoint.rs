@@ -57,6 +57,14 @@ impl Mark {
         partitions.any(|(_, marked)| marked.transactional)
     }
 
+    /// The other topics that share one of this mark's commits with an object topic.
+    pub fn mixed_topics(&self) -> BTreeSet<Id> {
+        let is_object = |id: &Id| self.object_topics.contains(id);
+        let topics = self.commits.iter().map(|commit| commit.markers.iter().map(|it| it.0));
+        let with_object = topics.filter(|topics| topics.clone().any(|id| is_object(&id)));
+        with_object.flatten().filter(|id| !is_object(id)).collect()
+    }
+
     /// Gives the topic `id` the offsets of its ID `earlier`, unless it has its own. The metadata is
     /// stored first, so it can have a rename that the newest checkpoint lacks.
     pub fn follow_rename(&mut self, earlier: Id, id: Id) {

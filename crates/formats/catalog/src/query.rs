@@ -9,6 +9,7 @@ use crate::restore_plan::{Plan, PlanRequest, Source};
 use crate::round_sweep::{EndsQuery, EndsReport};
 use crate::stored_id::Id;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
 
 const PREFIX: &str = "keld.catalog.";
@@ -85,6 +86,9 @@ pub enum CatalogResponse {
     /// The state of each partition that the broker is restoring, in response to an `Adoptions`
     /// query.
     Adoptions(Vec<AdoptionStatus>),
+    /// The response to a `Confirm` query, with the object topics that it excludes because a leader
+    /// has not reported.
+    Confirmed(BTreeSet<Id>),
     /// The response to an `Ends` query.
     Ends(EndsReport),
     /// The transactions of a `Commit` query that have ended on all in-sync replicas.

@@ -71,6 +71,14 @@ fn a_marked_mixed_transaction_ties_nothing_once_all_its_topics_have_the_mode() {
 }
 
 #[test]
+fn a_mixed_transaction_ties_nothing_once_its_other_topic_is_stored() {
+    let notes = [note(&[0], 3, &[(TIERED, 0)]), note(&[0, 1], 15, &[])];
+    let ends = |tiered_end| restore(&[mark(2), mark(5), mark(10)], &notes, tiered_end).0;
+    assert_eq!(ends(5), [20, 20, 20, 5]);
+    assert_eq!(ends(4), [10, 10, 20, 4]);
+}
+
+#[test]
 fn a_note_whose_records_are_not_all_stored_commits_nothing() {
     let (ends, noted) = restore(&[mark(10)], &[note(&[0, 1], 20, &[])], 10);
     assert_eq!((ends, noted.commits), (vec![10, 10, 20, 10], Vec::new()));

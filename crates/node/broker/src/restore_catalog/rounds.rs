@@ -53,6 +53,7 @@ impl Rounds {
             self.writer.run(),
             self.coverage.run(),
             self.confirmation.run(|| self.earlier_transactions.require_stored(&self.sweeper)),
+            self.earlier_transactions.run(&self.sweeper),
             self.sweeper.run(),
         );
     }

@@ -30,7 +30,7 @@ use keld_types::{BrokerId, InjectedBug, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::DescribeConfigsRequest;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -73,6 +73,9 @@ struct State {
     is_current: bool,
     /// Whether a topic with transactions has got `keld.durability=object`.
     is_turned_on: bool,
+    /// The topics that have shared transactions with object topics since their last flush, each
+    /// with whether it has done so since the last call of [`Writer::take_unmixed`].
+    mixed: BTreeMap<Id, bool>,
 }
 
 impl Writer {
@@ -104,8 +107,9 @@ impl Writer {
     }
 
     /// Stores metadata and a mark from `offset` or later, even if nothing else has changed, so that
-    /// they count before all versions from older metadata. Returns the offset that they confirm.
-    pub(super) async fn write_through(&self, offset: i64) -> Result<i64, Problem> {
+    /// they count before all versions from older metadata. Returns the offset that they confirm,
+    /// and the object topics whose offsets the mark may lack.
+    pub(super) async fn write_through(&self, offset: i64) -> Result<(i64, BTreeSet<Id>), Problem> {
         for updates in 0..CONFIRMING_UPDATES_MAX {
             // Another broker's metadata may be a moment behind.
             if updates >= 2 {
@@ -116,7 +120,7 @@ impl Writer {
             let stored_offset = state.stored.as_ref().map_or(0, WrittenVersions::metadata_offset);
             let confirmed = stored_offset.min(state.builder.noted_offset());
             if confirmed >= offset {
-                return Ok(confirmed);
+                return Ok((confirmed, state.builder.unreported_object_topics()));
             }
         }
         Err(cluster_problem(
@@ -128,6 +132,12 @@ impl Writer {
     pub(super) async fn take_mark(&self) -> Option<(Mark, bool)> {
         let mut state = self.state.lock().await;
         Some((state.builder.newest()?.clone(), std::mem::take(&mut state.is_turned_on)))
+    }
+
+    /// The topics that shared transactions with object topics before the last call, and not since.
+    pub(super) async fn take_unmixed(&self) -> BTreeSet<Id> {
+        let mixed = &mut self.state.lock().await.mixed;
+        mixed.extract_if(.., |_, is_recent| !std::mem::take(is_recent)).map(|(id, _)| id).collect()
     }
 
     /// The deleted object topics whose grace period has not ended.
@@ -262,10 +272,12 @@ impl Writer {
     /// Like [`Self::update`], but also replaces versions with a metadata offset below `offset_min`.
     async fn update_from(&self, state: &mut State, offset_min: i64) -> Result<bool, Problem> {
         let parts = &*self.parts;
-        let State { builder, described, stored, restore_point, is_current, is_turned_on } = state;
+        let State { builder, described, stored, restore_point, is_current, is_turned_on, mixed } =
+            state;
         *is_current = false;
         let asked_ms = parts.now_ms();
-        let (image, is_whole, has_all_brokers) = self.observe(builder).await;
+        let known = stored.as_ref().and_then(|it| it.metadata.as_ref());
+        let (image, is_whole, has_all_brokers) = self.observe(builder, known).await;
         let mut metadata = cluster_description::metadata(&parts.node_context, &image);
         *described = Some(metadata.clone());
         if metadata.topics.is_empty() && parts.catalog_id().is_none() {
@@ -300,6 +312,7 @@ impl Writer {
             *is_turned_on |= builder
                 .newest()
                 .is_some_and(|previous| mark.turns_on_transactional_topic(previous));
+            mixed.extend(mark.mixed_topics().into_iter().map(|id| (id, true)));
             stored.write_mark(parts, &mark).await?;
             builder.written(mark);
         }
@@ -322,7 +335,11 @@ impl Writer {
     /// Collects every broker's offsets and transaction commits into `builder`, for the next mark
     /// (offset snapshot). Returns the metadata image against which the reports were checked,
     /// whether they cover all partitions and coordinators, and whether every broker has reported.
-    async fn observe(&self, builder: &mut MarkBuilder) -> (Arc<ClusterImage>, bool, bool) {
+    async fn observe(
+        &self,
+        builder: &mut MarkBuilder,
+        stored: Option<&Metadata>,
+    ) -> (Arc<ClusterImage>, bool, bool) {
         let mut rounds = 0;
         loop {
             let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
@@ -364,8 +381,17 @@ impl Writer {
                 (count(OFFSETS_TOPIC), count(TRANSACTIONS_TOPIC));
             rounds += 1;
             let has_all_brokers = round.offsets.len() == brokers.len();
+            // A commit may wait for a new object partition, which in turn waits for this update.
+            let is_awaited = stored.is_some_and(|stored| {
+                let counts: BTreeMap<_, _> =
+                    stored.topics.iter().map(|it| (it.id, it.partitions)).collect();
+                round.partitions.iter().any(|(id, index)| {
+                    round.object_topics.contains(id)
+                        && counts.get(id).is_none_or(|count| index >= count)
+                })
+            });
             let is_whole = builder.observe(round);
-            if is_whole || rounds == ROUNDS_MAX {
+            if is_whole || is_awaited || rounds == ROUNDS_MAX {
                 return (image, is_whole, has_all_brokers);
             }
             self.parts.sleep(ROUND_BACKOFF).await;

@@ -5,7 +5,8 @@
 
 use crate::restore_catalog::broker_handles::{CatalogParts, cluster_problem};
 use crate::restore_catalog::writer::{PROMPT_INTERVAL, Writer};
-use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
+use keld_catalog::{CatalogQuery, CatalogResponse, Id, Problem};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -27,6 +28,8 @@ pub(super) struct Confirmation {
 #[derive(Debug, Default)]
 struct Outcome {
     confirmed_offset: i64,
+    /// The object topics that are not confirmed, because the mark lacks their current offsets.
+    unreported: BTreeSet<Id>,
     /// Why the last attempt failed.
     problem: Option<Problem>,
 }
@@ -37,12 +40,13 @@ impl Confirmation {
         Self { parts, catalog, wanted: AtomicI64::new(0), asked: Notify::new(), outcome }
     }
 
-    /// Asks the writer for a catalog with the metadata up to `offset`. Returns `false` while it works.
-    pub(super) async fn ask(&self, offset: i64) -> Result<bool, Problem> {
+    /// Asks the writer for a catalog with the metadata up to `offset`. Returns `None` while it works,
+    /// and then the topics that it cannot confirm yet.
+    pub(super) async fn ask(&self, offset: i64) -> Result<Option<BTreeSet<Id>>, Problem> {
         let query = CatalogQuery::Confirm(offset);
         match self.catalog.ask_elected(query, self.answer(offset)).await? {
-            CatalogResponse::Working { .. } => Ok(false),
-            response => Ok(response == CatalogResponse::Done),
+            CatalogResponse::Confirmed(unreported) => Ok(Some(unreported)),
+            _working => Ok(None),
         }
     }
 
@@ -55,11 +59,12 @@ impl Confirmation {
             while is_behind() && published.changed().await.is_ok() {}
             self.wanted.fetch_max(offset, Ordering::Relaxed);
             self.asked.notify_one();
-            outcome.wait_for(|it| it.confirmed_offset >= offset).await.is_ok()
+            let outcome = outcome.wait_for(|it| it.confirmed_offset >= offset).await;
+            outcome.ok().map(|it| it.unreported.clone())
         };
         tokio::select! {
             biased;
-            true = confirmed => return CatalogResponse::Done,
+            Some(unreported) = confirmed => return CatalogResponse::Confirmed(unreported),
             () = self.parts.sleep(WAIT) => {}
         }
 
@@ -76,7 +81,8 @@ impl Confirmation {
         loop {
             self.asked.notified().await;
             let wanted = self.wanted.load(Ordering::Relaxed);
-            if wanted <= self.outcome.borrow().confirmed_offset {
+            let is_done = |it: &Outcome| wanted <= it.confirmed_offset && it.unreported.is_empty();
+            if is_done(&self.outcome.borrow()) {
                 continue;
             }
 
@@ -84,12 +90,12 @@ impl Confirmation {
                 if !self.catalog.is_elected() {
                     return Err(cluster_problem("the catalog's writer has changed"));
                 }
-                let confirmed_offset = self.catalog.write_through(wanted).await?;
-                last_step().await.map(|()| confirmed_offset)
+                let (confirmed_offset, unreported) = self.catalog.write_through(wanted).await?;
+                last_step().await.map(|()| Outcome { confirmed_offset, unreported, problem: None })
             };
             let result = attempt.await;
             self.outcome.send_modify(|outcome| match result {
-                Ok(confirmed_offset) => *outcome = Outcome { confirmed_offset, problem: None },
+                Ok(confirmed) => *outcome = confirmed,
                 Err(problem) => outcome.problem = Some(problem),
             });
             // A burst of new topics gets only a few versions.

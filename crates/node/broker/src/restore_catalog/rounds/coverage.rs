@@ -198,20 +198,30 @@ impl Coverage {
             let image = self.parts.node_context.image();
             while !self.are_all_confirmed(&image) {
                 let result = self.confirmation.ask(image.provenance.offset.get()).await;
-                if result == Ok(true) {
-                    let options = object_options(&image).map(|(id, it)| (id, Arc::clone(it)));
-                    self.state().confirmed = options.collect();
-                    self.catalog_wanted.notify_one();
-                    self.progressed.notify_one();
-                }
-
-                let is_working = result == Ok(false);
-                self.state().confirmation_problem = result.err().map(|problem| problem.message);
-                if !is_working {
-                    break;
-                }
+                let problem = match result {
+                    Ok(None) => continue,
+                    Ok(Some(unreported)) => self.note_confirmed(&image, &unreported),
+                    Err(problem) => Some(problem.message),
+                };
+                self.state().confirmation_problem = problem;
+                break;
             }
         }
+    }
+
+    /// Returns the reason why some topics stay unconfirmed, if any do.
+    fn note_confirmed(&self, image: &ClusterImage, unreported: &BTreeSet<Id>) -> Option<String> {
+        let confirmed = object_options(image)
+            .filter(|(id, options)| !unreported.contains(id) || self.is_confirmed(*id, options));
+        let confirmed: BTreeMap<_, _> = confirmed.map(|(id, it)| (id, Arc::clone(it))).collect();
+        let is_progress = confirmed.iter().any(|(id, options)| !self.is_confirmed(*id, options));
+        self.state().confirmed = confirmed;
+        if is_progress {
+            self.catalog_wanted.notify_one();
+            self.progressed.notify_one();
+        }
+        let problem = "a partition has no leader that has reported its offsets";
+        (!self.are_all_confirmed(image)).then(|| problem.to_owned())
     }
 
     fn are_all_confirmed(&self, image: &ClusterImage) -> bool {

@@ -1,7 +1,7 @@
-//! Has the other topics with transactions flushed when the mode is turned on for one that has some.
+//! Flushes the other topics to which an object topic's earlier transactions have written. While their
+//! records are not stored, a restore must end the object topic before those transactions.
 //!
-//! Its earlier transactions have no notes, and may have written to any of them. While their records
-//! are not stored, a restore must end the object topic before those transactions.
+//! Those from before the mode was on have no notes, and may have written to any topic.
 
 use super::sweeper::Sweeper;
 use crate::common::locks::locked;
@@ -24,6 +24,19 @@ impl EarlierTransactions {
         Self { parts, catalog, unstored: Mutex::default() }
     }
 
+    /// Flushes a topic once it has stopped sharing transactions with object topics. Doing so earlier
+    /// would roll a small segment in every interval.
+    pub(super) async fn run(&self, sweeper: &Sweeper) {
+        let Some(interval) = self.parts.interval() else { return };
+        loop {
+            self.parts.sleep(interval * 2).await;
+            let flushed = self.catalog.take_unmixed().await;
+            if !flushed.is_empty() {
+                sweeper.ask_all(&EndsQuery { flushed, ..EndsQuery::default() }).await;
+            }
+        }
+    }
+
     /// Fails while some of those records are not stored. Call it after a confirming mark.
     pub(super) async fn require_stored(&self, sweeper: &Sweeper) -> Result<(), Problem> {
         let Some((mark, is_turned_on)) = self.catalog.take_mark().await else { return Ok(()) };
@@ -43,7 +56,11 @@ impl EarlierTransactions {
             });
             Vec::from_iter(unstored.keys().copied())
         };
-        let Some((name, index)) = unstored.first().and_then(|key| Some((name_of(key)?, key.1)))
+        let is_open =
+            |key: &&PartitionKey| mark.partition(**key).is_some_and(|it| it.stable < it.end);
+        let open = unstored.iter().find(is_open);
+        let Some((name, index)) =
+            open.or(unstored.first()).and_then(|key| Some((name_of(key)?, key.1)))
         else {
             return Ok(());
         };
@@ -51,8 +68,12 @@ impl EarlierTransactions {
         let flushed = unstored.iter().map(|(topic, _)| *topic).collect();
         sweeper.ask_all(&EndsQuery { flushed, ..EndsQuery::default() }).await;
         Err(cluster_problem(format!(
-            "the records of {name}-{index} are being stored, because earlier transactions may have \
-             written to it too"
+            "earlier transactions may also have written to {name}-{index}, which {}",
+            if open.is_some() {
+                "is stored once its open transaction ends"
+            } else {
+                "is being stored"
+            }
         )))
     }
 }

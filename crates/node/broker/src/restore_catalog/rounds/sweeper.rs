@@ -33,6 +33,9 @@ const URGENT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of catalog intervals after which any other sweep names its obstacle.
 const INTERVALS_BEFORE_REPORT: u32 = 5;
 
+/// The most rounds with mixed transactions whose topics a new writer looks up.
+const MIXED_READS_MAX: usize = 256;
+
 /// The most requests for a sweep that are remembered. A forgotten one gets another sweep.
 const REQUESTS_MAX: usize = 64;
 
@@ -65,6 +68,7 @@ struct Term {
     /// Each broker's number of rounds when a listing last found none. `None` if there may be some.
     idle_counts: Option<BTreeMap<BrokerId, u64>>,
     had_object_topics: bool,
+    has_waited: bool,
     /// The partitions that were trimmed beyond their stored records, each with its log start offset
     /// and the end of its deletion delay.
     trimmed: BTreeMap<PartitionKey, (i64, i64)>,
@@ -304,6 +308,17 @@ impl Sweeper {
 
         let began = self.now();
         let mut flush_at = began;
+        // An earlier writer may have stopped before it flushed the topics of mixed transactions.
+        if !std::mem::replace(&mut term.has_waited, true) && is_for_all {
+            let mixed = Vec::from_iter(listed.iter().copied().filter(|round| round.is_mixed));
+            let mixed = Vec::from_iter(
+                mixed.iter().copied().step_by(mixed.len().div_ceil(MIXED_READS_MAX)),
+            );
+            let named = parts.stored_rounds.topics_of(&mixed).await?;
+            let mut flushed: BTreeSet<Id> = named.into_iter().flatten().flatten().collect();
+            flushed.retain(|id| !with_rounds.contains_key(id));
+            self.ask_all(&EndsQuery { flushed, ..EndsQuery::default() }).await;
+        }
         let interval =
             if is_urgent { URGENT_POLL_INTERVAL } else { parts.interval().unwrap_or_default() };
         loop {

@@ -3,11 +3,12 @@
 //!
 //! Nodes and the store suffer the faults of the tiered storage simulation. [`oracle`] checks the
 //! invariants of `docs/design/object-topics.md` at every step, and [`restore`] the promise at the end.
-//! `KELD_SIM_OBJECT_SEEDS` is the number of seeds. [`catalog`], [`failures`], [`recovery`] and
-//! [`sweeps`] have single failures.
+//! `KELD_SIM_OBJECT_SEEDS` is the number of seeds. [`catalog`], [`failures`], [`mixed`],
+//! [`recovery`] and [`sweeps`] have single failures.
 
 mod catalog;
 mod failures;
+mod mixed;
 mod oracle;
 mod recovery;
 mod restore;

@@ -97,7 +97,7 @@ fn mixed_transactions(statuses: &Statuses) -> Option<Finding> {
     let names = Vec::from_iter(BTreeSet::from_iter(names.map(String::as_str)));
     let what = format!(
         "a restore can lack the newest transactions of {}, because they also write to topics \
-         without keld.durability=object",
+         without keld.durability=object, and those of the topics that share transactions with them",
         names.join(", ")
     );
     let remedy = "set keld.durability=object on every topic that those transactions write to";

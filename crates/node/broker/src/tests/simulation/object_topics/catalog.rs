@@ -1,11 +1,13 @@
-//! The catalog beside object topics: two writers at once, and versions from while the mode was off.
+//! The catalog beside object topics: two writers at once, and changes of a topic or its mode.
 
 use super::restore::{Loss, restore_and_check};
 use super::steps::{SECOND, require, simulate, simulate_with, unchecked};
 use super::world::{TopicPlan, World};
+use crate::tests::audit::alter;
 use crate::tests::simulation::profiles;
-use keld_catalog::{Mark, Metadata, object_keys};
-use keld_env::sim::SplitMix;
+use keld_catalog::{Id, Mark, Metadata, RoundHeader, object_keys};
+use keld_env::sim::{Crash, SplitMix};
+use keld_metadata::ConfigResourceType;
 use keld_object_store::sim::{Outage, SimFaults};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -193,39 +195,65 @@ fn the_records_are_uploaded_before_the_rounds_of_a_former_object_topic_go() {
     });
 }
 
-/// Only one of the two topics gets the mode, after their last common transaction.
+/// A restore would take the records that no mark has seen for a time without the mode.
 #[test]
-fn a_topic_is_covered_only_once_its_earlier_transactions_are_whole_in_the_store() {
+fn a_topic_is_covered_only_once_a_mark_has_all_its_partitions() {
     profiles::run(|random| {
-        let topics =
-            ["first", "second"].map(|it| unchecked(it, 2).with("keld.durability", "fsync"));
-        simulate(random, topics.into(), |world| {
-            world.start_transactions_across(0, Some(1));
-            world.run_for(5 * SECOND)?;
+        let options = [("keld.remote.catalog.interval.ms", "60000")];
+        let topic = unchecked("events", 3).with("keld.durability", "fsync");
+        simulate_with(random, &options, vec![TopicPlan { replicas: 1, ..topic }], |world| {
+            world.start_producers(0);
+            world.run_for(6 * SECOND)?;
             world.stop_producers()?;
-            world.switch("first", true)?;
-            world.await_covered("first")?;
-            world.destroy();
-            world.may_lose_transactions = false;
-            restore_and_check(world, Loss::TOTAL)
+            let back_at = world.now() + 20 * SECOND;
+            world.slots[2].end(&Crash::Killed, back_at);
+            world.run_for(5 * SECOND)?;
+            let on = [("keld.durability", Some("object"))];
+            world.ask(alter(ConfigResourceType::Topic.id(), "events", &on))?;
+
+            world.run_for(10 * SECOND)?;
+            let mut statuses = world.statuses().into_iter().flat_map(|it| it.object_topics);
+            require(statuses.all(|it| it.covered_partitions == 0), "the topic is covered early")?;
+            world.await_covered("events")
         });
     });
 }
 
-/// The notes of the earlier, mixed transactions are still in the store.
+/// The marker of a commit reaches the new topic of that name, and waits there for the catalog.
 #[test]
-fn no_transaction_is_lost_once_its_second_topic_is_covered() {
+fn a_recreated_topic_does_not_wait_for_the_commits_that_wait_for_it() {
     profiles::run(|random| {
-        let other = unchecked("tiered", 2).with("keld.durability", "fsync");
-        simulate(random, vec![TopicPlan::tiered("transactions", 2), other], |world| {
+        let options =
+            [("keld.remote.catalog.interval.ms", "60000"), ("keld.remote.round.ms", "1000")];
+        let topics = vec![unchecked("events", 2), unchecked("other", 2)];
+        simulate_with(random, &options, topics, |world| {
             world.start_transactions_across(0, Some(1));
-            world.run_for(8 * SECOND)?;
-            world.switch("tiered", true)?;
-            world.await_covered("tiered")?;
-            world.run_for(5 * SECOND)?;
-            world.destroy();
-            world.may_lose_transactions = false;
-            restore_and_check(world, Loss::TOTAL)
+            world.run_for(6 * SECOND)?;
+            // The markers follow the note.
+            let known = world.rounds();
+            world.wait(|world| {
+                let mut objects = world.bucket.objects().into_iter();
+                let has_note =
+                    |bytes: &[u8]| RoundHeader::decode(bytes).is_ok_and(|it| !it.notes.is_empty());
+                require(
+                    objects.any(|(key, bytes)| !known.contains(&key) && has_note(&bytes)),
+                    "no note",
+                )
+            })?;
+            world.workload.clone().kill();
+            world.delete_topic("events")?;
+            world.create_topics(&[unchecked("events", 2)])?;
+
+            let (began, id) = (world.now(), Id(world.clients().topic(0).id));
+            world.wait(|world| {
+                let topics = world.last_version::<Metadata>("metadata").topics;
+                require(
+                    topics.iter().any(|it| it.name == "events" && it.id != id),
+                    "the catalog lacks the new topic",
+                )
+            })?;
+            // One query for the commits waits for six seconds, and there could be five.
+            require(world.now() < began + 15 * SECOND, "the catalog is late")
         });
     });
 }

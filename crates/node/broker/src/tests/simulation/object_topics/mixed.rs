@@ -1,0 +1,75 @@
+//! Transactions that have written to an object topic and to one without the mode.
+
+use super::restore::{Loss, restore_and_check};
+use super::steps::{SECOND, simulate, unchecked};
+use super::world::{TopicPlan, World};
+use crate::tests::simulation::profiles;
+use keld_env::sim::Crash;
+
+/// Their segments roll after the loss of the disks, and before the new cluster must have swept.
+fn mixed_topics() -> Vec<TopicPlan> {
+    let other = unchecked("tiered", 2).with("keld.durability", "fsync");
+    let topics = [TopicPlan::tiered("transactions", 2), other];
+    topics.map(|topic| topic.with("keld.remote.roll.ms", "50000")).into()
+}
+
+/// The other topic would otherwise wait for its next segment. A restart ends the writer's memory.
+#[test]
+fn a_topic_is_flushed_after_its_last_mixed_transaction() {
+    fn scenario(world: &mut World, restarts: bool) -> Result<(), String> {
+        world.start_transactions_across(0, Some(1));
+        world.run_for(8 * SECOND)?;
+        world.stop_producers()?;
+        if restarts {
+            let now = world.now();
+            for slot in &mut world.slots {
+                slot.end(&Crash::Killed, now);
+            }
+        }
+        world.run_for(20 * SECOND)?;
+        world.destroy();
+        world.may_lose_transactions = false;
+        restore_and_check(world, Loss::TOTAL)
+    }
+
+    profiles::run(|random| {
+        simulate(random, mixed_topics(), |world| scenario(world, false));
+        simulate(random, mixed_topics(), |world| scenario(world, true));
+    });
+}
+
+/// Only one of the two topics gets the mode, after their last common transaction.
+#[test]
+fn a_topic_is_covered_only_once_its_earlier_transactions_are_whole_in_the_store() {
+    profiles::run(|random| {
+        let topics =
+            ["first", "second"].map(|it| unchecked(it, 2).with("keld.durability", "fsync"));
+        simulate(random, topics.into(), |world| {
+            world.start_transactions_across(0, Some(1));
+            world.run_for(5 * SECOND)?;
+            world.stop_producers()?;
+            world.switch("first", true)?;
+            world.await_covered("first")?;
+            world.destroy();
+            world.may_lose_transactions = false;
+            restore_and_check(world, Loss::TOTAL)
+        });
+    });
+}
+
+/// The notes of the earlier, mixed transactions are still in the store.
+#[test]
+fn no_transaction_is_lost_once_its_second_topic_is_covered() {
+    profiles::run(|random| {
+        simulate(random, mixed_topics(), |world| {
+            world.start_transactions_across(0, Some(1));
+            world.run_for(8 * SECOND)?;
+            world.switch("tiered", true)?;
+            world.await_covered("tiered")?;
+            world.run_for(5 * SECOND)?;
+            world.destroy();
+            world.may_lose_transactions = false;
+            restore_and_check(world, Loss::TOTAL)
+        });
+    });
+}
