@@ -172,8 +172,7 @@ fn turn_off_after_writes(world: &mut World) -> Result<(), String> {
 fn the_rounds_stay_in_the_catalog_after_the_mode_is_off() {
     profiles::run(|random| {
         let options = [("keld.remote.catalog.interval.ms", "20000")];
-        let topic = unchecked("events", 3).with("keld.remote.roll.ms", "20000");
-        simulate_with(random, &options, vec![topic], |world| {
+        simulate_with(random, &options, vec![unchecked("events", 3)], |world| {
             turn_off_after_writes(world)?;
             world.destroy();
             restore_and_check(world, Loss::TOTAL)

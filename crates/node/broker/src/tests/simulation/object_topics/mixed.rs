@@ -6,11 +6,9 @@ use super::world::{TopicPlan, World};
 use crate::tests::simulation::profiles;
 use keld_env::sim::Crash;
 
-/// Their segments roll after the loss of the disks, and before the new cluster must have swept.
 fn mixed_topics() -> Vec<TopicPlan> {
     let other = unchecked("tiered", 2).with("keld.durability", "fsync");
-    let topics = [TopicPlan::tiered("transactions", 2), other];
-    topics.map(|topic| topic.with("keld.remote.roll.ms", "50000")).into()
+    vec![TopicPlan::tiered("transactions", 2), other]
 }
 
 /// The other topic would otherwise wait for its next segment. A restart ends the writer's memory.

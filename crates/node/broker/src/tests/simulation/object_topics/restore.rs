@@ -5,7 +5,6 @@ use super::world::{CLUSTER_ID, TopicPlan, World};
 use crate::tests::audit::alter;
 use crate::tests::simulation::clients::{Clients, Key, Topic};
 use keld_catalog::{AdoptionState, CatalogQuery, CatalogResponse, Plan, PlanRequest, ROUNDS};
-use keld_config::is_object_topic;
 use keld_links::MIRROR_OPTIONS;
 use keld_metadata::ConfigResourceType;
 use keld_object_store::sim::LATE_MAX;
@@ -69,13 +68,10 @@ pub(super) fn restore_and_check(world: &mut World, loss: Loss) -> Result<(), Str
     {
         return Ok(());
     }
-    // They also stay until a topic that has lost the mode uploads its next segment.
-    let has_lost_mode = |topic: &TopicPlan| {
-        let restored = plan.topics.iter().find(|it| it.name == topic.name);
-        is_object_topic(&topic.configs) && restored.is_some_and(|it| !is_object_topic(&it.configs))
-    };
-    if world.topics.iter().any(has_lost_mode) {
-        return Ok(());
+    // The markers of aborted transactions, and a topic that has lost the mode, wait for a segment.
+    for topic in &plan.topics {
+        let roll = [("keld.remote.roll.ms", Some("20000"))];
+        world.ask(alter(ConfigResourceType::Topic.id(), &topic.name, &roll))?;
     }
     world.wait(|world| match world.bucket.objects().keys().find(|key| key.starts_with(ROUNDS)) {
         Some(key) => Err(format!("{key} is never swept")),
