@@ -56,19 +56,19 @@ impl CommitNote {
         self.open.iter().map(|it| it.partition).chain(rest)
     }
 
-    /// Whether the transaction is mixed, and the `usual` cut has all that it wrote to other topics.
-    /// The marks then have all of it, as if the note were swept.
-    fn is_within(&self, usual: &Cut, marks: &[Mark]) -> bool {
+    /// Whether the transaction has partitions outside `complete`, but the `usual` cut has all that it
+    /// wrote to them. The marks then have all of it, as if the note were swept.
+    fn is_within(&self, usual: &Cut, marks: &[Mark], complete: &BTreeSet<PartitionKey>) -> bool {
+        let others = Vec::from_iter(self.partitions().filter(|key| !complete.contains(key)));
         let is_reached = |mark: &&Mark| {
-            self.others.iter().all(|key| {
+            others.iter().all(|key| {
                 let ends = usual.ends.get(key).map(|end| (end, mark.partition(*key)));
                 ends.is_none_or(|(end, marked)| marked.is_some_and(|it| *end >= it.end))
             })
         };
         // The mark after the one that precedes has its groups' offsets.
-        let complete = marks.iter().rev().filter(|mark| mark.has_all_commits);
-        !self.others.is_empty()
-            && complete.skip(1).find(is_reached).is_some_and(|it| self.precedes(it))
+        let settled = marks.iter().rev().filter(|mark| mark.has_all_commits);
+        !others.is_empty() && settled.skip(1).find(is_reached).is_some_and(|it| self.precedes(it))
     }
 
     /// Whether the commit began before `mark` was taken, so that the marks account for it.
@@ -98,7 +98,8 @@ pub fn cut_with_notes(
 ) -> NotedCut {
     let settled = marks.iter().rfind(|mark| mark.has_all_commits);
     let (usual, note_count) = (crate::cut(limits, marks), notes.len());
-    let notes = Vec::from_iter(notes.iter().filter(|note| !note.is_within(&usual, marks)));
+    let notes =
+        Vec::from_iter(notes.iter().filter(|note| !note.is_within(&usual, marks, complete)));
     let free = untied(limits, complete, &notes, settled);
     let is_applied = |note: &&CommitNote| {
         note.partitions().all(|key| free.contains(&key) || !limits.contains_key(&key))

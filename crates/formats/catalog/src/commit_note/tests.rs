@@ -79,6 +79,15 @@ fn a_mixed_transaction_ties_nothing_once_its_other_topic_is_stored() {
 }
 
 #[test]
+fn a_topic_that_has_lost_the_mode_ties_nothing_once_it_is_stored() {
+    let mut shared = note(&[0], 3, &[]);
+    shared.open.push(OpenTransaction { partition: (TIERED, 0), ..shared.open[0].clone() });
+    let ends = |end| restore(&[mark(2), mark(5), mark(10)], std::slice::from_ref(&shared), end).0;
+    assert_eq!(ends(5), [20, 20, 20, 5]);
+    assert_eq!(ends(4), [10, 20, 20, 4]);
+}
+
+#[test]
 fn a_note_whose_records_are_not_all_stored_commits_nothing() {
     let (ends, noted) = restore(&[mark(10)], &[note(&[0, 1], 20, &[])], 10);
     assert_eq!((ends, noted.commits), (vec![10, 10, 20, 10], Vec::new()));

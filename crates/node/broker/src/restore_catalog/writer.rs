@@ -312,7 +312,10 @@ impl Writer {
             *is_turned_on |= builder
                 .newest()
                 .is_some_and(|previous| mark.turns_on_transactional_topic(previous));
-            mixed.extend(mark.mixed_topics().into_iter().map(|id| (id, true)));
+            // A topic that has lost the mode may have shared transactions with those that keep it.
+            let previous = builder.newest().into_iter().flat_map(|it| &it.object_topics);
+            let turned_off = previous.filter(|id| !mark.object_topics.contains(id)).copied();
+            mixed.extend(turned_off.chain(mark.mixed_topics()).map(|id| (id, true)));
             stored.write_mark(parts, &mark).await?;
             builder.written(mark);
         }
