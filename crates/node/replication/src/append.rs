@@ -9,12 +9,15 @@ use crate::fsync_batching::{CommitDemand, Committer, Participant, PreparedFlush,
 use crate::partition::{AckPolicy, Partition, Settings};
 use crate::partition_state::{CommitSlot, Role, State};
 use keld_env::Monotonic;
-use keld_log::{AppendInfo, AppendOrigin, FlushOutcome, LeaderAppend, PartitionLog};
+use keld_log::{AppendError, AppendInfo, AppendOrigin, FlushOutcome, LeaderAppend, PartitionLog};
 use keld_record::{BatchHeader, RecordBatch, Validated, validate};
 use keld_types::{InjectedBug, LeaderEpoch, Offset, RequiredAcks};
 use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
+
+/// How long after a refused batch the same producer's next ones may still arrive, in milliseconds.
+const IN_FLIGHT_MS_MAX: u64 = 2_000;
 
 /// A request to append one batch as the leader.
 #[derive(Debug)]
@@ -400,8 +403,28 @@ impl State {
         acks: RequiredAcks,
         by: AppendContext<'_>,
     ) -> Result<Appended, PartitionError> {
-        self.check_appendable(batch)?;
-        self.append_unchecked(batch, acks, by)
+        let appended =
+            self.check_appendable(batch).and_then(|()| self.append_unchecked(batch, acks, by));
+        appended.map_err(|error| self.follow_refusal(error, by.now_ms))
+    }
+
+    /// Gives the batches that were sent behind a refused one the same error code. For a gap in the
+    /// sequence numbers, librdkafka would bump its epoch and repeat records that the log has.
+    #[cold]
+    fn follow_refusal(&mut self, error: PartitionError, now_ms: i64) -> PartitionError {
+        let is_recent = |refused_ms: i64| now_ms.abs_diff(refused_ms) < IN_FLIGHT_MS_MAX;
+        match error {
+            PartitionError::NotEnoughReplicas { .. } | PartitionError::StoreStalled { .. } => {
+                self.refused_ms = Some(now_ms);
+                error
+            }
+            PartitionError::Append(AppendError::OutOfOrderSequence { partition, .. })
+                if self.refused_ms.is_some_and(is_recent) =>
+            {
+                PartitionError::BehindRefusedBatch { partition }
+            }
+            error => error,
+        }
     }
 
     /// Appends also to a mirror, or behind a write fence.

@@ -77,6 +77,12 @@ pub enum PartitionError {
         /// How long its oldest unstored records have waited, in milliseconds.
         waited_ms: i64,
     },
+    /// A batch follows one that was just refused for either reason. NOT_ENOUGH_REPLICAS.
+    #[error("Partition {partition} has just refused earlier batches, which must be sent first")]
+    BehindRefusedBatch {
+        /// The partition that accepts writes again.
+        partition: TopicPartition,
+    },
     /// Too few replicas were in sync when the append was committed. NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     #[error(
         "Partition {partition} appended the records, but its ISR of {size} is insufficient to \

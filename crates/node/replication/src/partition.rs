@@ -107,6 +107,7 @@ impl Partition {
             awaits_remote_end: false,
             rounds: None,
             has_caught_up: false,
+            refused_ms: None,
             is_out_of_sync: false,
             unerased_end: None,
             offline_reason: None,

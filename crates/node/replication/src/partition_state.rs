@@ -135,6 +135,8 @@ pub(crate) struct State {
     pub(crate) rounds: Option<Box<RoundProgress>>,
     /// Whether this replica has had all committed records as a follower.
     pub(crate) has_caught_up: bool,
+    /// When a batch was last refused with NOT_ENOUGH_REPLICAS, in Unix milliseconds.
+    pub(crate) refused_ms: Option<i64>,
     /// Whether the metadata lists this replica outside the ISR.
     pub(crate) is_out_of_sync: bool,
     /// The offset below which consumers are refused, because listed records are not erased yet.

@@ -7,9 +7,10 @@ use crate::{
 use keld_env::sim::{DiskFault, DiskOperation, FaultEffect, Process, Simulation, Stalled};
 use keld_log::{AppendOrigin, DirectoryKind, LogConfig, LogDirectory, MetaProperties, OpenLog};
 use keld_metadata::LeaderRecoveryState;
-use keld_record::{BatchBuilder, Compression, RecordBatch};
+use keld_record::{BatchBuilder, BatchProducer, Compression, RecordBatch};
 use keld_types::{
-    ClusterId, DirectoryId, IsolationLevel, PartitionIndex, RequiredAcks, TopicName, Uuid,
+    ClusterId, DirectoryId, IsolationLevel, PartitionIndex, ProducerEpoch, ProducerId,
+    RequiredAcks, TopicName, Uuid,
 };
 use std::path::{Path, PathBuf};
 
@@ -225,6 +226,30 @@ fn too_few_in_sync_replicas_refuse_acks_all_only() {
     };
     assert!(!partition.append(&one).unwrap().is_committed, "rule 2: never below min ISR");
     assert_eq!(read(partition, 0).unwrap().data.unwrap().length, 0);
+}
+
+#[test]
+fn a_batch_behind_a_refused_one_is_not_out_of_order_at_first() {
+    let world = world(settings(i64::MAX, 2));
+    let partition = Arc::clone(&world.partition);
+    let send = |sequence| {
+        let producer = BatchProducer {
+            id: ProducerId::new(7),
+            epoch: ProducerEpoch::new(0),
+            base_sequence: sequence,
+        };
+        let mut builder = BatchBuilder::new(Compression::None).producer(producer);
+        builder.append(NOW, None, Some(b"value"), &[]).unwrap();
+        append(&partition, &builder.finish_batch().unwrap())
+    };
+    partition.apply(&registration(1, 0, 0, &[1, 2]));
+    assert!(send(0).is_err());
+    partition.configure(settings(i64::MAX, 1));
+    send(0).unwrap();
+
+    assert!(matches!(send(2), Err(PartitionError::BehindRefusedBatch { .. })));
+    world.simulation.run_for(std::time::Duration::from_secs(3)).unwrap();
+    assert!(matches!(send(2), Err(PartitionError::Append(_))));
 }
 
 #[test]
