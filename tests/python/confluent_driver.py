@@ -154,7 +154,7 @@ class Driver:
         )
 
     @staticmethod
-    def _asked(ask):
+    def _asked(ask, refresh=lambda: None):
         """What a leader says of offsets. One that is new, or that this client has not heard of, refuses
         for a moment; every other call of librdkafka, and other clients, ask again by themselves."""
         end = time.monotonic() + 10
@@ -165,6 +165,7 @@ class Driver:
                 if error.args[0].code() not in NEW_LEADER or time.monotonic() > end:
                     raise
                 time.sleep(0.05)
+                refresh()
 
     def _ends(self, opened, at):
         """The first and the last offset."""
@@ -284,7 +285,11 @@ class Driver:
         }
         wanted = spec[at]() if isinstance(at, str) else OffsetSpec.for_timestamp(at)
         place = TopicPartition(topic, partition)
-        return self._asked(lambda: self.admin.list_offsets({place: wanted})[place].result()).offset
+        # Without new metadata, the admin client would repeat an old leader epoch.
+        return self._asked(
+            lambda: self.admin.list_offsets({place: wanted})[place].result(),
+            refresh=lambda: self.admin.list_topics(topic, timeout=10),
+        ).offset
 
     def _resource(self, topic, broker, **extra):
         if topic is not None:
