@@ -16,7 +16,7 @@ use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
-/// How long after a refused batch the same producer's next ones may still arrive, in milliseconds.
+/// The time in which batches that were pipelined behind a refused one arrive, in milliseconds.
 const IN_FLIGHT_MS_MAX: u64 = 2_000;
 
 /// A request to append one batch as the leader.

@@ -77,7 +77,7 @@ pub enum PartitionError {
         /// How long its oldest unstored records have waited, in milliseconds.
         waited_ms: i64,
     },
-    /// A batch follows one that was just refused for either reason. NOT_ENOUGH_REPLICAS.
+    /// A batch is out of order just after the partition returned NOT_ENOUGH_REPLICAS. It gets that code too.
     #[error("Partition {partition} has just refused earlier batches, which must be sent first")]
     BehindRefusedBatch {
         /// The partition that accepts writes again.

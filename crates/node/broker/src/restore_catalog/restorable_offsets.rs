@@ -71,6 +71,7 @@ impl Survey {
     pub(super) fn is_copied(&self) -> bool {
         !self.copies.is_empty()
     }
+
     fn length(&self) -> i64 {
         self.offsets.end - self.offsets.start
     }

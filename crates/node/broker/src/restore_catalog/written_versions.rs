@@ -1,4 +1,4 @@
-//! What the catalog's writer knows of the versions in the store, including those of other writers.
+//! Tracks and writes the catalog's versions in the store, and detects those of other writers.
 
 use super::broker_handles::{CatalogParts, cluster_problem};
 use super::object_io::{read_newest, store_problem, versions, write_version};

@@ -7,7 +7,7 @@ use super::sweeper::Sweeper;
 use crate::common::locks::locked;
 use crate::restore_catalog::broker_handles::{CatalogParts, cluster_problem};
 use crate::restore_catalog::writer::Writer;
-use keld_catalog::{EndsQuery, PartitionKey, Problem};
+use keld_catalog::{PartitionKey, Problem};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -32,7 +32,7 @@ impl EarlierTransactions {
             self.parts.sleep(interval * 2).await;
             let flushed = self.catalog.take_unmixed().await;
             if !flushed.is_empty() {
-                sweeper.ask_all(&EndsQuery { flushed, ..EndsQuery::default() }).await;
+                sweeper.flush_topics(flushed).await;
             }
         }
     }
@@ -65,8 +65,7 @@ impl EarlierTransactions {
             return Ok(());
         };
 
-        let flushed = unstored.iter().map(|(topic, _)| *topic).collect();
-        sweeper.ask_all(&EndsQuery { flushed, ..EndsQuery::default() }).await;
+        sweeper.flush_topics(unstored.iter().map(|(topic, _)| *topic).collect()).await;
         Err(cluster_problem(format!(
             "earlier transactions may also have written to {name}-{index}, which {}",
             if open.is_some() {

@@ -68,6 +68,7 @@ struct Term {
     /// Each broker's number of rounds when a listing last found none. `None` if there may be some.
     idle_counts: Option<BTreeMap<BrokerId, u64>>,
     had_object_topics: bool,
+    /// Whether a sweep of this term has begun to wait for uploads.
     has_waited: bool,
     /// The partitions that were trimmed beyond their stored records, each with its log start offset
     /// and the end of its deletion delay.
@@ -317,7 +318,7 @@ impl Sweeper {
             let named = parts.stored_rounds.topics_of(&mixed).await?;
             let mut flushed: BTreeSet<Id> = named.into_iter().flatten().flatten().collect();
             flushed.retain(|id| !with_rounds.contains_key(id));
-            self.ask_all(&EndsQuery { flushed, ..EndsQuery::default() }).await;
+            self.flush_topics(flushed).await;
         }
         let interval =
             if is_urgent { URGENT_POLL_INTERVAL } else { parts.interval().unwrap_or_default() };
@@ -430,7 +431,12 @@ impl Sweeper {
         Ok(())
     }
 
-    pub(super) async fn ask_all(&self, query: &EndsQuery) -> BTreeMap<BrokerId, EndsReport> {
+    /// Asks the leaders to store the records of `topics` now, without waiting for the uploads.
+    pub(super) async fn flush_topics(&self, topics: BTreeSet<Id>) {
+        self.ask_all(&EndsQuery { flushed: topics, ..EndsQuery::default() }).await;
+    }
+
+    async fn ask_all(&self, query: &EndsQuery) -> BTreeMap<BrokerId, EndsReport> {
         let (local, image) =
             (self.parts.node_context.config().node_id, self.parts.node_context.image());
         let ask = |broker: BrokerId| async move {

@@ -27,7 +27,7 @@ use world::{TopicPlan, World};
 /// The number of seeds, unless `KELD_SIM_OBJECT_SEEDS` is set.
 const SEEDS: u64 = 10;
 
-/// What a seed does to the transactional topic.
+/// The transactional workload of a seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Transactions {
     /// It keeps the mode.
