@@ -204,8 +204,12 @@ impl ReplicaTasks {
         let partition = RemotePartition { topic: topic.name.clone(), id };
         let is_enabled = config.tiering.enabled;
         let round = Round { replica, partition, view, is_enabled };
-        let is_erasing = self.remote.erasures.unfinished(id).is_some();
-        Ok((is_enabled || config.tiering.delete_on_disable || is_erasing).then_some(round))
+        // Tiering can end without the option if no record depends on the store, as after an erasure.
+        let may_end = || {
+            config.tiering.delete_on_disable
+                || self.plan(&round, |it| it.remote.finished().next().is_none()) == Ok(true)
+        };
+        Ok((is_enabled || may_end()).then_some(round))
     }
 
     async fn roll(
