@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 /// received message.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Records {
-    parts: SmallVec<[RecordsPart; 1]>,
+    parts: SmallVec<RecordsPart, 1>,
 }
 
 /// A contiguous part of a partition's records.

@@ -24,7 +24,7 @@ pub enum Part {
 /// A response header and body, without the length prefix.
 #[derive(Clone, Debug, Default)]
 pub struct Frame {
-    parts: SmallVec<[Part; 1]>,
+    parts: SmallVec<Part, 1>,
     length: usize,
 }
 
@@ -70,7 +70,7 @@ impl Frame {
         self.length
     }
 
-    pub(crate) fn into_parts(self) -> SmallVec<[Part; 1]> {
+    pub(crate) fn into_parts(self) -> SmallVec<Part, 1> {
         self.parts
     }
 }

@@ -212,7 +212,7 @@ impl SendQueue {
         context: &mut Context<'_>,
         copies: &mut Vec<u8>,
     ) -> Poll<io::Result<Option<usize>>> {
-        let mut pieces = SmallVec::<[Piece; SLICES_MAX]>::new();
+        let mut pieces = SmallVec::<Piece, SLICES_MAX>::new();
         let mut copied = 0;
         let mut gathered = 0;
         let mut cold = None;
@@ -260,7 +260,7 @@ impl SendQueue {
             return Poll::Ready(Ok(None));
         }
         let mut rest: &[u8] = copies;
-        let slices: SmallVec<[IoSlice<'_>; SLICES_MAX]> = pieces
+        let slices: SmallVec<IoSlice<'_>, SLICES_MAX> = pieces
             .iter()
             .zip(&self.parts)
             .map(|(piece, part)| match (piece, part) {

@@ -68,7 +68,7 @@ struct Batch<'a> {
 }
 
 /// The pending state changes of the producers in an append.
-type ProducerChanges = SmallVec<[ProducerAppend; 1]>;
+type ProducerChanges = SmallVec<ProducerAppend, 1>;
 
 impl LogConfig {
     /// Builds the options for `keld_record::validate` from the log's configuration.
@@ -138,7 +138,7 @@ impl PartitionLog {
         let is_log_append_time = batches
             .first()
             .is_some_and(|batch| batch.header.timestamp_type() == TimestampType::LogAppendTime);
-        let mut to_write = SmallVec::<[Batch<'_>; 1]>::with_capacity(batches.len());
+        let mut to_write = SmallVec::<Batch<'_>, 1>::with_capacity(batches.len());
         for batch in batches.iter() {
             let head = Some(batch.header_bytes());
             to_write.push(Batch { header: batch.header, head, rest: &batch.payload });
@@ -225,7 +225,7 @@ impl PartitionLog {
     ) -> Result<AppendInfo, AppendError> {
         self.check_usable()?;
         self.check_undamaged()?;
-        let mut to_write = SmallVec::<[Batch<'_>; 1]>::new();
+        let mut to_write = SmallVec::<Batch<'_>, 1>::new();
         let mut position = 0;
         let mut next = self.log_end;
         let mut latest = self.latest_epoch();
@@ -400,7 +400,7 @@ impl PartitionLog {
         &self,
         batches: &[Batch<'_>],
         rules: ProducerChecks,
-    ) -> Result<(ProducerChanges, SmallVec<[CompletedTxn; 1]>), AppendError> {
+    ) -> Result<(ProducerChanges, SmallVec<CompletedTxn, 1>), AppendError> {
         let mut changes = ProducerChanges::new();
         let mut completed = SmallVec::new();
         for batch in batches.iter().filter(|batch| batch.header.has_producer_id()) {
@@ -462,7 +462,7 @@ impl PartitionLog {
         // Set only now, so that reopening the file above does not count as having missed a write
         // error.
         self.unsynced.has_writes = true;
-        let mut slices = SmallVec::<[IoSlice<'_>; 2]>::with_capacity(batches.len() * 2);
+        let mut slices = SmallVec::<IoSlice<'_>, 2>::with_capacity(batches.len() * 2);
         for batch in batches {
             if let Some(head) = &batch.head {
                 slices.push(IoSlice::new(head));

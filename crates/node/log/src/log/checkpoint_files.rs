@@ -158,7 +158,7 @@ impl PartitionLog {
 
     /// Returns the paths of the log's `partition.metadata` and `leader-epoch-checkpoint` files, if
     /// they need a sync.
-    pub(super) fn unsynced_small_files(&self) -> SmallVec<[PathBuf; 2]> {
+    pub(super) fn unsynced_small_files(&self) -> SmallVec<PathBuf, 2> {
         if self.metadata_files.writes.are_synced() {
             return SmallVec::new();
         }

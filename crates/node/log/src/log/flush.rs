@@ -22,7 +22,7 @@ use std::sync::{Arc, Weak};
 #[derive(Debug)]
 pub struct FlushJob {
     shared: Arc<DirectoryState>,
-    files: SmallVec<[(Arc<dyn File>, PathBuf); 2]>,
+    files: SmallVec<(Arc<dyn File>, PathBuf), 2>,
     /// The active segment's file. Held weakly, because it may be closed to free a descriptor.
     active: Option<(Weak<dyn File>, PathBuf)>,
     /// Whether this flush must sync the whole file system, because one of the log's files was
@@ -30,8 +30,8 @@ pub struct FlushJob {
     needs_volume: bool,
     /// The paths of the log's metadata files to sync. They are opened only for the sync, so that a
     /// pending flush job holds no file descriptors for them.
-    metadata_files: SmallVec<[PathBuf; 2]>,
-    dirs: SmallVec<[PathBuf; 2]>,
+    metadata_files: SmallVec<PathBuf, 2>,
+    dirs: SmallVec<PathBuf, 2>,
     scope: FlushScope,
 }
 
@@ -57,7 +57,7 @@ pub struct JournaledFlush {
 #[derive(Debug)]
 struct FlushScope {
     /// Base offsets of the sealed (no longer active) segments that this flush syncs.
-    sealed: SmallVec<[Offset; 4]>,
+    sealed: SmallVec<Offset, 4>,
     /// A counter of the file creations, renames and removals in the partition directory, read when
     /// the flush was prepared. `metadata_writes` is the corresponding counter of writes to the
     /// log's metadata files.
@@ -258,7 +258,7 @@ impl PartitionLog {
     fn push_active_txn_index(
         &mut self,
         base: Offset,
-        files: &mut SmallVec<[(Arc<dyn File>, PathBuf); 2]>,
+        files: &mut SmallVec<(Arc<dyn File>, PathBuf), 2>,
     ) -> Result<(), LogError> {
         if self.segments.get(&base).is_none_or(|active| active.has_no_txn_index) {
             return Ok(());
@@ -279,7 +279,7 @@ impl PartitionLog {
     fn reopen_sealed(
         &self,
         base: Offset,
-        files: &mut SmallVec<[(Arc<dyn File>, PathBuf); 2]>,
+        files: &mut SmallVec<(Arc<dyn File>, PathBuf), 2>,
     ) -> Result<(), LogError> {
         for kind in SegmentFile::OF_SEGMENT {
             let path = kind.path(&self.dir, base);
@@ -358,7 +358,7 @@ impl PartitionLog {
     }
 
     fn close_files(&mut self, now_ms: i64) -> Result<(), LogError> {
-        let files: SmallVec<[(Arc<dyn File>, PathBuf); 2]> = self
+        let files: SmallVec<(Arc<dyn File>, PathBuf), 2> = self
             .write_closing_files()?
             .into_iter()
             .map(|file| (file, self.dir.to_path_buf()))
@@ -426,7 +426,7 @@ impl PartitionLog {
             && active.is_some_and(|active| active.size > 0 && is_loaded(active))
     }
 
-    fn write_closing_files(&mut self) -> Result<SmallVec<[Arc<dyn File>; 4]>, LogError> {
+    fn write_closing_files(&mut self) -> Result<SmallVec<Arc<dyn File>, 4>, LogError> {
         if let Some(file) = self.active_file.get() {
             let base = self.active_base();
             self.release_preallocated(file.as_ref(), base, self.segment_size(base))?;

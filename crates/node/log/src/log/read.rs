@@ -51,7 +51,7 @@ pub struct FetchData {
     /// The byte ranges of segment files to send to the client, in order. The first batch in them
     /// contains the fetch offset and may start below it. The last batch may be incomplete if the
     /// log does not know where that batch starts.
-    pub ranges: SmallVec<[FileRange; 1]>,
+    pub ranges: SmallVec<FileRange, 1>,
     /// The record batches if they were served from memory, in which case `ranges` is empty.
     pub bytes: Option<bytes::Bytes>,
     /// Total length of the fetched batches in bytes.
@@ -437,7 +437,7 @@ impl PartitionLog {
     ) -> Result<Result<Vec<AbortedTransaction>, Offset>, LogError> {
         let mut found = Vec::new();
         let first = self.segments.range(..=from).next_back().map_or(from, |(base, _)| *base);
-        let bases: SmallVec<[Offset; 8]> =
+        let bases: SmallVec<Offset, 8> =
             self.segments.range(first..).map(|(base, _)| *base).collect();
         for base in bases {
             let is_absent =

@@ -231,7 +231,7 @@ impl PartitionLog {
     /// Finishes a segment that is no longer active: writes its indexes to disk and frees their
     /// memory. On a full disk the indexes stay in memory, which is safe because they can be rebuilt
     /// from the log.
-    pub(super) fn seal(&mut self, base: Offset) -> Result<SmallVec<[Arc<dyn File>; 4]>, LogError> {
+    pub(super) fn seal(&mut self, base: Offset) -> Result<SmallVec<Arc<dyn File>, 4>, LogError> {
         self.check_spilled_entries(base)?;
         let mut files = SmallVec::new();
         let Some(segment) = self.segments.get_mut(&base) else { return Ok(files) };

@@ -55,7 +55,7 @@ pub(super) struct SealedFiles {
     pub(super) log: Option<Arc<dyn File>>,
     /// The open index files and producer snapshot file of a sealed segment, which still need a
     /// sync.
-    pub(super) others: SmallVec<[Arc<dyn File>; 4]>,
+    pub(super) others: SmallVec<Arc<dyn File>, 4>,
 }
 
 /// Counts the changes to files or directory entries, and how many of them have been synced to disk.

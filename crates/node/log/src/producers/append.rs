@@ -47,7 +47,7 @@ pub(crate) struct ProducerAppend {
     /// The producer's state after the append. Its history of recent batches, used for duplicate
     /// detection, holds only the newly appended batches.
     updated: ProducerEntry,
-    started: SmallVec<[Offset; 1]>,
+    started: SmallVec<Offset, 1>,
 }
 
 impl ProducerAppend {

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 /// A serialized key or value. Up to 23 bytes are stored inline, so most counts and many keys need
 /// no allocation and compare without a pointer chase.
-pub(crate) type Raw = SmallVec<[u8; 23]>;
+pub(crate) type Raw = SmallVec<u8, 23>;
 
 /// The number of bytes that follow the record key in a window store's key: the window's start time
 /// and a sequence number.
