@@ -76,7 +76,7 @@ impl DateColumn {
         Ok(if let Ok(time) = parsed.to_timestamp() {
             time.to_string()
         } else if parsed.hour().is_some() {
-            parsed.to_datetime()?.to_zoned(self.zone.clone())?.timestamp().to_string()
+            parsed.to_datetime()?.to_zoned_datetime(self.zone.clone())?.timestamp().to_string()
         } else {
             parsed.to_date()?.to_string()
         })

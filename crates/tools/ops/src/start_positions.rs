@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use keld_client::{Admin, Consumer, OffsetSpec};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 
@@ -31,7 +31,7 @@ pub enum Start {
 impl Start {
     /// Parses a position in the syntax that `consume -o`, `group reset --to`, `topic trim --to` and
     /// the console share. A plain number is always an offset. Relative times count from `now`.
-    pub fn parse(text: &str, now: &Zoned) -> Result<Self, Failure> {
+    pub fn parse(text: &str, now: &ZonedDateTime) -> Result<Self, Failure> {
         let time = |text: &str| utc_ms(text).or_else(|| Some(TimeSpec::parse(text, now).ok()?.ms));
         let start = match (text, text.strip_prefix("s@"), text.parse::<i64>()) {
             ("beginning" | "earliest", ..) => Some(Self::Beginning),

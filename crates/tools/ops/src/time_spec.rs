@@ -5,7 +5,7 @@
 
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use crate::command_error::Failure;
 
@@ -24,20 +24,20 @@ pub struct TimeSpec {
 }
 
 /// Converts `wall_ms`, in epoch milliseconds, to a date and time in the system's time zone.
-pub fn now(wall_ms: i64) -> Zoned {
-    Timestamp::from_millisecond(wall_ms).unwrap_or_default().to_zoned(TimeZone::system())
+pub fn now(wall_ms: i64) -> ZonedDateTime {
+    Timestamp::from_millisecond(wall_ms).unwrap_or_default().to_zoned_datetime(TimeZone::system())
 }
 
 /// Formats a time with its zone abbreviation.
-pub fn shown(ms: i64, now: &Zoned) -> String {
+pub fn shown(ms: i64, now: &ZonedDateTime) -> String {
     let time = Timestamp::from_millisecond(ms).unwrap_or_default();
-    time.to_zoned(now.time_zone().clone()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
+    time.to_zoned_datetime(now.time_zone().clone()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
 }
 
 impl TimeSpec {
     /// Parses a point in time that the user typed. Relative times, such as a duration or a time of
     /// day, are resolved against `now`.
-    pub fn parse(text: &str, now: &Zoned) -> Result<Self, Failure> {
+    pub fn parse(text: &str, now: &ZonedDateTime) -> Result<Self, Failure> {
         let text = text.trim();
         let exactly = |ms| Self { ms, is_local: false };
         if let Ok(ms) = text.parse::<i64>() {
@@ -54,7 +54,7 @@ impl TimeSpec {
             return Ok(exactly(now.timestamp().as_millisecond().saturating_sub(back.abs())));
         }
         civil(text, now)
-            .and_then(|time| time.to_zoned(now.time_zone().clone()).ok())
+            .and_then(|time| time.to_zoned_datetime(now.time_zone().clone()).ok())
             .map(|time| Self { ms: time.timestamp().as_millisecond(), is_local: true })
             .ok_or_else(|| {
                 Failure::usage(format!(
@@ -66,7 +66,7 @@ impl TimeSpec {
 }
 
 /// Parses a date or a time of day. A time of day means its most recent occurrence.
-fn civil(text: &str, now: &Zoned) -> Option<DateTime> {
+fn civil(text: &str, now: &ZonedDateTime) -> Option<DateTime> {
     let today = now.date();
     match text {
         "now" => return Some(now.datetime()),
@@ -84,7 +84,8 @@ fn civil(text: &str, now: &Zoned) -> Option<DateTime> {
 
 /// Parses an ISO 8601 date and time to epoch milliseconds. Without an offset it is in UTC.
 pub fn utc_ms(text: &str) -> Option<i64> {
-    let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let in_utc =
+        || Some(text.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp());
     let time = text.parse::<Timestamp>().ok().or_else(in_utc);
     time.filter(|_| text.contains('T')).map(Timestamp::as_millisecond)
 }
@@ -107,9 +108,9 @@ mod tests {
     use super::*;
 
     /// Noon on 2 May 2026 in a zone two hours ahead of UTC.
-    fn noon() -> Zoned {
+    fn noon() -> ZonedDateTime {
         let time: Timestamp = "2026-05-02T10:00:00Z".parse().expect("a time");
-        time.to_zoned(TimeZone::fixed(jiff::tz::offset(2)))
+        time.to_zoned_datetime(TimeZone::fixed(jiff::tz::offset(2)))
     }
 
     fn moment(text: &str) -> (String, bool) {

@@ -214,7 +214,7 @@ fn with_date<'a>(text: &'a str, form: &str) -> Option<(WrittenTime, &'a str)> {
         && let Some(zone) = cursor.named_zone()
     {
         let written = date.to_datetime(clock);
-        offset = zone.to_zoned(written).ok().map(|time| time.offset());
+        offset = zone.to_zoned_datetime(written).ok().map(|time| time.offset());
         later = later_offset(zone.to_ambiguous_timestamp(written).offset());
     }
     Some((WrittenTime { date, clock, offset, later_offset: later }, cursor.0))

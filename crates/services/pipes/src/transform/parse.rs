@@ -121,7 +121,8 @@ impl Parse {
                 self.zone = Some(LogZone::parse(value).map_err(|error| error.to_string())?);
             }
             "time" if has_time => {
-                let example = jiff::Timestamp::UNIX_EPOCH.to_zoned(jiff::tz::TimeZone::UTC);
+                let example =
+                    jiff::Timestamp::UNIX_EPOCH.to_zoned_datetime(jiff::tz::TimeZone::UTC);
                 if !value.contains('%') || strtime::format(value, &example).is_err() {
                     return Err(format!(
                         "`{value}` is not a strptime format such as '%d.%m.%Y %H:%M:%S'"

@@ -105,7 +105,7 @@ fn listed(principals: &[Principal]) -> String {
 
 fn minute(ms: i64) -> String {
     let time = Timestamp::from_millisecond(ms).unwrap_or_default();
-    time.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string()
+    time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string()
 }
 
 async fn create(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {

@@ -399,7 +399,7 @@ pub fn parse_datetime(text: &str) -> Result<i64, Failure> {
     }
     let timestamp = text.parse::<jiff::Timestamp>().ok().or_else(|| {
         let local = text.parse::<DateTime>().ok()?;
-        Some(local.to_zoned(TimeZone::UTC).ok()?.timestamp())
+        Some(local.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp())
     });
     timestamp
         .map(jiff::Timestamp::as_millisecond)

@@ -1,6 +1,6 @@
 //! The 24-hour metric history of a topic, group, client or cluster, merged from all nodes.
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use keld_client::Admin;
 use keld_diagnostics::{MINUTE_MS, Merge, MetricSeries, Subject};
 use keld_node_requests::ReadHistory;
@@ -106,7 +106,7 @@ impl MetricHistory {
     }
 
     /// Formats the metric as a sparkline with its current value and its peak.
-    pub fn sparkline(&self, now: &Zoned) -> String {
+    pub fn sparkline(&self, now: &ZonedDateTime) -> String {
         let peak = self.values.iter().copied().max().unwrap_or_default();
         let at = self.values.iter().position(|value| *value == peak).unwrap_or_default();
         let when = time_spec::shown(

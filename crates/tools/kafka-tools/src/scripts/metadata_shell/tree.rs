@@ -254,6 +254,6 @@ fn entity_name(entity: &QuotaEntity) -> String {
 
 fn provenance_text(provenance: &Provenance) -> String {
     let time = Timestamp::from_millisecond(provenance.timestamp_ms).unwrap_or_default();
-    let time = time.to_zoned(TimeZone::UTC).datetime();
+    let time = time.to_zoned_datetime(TimeZone::UTC).datetime();
     format!("offset {}, epoch {}, time {time}Z[UTC]", provenance.offset, provenance.epoch)
 }
