@@ -46,7 +46,7 @@ impl CloudVolume {
         File::create(root.join("image"))?.set_len(IMAGE_BYTES)?;
         File::create(root.join("file"))?;
         fs::create_dir(root.join("mount"))?;
-        run(&root, "cc", &["-O2", "-o", "slowdisk", "slowdisk.c"])?;
+        run(&root, "cc", &["-std=gnu23", "-O2", "-o", "slowdisk", "slowdisk.c"])?;
         run(&root, "mkfs.xfs", &["-q", "image"])?;
 
         // In its own process group, so that Ctrl-C does not take the device from under the mount.

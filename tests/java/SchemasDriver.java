@@ -10,14 +10,14 @@ import io.apicurio.registry.resolver.ParsedSchemaImpl;
 import io.apicurio.registry.resolver.SchemaLookupResult;
 import io.apicurio.registry.resolver.SchemaParser;
 import io.apicurio.registry.resolver.SchemaResolver;
+import io.apicurio.registry.resolver.client.RegistryClientFacade;
 import io.apicurio.registry.resolver.data.Record;
 import io.apicurio.registry.resolver.strategy.ArtifactReference;
 import io.apicurio.registry.resolver.strategy.ArtifactReferenceResolverStrategy;
-import io.apicurio.registry.rest.client.RegistryClient;
-import io.apicurio.registry.serde.SerdeConfig;
 import io.apicurio.registry.serde.avro.AvroKafkaDeserializer;
 import io.apicurio.registry.serde.avro.AvroKafkaSerializer;
-import io.apicurio.registry.serde.data.KafkaSerdeMetadata;
+import io.apicurio.registry.serde.config.SerdeConfig;
+import io.apicurio.registry.serde.data.SerdeMetadata;
 import io.apicurio.registry.serde.jsonschema.JsonSchemaKafkaDeserializer;
 import io.apicurio.registry.serde.jsonschema.JsonSchemaKafkaSerializer;
 import io.apicurio.registry.serde.protobuf.ProtobufKafkaDeserializer;
@@ -161,9 +161,7 @@ public class SchemasDriver {
     }
 
     private Map<String, Object> settings(Resolver<?, ?> resolver) {
-        return new HashMap<>(Map.of(
-                "apicurio.registry.schema-resolver", resolver,
-                "apicurio.registry.as-confluent", true));
+        return new HashMap<>(Map.of("apicurio.registry.schema-resolver", resolver));
     }
 
     @SuppressWarnings("unchecked")
@@ -283,7 +281,7 @@ public class SchemasDriver {
                 ParsedSchema<S> found =
                         parser.supportsExtractSchemaFromData() ? parser.getSchemaFromData(data) : parsed(schema);
                 String text = new String(found.getRawSchema(), StandardCharsets.UTF_8);
-                String topic = ((KafkaSerdeMetadata) data.metadata()).getTopic();
+                String topic = ((SerdeMetadata) data.metadata()).getTopic();
                 return found(found, registry.register(topic, format, text));
             } catch (Exception error) {
                 throw new IllegalStateException(error);
@@ -310,7 +308,7 @@ public class SchemasDriver {
         }
 
         @Override
-        public void setClient(RegistryClient client) {}
+        public void setClientFacade(RegistryClientFacade client) {}
 
         @Override
         public void setArtifactResolverStrategy(ArtifactReferenceResolverStrategy<S, T> strategy) {}

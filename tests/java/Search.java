@@ -1,17 +1,22 @@
 import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
+import org.opensearch.Version;
 import org.opensearch.common.settings.Settings;
 import org.opensearch.node.InternalSettingsPreparer;
 import org.opensearch.node.Node;
-import org.opensearch.transport.Netty4Plugin;
+import org.opensearch.plugins.PluginInfo;
+import org.opensearch.transport.Netty4ModulePlugin;
 
 /** OpenSearch with its data in the folder and at the port that are named. */
 public final class Search {
+  private static final PluginInfo NETTY = new PluginInfo(
+      "netty4", "", "1", Version.CURRENT, "25", Netty4ModulePlugin.class.getName(), List.of(), false);
+
   private static final class Own extends Node {
     Own(Settings settings) {
       super(InternalSettingsPreparer.prepareEnvironment(settings, Map.of(), null, () -> "keld"),
-          List.of(Netty4Plugin.class), false);
+          List.of(NETTY), false);
     }
   }
 

@@ -1,6 +1,6 @@
 module keld.invalid/loggers
 
-go 1.26.0
+go 1.27.0
 
 require (
 	go.uber.org/zap v1.28.0
@@ -8,6 +8,6 @@ require (
 )
 
 require (
-	github.com/go-logr/logr v1.4.1 // indirect
-	go.uber.org/multierr v1.10.0 // indirect
+	github.com/go-logr/logr v1.4.4 // indirect
+	go.uber.org/multierr v1.11.0 // indirect
 )

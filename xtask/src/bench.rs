@@ -53,7 +53,7 @@ In place of a scenario:
   report           regenerate the tables and charts from the raw results
   sql              measure SQL against DuckDB and Flink; see `cargo xtask bench sql --help`
 
-Requires JDK 17 or later, Maven, and for librdkafka cc, make and OpenSSL (Debian: libssl-dev).
+Requires JDK 25, Maven 3.10, and for librdkafka cc, make and OpenSSL (Debian: libssl-dev).
 `logs` also needs rsyslog with its Kafka output (Debian: rsyslog-kafka).
 `object` also needs `ss` (Debian: iproute2).
 `cdc` also needs PostgreSQL's server (Debian: postgresql).
@@ -81,8 +81,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     }
     if first != Some("report") && !has("--list") {
         needed(&[
-            ("jar", "Debian: apt install openjdk-17-jdk-headless"),
-            ("mvn", "it downloads Apache Kafka's jars; Debian: apt install maven"),
+            ("jar", "install JDK 25"),
+            ("mvn", "it downloads Apache Kafka's jars; install Maven 3.10"),
             ("cc", "Debian: apt install gcc"),
             ("make", "Debian: apt install make"),
         ])?;

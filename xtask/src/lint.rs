@@ -107,12 +107,12 @@ fn lint(root: &Path, language: Language, files: &[&str]) -> Result<Vec<String>> 
         }
         Language::Python => {
             let mut ruff = Command::new(setup::python_linters()?);
-            ruff.args(["-m", "ruff", "check", "--no-cache"]);
+            ruff.args(["-m", "ruff", "check", "--no-cache", "--target-version=py314"]);
             ruff
         }
         Language::Rust => {
             let mut clippy = Command::new("clippy-driver");
-            clippy.args(["--edition=2021", "--crate-type=lib", "--emit=metadata", "-Dwarnings"]);
+            clippy.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "-Dwarnings"]);
             clippy.args(["-Dmissing-docs", "--out-dir=target/lint"]);
             clippy
         }
@@ -134,7 +134,7 @@ fn check_types(root: &Path, language: Language, files: &[&str]) -> Result<Vec<St
             tsc.args(["--skipLibCheck", "--types", "node", "--typeRoots"])
                 .arg(linters.join("../@types"));
             tsc.args(["--noEmit", "--allowJs", "--checkJs", "--strict", "--pretty", "false"]);
-            tsc.args(["--target", "es2022", "--module", "es2022", "--moduleResolution", "bundler"]);
+            tsc.args(["--target", "esnext", "--module", "esnext", "--moduleResolution", "bundler"]);
             let output = failure(tsc.args(files).current_dir(root))?.unwrap_or_default();
             // `tsc` also checks the exempt files that these import. Their errors do not count.
             let is_exempt = |line: &str| {

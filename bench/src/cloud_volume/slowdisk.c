@@ -35,14 +35,14 @@ static struct operation {
     uint64_t unique, offset;
     int64_t due;
     uint32_t size;
-    int is_write;
+    bool is_write;
 } queue[SLOTS];
 
 static unsigned head, tail;
 static int fuse, image;
 static _Alignas(8) char buffer[OPERATION_BYTES + 8192];
 
-static int64_t now(void) {
+static int64_t now() {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
     return t.tv_sec * 1000000000ll + t.tv_nsec;
@@ -65,7 +65,7 @@ static void reply(uint64_t unique, int error, void *body, size_t size) {
          "reply");
 }
 
-static void start(uint64_t unique, uint64_t offset, uint32_t size, int is_write) {
+static void start(uint64_t unique, uint64_t offset, uint32_t size, bool is_write) {
     static int64_t by_count, by_bytes; /* the times up to which each allowance is spent */
     int64_t arrived = now(), oldest = arrived - state->burst_ms * 1000000;
     by_count = later(by_count, oldest) + 1000000000 / state->iops;
@@ -123,7 +123,7 @@ static void serve(struct fuse_in_header *in) {
     case FUSE_INTERRUPT:
         return;
     default:
-        return reply(in->unique, ENOSYS, NULL, 0); /* for a flush this means success */
+        return reply(in->unique, ENOSYS, nullptr, 0); /* for a flush this means success */
     }
 }
 
@@ -133,7 +133,7 @@ int main(int count, char **words) {
     need((image = open(words[1], O_RDWR)) >= 0, words[1]);
     int file = open(words[3], O_RDWR | O_CREAT | O_TRUNC, 0600);
     need(file >= 0 && !ftruncate(file, sizeof *state), words[3]);
-    need((state = mmap(NULL, sizeof *state, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0)) !=
+    need((state = mmap(nullptr, sizeof *state, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0)) !=
              MAP_FAILED,
          words[3]);
     state->latency_us = atol(words[4]), state->iops = atol(words[5]), state->mb_s = atol(words[6]);
@@ -156,6 +156,6 @@ int main(int count, char **words) {
             return 0;
         int64_t left = later(queue[head % SLOTS].due - now(), 0);
         ppoll(&(struct pollfd){fuse, POLLIN}, 1,
-              head == tail ? NULL : &(struct timespec){left / 1000000000, left % 1000000000}, NULL);
+              head == tail ? nullptr : &(struct timespec){left / 1000000000, left % 1000000000}, nullptr);
     }
 }

@@ -40,7 +40,7 @@ Options:
   --resume        continue an interrupted run of nexmark with the same binaries
   --binaries DIR  use keld and keld-sql from DIR instead of building them in target/release
 
-Requires Python 3.11, and for nexmark JDK 17 or later and Maven.
+Requires Python 3.14, and for nexmark JDK 25 and Maven 3.10.
 ";
 
 pub(super) fn run(arguments: &[String]) -> Result<()> {
@@ -68,8 +68,8 @@ fn python() -> Result<PathBuf> {
     let environment = Path::new(DIRECTORY).join("python");
     let (python, installed) = (environment.join("bin/python"), environment.join("installed.txt"));
     if fs::read(&installed).ok() != Some(fs::read(REQUIREMENTS)?) {
-        needed(&[("python3", "Debian: apt install python3-venv")])?;
-        finish(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&environment))?;
+        needed(&[(setup::PYTHON, "install it with its venv module")])?;
+        finish(Command::new(setup::PYTHON).args(["-m", "venv", "--clear"]).arg(&environment))?;
         let mut pip = Command::new(&python);
         pip.args(["-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps"]);
         finish(pip.args(["--require-hashes", "--only-binary", ":all:", "-r", REQUIREMENTS]))?;
@@ -81,14 +81,14 @@ fn python() -> Result<PathBuf> {
 /// The class path of `FlinkJob`, which is compiled here, and of Flink.
 fn flink_class_path() -> Result<String> {
     needed(&[
-        ("mvn", "it downloads Apache Flink's jars; Debian: apt install maven"),
-        ("javac", "Debian: apt install openjdk-17-jdk-headless"),
+        ("mvn", "it downloads Apache Flink's jars; install Maven 3.10"),
+        ("javac", "install JDK 25"),
     ])?;
     let directory = format!("{DIRECTORY}/flink");
     let json_format = format!("{directory}/flink-json-{FLINK_JSON_VERSION}.jar");
     if !Path::new(&json_format).exists() {
         let mut maven = Command::new("mvn");
-        maven.args(["-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy"]);
+        maven.args(["-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy"]);
         maven.arg(format!("-Dartifact=org.apache.flink:flink-json:{FLINK_JSON_VERSION}"));
         finish(maven.arg(format!("-DoutputDirectory={directory}")))?;
     }

@@ -4,6 +4,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 
+use crate::setup::PYTHON;
+
 struct Toolchain {
     /// A quick command that fails if the toolchain is incomplete.
     probe: &'static [&'static str],
@@ -12,7 +14,7 @@ struct Toolchain {
     remedy: &'static str,
 }
 
-const JDK_REMEDY: &str = "install a JDK, version 17 or later (Debian: default-jdk-headless)";
+const JDK_REMEDY: &str = "install a JDK, version 25 or later";
 
 const DEFAULT_TIER: [Toolchain; 7] = [
     Toolchain {
@@ -25,22 +27,22 @@ const DEFAULT_TIER: [Toolchain; 7] = [
         version_min: &[],
         remedy: "run `rustup component add rustfmt`",
     },
-    Toolchain { probe: &["java", "--version"], version_min: &[17], remedy: JDK_REMEDY },
-    Toolchain { probe: &["javac", "--version"], version_min: &[17], remedy: JDK_REMEDY },
+    Toolchain { probe: &["java", "--version"], version_min: &[25], remedy: JDK_REMEDY },
+    Toolchain { probe: &["javac", "--version"], version_min: &[25], remedy: JDK_REMEDY },
     Toolchain {
         probe: &["mvn", "--version"],
-        version_min: &[],
-        remedy: "Maven (Debian: maven) must be installed, and must find Java",
+        version_min: &[3, 10],
+        remedy: "Maven 3.10 must be installed, and must find Java",
     },
     Toolchain {
         probe: &["python3", "--version"],
-        version_min: &[3, 11],
-        remedy: "install Python 3.11",
+        version_min: &[3, 14],
+        remedy: "install Python 3.14",
     },
     Toolchain {
-        probe: &["python3", "-c", "import ensurepip, venv"],
+        probe: &[PYTHON, "-c", "import ensurepip, venv"],
         version_min: &[],
-        remedy: "install Python's venv module (Debian: python3-venv)",
+        remedy: "install the Python of .python-version, with its venv module",
     },
 ];
 
@@ -50,9 +52,9 @@ const EXTENDED_TIER: [Toolchain; 6] = [
         version_min: &[],
         remedy: "run `rustup component add clippy`",
     },
-    Toolchain { probe: &["node", "--version"], version_min: &[20], remedy: "install Node.js 20" },
+    Toolchain { probe: &["node", "--version"], version_min: &[26], remedy: "install Node.js 26" },
     Toolchain { probe: &["npm", "--version"], version_min: &[], remedy: "install npm" },
-    Toolchain { probe: &["go", "version"], version_min: &[1, 26], remedy: "install Go 1.26" },
+    Toolchain { probe: &["go", "version"], version_min: &[1, 27], remedy: "install Go 1.27" },
     Toolchain { probe: &["make", "--version"], version_min: &[], remedy: "install Make" },
     Toolchain {
         probe: &["apt-get", "--version"],
@@ -106,14 +108,14 @@ mod tests {
     #[test]
     fn missing_broken_and_old_toolchains_are_named() {
         let cases: [(&[&str], Option<&str>); 5] = [
-            (&["echo", "Python 3.11.0"], None),
+            (&["echo", "Python 3.14.0"], None),
             (&["echo", "go version go4.0 linux/amd64"], None),
             (&["echo", "Python 3.9.20"], Some("`echo` is too old (Python 3.9.20)")),
             (&["false"], Some("`false` failed (exit status: 1)")),
             (&["/no/such/program"], Some("`/no/such/program` is not on PATH")),
         ];
         for (probe, expected) in cases {
-            let toolchain = Toolchain { probe, version_min: &[3, 11], remedy: "" };
+            let toolchain = Toolchain { probe, version_min: &[3, 14], remedy: "" };
             assert_eq!(toolchain.problem().as_deref(), expected);
         }
     }

@@ -13,15 +13,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Options for a JVM that runs for seconds. The second JIT tier and bytecode verification cost more
 /// than they save, and so does mapping the class data archive at a random address. JVM warnings
-/// would mix with the program's output.
-pub const SHORT_LIVED: [&str; 6] = [
+/// would mix with the program's output, including those about libraries that use JNI or `Unsafe`.
+pub const SHORT_LIVED: [&str; 8] = [
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
     "-XX:+UnlockDiagnosticVMOptions",
     "-XX:-BytecodeVerificationRemote",
     "-XX:ArchiveRelocationMode=0",
     "-Xlog:disable",
+    "--enable-native-access=ALL-UNNAMED",
+    "--sun-misc-unsafe-memory-access=allow",
 ];
+
+/// The interpreter of the tests' Python environments, as in `.python-version`. `lz4`, `pyiceberg`
+/// and `connectorx` have no wheels for Python 3.15.
+pub const PYTHON: &str = "python3.14";
 
 /// `cargo xtask test` sets this variable for the default tier, in which asking for a system
 /// package, or for a client that needs Go, Node.js or Make, is an error.
@@ -369,7 +375,9 @@ pub fn sqlalchemy_python() -> Result<PathBuf> {
 
 /// A Python interpreter with `dbt` or `superset`, which only a scenario needs.
 pub fn reporting_python(tool: &str) -> Result<PathBuf> {
-    python_with(&format!("{tool}-python"), &format!("requirements-{tool}.txt"))
+    // Superset requires releases of NumPy and pandas that have no wheels for `PYTHON`.
+    let interpreter = if tool == "superset" { "python3.11" } else { PYTHON };
+    virtual_environment(interpreter, &format!("{tool}-python"), &format!("requirements-{tool}.txt"))
 }
 
 /// A Python interpreter with Polars, ADBC and DuckDB's PostgreSQL extension installed.
@@ -388,9 +396,16 @@ pub fn chart_python() -> Result<PathBuf> {
 }
 
 fn python_with(name: &str, requirements: &str) -> Result<PathBuf> {
+    virtual_environment(PYTHON, name, requirements)
+}
+
+fn virtual_environment(interpreter: &str, name: &str, requirements: &str) -> Result<PathBuf> {
     let requirements = tests_directory().join("python").join(requirements);
-    let folder = installed(name, &[&requirements], |target| {
-        run(Command::new("python3").args(["-m", "venv"]).arg(target))?;
+    // Some files include this one.
+    let clients = requirements.with_file_name("requirements.txt");
+    let folder = installed(name, &[&requirements, &clients], |target| {
+        // In the workspace, `.python-version` could hide other interpreters.
+        run(Command::new(interpreter).current_dir("/").args(["-m", "venv"]).arg(target))?;
         let mut command = Command::new(target.join("bin/pip"));
         command.args(["install", "-q", "--no-deps", "--require-hashes", "--only-binary", ":all:"]);
         // Tests import only a small part, which Python compiles on demand.
@@ -411,7 +426,6 @@ pub fn node_modules() -> Result<PathBuf> {
         "browser_driver.js",
         "browser_overlaps.js",
     ];
-    // The clients run on the Node.js from the lock file, not the one that runs npm.
     let folder = npm("js")?;
     let _lock = lock_dependencies()?;
     for driver in drivers {

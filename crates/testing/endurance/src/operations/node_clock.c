@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
-    int is_wall = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE;
+    bool is_wall = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE;
     int result = syscall(SYS_clock_gettime, clock, time);
     if (result == 0 && is_wall && access(FLAG, F_OK) == 0) {
         time->tv_sec += SHIFT_S;

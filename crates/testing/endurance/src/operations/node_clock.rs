@@ -28,7 +28,7 @@ fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
     let library = world.path(&format!("clock-{node}.so"));
 
     let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-o"]).arg(&library);
+    compiler.args(["-std=gnu23", "-shared", "-fPIC", "-o"]).arg(&library);
     compiler.arg(format!("-DSHIFT_S={}", step.text("seconds")));
     compiler.arg(format!("-DFLAG=\"{}\"", flag.display()));
     compiler.arg(world.write_file("clock.c", include_str!("node_clock.c"))?);
