@@ -25,13 +25,12 @@ impl ErrorBody {
                 Ok(_) => continue,
             };
             let field = match tag.name().into_inner() {
-                b"Code" => &mut body.code,
-                b"Message" => &mut body.message,
+                "Code" => &mut body.code,
+                "Message" => &mut body.message,
                 _ => continue,
             };
 
             let Ok(text) = reader.read_text(tag.name()) else { return body };
-            let text = String::from_utf8_lossy(&text);
             field.get_or_insert_with(|| match unescape(&text) {
                 Ok(plain) => plain.into_owned(),
                 Err(_) => text.to_string(),
