@@ -23,18 +23,21 @@ jobs:
     container: ${{ matrix.container }}
     timeout-minutes: 180
     steps:
-      - name: Install a C compiler, Python and Maven
+      - name: Install a C compiler
         if: matrix.container
-        run: |
-          # The default stream is too old for Maven's dependency plug-in.
-          dnf module enable -y maven:3.8
-          dnf install -y gcc git gzip maven python3.11 tar
-          ln -s /usr/bin/python3.11 /usr/local/bin/python3
-      - uses: actions/checkout@v4
-      - uses: actions/setup-java@v4
+        run: dnf install -y gcc git gzip tar
+      - uses: actions/checkout@v6
+      - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: "3.10.3"
+      # actions/setup-python has no build for AlmaLinux.
+      - uses: astral-sh/setup-uv@v7
+        with:
+          activate-environment: true
       # Installs rustup where it is missing, and the version in rust-toolchain.toml.
       - uses: actions-rust-lang/setup-rust-toolchain@v1
         with:
@@ -45,7 +48,7 @@ jobs:
         run: |
           PATH=$PWD/target/dist:$PATH
           keld dev -- sh -ec 'echo paid | keld produce orders; keld consume orders -o beginning -e' | grep -x paid
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: fixtures-${{ matrix.name }}
           path: target/package/fixtures
