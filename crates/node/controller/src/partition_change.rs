@@ -261,7 +261,7 @@ impl<'a> PartitionChange<'a> {
         }
 
         let has_leader = leader != BrokerId::NONE;
-        let last_leader = Some(partition.leader).filter(|_| !has_leader);
+        let last_leader = (!has_leader).then_some(partition.leader);
         let was_eligible = |id: &BrokerId| partition.isr.contains(id) || partition.elr.contains(id);
         let restarted = self.unclean_replica.filter(was_eligible);
         let emptied = self.unclean_replica.filter(|_| self.directory.is_some());

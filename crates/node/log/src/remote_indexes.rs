@@ -42,13 +42,14 @@ pub fn decode_aborted(bytes: &[u8]) -> Result<Vec<AbortedTxn>, InvalidIndex> {
 /// Decodes `bytes`, the offset index of the segment with base offset `base`. Each item is a batch's
 /// last offset and the batch's byte position in the segment.
 pub fn offset_index_entries(base: Offset, bytes: &[u8]) -> impl Iterator<Item = (Offset, u64)> {
-    let entries = bytes.chunks_exact(OffsetEntry::SIZE).map(OffsetEntry::decode);
+    let entries =
+        bytes.as_chunks::<{ OffsetEntry::SIZE }>().0.iter().map(|it| OffsetEntry::decode(it));
     entries.map(move |entry| (base + i64::from(entry.relative_offset), entry.position.into()))
 }
 
 /// Decodes `bytes`, the time index of the segment with base offset `base`. Each item is the largest
 /// timestamp up to that point in the segment, and its offset.
 pub fn time_index_entries(base: Offset, bytes: &[u8]) -> impl Iterator<Item = (i64, Offset)> {
-    let entries = bytes.chunks_exact(TimeEntry::SIZE).map(TimeEntry::decode);
+    let entries = bytes.as_chunks::<{ TimeEntry::SIZE }>().0.iter().map(|it| TimeEntry::decode(it));
     entries.map(move |entry| (entry.timestamp, base + i64::from(entry.relative_offset)))
 }

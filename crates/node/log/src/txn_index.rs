@@ -77,8 +77,8 @@ impl AbortedTxn {
             self.last_offset.get(),
             self.last_stable_offset.get(),
         ];
-        for (slot, value) in bytes[2..].chunks_exact_mut(8).zip(fields) {
-            slot.copy_from_slice(&value.to_be_bytes());
+        for (slot, value) in bytes[2..].as_chunks_mut::<8>().0.iter_mut().zip(fields) {
+            *slot = value.to_be_bytes();
         }
         bytes
     }
@@ -86,11 +86,7 @@ impl AbortedTxn {
     /// Decodes one entry of a `.txnindex` file. Returns `None` for an unknown format version.
     pub(crate) fn decode(bytes: &[u8; ENTRY_LENGTH]) -> Option<Self> {
         let (version, rest) = bytes.split_at(2);
-        let mut fields = rest.chunks_exact(8).map(|field| {
-            let mut value = [0; 8];
-            value.copy_from_slice(field);
-            i64::from_be_bytes(value)
-        });
+        let mut fields = rest.as_chunks::<8>().0.iter().map(|field| i64::from_be_bytes(*field));
         if version != [0, 0] {
             return None;
         }
@@ -115,9 +111,8 @@ pub(crate) fn for_each(
         let read = file.read_at(&mut chunk, position)?;
         let whole = chunk.get(..read).unwrap_or_default();
         let mut entries = 0;
-        for bytes in whole.chunks_exact(ENTRY_LENGTH) {
-            let entry = bytes.first_chunk::<ENTRY_LENGTH>().and_then(AbortedTxn::decode);
-            let Some(entry) = entry else {
+        for bytes in whole.as_chunks::<ENTRY_LENGTH>().0 {
+            let Some(entry) = AbortedTxn::decode(bytes) else {
                 let reason = format!("unknown version of the entry at byte {position}");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             };
@@ -163,10 +158,8 @@ pub(crate) fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
 
 /// Returns the leading entries of a `.txnindex` whose abort marker is below the offset `end`.
 pub(crate) fn entries_below(content: &[u8], end: Offset) -> &[u8] {
-    let is_below = |entry: &&[u8]| {
-        entry.first_chunk().and_then(AbortedTxn::decode).is_some_and(|it| it.last_offset < end)
-    };
-    let count = content.chunks_exact(ENTRY_LENGTH).take_while(is_below).count();
+    let is_below = |entry: &&_| AbortedTxn::decode(entry).is_some_and(|it| it.last_offset < end);
+    let count = content.as_chunks::<ENTRY_LENGTH>().0.iter().take_while(is_below).count();
     content.get(..count * ENTRY_LENGTH).unwrap_or_default()
 }
 

@@ -111,7 +111,7 @@ impl GuestCounts {
     fn admit(&self, worker: usize) -> bool {
         let one_more = |guests| (guests < GUESTS_MAX).then_some(guests + 1);
         self.guests.get(worker).is_some_and(|guests| {
-            guests.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok()
+            guests.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok()
         })
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn run(job: &PipeContext) -> Infallible {
     // A sink with whole transactions resumes from the offsets in its destination.
     let is_source = matches!(job.pipe.way, PipeDirection::In { .. });
     if is_source || job.is_standalone || job.is_ordered_sink() {
-        return std::future::pending().await;
+        std::future::pending::<Infallible>().await;
     }
 
     let clock = &*job.worker.env.clock;

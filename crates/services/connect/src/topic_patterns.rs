@@ -104,7 +104,7 @@ impl<'a> TopicMatcher<'a> {
                 || !current.input_topics().is_superset(&earlier.input_topics())
             {
                 self.job.end.cancel();
-                return std::future::pending().await;
+                std::future::pending::<Infallible>().await;
             }
             matched.send_replace(Arc::new(current));
         }

@@ -91,7 +91,7 @@ impl RecordDecoder {
             table: Arc::clone(table),
             schemas: Arc::clone(schemas),
             schema: Arc::new(table.schema().project(projection)?),
-            fields: Some(fields).filter(|_| !selected.is_empty()),
+            fields: (!selected.is_empty()).then_some(fields),
             json_types: JsonTypes::default(),
             newer: schemas.newer_encodings(table),
             is_newer: false,

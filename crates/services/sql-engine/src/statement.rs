@@ -361,7 +361,7 @@ fn session_command(source: &Source<'_>) -> Result<Statement> {
     let is_read_only =
         words.iter().find(|it| ["only", "write"].contains(it)).map(|it| *it == "only");
     let set = |name: &str, value: &[&str]| {
-        let value = Some(value.concat().replace(',', ", ")).filter(|_| value != ["default"]);
+        let value = (value != ["default"]).then_some(value.concat().replace(',', ", "));
         Statement::Set(name.to_lowercase(), value)
     };
     Ok(match words[..] {
@@ -411,7 +411,7 @@ fn session_command(source: &Source<'_>) -> Result<Statement> {
         ["close", name] => Statement::Cursor(CursorCommand::Close(name.to_owned())),
         ["discard", "all"] => Statement::DiscardAll,
         ["deallocate", name] | ["deallocate", "prepare", name] => {
-            Statement::Deallocate(Some(name.to_owned()).filter(|_| name != "all"))
+            Statement::Deallocate((name != "all").then_some(name.to_owned()))
         }
         _ => return Err(unsupported(source)),
     })

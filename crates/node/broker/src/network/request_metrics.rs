@@ -222,7 +222,7 @@ impl ApiLatency {
     /// to be sampled.
     fn is_wanted(&self) -> bool {
         let less = |wanted: u64| wanted.checked_sub(1);
-        self.wanted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+        self.wanted.try_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
     }
 }
 

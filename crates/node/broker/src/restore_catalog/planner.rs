@@ -300,7 +300,7 @@ impl<'a> Planner<'a> {
             let later = self.parts.stored_rounds.read().await?;
             self.is_still_written = later.has_news(&index, &topics);
             if !self.is_still_written {
-                self.notes = Some(index.notes(source)).filter(|_| self.request.at_ms.is_none());
+                self.notes = self.request.at_ms.is_none().then(|| index.notes(source));
                 break;
             }
             index = later;

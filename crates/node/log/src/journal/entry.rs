@@ -43,7 +43,7 @@ impl Entry {
     /// Decodes `table`, the fixed-size entries of a journal record. Each entry describes one byte
     /// range of a segment file.
     pub(super) fn decode_all(table: &[u8]) -> impl Iterator<Item = Self> {
-        table.chunks_exact(ENTRY_BYTES).map(|mut bytes| Self {
+        table.as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| &entry[..]).map(|mut bytes| Self {
             lease: LeaseId(bytes.get_u64()),
             base: Offset::new(bytes.get_i64()),
             position: bytes.get_u64(),

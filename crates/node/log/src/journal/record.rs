@@ -100,8 +100,8 @@ impl RecordBuilder {
         previous_table.copy_from_slice(&self.previous_table);
         padding.fill(0);
         let lengths = [self.data_bytes, table.len(), previous_table.len()];
-        for (field, length) in header[LENGTHS_AT..].chunks_exact_mut(4).zip(lengths) {
-            field.copy_from_slice(&(length as u32).to_be_bytes());
+        for (field, length) in header[LENGTHS_AT..].as_chunks_mut::<4>().0.iter_mut().zip(lengths) {
+            *field = (length as u32).to_be_bytes();
         }
         let crc = crc32c_of_parts(&[&header[LENGTHS_AT..], table, previous_table]);
         header[..MAGIC.len()].copy_from_slice(MAGIC);

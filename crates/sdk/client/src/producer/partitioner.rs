@@ -16,15 +16,14 @@ fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     // Java truncates the length to 32 bits too.
     let mut hash = SEED ^ (data.len() as u32);
-    let mut words = data.chunks_exact(4);
-    for word in &mut words {
-        let mut k = word.iter().rev().fold(0, |sum, byte| (sum << 8) | u32::from(*byte));
+    let (words, rest) = data.as_chunks();
+    for word in words {
+        let mut k = u32::from_le_bytes(*word);
         k = k.wrapping_mul(M);
         k ^= k >> 24;
         k = k.wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ k;
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         hash ^= rest.iter().rev().fold(0, |sum, byte| (sum << 8) | u32::from(*byte));
         hash = hash.wrapping_mul(M);

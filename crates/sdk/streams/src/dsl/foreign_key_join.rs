@@ -282,7 +282,7 @@ fn right_side<'t, K: Data, K2: Data, V2: Data>(
         // Scan the subscriptions for this foreign key, which share its length-prefixed bytes.
         let first = state.raw(&(key.clone(), ()))?;
         let mut last = first.clone();
-        last.extend_from_slice(&[u8::MAX; 64]);
+        last.extend_from_slice_copy(&[u8::MAX; 64]);
         for (at, entry) in state.range(store, &first, &last)? {
             let (_, asks): (K2, K) = state.read(store, &at)?;
             let subscription: Subscription<()> = state.read(store, &entry.value)?;

@@ -280,9 +280,9 @@ impl<K, A, B, O> fmt::Debug for Join<K, A, B, O> {
 
 fn waiting_key(time: i64, side: usize, key: &[u8]) -> Raw {
     let mut bytes = Raw::with_capacity(key.len() + 9);
-    bytes.extend_from_slice(&time.to_be_bytes());
+    bytes.extend_from_slice_copy(&time.to_be_bytes());
     bytes.push(u8::from(side == LEFT));
-    bytes.extend_from_slice(key);
+    bytes.extend_from_slice_copy(key);
     bytes
 }
 

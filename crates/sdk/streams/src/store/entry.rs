@@ -12,7 +12,7 @@ pub(crate) struct Entry {
 // `Raw::clone` copies byte by byte.
 impl Clone for Entry {
     fn clone(&self) -> Self {
-        Self { time: self.time, value: Raw::from_slice(&self.value) }
+        Self { time: self.time, value: Raw::from_slice_copy(&self.value) }
     }
 }
 

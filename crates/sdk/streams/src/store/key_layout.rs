@@ -20,9 +20,9 @@ const WINDOW_SUFFIX: usize = 12;
 /// Builds a window store key.
 pub(crate) fn window_key(key: &[u8], start: i64, number: u32) -> Raw {
     let mut bytes = Raw::with_capacity(key.len() + WINDOW_SUFFIX);
-    bytes.extend_from_slice(key);
-    bytes.extend_from_slice(&start.to_be_bytes());
-    bytes.extend_from_slice(&number.to_be_bytes());
+    bytes.extend_from_slice_copy(key);
+    bytes.extend_from_slice_copy(&start.to_be_bytes());
+    bytes.extend_from_slice_copy(&number.to_be_bytes());
     bytes
 }
 
@@ -36,9 +36,9 @@ pub(crate) fn window_of(key: &[u8]) -> Option<(&[u8], i64)> {
 /// Builds a session store key.
 pub(crate) fn session_key(key: &[u8], start: i64, end: i64) -> Raw {
     let mut bytes = Raw::with_capacity(key.len() + 16);
-    bytes.extend_from_slice(key);
-    bytes.extend_from_slice(&end.to_be_bytes());
-    bytes.extend_from_slice(&start.to_be_bytes());
+    bytes.extend_from_slice_copy(key);
+    bytes.extend_from_slice_copy(&end.to_be_bytes());
+    bytes.extend_from_slice_copy(&start.to_be_bytes());
     bytes
 }
 

@@ -267,7 +267,7 @@ impl Keyspace {
             let read = found.into_inner().map_err(unreadable).and_then(|(key, value)| {
                 let key = key.get(1..).ok_or_else(|| unreadable("a key is empty"))?;
                 let entry = entry_of(&value)?;
-                Ok(self.is_young(key, &entry).then(|| (Raw::from_slice(key), entry)))
+                Ok(self.is_young(key, &entry).then(|| (Raw::from_slice_copy(key), entry)))
             });
             read.transpose()
         })
@@ -329,14 +329,14 @@ impl Keyspace {
 fn entry_key(key: &[u8]) -> Raw {
     let mut bytes = Raw::with_capacity(key.len() + 1);
     bytes.push(ENTRY);
-    bytes.extend_from_slice(key);
+    bytes.extend_from_slice_copy(key);
     bytes
 }
 
 fn entry_of(bytes: &[u8]) -> Result<Entry, DiskError> {
     let (time, value) =
         bytes.split_first_chunk::<8>().ok_or_else(|| unreadable("an entry is too short"))?;
-    Ok(Entry { time: i64::from_be_bytes(*time), value: Raw::from_slice(value) })
+    Ok(Entry { time: i64::from_be_bytes(*time), value: Raw::from_slice_copy(value) })
 }
 
 /// Creates the compaction filters that drop expired entries.

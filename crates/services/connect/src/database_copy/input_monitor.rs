@@ -30,7 +30,7 @@ struct InputMonitor<'a> {
 /// Checks the topics in `from` for as long as the pipe runs.
 pub(crate) async fn run(job: &PipeContext, origins: &TopicOrigins) -> Infallible {
     if matches!(job.pipe.way, PipeDirection::In { .. }) {
-        return std::future::pending().await;
+        std::future::pending::<Infallible>().await;
     }
 
     // An earlier attempt may have left a warning of its sink.

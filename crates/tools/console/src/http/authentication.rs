@@ -179,7 +179,7 @@ impl Console {
                     let event = tokio::select! {
                         biased;
                         () = &mut ended => None,
-                        event = events.next() => Some(event?).filter(|_| !is_revoked(&identity)),
+                        event = events.next() => (!is_revoked(&identity)).then_some(event?),
                     };
                     Some(match event {
                         Some(event) => (event, Some((events, ended))),

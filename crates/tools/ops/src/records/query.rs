@@ -275,7 +275,7 @@ impl RecordRenderer {
             match self.read_as(format, data.as_ref(), header.as_deref(), None).await {
                 Some(Ok(Decoded { id, text, types })) => {
                     *part_types = types;
-                    let id = Some(id).filter(|_| format.is_none());
+                    let id = format.is_none().then_some(id);
                     notes.extend(id.map(|id| (format!("{name}_schema"), json!(id))));
                     *data = Some(text.into());
                 }

@@ -52,7 +52,7 @@ pub fn scan_range(
         async move {
             let at = at.filter(|at| *at < end)?;
             let is_told =
-                search.untold.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1)).is_err();
+                search.untold.try_update(Relaxed, Relaxed, |it| it.checked_sub(1)).is_err();
             let sought = search.sought.as_ref().filter(|_| is_told);
             let sought = sought.map(|sought| (sought, Offset::new(end)));
             let answer = log.sifted_batches(Offset::new(at), isolation, sought).await;

@@ -31,7 +31,7 @@ pub(super) fn findings(config: &NodeConfig, given: &Properties) -> Vec<Finding> 
     // peers. Brokers can also be admitted by an ACL, which a file does not show.
     let of_brokers = (!authorization.allow_everyone_if_no_acl_found).then_some(Severity::Warning);
     let of_controllers = if controllers > 1 { Some(Severity::Critical) } else { of_brokers };
-    let inter_broker = Some(&config.inter_broker_listener_name).filter(|_| config.roles.broker);
+    let inter_broker = config.roles.broker.then_some(&config.inter_broker_listener_name);
     let listeners = [
         (
             config.controller_listener_names.first(),

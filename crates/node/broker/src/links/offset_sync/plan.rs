@@ -129,7 +129,7 @@ fn decide(
             "the mirror of {at} is missing or has no leader: check `keld link describe` and `keld \
              cluster health`"
         );
-        return (None, Some(problem).filter(|_| here != Some((source, Owner::Link))));
+        return (None, (here != Some((source, Owner::Link))).then_some(problem));
     };
     let problem = (source > end).then(|| {
         format!(

@@ -16,7 +16,9 @@ fn read_offsets(path: &Path) -> Result<Vec<(i64, u64)>, Failure> {
     let base = base_offset(path)?;
     let bytes = std::fs::read(path)?;
     Ok(bytes
-        .chunks_exact(8)
+        .as_chunks::<8>()
+        .0
+        .iter()
         .map(|entry| {
             let mut field = Fields(entry);
             (base + i64::from(field.i32()), u64::try_from(field.i32()).unwrap_or(0))
@@ -88,7 +90,7 @@ pub(super) fn times(
     let index = read_offsets(&path.with_extension("index")).unwrap_or_default();
     let mut batches = BatchReader::open(&path.with_extension("log"), u64::MAX)?;
     let mut before = -1_i64;
-    for (at, entry) in bytes.chunks_exact(12).enumerate() {
+    for (at, entry) in bytes.as_chunks::<12>().0.iter().enumerate() {
         let mut field = Fields(entry);
         let (timestamp, offset) = (field.i64(), base + i64::from(field.i32()));
         // The rest of a preallocated file is zeros.
@@ -143,7 +145,7 @@ pub(super) fn producers(terminal: &mut Terminal, path: &Path, form: OutputFormat
         terminal.error(format!("Snapshot contained an unknown file version {version}"));
         return Ok(());
     }
-    for entry in bytes[10..].chunks_exact(46) {
+    for entry in bytes[10..].as_chunks::<46>().0 {
         let mut field = Fields(entry);
         let (id, epoch, last_sequence) = (field.i64(), field.i16(), field.i32());
         let (last_offset, delta, timestamp) = (field.i64(), field.i32(), field.i64());
@@ -169,7 +171,7 @@ pub(super) fn producers(terminal: &mut Terminal, path: &Path, form: OutputFormat
 
 /// Dumps a transaction index: a version (2 bytes) and four 8-byte numbers per aborted transaction.
 pub(super) fn transactions(terminal: &mut Terminal, path: &Path, form: OutputFormat) -> Outcome {
-    for entry in std::fs::read(path)?.chunks_exact(34) {
+    for entry in std::fs::read(path)?.as_chunks::<34>().0 {
         let mut field = Fields(entry);
         Entry::default()
             .with("version", field.i16())
