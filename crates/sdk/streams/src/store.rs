@@ -153,7 +153,7 @@ impl Store {
             self.bytes += size(key, entry.as_ref());
             let may_be_on_disk = entry.is_some();
             let slot = Slot { entry, before: None, is_saved: true, may_be_on_disk, is_used: true };
-            self.slots.insert(Raw::from_slice_copy(key), slot);
+            self.slots.insert(Raw::from(key), slot);
         }
         Ok(())
     }
@@ -204,7 +204,7 @@ impl Store {
         let Some(keyspace) = self.out().filter(|_| !self.resident.contains(from, to)) else {
             let there = here.filter_map(|(key, slot)| {
                 let entry = slot.entry.clone()?;
-                Some((Raw::from_slice_copy(key), entry))
+                Some((key.clone(), entry))
             });
             return Ok(there.take(count_max).collect());
         };
@@ -233,7 +233,7 @@ impl Store {
                     if let Some((key, slot)) = here.next()
                         && let Some(entry) = &slot.entry
                     {
-                        found.push((Raw::from_slice_copy(key), entry.clone()));
+                        found.push((key.clone(), entry.clone()));
                     }
                     if is_both {
                         stored.next();
@@ -272,7 +272,7 @@ impl Store {
     }
 
     pub(crate) fn put(&mut self, key: &[u8], time: i64, value: &[u8]) {
-        self.set(key, Some(Entry { time, value: Raw::from_slice_copy(value) }), true);
+        self.set(key, Some(Entry { time, value: Raw::from(value) }), true);
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) {
@@ -309,7 +309,7 @@ impl Store {
     }
 
     fn keep(&mut self, key: &[u8], entry: Option<(i64, &[u8])>) {
-        let entry = entry.map(|(time, value)| Entry { time, value: Raw::from_slice_copy(value) });
+        let entry = entry.map(|(time, value)| Entry { time, value: Raw::from(value) });
         self.set(key, entry, false);
     }
 
@@ -329,7 +329,7 @@ impl Store {
                     slot.is_saved = false;
                 } else if slot.before.is_none() {
                     slot.before = Some(Box::new(CommittedEntry::Known(old)));
-                    self.changed.push(Raw::from_slice_copy(key));
+                    self.changed.push(Raw::from(key));
                 }
                 old_time
             }
@@ -341,9 +341,9 @@ impl Store {
                 let before = is_change.then(|| Box::new(before));
                 let may_be_on_disk = self.is_partly_out;
                 let slot = Slot { entry, before, is_saved: false, may_be_on_disk, is_used: true };
-                let key = Raw::from_slice_copy(key);
+                let key = Raw::from(key);
                 if is_change {
-                    self.changed.push(Raw::from_slice_copy(&key));
+                    self.changed.push(key.clone());
                 }
                 self.slots.insert(key, slot);
                 None
@@ -360,7 +360,7 @@ impl Store {
                 Kind::Keys { .. } | Kind::Windows { .. } | Kind::Sessions { .. } => known.is_some(),
             };
             if !is_listed {
-                self.by_time.entry(time).or_default().push(Raw::from_slice_copy(key));
+                self.by_time.entry(time).or_default().push(Raw::from(key));
             }
         }
     }
@@ -552,7 +552,7 @@ impl Store {
             if !std::mem::replace(&mut slot.is_saved, true) {
                 slot.may_be_on_disk = true;
                 let entry = if is_left { slot.entry.take() } else { slot.entry.clone() };
-                changes.push((Raw::from_slice_copy(key), entry));
+                changes.push((key.clone(), entry));
             }
         });
         if is_left {

@@ -293,7 +293,7 @@ impl State {
     pub(crate) fn raw(&mut self, data: &impl Data) -> Result<Raw, BadData> {
         self.scratch.clear();
         data.write(&mut self.scratch)?;
-        Ok(Raw::from_slice_copy(&self.scratch))
+        Ok(Raw::from(&self.scratch[..]))
     }
 
     /// Serializes the key or value of an output record.

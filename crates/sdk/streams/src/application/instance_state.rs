@@ -47,7 +47,7 @@ impl KeySelection {
         let found = match self {
             Self::Key(key) => {
                 let entry = store.committed(key)?;
-                entry.map(|entry| (Raw::from_slice_copy(key), entry)).into_iter().collect()
+                entry.map(|entry| (Raw::from(&key[..]), entry)).into_iter().collect()
             }
             Self::Range { from, to, count_max } => store.committed_range(from, to, *count_max)?,
         };

@@ -3,17 +3,10 @@
 use super::key_layout::{Raw, session_of, window_of};
 
 /// A serialized value and its timestamp.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) time: i64,
     pub(crate) value: Raw,
-}
-
-// `Raw::clone` copies byte by byte.
-impl Clone for Entry {
-    fn clone(&self) -> Self {
-        Self { time: self.time, value: Raw::from_slice_copy(&self.value) }
-    }
 }
 
 /// The kind of a state store: key-value, window, session or suppression buffer. It determines which

@@ -17,7 +17,7 @@ pub(super) struct ResidentRanges(Mutex<BTreeSet<(Raw, Raw)>>);
 
 impl ResidentRanges {
     pub(super) fn contains(&self, from: &[u8], to: &[u8]) -> bool {
-        self.0.lock().contains(&(Raw::from_slice_copy(from), Raw::from_slice_copy(to)))
+        self.0.lock().contains(&(Raw::from(from), Raw::from(to)))
     }
 
     pub(super) fn insert(&self, from: &[u8], to: &[u8]) {
@@ -29,7 +29,7 @@ impl ResidentRanges {
         if ranges.len() >= RANGES_MAX {
             ranges.clear();
         }
-        ranges.insert((Raw::from_slice_copy(from), Raw::from_slice_copy(to)));
+        ranges.insert((Raw::from(from), Raw::from(to)));
     }
 
     pub(super) fn clear(&self) {

@@ -64,7 +64,7 @@ impl RestoreBuffer {
             ValueLocation { chunk, start, end: bytes.len() }
         });
         self.bytes += size(key, None);
-        self.changes.push((Raw::from_slice_copy(key), place));
+        self.changes.push((Raw::from(key), place));
     }
 
     /// Calls `take` with each key and its last restored change, in key order. The change is the

@@ -267,7 +267,7 @@ impl Keyspace {
             let read = found.into_inner().map_err(unreadable).and_then(|(key, value)| {
                 let key = key.get(1..).ok_or_else(|| unreadable("a key is empty"))?;
                 let entry = entry_of(&value)?;
-                Ok(self.is_young(key, &entry).then(|| (Raw::from_slice_copy(key), entry)))
+                Ok(self.is_young(key, &entry).then(|| (Raw::from(key), entry)))
             });
             read.transpose()
         })
@@ -336,7 +336,7 @@ fn entry_key(key: &[u8]) -> Raw {
 fn entry_of(bytes: &[u8]) -> Result<Entry, DiskError> {
     let (time, value) =
         bytes.split_first_chunk::<8>().ok_or_else(|| unreadable("an entry is too short"))?;
-    Ok(Entry { time: i64::from_be_bytes(*time), value: Raw::from_slice_copy(value) })
+    Ok(Entry { time: i64::from_be_bytes(*time), value: Raw::from(value) })
 }
 
 /// Creates the compaction filters that drop expired entries.

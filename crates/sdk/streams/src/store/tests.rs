@@ -28,7 +28,7 @@ fn keys(store: &Store) -> Vec<Vec<u8>> {
 }
 
 fn raw(bytes: &[u8]) -> Raw {
-    Raw::from_slice_copy(bytes)
+    Raw::from(bytes)
 }
 
 #[test]

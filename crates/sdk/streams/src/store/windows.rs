@@ -58,7 +58,7 @@ impl Store {
                 let entry = slot
                     .and_then(|slot| slot.entry.as_ref())
                     .filter(|entry| self.shape.kind.time_of(key, entry.time) == Some(*time));
-                found.extend(entry.map(|entry| (Raw::from_slice_copy(key), entry.clone())));
+                found.extend(entry.map(|entry| (key.clone(), entry.clone())));
                 entry.is_some()
             });
         }

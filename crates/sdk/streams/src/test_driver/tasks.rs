@@ -40,8 +40,7 @@ impl DriverTask {
     pub(super) fn commit(&mut self) {
         self.task.flush_batches().unwrap_or_else(|error| unreadable(&error));
         for (store, changes) in self.task.changelog().unwrap_or_else(|error| unreadable(&error)) {
-            let owned =
-                changes.iter().map(|(key, it)| (store, Raw::from_slice_copy(key), it.cloned()));
+            let owned = changes.iter().map(|(key, it)| (store, Raw::from(*key), it.cloned()));
             self.changelog.extend(owned);
         }
         self.task.commit();

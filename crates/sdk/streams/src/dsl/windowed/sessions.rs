@@ -210,7 +210,7 @@ fn emit_closed<K: Data, A: Data>(
     let mut closed: Vec<(i64, i64, Raw, Raw)> = closed
         .filter_map(|(at, entry)| {
             let (key, start, end) = session_of(&at)?;
-            Some((end, start, Raw::from_slice_copy(key), entry.value))
+            Some((end, start, Raw::from(key), entry.value))
         })
         .collect();
     closed.sort_unstable();
