@@ -7,13 +7,17 @@
 mod column_types;
 mod csv;
 mod fields;
+mod file_passes;
 mod header;
+mod header_levels;
 mod header_rows;
 mod input;
 mod json;
+mod last_row;
 mod lookahead;
 mod notices;
 pub(crate) mod numerals;
+mod separator;
 #[cfg(test)]
 mod tests;
 mod totals;
@@ -34,7 +38,7 @@ use crate::pipe_record::{DecimalMark, Item, Payload};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RowFormat {
     /// Delimited text with a header row. Without a `separator`, it is taken from a `sep=` line or
-    /// detected in the header.
+    /// detected in the first rows.
     Csv {
         /// The byte between fields.
         separator: Option<u8>,
@@ -131,6 +135,9 @@ pub enum RowError {
          the header"
     )]
     OtherSeparator(char),
+    /// Two separators give the first rows the same number of cells as the header.
+    #[error("the separator may be {0:?} or {1:?}, because both fit the rows")]
+    AmbiguousSeparator(char, char),
     /// The first row contains NUL bytes or is far too long, so the input is probably not CSV.
     #[error(
         "the row is not a header with column names: the input may be binary, or UTF-16 without a byte-order mark"
@@ -145,6 +152,14 @@ pub enum RowError {
     /// The row has the label of totals, and the sums of the rows above it.
     #[error("the row has the totals of the rows above it")]
     Totals,
+    /// A cell does not have the inferred type with which the rows above it were returned.
+    #[error("column `{column:.40}` has {values} in the rows above, but other text in this row")]
+    Misfit {
+        /// The name of the column.
+        column: String,
+        /// The kind of the column's values.
+        values: &'static str,
+    },
     /// A cell does not have its column's date format. Holds the column and the reason.
     #[error("{0}")]
     Date(String),
@@ -227,7 +242,7 @@ pub enum InputState {
     /// All bytes that exist have been pushed. More may follow, so a row needs its line break.
     Paused,
     /// No new input has arrived for a while. A last CSV row without a line break is accepted if it
-    /// has all its columns.
+    /// has all its columns, and its writer is not expected to add one.
     Idle,
     /// The input has ended.
     Closed,
@@ -293,7 +308,7 @@ impl RowReader {
     /// Returns the reader's state after the last returned row, from which a new reader can resume.
     pub fn checkpoint(&self) -> RowCheckpoint {
         let header = match &self.syntax {
-            Syntax::Csv(parser) => parser.header().clone(),
+            Syntax::Csv(parser) => parser.header.clone(),
             Syntax::Json(_) => Header::default(),
         };
         RowCheckpoint { cursor: self.committed, header }
@@ -307,6 +322,9 @@ impl RowReader {
         let mut row = match &mut self.syntax {
             Syntax::Csv(parser) => {
                 let row = parser.next_row(&mut self.input, &self.options, state);
+                if row.is_none() && state != InputState::Open {
+                    parser.header.writes.add_pause(&self.input);
+                }
                 self.committed = self.input.cursor;
                 row
             }

@@ -52,6 +52,7 @@ fn json(datum: &Datum, kind: &ColumnType) -> Value {
         (Datum::Null, _) => Value::Null,
         (Datum::Boolean(value), _) => (*value).into(),
         (Datum::Long(value), _) => (*value).into(),
+        (Datum::Double(value), _) if value.is_infinite() => value.to_string().into(),
         (Datum::Double(value), _) => (*value).into(),
         (Datum::Decimal(value), ColumnType::Decimal(_, scale)) => {
             crate::decimal::text(*value, *scale).into()

@@ -3,13 +3,15 @@
 //! The column decides what a cell means: `NA` is missing among numbers and Namibia among words, and
 //! `10115` is text beside `01067`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::notices::ColumnProblem;
 use super::numerals::{
-    Evidence, Numeral, infinity, is_code, is_formula_error, is_local_date, is_no_value,
-    is_placeholder,
+    Evidence, Numeral, infinity, is_formula_error, is_local_date, is_no_value, is_placeholder,
+    plain_evidence,
 };
 use crate::pipe_record::DecimalMark;
 
@@ -26,6 +28,9 @@ pub(super) enum ColumnType {
     Number(Evidence),
 }
 
+/// The samples of columns, by name.
+pub(super) type ColumnSamples = BTreeMap<String, ColumnSample>;
+
 /// The kinds of values in the sampled cells of one column.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ColumnSample {
@@ -34,13 +39,14 @@ pub(super) struct ColumnSample {
     numerals: usize,
     doubtful: usize,
     shows: Evidence,
-    /// The most that a numeral needs, with the offset of its row.
-    needs: (Evidence, usize),
-    /// The other cells, and those of them that are formatted numbers or dates.
+    /// The most that a numeral needs, with its line.
+    needs: (Evidence, u64),
+    /// The other cells. Some are formatted numbers or dates, and some of the rest have a digit.
     words: usize,
     formatted: usize,
-    /// The offset of the row with the first such cell, and why the cell is not a number.
-    first_word: Option<(usize, ColumnProblem)>,
+    with_digit: usize,
+    /// The line of the first such cell, and why the cell is not a number.
+    first_word: Option<(u64, ColumnProblem)>,
     /// The length of the shortest numeral, and of the shortest code with a leading zero.
     numeral_width: Option<usize>,
     code_width: Option<usize>,
@@ -51,28 +57,75 @@ fn boolean(text: &str) -> Option<bool> {
     (is_true || text.eq_ignore_ascii_case("false")).then_some(is_true)
 }
 
+/// Whether `cell` has only digits and a leading zero.
+fn is_padded(cell: &[u8]) -> bool {
+    matches!(cell, [b'0', _, ..]) && cell.iter().all(u8::is_ascii_digit)
+}
+
 impl ColumnSample {
-    /// Adds the cell of the row at `offset`.
-    pub(super) fn add(&mut self, cell: &str, offset: usize, mark: DecimalMark) {
+    /// Whether the column is text, and further cells would not change the warning about it.
+    fn is_settled(&self) -> bool {
         /// After this many more words than numbers, a column is plainly text.
         const WORDS_MAX: usize = 100;
+        /// This many cells show whether most are numbers.
+        const CELLS_MAX: usize = 10_000;
 
+        self.words > self.numerals + WORDS_MAX
+            || self.words > 0 && self.words + self.numerals > CELLS_MAX
+    }
+
+    /// Adds `cell` if it is a code, or a number in JSON's syntax without an exponent, as most are.
+    fn add_plain(&mut self, cell: &[u8], mark: DecimalMark) -> bool {
+        let narrowest = |width: Option<usize>| Some(width.unwrap_or(usize::MAX).min(cell.len()));
+        let (unsigned, sign) = match cell.strip_prefix(b"-") {
+            Some(unsigned) => (unsigned, Evidence::Sign),
+            None => (cell, Evidence::Digits),
+        };
+
+        let point = if mark == DecimalMark::Comma { b',' } else { b'.' };
+        if let Some(shows) = plain_evidence(unsigned, point) {
+            self.numerals += 1;
+            self.numeral_width = narrowest(self.numeral_width);
+            self.shows = self.shows.max(shows).max(sign);
+        } else if is_padded(cell) {
+            self.code_width = narrowest(self.code_width);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Adds a cell of the row on `line`, unless it is a word that would make the column text.
+    pub(super) fn try_add(&mut self, cell: &[u8], line: u64, mark: DecimalMark) -> bool {
+        if cell.is_empty() || self.is_settled() || self.add_plain(cell, mark) {
+            return true;
+        }
+        let Ok(cell) = std::str::from_utf8(cell) else { return false };
+
+        let mut next = self.clone();
+        next.add(cell, line, mark);
+        let is_added = self.words > 0 || next.words == 0 && next.needs == self.needs;
+        if is_added {
+            *self = next;
+        }
+        is_added
+    }
+
+    /// Adds a cell of the row on `line`.
+    pub(super) fn add(&mut self, cell: &str, line: u64, mark: DecimalMark) {
         let text = cell.trim();
-        if text.is_empty() || self.words > self.numerals + WORDS_MAX {
+        if text.is_empty() || self.is_settled() || self.add_plain(text.as_bytes(), mark) {
             return;
         }
 
-        let narrowest = |width: Option<usize>| Some(width.unwrap_or(usize::MAX).min(text.len()));
         if let Some(numeral) = Numeral::parse(text, mark) {
             self.numerals += 1;
-            self.numeral_width = narrowest(self.numeral_width);
+            self.numeral_width = Some(self.numeral_width.unwrap_or(usize::MAX).min(text.len()));
             self.doubtful += usize::from(numeral.needs == Evidence::Sign);
             self.shows = self.shows.max(numeral.shows);
             if numeral.needs > self.needs.0 {
-                self.needs = (numeral.needs, offset);
+                self.needs = (numeral.needs, line);
             }
-        } else if is_code(text) && text.bytes().all(|byte| byte.is_ascii_digit()) {
-            self.code_width = narrowest(self.code_width);
         } else if boolean(text).is_some() {
             self.booleans += 1;
         } else if !is_placeholder(text) && !is_formula_error(text) && infinity(text).is_none() {
@@ -81,11 +134,14 @@ impl ColumnSample {
                 _ if is_local_date(text) => ColumnProblem::Date,
                 _ => ColumnProblem::Text,
             };
-            let is_formatted =
-                problem == ColumnProblem::Date || Numeral::parse_displayed(text, mark).is_some();
+            let has_digit = text.bytes().any(|byte| byte.is_ascii_digit());
+            let is_formatted = problem == ColumnProblem::Date
+                || has_digit && text.parse::<f64>().is_ok_and(f64::is_infinite)
+                || has_digit && Numeral::parse_displayed(text, mark).is_some();
             self.words += 1;
             self.formatted += usize::from(is_formatted);
-            self.first_word.get_or_insert((offset, problem));
+            self.with_digit += usize::from(has_digit && !is_formatted);
+            self.first_word.get_or_insert((line, problem));
         }
     }
 
@@ -104,18 +160,20 @@ impl ColumnSample {
         }
     }
 
-    /// If most cells look like numbers and the column is text, the offset of the row that is to
-    /// blame, and its problem.
-    pub(super) fn surprise(&self) -> Option<(usize, ColumnProblem)> {
-        let figures = self.numerals - self.doubtful + self.formatted;
+    /// If most cells look like numbers and the column is text, the line that is to blame, and
+    /// its problem.
+    pub(super) fn surprise(&self) -> Option<(u64, ColumnProblem)> {
+        // `0x10` and `about 5` look like numbers beside some, but a column of hashes has a few too.
+        let numbers = self.numerals - self.doubtful;
+        let figures = numbers + self.formatted + self.with_digit.min(numbers * 4);
         if self.has_codes() || figures * 2 < self.numerals + self.words + self.booleans {
             return None;
         }
 
-        let (needs, offset) = self.needs;
+        let (needs, line) = self.needs;
         let problem =
             if needs == Evidence::Mark { ColumnProblem::Thousands } else { ColumnProblem::Text };
-        self.first_word.or((needs > self.shows).then_some((offset, problem)))
+        self.first_word.or((needs > self.shows).then_some((line, problem)))
     }
 }
 
@@ -144,6 +202,9 @@ impl ColumnType {
             Some(value) => (value, None),
             None if is_placeholder(text) => (Value::Null, None),
             None if is_formula_error(text) => (Value::Null, Some(ColumnProblem::FormulaError)),
+            None if is_padded(text.as_bytes()) && *self != Self::Boolean => {
+                (cell.into(), Some(ColumnProblem::Code))
+            }
             None => (cell.into(), Some(ColumnProblem::Misfit)),
         }
     }

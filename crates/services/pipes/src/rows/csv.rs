@@ -1,35 +1,34 @@
 //! Converts CSV rows to JSON objects. A value is its cell's unchanged text, unless the options ask
 //! for types.
 
+mod header_reading;
+
 use serde_json::{Map, Value};
 
+use super::column_types::{ColumnSamples, ColumnType};
 use super::fields::{Dialect, Fields, MARK, Split, is_line_break};
-use super::header::{
-    Header, Repetition, check_title, declared_separator, detect_separator, fits_header, trimmed,
-    unique_names,
-};
-use super::header_rows::{Verdict, has_header_words, judge_first_row, judge_second_row};
+use super::header::{Header, trimmed, unique_names};
 use super::input::Input;
 use super::lookahead::Lookahead;
-use super::notices::{NoticeKind, Notices};
-use super::numerals::is_figure;
-use super::totals::{ColumnSums, Totals};
-use super::{InputState, Row, RowError, RowFormat, RowOptions, missing_key};
+use super::notices::{ColumnProblem, NoticeKind, Notices};
+use super::totals::{self, ColumnSums, Totals};
+use super::{InputState, Row, RowError, RowFormat, RowOptions, missing_key, separator};
 use crate::pipe_record::Payload;
 
-/// How many rows below the names may belong to the header, unless the user gives their number.
-const LOWER_ROWS_MAX: u8 = 2;
-
-/// The size of the buffers of C, Go and Java is a multiple of this. Input that ends at such a
-/// multiple has most likely been cut by a writer that has more to write.
-const WRITER_BUFFER_BYTES: u64 = 4096;
+/// After this many values of one type, a cell of another type is an error. Fewer values are only the
+/// start of a growing file, whose column may well be mixed.
+const STREAK_MIN: u8 = 100;
 
 #[derive(Debug)]
 pub(super) struct CsvParser {
-    header: Header,
+    pub(super) header: Header,
     /// The unique field name of each column.
-    names: Vec<String>,
-    sums: ColumnSums,
+    pub(super) names: Vec<String>,
+    pub(super) sums: ColumnSums,
+    /// The result of a first pass over the file.
+    pub(super) samples: Option<ColumnSamples>,
+    /// The line of a row with only empty cells, which is worth a warning if data follows it.
+    empty_line: Option<u64>,
     pub(super) notices: Notices,
 }
 
@@ -77,11 +76,24 @@ fn is_fence(line: &[u8]) -> bool {
 impl CsvParser {
     pub(super) fn new(header: Header) -> Self {
         let names = unique_names(&header.cells);
-        Self { header, names, sums: ColumnSums::default(), notices: Notices::default() }
+        let mut sums = ColumnSums::default();
+        sums.is_partial = !names.is_empty();
+        Self { header, names, sums, samples: None, empty_line: None, notices: Notices::default() }
     }
 
-    pub(super) fn header(&self) -> &Header {
-        &self.header
+    /// How to split the next row, if the separator is known.
+    pub(super) fn dialect(&self, options: &RowOptions) -> Option<Dialect> {
+        self.header.separator.map(|separator| self.dialect_with(separator, options))
+    }
+
+    fn dialect_with(&self, separator: u8, options: &RowOptions) -> Dialect {
+        Dialect {
+            separator,
+            // Names are trimmed, so a space before a quoted one is never a part of it.
+            is_spaced: self.header.is_spaced || self.names.is_empty() && options.columns.is_empty(),
+            keeps_quotes: self.header.survey.as_ref().is_some_and(|it| it.keeps_quotes),
+            columns: self.names.len(),
+        }
     }
 
     pub(super) fn next_row(
@@ -92,6 +104,7 @@ impl CsvParser {
     ) -> Option<Row> {
         loop {
             if input.cursor.is_in_row && input.line_length() != Some(0) {
+                self.header.writes.add_remainder(input);
                 return reject_line(input, options, state, RowError::Remainder);
             }
             input.cursor.is_in_row = false;
@@ -155,7 +168,7 @@ impl CsvParser {
                 input.take(MARK.len());
             } else if self.names.is_empty() {
                 let length = input.line_length().or(is_complete.then(|| input.pending().len()))?;
-                let declared = declared_separator(&input.pending()[..length]);
+                let declared = separator::declared(&input.pending()[..length]);
                 let is_syntax = declared.is_some() || is_fence(&input.pending()[..length]);
                 if input.cursor.lines >= options.skip_lines && !is_syntax {
                     break;
@@ -167,14 +180,15 @@ impl CsvParser {
             }
         }
 
-        let detected = || detect_separator(input.pending(), is_complete, b',');
-        Some(Dialect {
-            separator: self.header.separator.or_else(detected)?,
-            // Names are trimmed, so a space before a quoted one is never a part of it.
-            is_spaced: self.header.is_spaced || self.names.is_empty() && options.columns.is_empty(),
-            keeps_quotes: self.header.survey.as_ref().is_some_and(|it| it.keeps_quotes),
-            columns: self.names.len(),
-        })
+        if let Some(dialect) = self.dialect(options) {
+            return Some(dialect);
+        }
+        let detection = separator::detect(input.pending(), options, state)?;
+        if detection.rival.is_some() {
+            self.header.separator = Some(detection.separator);
+            self.header.rival_separator = detection.rival;
+        }
+        Some(self.dialect_with(detection.separator, options))
     }
 
     /// Whether a row without a line break is complete.
@@ -182,13 +196,21 @@ impl CsvParser {
         state == InputState::Closed
             || state == InputState::Idle
                 && fields.cells.len() >= self.names.len()
-                && !input.read_position().is_multiple_of(WRITER_BUFFER_BYTES)
+                && !self.header.writes.expects_more(input)
     }
 
     fn judge(&mut self, row: &Pending<'_>, encoding: &'static str) -> Outcome {
         let Pending { text, cells, options, .. } = *row;
-        if cells.iter().all(|cell| is_blank(cell))
-            || declared_separator(text) == Some(row.dialect.separator)
+        // In a table with one column, `""` is how a writer tells an empty cell from an empty line.
+        let columns = self.names.len().max(options.columns.len());
+        let is_empty_cell = columns == 1 && cells.len() == 1 && text.starts_with(b"\"");
+        if cells.iter().all(|cell| is_blank(cell)) && !is_empty_cell {
+            if cells.len() == columns && columns > 1 && self.header.survey.is_some() {
+                self.empty_line.get_or_insert(row.line);
+            }
+            return Outcome::Skip;
+        }
+        if separator::declared(text) == Some(row.dialect.separator)
             || self.names.len() > 1 && is_fence(text)
         {
             return Outcome::Skip;
@@ -197,11 +219,18 @@ impl CsvParser {
         let has_header = options.columns.is_empty();
         if std::str::from_utf8(text).is_err() {
             // No later row may take the place of an invalid header.
-            self.header.is_invalid |= has_header && self.names.is_empty();
+            if has_header && self.names.is_empty() {
+                self.header.is_invalid = true;
+                self.header.separator = Some(row.dialect.separator);
+            }
             return Outcome::Reject(RowError::Encoding(encoding));
         }
         if self.header.is_invalid {
             return Outcome::Reject(RowError::HeaderEncoding(encoding));
+        }
+        if let Some(rival) = self.header.rival_separator {
+            let separator = row.dialect.separator.into();
+            return Outcome::Reject(RowError::AmbiguousSeparator(separator, rival.into()));
         }
         if self.names.is_empty() && has_header {
             return self.read_header(row);
@@ -212,7 +241,10 @@ impl CsvParser {
             return Outcome::Again;
         }
 
-        let in_header = self.check_repetition(row).or_else(|| self.check_lower_row(row));
+        let in_header = self
+            .check_repetition(row)
+            .or_else(|| self.check_data_frame(row))
+            .or_else(|| self.check_lower_row(row));
         if let Some(outcome) = in_header.or_else(|| self.survey(row)) {
             return outcome;
         }
@@ -241,122 +273,6 @@ impl CsvParser {
         self.sums = ColumnSums::default();
     }
 
-    fn read_header(&mut self, row: &Pending<'_>) -> Outcome {
-        let Pending { text, cells, options, .. } = *row;
-        if self.header.is_missing && options.header_rows.is_none() {
-            return Outcome::Reject(RowError::NoHeader);
-        }
-        if !fits_header(text, cells) {
-            return Outcome::Reject(RowError::NotHeader);
-        }
-        if options.header_rows.is_none_or(|rows| rows < 2)
-            && let Err(error) = check_title(text, cells)
-        {
-            return Outcome::Reject(error);
-        }
-
-        if options.header_rows.is_none() && cells.iter().any(|cell| is_figure(cell)) {
-            let ahead = row.lookahead().map(|it| it.following(&self.header)).unwrap_or_default();
-            match judge_first_row(cells, &ahead) {
-                _ if ahead.is_empty() && row.state != InputState::Closed => return Outcome::Wait,
-                Verdict::Doubtful => {
-                    self.header.is_missing = true;
-                    return Outcome::Reject(RowError::NoHeader);
-                }
-                Verdict::Unlikely => self.notices.add(NoticeKind::MayBeData, row.line),
-                _ => {}
-            }
-        }
-
-        let separator = row.dialect.separator;
-        let written = || text.split(|byte| *byte == separator);
-        let spaced = written().skip(1).filter(|name| name.starts_with(b" ")).count();
-        self.header.separator = Some(separator);
-        self.header.is_spaced = cells.len() > 1 && spaced >= cells.len() - 1;
-        self.header.is_quoted = written().any(|name| name.starts_with(b"\""));
-        self.header.rows_left =
-            options.header_rows.map_or(LOWER_ROWS_MAX, |it| it.saturating_sub(1));
-        self.set_names(trimmed(cells));
-        Outcome::Skip
-    }
-
-    /// Handles the header of a further file that was appended to this one.
-    fn check_repetition(&mut self, row: &Pending<'_>) -> Option<Outcome> {
-        let has_header = row.options.columns.is_empty();
-        let has_figures = self.header.survey.as_ref().map(|it| it.has_figures);
-        let repetition = match has_figures {
-            Some(has_figures) if has_header => self.header.repetition(row.cells, has_figures)?,
-            _ if self.header.rows_left > 0 && row.options.header_rows.is_some() => return None,
-            None if has_header => self
-                .header
-                .repetition(row.cells, false)
-                .filter(|it| matches!(it, Repetition::Same))?,
-            _ => self.header.has_row(row.cells).then_some(Repetition::Same)?,
-        };
-
-        match repetition {
-            // A list of words may well contain its own heading.
-            Repetition::Same
-                if has_header && self.names.len() == 1 && has_figures != Some(true) =>
-            {
-                self.notices.add(NoticeKind::RepeatedName, row.line);
-                return None;
-            }
-            Repetition::Same => {}
-            Repetition::Changed(_) if !fits_header(row.text, row.cells) => return None,
-            Repetition::Changed(names) => {
-                self.notices.add(NoticeKind::ChangedHeader, row.line);
-                self.set_names(names);
-            }
-        }
-        if has_header && row.options.header_rows.is_none() {
-            self.header.rows_left = LOWER_ROWS_MAX;
-        }
-        Some(Outcome::Skip)
-    }
-
-    /// Handles a row directly below the header. Returns `None` if it is data.
-    fn check_lower_row(&mut self, row: &Pending<'_>) -> Option<Outcome> {
-        let rows_left = self.header.rows_left.checked_sub(1)?;
-        let verdict = if self.has_excess(row.cells) || !fits_header(row.text, row.cells) {
-            Verdict::Data
-        } else if row.options.header_rows.is_some() {
-            Verdict::Names
-        } else {
-            let Some(lookahead) = row.lookahead() else { return Some(Outcome::Wait) };
-            let ahead = lookahead.following(&self.header);
-            let may_wait = row.state == InputState::Paused && lookahead.is_last_row();
-            if may_wait && has_header_words(row.cells) && !row.cells.iter().any(|it| is_figure(it))
-            {
-                return Some(Outcome::Wait);
-            }
-            judge_second_row(&self.header.cells, row.cells, &ahead)
-        };
-
-        self.header.rows_left = rows_left;
-        let kind = match verdict {
-            Verdict::Data | Verdict::Unlikely => {
-                if verdict == Verdict::Unlikely {
-                    self.notices.add(NoticeKind::MayBeHeader, row.line);
-                }
-                self.header.rows_left = 0;
-                return None;
-            }
-            Verdict::Doubtful if !row.options.skips_non_data => {
-                return Some(Outcome::Reject(RowError::SecondHeader));
-            }
-            Verdict::Units => NoticeKind::Units,
-            Verdict::Doubtful | Verdict::Names => NoticeKind::SecondHeader,
-        };
-        if row.options.header_rows.is_none() {
-            self.notices.add(kind, row.line);
-        }
-
-        self.header.add_row(row.cells, verdict == Verdict::Units);
-        self.set_names(self.header.cells.clone());
-        Some(Outcome::Skip)
-    }
-
     /// Looks ahead from the first row of data. Returns `None` if that has been done.
     fn survey(&mut self, row: &Pending<'_>) -> Option<Outcome> {
         let types = if row.options.infers_types { self.names.len() } else { 0 };
@@ -365,7 +281,9 @@ impl CsvParser {
         }
 
         let Some(lookahead) = row.lookahead() else { return Some(Outcome::Wait) };
-        let survey = lookahead.survey(&self.header, &self.names, row.line, &mut self.notices);
+        let whole = self.samples.as_ref();
+        let survey =
+            lookahead.survey(&self.header, &self.names, row.line, whole, &mut self.notices);
         self.header.survey = Some(survey);
         Some(Outcome::Again)
     }
@@ -374,8 +292,7 @@ impl CsvParser {
     /// one in use is probably wrong. That is the case if it was detected in a title line, or if the
     /// user chose it and the header does not contain it.
     fn other_separator(&self, row: &Pending<'_>) -> Option<u8> {
-        let separator = row.dialect.separator;
-        let other = detect_separator(row.text, true, separator).filter(|it| *it != separator)?;
+        let other = separator::most_frequent(row.text).filter(|it| *it != row.dialect.separator)?;
         let is_detected = row.options.format == RowFormat::Csv { separator: None };
         let is_in_header =
             matches!(&self.header.cells[..], [name] if name.contains(char::from(other)));
@@ -383,8 +300,14 @@ impl CsvParser {
     }
 
     fn check_totals(&mut self, row: &Pending<'_>) -> Outcome {
+        let empty_line = self.empty_line.take();
         let (kind, outcome) = match self.sums.check(row.cells, row.options.decimal_mark) {
-            None => return Outcome::Data,
+            None => {
+                if let Some(line) = empty_line {
+                    self.notices.add(NoticeKind::EmptyRow, line);
+                }
+                return Outcome::Data;
+            }
             Some(Totals::RuledOut) => (NoticeKind::TotalsLabel, Outcome::Data),
             Some(_) if row.options.skips_non_data => (NoticeKind::SkippedTotals, Outcome::Skip),
             Some(Totals::Verified) if row.options.rejects_totals => {
@@ -413,9 +336,14 @@ impl CsvParser {
         };
 
         let mut fields = Map::with_capacity(self.names.len());
-        let mut types = self.header.survey.iter_mut().flat_map(|survey| &mut survey.types);
+        let mut types = self.header.survey.iter_mut().flat_map(|survey| {
+            survey.streaks.resize(survey.types.len(), 0);
+            survey.types.iter_mut().zip(&mut survey.streaks)
+        });
+        // The label of totals that are written as data fits no column of numbers.
+        let may_misfit = options.infers_types && totals::has_label(&cells);
         let mut cells = cells.into_iter();
-        let (mut is_short, mut has_unnamed) = (false, false);
+        let (mut is_short, mut has_named, mut has_unnamed) = (false, false, false);
         for (name, given) in self.names.iter().zip(&self.header.cells) {
             let (cell, column_type) = (cells.next(), types.next());
             // Spreadsheets save trailing separators for columns that were once in use.
@@ -423,12 +351,26 @@ impl CsvParser {
                 continue;
             }
             is_short |= cell.is_none();
-            has_unnamed |= given.is_empty();
+            // The unnamed columns before all others are the index of a data frame.
+            has_unnamed |= has_named && given.is_empty();
+            has_named |= !given.is_empty();
 
             let (value, problem) = match (cell, column_type) {
                 (None, _) => (Value::Null, None),
                 (Some(cell), None) => (Value::String(cell), None),
-                (Some(cell), Some(column_type)) => column_type.convert(cell, options.decimal_mark),
+                (Some(cell), Some((column_type, streak))) => {
+                    let (value, problem) = column_type.convert(cell, options.decimal_mark);
+                    if problem != Some(ColumnProblem::Misfit) || may_misfit {
+                        *streak = streak.saturating_add(u8::from(!value.is_null()));
+                    } else if *streak < STREAK_MIN {
+                        *streak = 0;
+                    } else {
+                        let is_boolean = *column_type == ColumnType::Boolean;
+                        let values = if is_boolean { "booleans" } else { "numbers" };
+                        return Err(RowError::Misfit { column: name.clone(), values });
+                    }
+                    (value, problem)
+                }
             };
             if let Some(problem) = problem {
                 self.notices.add(NoticeKind::Column(name.clone(), problem), line);

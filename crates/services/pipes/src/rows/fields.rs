@@ -132,6 +132,35 @@ impl Dialect {
         })
     }
 
+    /// Whether `accepts` holds for each cell of `line`, without its quotes. Returns false for a line
+    /// whose quotes only [`Self::split`] can judge.
+    pub(super) fn all_plain_cells(
+        self,
+        line: &[u8],
+        mut accepts: impl FnMut(&[u8]) -> bool,
+    ) -> bool {
+        let mut rest = line;
+        loop {
+            let (cell, length) = if rest.first() == Some(&b'"') {
+                let Some(close) = closing_quote(rest).filter(|_| !self.keeps_quotes) else {
+                    return false;
+                };
+                (&rest[1..close], close + 1)
+            } else {
+                let length = memchr(self.separator, rest).unwrap_or(rest.len());
+                (&rest[..length], length)
+            };
+
+            match rest.get(length) {
+                None => return accepts(cell),
+                Some(byte) if *byte == self.separator && accepts(cell) => {}
+                Some(_) => return false,
+            }
+            rest = &rest[length + 1..];
+            rest = &rest[self.indent(1, rest)..];
+        }
+    }
+
     /// The length of the space that belongs to the separator before the cell number `index`.
     fn indent(self, index: usize, cell: &[u8]) -> usize {
         usize::from(self.is_spaced && index > 0 && cell.first() == Some(&b' '))

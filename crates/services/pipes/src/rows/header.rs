@@ -1,4 +1,4 @@
-//! The header of CSV input: its separator and column names, and its repetitions further down.
+//! The header of CSV input: its column names, and its repetitions further down.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::RowError;
 use super::column_types::ColumnType;
-use super::header_rows::{has_only_units, is_spanning};
+use super::header_rows::{has_only_units, is_spanning, is_statistic, names_statistics};
+use super::last_row::WriteHistory;
 use super::numerals::is_figure;
-
-/// The CSV separators that can be detected. If two are equally frequent, the later one in this list
-/// wins, because column names more often contain the earlier one.
-const SEPARATORS: [u8; 4] = *b"|,;\t";
 
 /// The maximum size of a header row in bytes. The header is stored with each checkpoint.
 const HEADER_BYTES_MAX: usize = 64 << 10;
@@ -30,6 +27,9 @@ const OTHER_ROWS_MAX: usize = 10;
 #[serde(default)]
 pub(super) struct Header {
     pub(super) separator: Option<u8>,
+    /// Another separator that fits equally well, so that no row can be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) rival_separator: Option<u8>,
     /// The trimmed column names. Empty until the header row has been read.
     pub(super) cells: Vec<String>,
     /// Whether a space follows each separator in the header, and so is not part of the next cell.
@@ -50,6 +50,7 @@ pub(super) struct Header {
     pub(super) rows_left: u8,
     /// `None` until the first row of data.
     pub(super) survey: Option<Survey>,
+    pub(super) writes: WriteHistory,
 }
 
 /// The properties of the first rows of data.
@@ -62,6 +63,8 @@ pub(super) struct Survey {
     pub(super) keeps_quotes: bool,
     /// The type of each column. Empty unless types are inferred.
     pub(super) types: Vec<ColumnType>,
+    /// For each of `types`, the number of values since the last cell that did not fit, up to 255.
+    pub(super) streaks: Vec<u8>,
 }
 
 /// How a later row resembles the header, as it does where files were concatenated.
@@ -123,7 +126,11 @@ impl Header {
     /// Adds a further row to the header. Below spanning headings, it has the column names.
     pub(super) fn add_row(&mut self, cells: &[String], is_units: bool) {
         let row = trimmed(cells);
-        if !is_units && is_spanning(&self.cells, &row) && !has_only_units(&row) {
+        // A name such as `min` means nothing without its heading.
+        let is_unnamed = row.first().is_some_and(String::is_empty);
+        let is_aggregate = names_statistics(&row);
+        let has_names = is_spanning(&self.cells, &row) || is_unnamed && is_aggregate;
+        if !is_units && has_names && !has_only_units(&row) {
             let mut seen = BTreeSet::new();
             let repeated: BTreeSet<&String> = row.iter().filter(|it| !seen.insert(*it)).collect();
             let mut heading = "";
@@ -131,7 +138,13 @@ impl Header {
                 let above = self.cells.get(index).map_or("", String::as_str);
                 heading = if above.is_empty() { heading } else { above };
                 match row.get(index).filter(|name| !name.is_empty()) {
-                    Some(name) if repeated.contains(name) => format!("{heading} {name}"),
+                    Some(name)
+                        if is_unnamed
+                            || repeated.contains(name)
+                            || is_aggregate && is_statistic(name) =>
+                    {
+                        format!("{heading} {name}")
+                    }
                     Some(name) => name.clone(),
                     None => above.to_owned(),
                 }
@@ -163,37 +176,6 @@ pub(super) fn unique_names(cells: &[String]) -> Vec<String> {
         name
     };
     (1..).zip(cells).map(name).collect()
-}
-
-/// The most frequent separator outside quotes in the first row of `bytes`, or `default`. `None` if
-/// that row is not complete.
-pub(super) fn detect_separator(bytes: &[u8], is_complete: bool, default: u8) -> Option<u8> {
-    let (mut counts, mut is_quoted, mut has_ended) = ([0_usize; 4], false, is_complete);
-    let mut previous = b',';
-    for &byte in bytes {
-        // A quote in the middle of a name stands for inches.
-        let may_open = SEPARATORS.contains(&previous) || matches!(previous, b' ' | b'"');
-        is_quoted ^= byte == b'"' && (is_quoted || may_open);
-        previous = byte;
-        if !is_quoted && matches!(byte, b'\r' | b'\n') {
-            has_ended = true;
-            break;
-        }
-        for (count, separator) in counts.iter_mut().zip(SEPARATORS) {
-            *count += usize::from(!is_quoted && byte == separator);
-        }
-    }
-    let found = counts.into_iter().zip(SEPARATORS).filter(|(count, _)| *count > 0);
-    has_ended.then(|| found.max_by_key(|(count, _)| *count).map_or(default, |(_, it)| it))
-}
-
-/// The separator that Excel's `sep=;` line names.
-pub(super) fn declared_separator(line: &[u8]) -> Option<u8> {
-    let line = line.strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\"")).unwrap_or(line);
-    let (word, rest) = line.split_at_checked(4)?;
-    let separator = *rest.first().filter(|it| it.is_ascii() && **it != b'"')?;
-    (word.eq_ignore_ascii_case(b"sep=") && rest.iter().all(|it| *it == separator))
-        .then_some(separator)
 }
 
 /// Whether a row is small enough, and text, to be a part of a header.

@@ -30,6 +30,10 @@ const NAME_WORDS: &str = "item product article customer user label id key code s
     decimal anzahl menge preis betrag wert datum jahr prix montant quantité precio cantidad \
     importe fecha";
 
+/// The aggregate functions that a table of statistics has below its headings.
+const STATISTICS: &str = "min max mean avg average median std var sem sum prod count size nunique \
+    first last 25% 50% 75%";
+
 /// Words that people type in the place of a number.
 const STATUS_WORDS: &str = "absent sick ill away excused pending unknown unavailable undefined \
     missing none not tbd tba tbc todo free sold out request call ask see error failed timeout \
@@ -95,6 +99,26 @@ pub(super) fn has_only_units(row: &[String]) -> bool {
     row.iter().map(|cell| cell.trim()).all(|text| is_blank(text) || is_unit(text))
 }
 
+pub(super) fn is_statistic(text: &str) -> bool {
+    STATISTICS.split(' ').any(|it| it.eq_ignore_ascii_case(text.trim()))
+}
+
+/// Whether a cell of `row` names an aggregate function.
+pub(super) fn has_statistics(row: &[String]) -> bool {
+    row.iter().any(|cell| is_statistic(cell) && !is_figure(cell))
+}
+
+/// Whether `row` names two or more aggregate functions after its first cell, and nothing else.
+pub(super) fn names_statistics(row: &[String]) -> bool {
+    let labels = || row.iter().skip(1).filter(|cell| !cell.trim().is_empty());
+    has_statistics(row) && labels().count() > 1 && labels().all(|cell| is_statistic(cell))
+}
+
+/// Whether `text` is a word that says nothing about a missing number.
+pub(super) fn is_unknown_word(text: &str) -> bool {
+    !is_blank(text) && !is_status(text) && !text.contains(char::is_numeric)
+}
+
 /// Whether `row` may turn out to be a part of the header, judging by its words alone.
 pub(super) fn has_header_words(row: &[String]) -> bool {
     row.iter().any(|cell| is_unit(cell.trim()) || has_word(NAME_WORDS, cell))
@@ -121,13 +145,13 @@ pub(super) fn is_spanning(header: &[String], row: &[String]) -> bool {
 
 /// The kinds of figures. A header often has years or dates above numbers.
 #[derive(PartialEq, Eq)]
-enum Shape {
+pub(super) enum Shape {
     Year,
     Date,
     Number,
 }
 
-fn shape(text: &str) -> Option<Shape> {
+pub(super) fn shape(text: &str) -> Option<Shape> {
     let inner = text.trim_matches(|it: char| !it.is_ascii_digit());
     let is_date = inner.contains(['-', '/', ':']) && !inner.contains(['e', 'E'])
         || inner.matches('.').count() > 1;
@@ -147,6 +171,10 @@ pub(super) fn judge_second_row(
     let cells = || row.iter().map(|cell| cell.trim());
     if cells().all(|it| it.chars().all(|it| "-=:".contains(it))) && cells().any(|it| it.len() > 2) {
         return Verdict::Units;
+    }
+
+    if cells().next() == Some("") && names_statistics(row) && !has_only_units(row) {
+        return Verdict::Names;
     }
 
     // The cells above figures, and those in the other columns.

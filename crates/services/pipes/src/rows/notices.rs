@@ -19,17 +19,22 @@ pub(super) enum ColumnProblem {
     Date,
     /// The cell does not have the column's type.
     Misfit,
+    /// The cell has a leading zero, which a number would lose.
+    Code,
     FormulaError,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum NoticeKind {
     ShortRow,
+    EmptyRow,
     UnnamedColumn,
     DoubtfulQuote,
     Unfinished,
     Units,
     SecondHeader,
+    IndexNames,
+    RowNames,
     ChangedHeader,
     RepeatedName,
     MayBeHeader,
@@ -86,6 +91,7 @@ impl Notice {
             NoticeKind::ShortRow => {
                 "has fewer fields than the header: the missing ones are null".to_owned()
             }
+            NoticeKind::EmptyRow => "has only empty cells, and is skipped".to_owned(),
             NoticeKind::UnnamedColumn => format!(
                 "has values in unnamed columns, which are written as column_N: {} if the names are \
                  in a later row",
@@ -105,6 +111,19 @@ impl Notice {
             NoticeKind::SecondHeader => {
                 format!("is read as a second header row: {one_header} if it is data")
             }
+            NoticeKind::IndexNames => format!(
+                "is read as the names of the index, below a header with several levels: {} if it \
+                 is data",
+                pick("pass the number of levels as --header-rows", "set source.header.rows")
+            ),
+            NoticeKind::RowNames => format!(
+                "and the next rows have one more cell than the header, so the first is read as R's \
+                 row name, in column_1: {} if another name is missing",
+                pick(
+                    "pass --columns and --skip-lines 1",
+                    "set source.columns and source.skip.lines"
+                )
+            ),
             NoticeKind::ChangedHeader => {
                 "is a header with other columns, which apply from there on".to_owned()
             }
@@ -152,7 +171,7 @@ impl ColumnProblem {
                 "has a date that is not in ISO 8601, {is_text}: {}",
                 pick("pass --date-format COLUMN=FORMAT", "set source.date.format.COLUMN")
             ),
-            Self::Misfit => format!(
+            Self::Misfit | Self::Code => format!(
                 "has text in column `{name:.40}`, whose other cells have another type: the cell \
                  is written as a string; register a schema to give the column one type"
             ),

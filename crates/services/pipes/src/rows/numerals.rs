@@ -124,7 +124,7 @@ impl Numeral {
 
 /// What `text` shows if it is only digits with at most one `point` between them, as most numbers
 /// are. This shortcut keeps sampling a table as cheap as judging each cell alone.
-fn plain_evidence(text: &[u8], point: u8) -> Option<Evidence> {
+pub(super) fn plain_evidence(text: &[u8], point: u8) -> Option<Evidence> {
     let (whole, rest) = text.split_at(text.iter().take_while(|it| it.is_ascii_digit()).count());
     match (whole, rest) {
         ([] | [b'0', _, ..], _) => None,

@@ -1,6 +1,8 @@
 //! Tests of reading CSV and JSON rows, however the bytes arrive and wherever reading restarts.
 
 mod cells;
+mod files;
+mod layouts;
 
 use encoding_rs::{GBK, SHIFT_JIS, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1250, WINDOWS_1252};
 use keld_config::encoding_of;

@@ -153,6 +153,23 @@ fn columns_are_widened_without_changing_a_value() {
 }
 
 #[test]
+fn infinity_beside_numbers_makes_a_new_column_of_doubles() {
+    let mut table = MemoryTable::new(rules(Mode::Append));
+    let errors = table.append(&[
+        r#"{"first":"Infinity","later":1,"alone":"-Infinity","word":"Infinity"}"#,
+        r#"{"first":2.5,"later":"-Infinity","word":"Focus"}"#,
+    ]);
+    assert_eq!(errors, []);
+    let types = ["first", "later", "alone", "word"].map(|name| table.column_type(name));
+    assert_eq!(types, ["double", "double", "double", "string"]);
+    let expected = [
+        json!({ "first": "inf", "later": 1.0, "alone": "-inf", "word": "Infinity" }),
+        json!({ "first": 2.5, "later": "-inf", "word": "Focus" }),
+    ];
+    assert_eq!(table.rows(), expected);
+}
+
+#[test]
 fn promotions_keep_the_field_ids_and_the_files() {
     let mut table = MemoryTable::new(rules(Mode::Upsert));
     let wrapped = |key: &'static str, [int, float, precision]: [&str; 3], payload: Value| {

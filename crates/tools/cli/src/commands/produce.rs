@@ -160,13 +160,16 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
         config.compression = compression_at_level(&verb.compression, &settings)?;
     }
     let client = verb.connect.client(env, &settings)?;
-    let input: Box<dyn BufRead + Send> = match &verb.file {
-        Some(path) => Box::new(std::io::BufReader::new(
-            std::fs::File::open(path)
-                .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?,
-        )),
+    let (input, file): (Box<dyn BufRead + Send>, _) = match &verb.file {
+        Some(path) => {
+            let unreadable =
+                |error: std::io::Error| Failure::failed(format!("cannot read {path}: {error}"));
+            let file = std::fs::File::open(path).map_err(unreadable)?;
+            let copy = file.try_clone().map_err(unreadable)?;
+            (Box::new(std::io::BufReader::new(file)), Some(copy))
+        }
         None => match terminal.take_input() {
-            Some(input) => input,
+            Some(input) => (input as Box<dyn BufRead + Send>, None),
             None => return Ok(()),
         },
     };
@@ -206,7 +209,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
     let outcome = if let Some(options) = row_options {
         let mut rows =
             RowSender::new(template, row_schema, id.is_some(), &verb.rows, &mut destination);
-        let outcome = rows.send_all((terminal, env), input, options, &mut sending).await;
+        let outcome = rows.send_all((terminal, env), (input, file), options, &mut sending).await;
         rows.warnings().chain(rows.schema_warning()).for_each(|warning| terminal.error(warning));
         outcome
     } else {

@@ -1,5 +1,6 @@
 //! Turns the bytes of one file into records, and knows the position after the last one.
 
+use std::io;
 use std::sync::Arc;
 
 use keld_config::Encoding;
@@ -10,6 +11,7 @@ use keld_pipes::rows::{InputState, Row, RowCheckpoint, RowError, RowFormat, RowR
 use keld_pipes::{Item, LineReader, LineSyntax};
 use serde::{Deserialize, Serialize};
 
+use super::content::Content;
 use super::record_format::{RecordFormat, skipped_rest};
 
 /// The maximum number of records that the `file` source writes in one Kafka transaction.
@@ -307,6 +309,16 @@ impl Decoder {
         }
         lines.reader.set_modified(modified_ns);
         lines.framer.push(bytes, changed_at);
+    }
+
+    /// Lets the reader of a table see other parts of `content`, which has `length` bytes.
+    pub(super) fn consult(&mut self, content: &mut Content, length: u64) -> io::Result<()> {
+        match &mut self.syntax {
+            Syntax::Lines(_) => Ok(()),
+            Syntax::Rows(rows) => {
+                rows.reader.consult_file(length, |from, end| content.read(from, end))
+            }
+        }
     }
 
     /// Adds the complete records of the file at `path` to `batch`, until that is full. `next` is the

@@ -197,6 +197,9 @@ impl Reader {
             self.decoder.push(&self.window, &bytes, changed_at, modified);
             self.window.extend_from_slice(&bytes);
             self.is_behind = true;
+            if let Some(content) = &mut self.content {
+                self.decoder.consult(content, self.length)?;
+            }
         }
         self.is_at_end = self.fetched() >= self.length;
         Ok(Some(bytes.len()))

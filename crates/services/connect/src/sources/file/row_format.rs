@@ -97,8 +97,10 @@ pub(super) fn with_advice(error: &RowError) -> String {
             "set source.columns, or source.header.rows=1 if that row has the names"
         }
         RowError::SecondHeader => {
-            "set source.header.rows=2 if it belongs to the header, or 1 if it is data"
+            "set source.header.rows=2 or more if it belongs to the header, or 1 if it is data"
         }
+        RowError::AmbiguousSeparator(..) => "set source.separator, and read the file again",
+        RowError::Misfit { .. } => "correct that cell, or register a schema to choose the types",
         RowError::Totals => "set source.totals=keep if it is data",
         _ => return error.to_string(),
     };

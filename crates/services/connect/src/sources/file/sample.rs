@@ -1,6 +1,7 @@
 //! Reads sample input as the `file` source reads a file, for `keld pipe test`.
 
 use std::borrow::Cow;
+use std::convert::Infallible;
 use std::io::Read as _;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use keld_pipes::line_framing::TextSegment;
 use keld_pipes::rows::{InputState, RowCheckpoint, RowOptions, RowReader};
 use keld_pipes::{Extraction, Item, LineLayout, LineReader, LogOptions, Options, Transform};
 
-use super::content::GZIP_MARK;
+use super::content::{GZIP_MARK, slice};
 use super::record_format::RecordFormat;
 use crate::pipe_error::PipeError;
 
@@ -62,6 +63,8 @@ fn row_reader(format: &RecordFormat, options: &RowOptions, body: &[u8]) -> RowRe
     let (encoding, mark) = format.encoding_of(body);
     let mut reader = RowReader::new(options.clone(), encoding, RowCheckpoint::start(mark as u64));
     reader.push(body.get(mark..).unwrap_or_default());
+    let read = |from: u64, end: u64| Ok::<_, Infallible>(slice(body, from, end).to_vec());
+    let Ok(()) = reader.consult_file(body.len() as u64, read);
     reader
 }
 

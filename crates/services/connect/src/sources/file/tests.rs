@@ -3,6 +3,7 @@
 mod failures;
 mod identity;
 mod rotation;
+mod tables;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -6,22 +6,22 @@ use super::*;
 
 const TSV: RowFormat = RowFormat::Csv { separator: Some(b'\t') };
 
-fn typed() -> RowOptions {
+pub(super) fn typed() -> RowOptions {
     RowOptions { infers_types: true, ..RowOptions::new(CSV, 1000) }
 }
 
 /// A reader that has been given `text`.
-fn reader_of(options: &RowOptions, text: &str) -> RowReader {
+pub(super) fn reader_of(options: &RowOptions, text: &str) -> RowReader {
     let mut reader = RowReader::new(options.clone(), UTF_8, RowCheckpoint::start(0));
     reader.push(text.as_bytes());
     reader
 }
 
-fn drain(reader: &mut RowReader, state: InputState) -> Vec<String> {
+pub(super) fn drain(reader: &mut RowReader, state: InputState) -> Vec<String> {
     std::iter::from_fn(|| reader.next_row(state)).map(|row| shown(&row)).collect()
 }
 
-fn warning(options: &RowOptions, text: &str) -> String {
+pub(super) fn warning(options: &RowOptions, text: &str) -> String {
     let mut reader = reader_of(options, text);
     drain(&mut reader, InputState::Closed);
     reader.take_warning().unwrap_or_default()
@@ -97,6 +97,29 @@ fn a_file_that_stays_open_holds_back_only_an_unfinished_row() {
 }
 
 #[test]
+fn a_writer_that_ends_its_rows_may_stall_in_the_last_cell() {
+    let options = RowOptions::new(CSV, 1000);
+    let write = |reader: &mut RowReader, text: &str| {
+        reader.push(text.as_bytes());
+        [drain(reader, InputState::Paused), drain(reader, InputState::Idle)].concat()
+    };
+
+    let mut reader = reader_of(&options, "id,price\n");
+    for row in ["1,5\n", "2,6\r\n", "3,7\n"] {
+        assert_eq!(write(&mut reader, row).len(), 1);
+    }
+    let mut reader = RowReader::new(options.clone(), UTF_8, reader.checkpoint());
+    assert_eq!(write(&mut reader, "4,19.").len(), 0);
+    assert_eq!(write(&mut reader, "99\n"), [r#"{"id":"4","price":"19.99"}"#]);
+
+    // The first stall looks like a saved spreadsheet, but a second one does not.
+    let mut reader = reader_of(&options, "id,price\n");
+    assert_eq!(write(&mut reader, "1,19.").len(), 1);
+    assert_eq!(write(&mut reader, "99\n2,29.").len(), 1);
+    assert_eq!(write(&mut reader, "99\n"), [r#"{"id":"2","price":"29.99"}"#]);
+}
+
+#[test]
 fn the_column_decides_what_a_cell_means() {
     for (cells, expected) in [
         ("9.50 NaN NA #N/A - #DIV/0! 100", "9.50 null null null null null 100"),
@@ -131,6 +154,9 @@ fn the_column_decides_what_a_cell_means() {
 fn a_warning_names_the_cell_that_makes_numbers_text() {
     for (table, start) in [
         ("id;x\r\n1;9.5\r\n2;about 5\r\n3;7\r\n", "line 3 has a cell that is not a plain number"),
+        ("id,v\n1,1e400\n2,0x10\n3,2.5\n", "line 2 has a cell that is not a plain number"),
+        ("id,v\n1,2\n2,0x10\n3,0x11\n4,0x12\n", "line 3 has a cell that is not a plain number"),
+        ("id,v\n1,1e400\n", "line 2 has a cell that is not a plain number"),
         ("id;x\n1;$9.5\n", "line 2 has a cell that is not a plain number"),
         ("id;x\n1;9\n2;9,5\n", "line 3 has a decimal comma"),
         ("id;x\n1;1,234\n", "line 2 has a mark that may separate thousands"),
@@ -226,6 +252,17 @@ fn a_doubtful_header_is_an_error_until_the_user_decides() {
 }
 
 #[test]
+fn the_only_word_of_a_long_column_is_an_error_in_its_first_row() {
+    let options = RowOptions { skips_non_data: true, ..RowOptions::new(CSV, 1000) };
+    let table = format!("a,b\nvara,vikt\n{}", "lamp,2\n".repeat(20));
+    let rows = read_with(&options, table.as_bytes());
+    assert!(rows[0].starts_with("line 2: the row looks like a second header"), "{rows:?}");
+    assert_eq!(rows[1..], [r#"{"a":"lamp","b":"2"}"#; 20]);
+
+    assert_eq!(read(CSV, &format!("{table}desk,tung\n"))[0], r#"{"a":"vara","b":"vikt"}"#);
+}
+
+#[test]
 fn only_the_sums_make_a_row_totals() {
     let options = RowOptions { rejects_totals: true, ..typed() };
     let rejected = |table: &str| {
@@ -234,6 +271,10 @@ fn only_the_sums_make_a_row_totals() {
     };
     assert_eq!(rejected("a;n\nx;$1,000.50\ny;$2.00\nTotal:;$1,002.50\n"), 1);
     assert_eq!(rejected("a,n\nx,1\ny,2\nSubtotal,3\nz,4\nSubtotal,4\nTotal,7\n"), 3);
+    assert_eq!(rejected("a;n\nx;1.234\ny;567\nTotal;1.801\n"), 1);
+    assert_eq!(rejected("a;n\nx;1,234\ny;0,5\nTotal;1,734\n"), 1);
+    assert_eq!(rejected("a,n,m\nx,2,9.5\nTotal,2,9.5\n"), 1);
+    assert_eq!(rejected("station,price\nAral,1.659\nTotal,1.659\nEsso,1.679\nTotal,1.649\n"), 0);
     assert_eq!(rejected("firm,n\nAcme,5\nBolt,6\nTotal,7\n"), 0);
     assert_eq!(rejected("id,n\n1,1\n2,2\n,3\n"), 0);
 }

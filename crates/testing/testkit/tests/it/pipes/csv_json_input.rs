@@ -47,6 +47,12 @@ fn produce_and_the_file_source_read_csv_and_json_arrays() {
     );
     let item = r#"12345678901234567890.10 {"id":12345678901234567890.10}"#;
     assert_eq!(read(&node, "items", "%k %s\n"), [item]);
+    // The last row is beyond the sample that a stream would give.
+    let rows = format!("1,{}\n", "x".repeat(9000)).repeat(120);
+    let late = file("late.csv", format!("id,note\n{rows}A2,x\n").as_bytes());
+    let (status, errors) = produce(&node, &late, "late --format csv --infer-types");
+    assert!(status == Some(0) && errors.contains("line 122 has a cell that is not"), "{errors}");
+    assert!(read(&node, "late", "%s\n").iter().all(|row| row.starts_with(r#"{"id":""#)));
     for topic in ["typed", "tailed"] {
         let words = ["schema", "register", &format!("{topic}-value"), "-", "--format", "avro"];
         keld(&node, &words, SCHEMA).expect("registered");

@@ -1,6 +1,8 @@
 //! `keld produce --format`: one record for each row of a table or item of a JSON array.
 
+use std::fs::File;
 use std::io::{BufRead, ErrorKind};
+use std::os::unix::fs::FileExt as _;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -60,7 +62,7 @@ pub(super) struct RowArgs {
     /// Column, or field of a JSON item, that holds the record key.
     #[arg(long, value_name = "NAME", visible_alias = "key-field", conflicts_with = "key")]
     key_column: Option<String>,
-    /// Character between CSV fields (default: detected in the header row).
+    /// Character between CSV fields (default: detected in the first rows).
     #[arg(long, value_name = "CHAR", value_parser = RowOptions::parse_separator)]
     separator: Option<u8>,
     /// Column names for input without a header row, comma separated.
@@ -245,10 +247,11 @@ impl<'a> RowSender<'a> {
     }
 
     /// Sends the rows of `input` up to the first invalid one. Returns false if a signal stopped it.
+    /// `file` is the same input, if the user named one.
     pub(super) async fn send_all(
         &mut self,
         (terminal, env): (&mut Terminal, &Env),
-        mut input: Input,
+        (mut input, mut file): (Input, Option<File>),
         mut options: RowOptions,
         sending: &mut DeliveryTracker,
     ) -> Result<bool, Failure> {
@@ -275,12 +278,23 @@ impl<'a> RowSender<'a> {
             };
 
             input = read.1;
-            let bytes = read
-                .0
-                .map_err(|error| Failure::failed(format!("cannot read the input: {error}")))?;
+            let bytes = read.0.map_err(unreadable)?;
             match &mut self.reader {
                 Some(reader) => reader.push(&bytes),
                 None => self.reader = Some(open(options.clone(), self.encoding, &bytes)?),
+            }
+
+            if let Some(file) = file.take()
+                && let Some(mut reader) = self.reader.take()
+            {
+                let pass =
+                    env.block("read input", move || consult(&mut reader, &file).map(|()| reader));
+                let reader = tokio::select! {
+                    biased;
+                    () = stop.requested() => return Ok(false),
+                    reader = pass => reader.ok_or_else(|| Failure::failed("cannot read the input"))?,
+                };
+                self.reader = Some(reader.map_err(unreadable)?);
             }
 
             let state = if bytes.len() < bytes_min { InputState::Closed } else { InputState::Open };
@@ -371,13 +385,17 @@ fn advice(error: &RowError) -> &'static str {
         RowError::OtherSeparator(_) => {
             "pass --skip-lines N to start at the header, or name the --separator"
         }
+        RowError::AmbiguousSeparator(..) => "name the --separator",
+        RowError::Misfit { .. } => {
+            "correct that cell, or name the input with -f, so that all rows decide the types"
+        }
         RowError::Title => "pass --skip-lines N to start at the header, or name the --columns",
         RowError::NoHeader => {
             "name the --columns, or pass --header-rows 1 if that row has the names"
         }
         RowError::SecondHeader => {
-            "pass --header-rows 2 if it belongs to the header, --header-rows 1 if it is data, or \
-             --skip-lines N to start at it"
+            "pass --header-rows 2 or more if it belongs to the header, --header-rows 1 if it is \
+             data, or --skip-lines N to start at it"
         }
         RowError::Date(_) => "check --date-format, such as day=%d.%m.%Y",
         RowError::UnclosedQuote => {
@@ -408,6 +426,22 @@ fn open(
     let mut reader = RowReader::new(options, encoding, RowCheckpoint::start(mark as u64));
     reader.push(head.get(mark..).unwrap_or_default());
     Ok(reader)
+}
+
+/// Lets `reader` infer its types from all of `file`, unless that is a FIFO or a device.
+fn consult(reader: &mut RowReader, file: &File) -> std::io::Result<()> {
+    let metadata = file.metadata()?;
+    let length = if metadata.is_file() { metadata.len() } else { 0 };
+    reader.consult_file(length, |from, end| {
+        let mut bytes = vec![0; usize::try_from(end - from).unwrap_or(READ_BYTES)];
+        let filled = file.read_at(&mut bytes, from)?;
+        bytes.truncate(filled);
+        Ok(bytes)
+    })
+}
+
+fn unreadable(error: std::io::Error) -> Failure {
+    Failure::failed(format!("cannot read the input: {error}"))
 }
 
 /// Reads what is available, but at least `bytes_min` bytes unless the input ends.
