@@ -45,6 +45,8 @@ pub(crate) struct WrittenTime {
     pub(crate) offset: Option<Offset>,
     /// The other possible offset, if the line names a zone whose clock shows this time twice.
     pub(crate) later_offset: Option<Offset>,
+    /// The offsets in minutes for which the line's abbreviation can stand, as `CST` does for three.
+    pub(crate) possible_offsets: &'static [i16],
 }
 
 /// For each reading of [`WrittenDate::Ambiguous`], whether a line of the file has ruled it out.
@@ -112,6 +114,42 @@ pub(super) fn offset(seconds: i64) -> Option<Offset> {
     Offset::from_seconds(i32::try_from(seconds).ok()?).ok()
 }
 
+/// The offsets in minutes for which a zone's abbreviation stands, the most common one first.
+pub(super) fn zone_offsets(name: &str) -> &'static [i16] {
+    match name {
+        "UTC" | "GMT" | "WET" => &[0],
+        "CET" | "MEZ" | "WEST" | "WAT" => &[60],
+        "CEST" | "MESZ" | "EET" | "SAST" | "CAT" => &[120],
+        "EEST" | "MSK" | "EAT" | "IDT" | "TRT" => &[180],
+        "PKT" => &[300],
+        "NPT" => &[345],
+        "WIB" | "ICT" => &[420],
+        "WITA" | "HKT" | "SGT" | "AWST" | "MYT" | "PHT" => &[480],
+        "JST" | "KST" | "WIT" => &[540],
+        "ACST" => &[570],
+        "AEST" | "ChST" => &[600],
+        "ACDT" => &[630],
+        "AEDT" => &[660],
+        "NZST" => &[720],
+        "NZDT" => &[780],
+        "NDT" => &[-150],
+        "ADT" | "BRT" => &[-180],
+        "NST" => &[-210],
+        "EDT" => &[-240],
+        "EST" | "CDT" => &[-300],
+        "MDT" => &[-360],
+        "MST" | "PDT" => &[-420],
+        "PST" | "AKDT" => &[-480],
+        "AKST" | "HDT" => &[-540],
+        "HST" => &[-600],
+        "AST" => &[-240, 180],
+        "BST" => &[60, 360],
+        "CST" => &[-360, 480, -300],
+        "IST" => &[330, 120, 60],
+        _ => &[],
+    }
+}
+
 impl WrittenTime {
     /// The time in nanoseconds since the epoch, for a line that is read at `now_ns`.
     pub(crate) fn resolve(&self, zone: &LogZone, now_ns: i64, ruled_out: RuledOut) -> Option<i64> {
@@ -120,6 +158,20 @@ impl WrittenTime {
         {
             let time = offset.to_timestamp(date.to_datetime(self.clock)).ok()?;
             return i64::try_from(time.as_nanosecond()).ok();
+        }
+
+        if self.offset.is_none() && !self.possible_offsets.is_empty() {
+            let at = |offset: Option<Offset>| {
+                Self { offset, possible_offsets: &[], ..*self }.resolve(zone, now_ns, ruled_out)
+            };
+            let local = at(None);
+            let is_ahead =
+                |time: i64| SignedDuration::from_nanos(time.saturating_sub(now_ns)) > DISORDER;
+            let offsets =
+                self.possible_offsets.iter().map(|minutes| offset(i64::from(*minutes) * 60));
+            return offsets
+                .filter_map(at)
+                .min_by_key(|time| (Some(*time) != local, is_ahead(*time)));
         }
 
         let now = Timestamp::from_nanosecond(now_ns.into()).ok()?;

@@ -5,7 +5,9 @@ use std::ops::Range;
 use jiff::civil::{Date, Time};
 use jiff::tz::{Offset, TimeZone};
 
-use super::dates::{LogZone, RuledOut, WrittenDate, WrittenTime, later_offset, offset};
+use super::dates::{
+    LogZone, RuledOut, WrittenDate, WrittenTime, later_offset, offset, zone_offsets,
+};
 use crate::{ascii_runs, timestamps};
 
 /// How far into a line a time may start, in bytes.
@@ -183,8 +185,10 @@ fn undated(text: &str) -> Option<(WrittenTime, &str)> {
 
     let is_address = cursor.0.starts_with(':') && cursor.0.get(3..4) == Some(":");
     let clock = cursor.finish_clock([hour, minute, second]).filter(|_| !is_address)?;
+    let possible_offsets = cursor.possible_offsets();
     let offset = cursor.zone();
-    Some((WrittenTime { date: WrittenDate::Missing, clock, offset, later_offset: None }, cursor.0))
+    let date = WrittenDate::Missing;
+    Some((WrittenTime { date, clock, offset, later_offset: None, possible_offsets }, cursor.0))
 }
 
 fn with_date<'a>(text: &'a str, form: &str) -> Option<(WrittenTime, &'a str)> {
@@ -201,6 +205,7 @@ fn with_date<'a>(text: &'a str, form: &str) -> Option<(WrittenTime, &'a str)> {
     cursor.0 = rest;
 
     let clock = cursor.clock(form)?;
+    let possible_offsets = cursor.possible_offsets();
     let mut offset = cursor.zone();
     if let WrittenDate::NoYear { month, day } = date
         && form == "b d"
@@ -217,7 +222,7 @@ fn with_date<'a>(text: &'a str, form: &str) -> Option<(WrittenTime, &'a str)> {
         offset = zone.to_zoned_datetime(written).ok().map(|time| time.offset());
         later = later_offset(zone.to_ambiguous_timestamp(written).offset());
     }
-    Some((WrittenTime { date, clock, offset, later_offset: later }, cursor.0))
+    Some((WrittenTime { date, clock, offset, later_offset: later, possible_offsets }, cursor.0))
 }
 
 /// The text that is still to be read.
@@ -436,42 +441,20 @@ impl Cursor<'_> {
         ahead.literal(b' ');
         let (word, after) =
             ascii_runs::split(ahead.0, |it| it.is_ascii_alphanumeric() || it == b'-');
-        let hours = match word.as_bytes() {
-            // Each of these stands for several zones.
-            b"CST" | b"IST" | b"BST" => None,
-            name => match zone_hours(name) {
-                None => return numeric,
-                hours => hours,
-            },
+        let minutes = match zone_offsets(word) {
+            [] => return numeric,
+            [minutes] => Some(*minutes),
+            _ => None,
         };
         self.0 = after;
-        numeric.or_else(|| Offset::from_hours(hours?).ok())
+        numeric.or_else(|| offset(i64::from(minutes?) * 60))
     }
-}
 
-/// The offset of a zone's abbreviation.
-fn zone_hours(name: &[u8]) -> Option<i8> {
-    Some(match name {
-        b"UTC" | b"GMT" | b"WET" => 0,
-        b"CET" | b"WEST" | b"WAT" => 1,
-        b"CEST" | b"EET" | b"SAST" => 2,
-        b"EEST" | b"MSK" | b"EAT" | b"IDT" => 3,
-        b"PKT" => 5,
-        b"WIB" | b"ICT" => 7,
-        b"WITA" | b"HKT" | b"SGT" | b"AWST" => 8,
-        b"JST" | b"KST" => 9,
-        b"AEST" => 10,
-        b"AEDT" => 11,
-        b"NZST" => 12,
-        b"NZDT" => 13,
-        b"ADT" | b"BRT" => -3,
-        b"EDT" => -4,
-        b"EST" | b"CDT" => -5,
-        b"MDT" => -6,
-        b"MST" | b"PDT" => -7,
-        b"PST" => -8,
-        _ => return None,
-    })
+    /// The offsets for which the next word can stand, without reading it.
+    fn possible_offsets(&self) -> &'static [i16] {
+        let text = self.0.strip_prefix(' ').unwrap_or(self.0);
+        zone_offsets(ascii_runs::split(text, |it| it.is_ascii_alphanumeric() || it == b'-').0)
+    }
 }
 
 fn full_year(short: i8) -> i16 {

@@ -288,7 +288,9 @@ impl Parse {
             (None, None) => WrittenDate::Missing,
         };
         let clock = parsed.to_time().ok()?;
-        let written = WrittenTime { date, clock, offset: parsed.offset(), later_offset: None };
+        let offset = parsed.offset();
+        let written =
+            WrittenTime { date, clock, offset, later_offset: None, possible_offsets: &[] };
         written.resolve(zone, now_ns, RuledOut::default())
     }
 }
