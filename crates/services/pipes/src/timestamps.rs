@@ -6,6 +6,9 @@ use jiff::civil::DateTime;
 
 const SECOND_NS: i64 = 1_000_000_000;
 
+/// The length of a formatted timestamp with nine fractional digits.
+const TEXT_BYTES_MAX: usize = 30;
+
 /// The Unix epoch as a civil `DateTime`. That type reaches the end of the year 9999, which
 /// `jiff::Timestamp` does not.
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
@@ -13,10 +16,34 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// Formats a timestamp as `2026-12-24T12:00:00.123Z`, with three, six or nine fractional digits as
 /// needed.
 pub fn text(ns: i64) -> String {
+    let mut text = Vec::with_capacity(TEXT_BYTES_MAX);
+    write(ns, &mut text);
+    String::from_utf8(text).expect("digits and punctuation are ASCII")
+}
+
+/// Appends [`text`] to `out`. It avoids `format!`, because each log event needs it.
+pub(crate) fn write(ns: i64, out: &mut Vec<u8>) {
     // An `i64` of nanoseconds covers only the years 1677 to 2262.
     let time = EPOCH.saturating_add(SignedDuration::from_nanos(ns));
-    let digits = fraction_digits(time);
-    format!("{time:.digits$}Z")
+    let mut text: [u8; TEXT_BYTES_MAX] = *b"0000-00-00T00:00:00.000000000Z";
+    let fields: [(std::ops::Range<usize>, i32); 7] = [
+        (0..4, time.year().into()),
+        (5..7, time.month().into()),
+        (8..10, time.day().into()),
+        (11..13, time.hour().into()),
+        (14..16, time.minute().into()),
+        (17..19, time.second().into()),
+        (20..29, time.subsec_nanosecond()),
+    ];
+    for (places, number) in fields {
+        let mut number = number.unsigned_abs();
+        for digit in text[places].iter_mut().rev() {
+            *digit += (number % 10) as u8;
+            number /= 10;
+        }
+    }
+    out.extend_from_slice(&text[..20 + fraction_digits(time)]);
+    out.push(b'Z');
 }
 
 /// Formats the time of day with three, six or nine fractional digits as needed.

@@ -68,22 +68,15 @@ impl<'a> AccessLine<'a> {
             }
         };
 
-        let words: Vec<&str> = self.prefix.split_ascii_whitespace().collect();
-        let (host, words) = match words.as_slice() {
-            [host, rest @ ..]
-                if rest.len() == 3 && !host.ends_with(',') && rest.first() != Some(&"-") =>
-            {
-                (*host, rest)
+        // The usual three words need no allocation.
+        let mut words = self.prefix.split_ascii_whitespace();
+        match [words.next(), words.next(), words.next(), words.next()] {
+            [Some(client), Some(ident), Some(user), None] if !client.ends_with(',') => {
+                put("client", Text(client));
+                put("ident", Text(ident));
+                put("user", Text(user));
             }
-            words => ("", words),
-        };
-        put("host", Text(host));
-        let proxies = words.iter().take_while(|word| word.ends_with(',')).count();
-        let (client, names) = words.split_at(words.len().min(proxies + 1));
-        put("client", Text(&client.concat()));
-        if let Some((ident, user)) = names.split_first() {
-            put("ident", Text(ident));
-            put("user", Text(&user.join(" ")));
+            _ => self.names(|name, text| put(name, Text(text))),
         }
 
         let (request, protocol) = self.request_and_protocol();
@@ -109,6 +102,29 @@ impl<'a> AccessLine<'a> {
             rest = after;
         }
         put("extra", Text(rest.trim()));
+    }
+
+    /// Passes the fields before the time to `put`: a virtual host, a client after its proxies, and a
+    /// user's name, which may have spaces.
+    fn names(&self, mut put: impl FnMut(&'static str, &str)) {
+        let words: Vec<&str> = self.prefix.split_ascii_whitespace().collect();
+        let (host, words) = match words.as_slice() {
+            [host, rest @ ..]
+                if rest.len() == 3 && !host.ends_with(',') && rest.first() != Some(&"-") =>
+            {
+                (*host, rest)
+            }
+            words => ("", words),
+        };
+        put("host", host);
+
+        let proxies = words.iter().take_while(|word| word.ends_with(',')).count();
+        let (client, names) = words.split_at(words.len().min(proxies + 1));
+        put("client", &client.concat());
+        if let Some((ident, user)) = names.split_first() {
+            put("ident", ident);
+            put("user", &user.join(" "));
+        }
     }
 }
 
