@@ -47,3 +47,23 @@ fn split_lines_traces_and_the_repeated_hour_survive_a_pause_and_a_rotation() {
     let times = ["00:50", "01:05", "01:55"].map(|time| format!("2025-10-26T{time}:00.000Z"));
     wait_for(&json!(times), || fields(&dev, "clock", "/ts").into());
 }
+
+#[test]
+fn a_removed_field_in_a_part_of_a_line_reaches_no_topic() {
+    let root = tempfile::tempdir().expect("a directory");
+    let dev = start(root.path());
+    let log = root.path().join("shop.log");
+    let long = json!({ "card": "secret", "basket": "x".repeat(3000) });
+    append(&log, r#"2026-12-24T12:00:00Z stdout F x","card":"secret"}"#);
+    append(&log, &long.to_string());
+    append(&log, r#"{"card":"secret","msg":"paid"}"#);
+
+    let settings = ["to=shop", "step.1=remove .attrs.card", "source.event.bytes.max=2000"];
+    follow(&dev, "shop", &log, &settings);
+    wait_for(&json!(["paid"]), || fields(&dev, "shop", "/msg").into());
+
+    let records = |topic: &str| ok(&dev, &format!("consume {topic} -o beginning -e -f %h%s"), "");
+    let refused = records("shop-errors");
+    assert_eq!(refused.matches("only a part of a line").count(), 3, "{refused}");
+    assert!(!(refused + &records("shop")).contains("secret"));
+}

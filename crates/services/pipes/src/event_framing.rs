@@ -9,6 +9,7 @@
 
 mod container_entries;
 mod extent;
+mod held_line;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -17,11 +18,14 @@ use std::time::Duration;
 
 use encoding_rs::{Encoding, UTF_8};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use self::container_entries::ContainerEntry;
+use self::held_line::{HeldLine, HeldPrefix};
 pub use self::stream::EventStart;
-use self::stream::{HeldLine, Stream};
+use self::stream::{OVERLAPPING_MAX, Stream};
 use crate::line_framing::{LineFramer, TextSegment};
+use crate::log_reader::{Extraction, LogOptions, LogReader};
 use crate::otlp;
 use crate::transform::Transform;
 
@@ -46,12 +50,25 @@ pub struct EventPosition {
     /// ahead of `end`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub emitted: Option<[u64; 3]>,
+    /// The same byte position for each writer that is ahead in a file with prefixes, after a hash
+    /// of its name. Unused places are zero.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writers: Option<[(u32, u64); OVERLAPPING_MAX]>,
+    /// For each stream of `emitted`, whether its next line is the rest of one that was refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expects_rest: Option<[bool; 3]>,
 }
 
 impl EventPosition {
     /// The position of the line with the number `line` that starts at the byte `end`.
     pub const fn at(end: u64, line: Option<u64>) -> Self {
-        Self { end, line, emitted: None }
+        Self { end, line, emitted: None, writers: None, expects_rest: None }
+    }
+
+    /// The byte position after the last line that is in a returned event.
+    pub fn reach(&self) -> u64 {
+        let writers = self.writers.into_iter().flatten().map(|(_, end)| end);
+        self.emitted.into_iter().flatten().chain(writers).fold(self.end, u64::max)
     }
 }
 
@@ -68,7 +85,6 @@ pub struct EventFramer {
     framed: (u64, Option<u64>),
     pushed_at: Duration,
     input: Input,
-    hides_fields: bool,
 }
 
 /// The state of the input after the pushed bytes.
@@ -79,8 +95,9 @@ enum Input {
     Closed,
 }
 
-/// The events of a whole `text`. No line is split, however long it is.
-pub fn events_of_text(text: &str) -> Vec<String> {
+/// The events of a whole `text`, each with its `level` and its unchanged text as `msg`. Empty lines
+/// are left out, and no line is split, however long it is.
+pub fn events_of_text(text: &str) -> Vec<Value> {
     let bytes_max = text.split('\n').map(str::len).fold(TEXT_EVENT_BYTES_MAX, usize::max);
     let mut framer = EventFramer::new(EventPosition::default(), UTF_8, EventStart::Auto, bytes_max);
     framer.push(text.as_bytes(), Duration::ZERO);
@@ -91,7 +108,16 @@ pub fn events_of_text(text: &str) -> Vec<String> {
         Some(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         None => event.text,
     };
-    events.map(text_of).collect()
+    let texts: Vec<_> = events.map(text_of).filter(|text| !text.is_empty()).collect();
+
+    let options = LogOptions { extraction: Extraction::Full, ..LogOptions::default() };
+    let mut reader = LogReader::new(options);
+    reader.preview(texts.iter().map(String::as_str));
+    let event_of = |text: String| match reader.read(&text, 0).0.level {
+        level if level.is_empty() => Value::String(text),
+        level => json!({ "level": level, "msg": text }),
+    };
+    texts.into_iter().map(event_of).collect()
 }
 
 impl EventFramer {
@@ -102,7 +128,13 @@ impl EventFramer {
         starts: EventStart,
         bytes_max: usize,
     ) -> Self {
-        let streams = position.emitted.unwrap_or_default().map(Stream::after);
+        let mut streams = position.emitted.unwrap_or_default().map(Stream::after);
+        let writers = position.writers.into_iter().flatten();
+        streams[0].overlapping = writers.filter(|(_, end)| *end > position.end).collect();
+        for (stream, expects) in streams.iter_mut().zip(position.expects_rest.unwrap_or_default()) {
+            stream.expects_rest = expects;
+        }
+
         Self {
             lines: LineFramer::new(position.end, encoding, bytes_max).with_line(position.line),
             encoding,
@@ -112,14 +144,17 @@ impl EventFramer {
             framed: (position.end, position.line),
             pushed_at: Duration::ZERO,
             input: Input::Open,
-            hides_fields: false,
         }
     }
 
-    /// Makes a split line wait longer for its rest if one of `steps` hides a field.
+    /// If one of `steps` hides a field, a split line waits longer for its rest, and its parts are
+    /// marked if that comes too late.
     #[must_use]
-    pub fn with_transforms(self, steps: &[Transform]) -> Self {
-        Self { hides_fields: steps.iter().any(Transform::is_protective), ..self }
+    pub fn with_transforms(mut self, steps: &[Transform]) -> Self {
+        for stream in &mut self.streams {
+            stream.hides_fields = steps.iter().any(Transform::is_protective);
+        }
+        self
     }
 
     /// Adds the bytes that were read at `now`, on a monotonic clock.
@@ -171,7 +206,7 @@ impl EventFramer {
     /// when [`Self::next_event`] has none.
     pub fn overdue(&mut self, now: Duration) -> Option<TextSegment> {
         for stream in &mut self.streams {
-            stream.expire_split_line(now, self.hides_fields);
+            stream.expire_split_line(now);
         }
         self.take_event(|stream, starts| stream.is_overdue(now, starts))
     }
@@ -181,7 +216,18 @@ impl EventFramer {
         let oldest = self.streams.iter().filter_map(Stream::oldest).min();
         let (end, line) = oldest.unwrap_or(self.framed);
         let emitted = self.streams.each_ref().map(|stream| stream.emitted);
-        EventPosition { end, line, emitted: emitted.iter().any(|it| *it > end).then_some(emitted) }
+        let expects_rest = self.streams.each_ref().map(|stream| stream.expects_rest);
+        let mut ahead = self.streams[0].overlapping.iter().filter(|(_, it)| *it > end);
+        let writers: [(u32, u64); OVERLAPPING_MAX] =
+            std::array::from_fn(|_| ahead.next().copied().unwrap_or_default());
+
+        EventPosition {
+            end,
+            line,
+            emitted: emitted.iter().any(|it| *it > end).then_some(emitted),
+            writers: writers.iter().any(|(_, it)| *it > end).then_some(writers),
+            expects_rest: expects_rest.contains(&true).then_some(expects_rest),
+        }
     }
 
     /// Whether every pushed byte is in a returned event.
@@ -191,16 +237,21 @@ impl EventFramer {
 
     /// Whether a line that a container runtime has split lacks its last entry.
     pub fn is_unfinished(&self) -> bool {
-        self.streams.iter().any(Stream::has_split_line)
+        self.streams.iter().any(|stream| stream.has_split_line() || stream.lacks_rest())
     }
 
     /// Completes the split lines of a rotated file from the first bytes of `next`, its successor,
     /// which then skips those entries. Returns the remaining events if every line is complete.
     /// Both positions must be stored together.
     pub fn finish_with(&mut self, next: &mut Self) -> Vec<TextSegment> {
+        // The rest may be written only after this file has ended.
+        for (stream, successor) in self.streams.iter().zip(&mut next.streams) {
+            successor.expects_rest |= successor.emitted == 0 && stream.lacks_rest();
+        }
+
         let mut lines = next.lines.clone();
         let mut entries: [Vec<_>; 3] = Default::default();
-        while self.is_unfinished()
+        while self.streams.iter().any(Stream::has_split_line)
             && let Some(line) = lines.next_piece()
         {
             let Some(entry) = ContainerEntry::of(&line, next.encoding) else { continue };
@@ -215,6 +266,7 @@ impl EventFramer {
             entries[index].push((TextSegment { end, end_line, ..line }, entry));
             if !is_partial {
                 next.streams[index].emitted = taken;
+                next.streams[index].expects_rest = false;
                 for (line, entry) in std::mem::take(&mut entries[index]) {
                     self.streams[index].push_entry(end, line, entry, self.bytes_max);
                 }
@@ -232,26 +284,25 @@ impl EventFramer {
         }
 
         stream.arrived = self.pushed_at;
+        let is_detected = matches!(self.starts, EventStart::Auto | EventStart::Unindented);
         if let Some(entry) = entry {
             stream.push_entry(start, line, entry, self.bytes_max);
         } else if line.text.starts_with(OTLP_START)
-            && matches!(self.starts, EventStart::Auto | EventStart::Unindented)
+            && is_detected
             && let Some(events) = otlp_events(&line)
         {
             let emitted = stream.emitted;
             for segment in events.into_iter().filter(|event| event.end > emitted) {
-                stream.push(HeldLine { start, segment, wrapped: None });
+                stream.push(HeldLine { start, segment, wrapped: None, prefix: None });
             }
         } else {
-            stream.push(HeldLine { start, segment: line, wrapped: None });
+            let prefix = is_detected.then(|| HeldPrefix::of(&line.text, self.pushed_at)).flatten();
+            stream.push(HeldLine { start, segment: line, wrapped: None, prefix });
         }
     }
 
     /// Removes the event that starts first, if its end is known or if it `is_due`.
-    fn take_event(
-        &mut self,
-        is_due: impl Fn(&mut Stream, &EventStart) -> bool,
-    ) -> Option<TextSegment> {
+    fn take_event(&mut self, is_due: impl Fn(&Stream, &EventStart) -> bool) -> Option<TextSegment> {
         let held: usize = self.streams.iter().map(Stream::held_lines).sum();
         let streams = self.streams.iter_mut().filter(|stream| stream.held_lines() > 0);
         let first = streams.min_by_key(|stream| stream.start())?;

@@ -12,6 +12,8 @@ use crate::timestamps;
 /// The bytes that a typical event adds to its line.
 const OVERHEAD_BYTES: usize = 320;
 
+const ATTRS_START: &[u8] = b"\"attrs\":{";
+
 /// The text of an event, up to the place of its next attribute.
 pub(crate) struct EventText {
     text: Vec<u8>,
@@ -20,21 +22,38 @@ pub(crate) struct EventText {
 }
 
 impl EventText {
-    pub(crate) fn new(mut event: Event, line_bytes: usize) -> Self {
+    fn start(ts_ns: i64, level_name: &str, line_bytes: usize) -> Self {
+        let text = Vec::with_capacity(line_bytes + OVERHEAD_BYTES);
+        let mut own = Self { text, level: String::new(), ts_ns };
+        own.text.extend_from_slice(b"{\"ts\":\"");
+        timestamps::write(ts_ns, &mut own.text);
+        own.text.extend_from_slice(b"\",");
+        own.string_field("level", level_name);
+        own
+    }
+
+    /// The text of an event that has only these fields and attributes.
+    pub(crate) fn of_message(ts_ns: i64, level: Level, message: &str, line_bytes: usize) -> Self {
+        let mut own = Self::start(ts_ns, level.name(), line_bytes);
+        level.name().clone_into(&mut own.level);
+        if !message.is_empty() {
+            own.string_field("msg", message);
+        }
+        own.text.extend_from_slice(ATTRS_START);
+        own
+    }
+
+    fn new(mut event: Event, line_bytes: usize) -> Self {
         let level = event.level.to_lowercase();
         let known = if level.is_empty() { Some(Level::Info) } else { Level::of_name(&event.level) };
-        let text = Vec::with_capacity(line_bytes + OVERHEAD_BYTES);
-        let mut own = Self { text, level: String::new(), ts_ns: event.ts_ns };
-
-        own.text.push(b'{');
-        own.string_field("ts", &timestamps::text(event.ts_ns));
-        own.string_field("level", known.map_or(level.as_str(), |it| it.name()));
+        let name = known.map_or(level.as_str(), |it| it.name());
+        let mut own = Self::start(event.ts_ns, name, line_bytes);
         own.level = level;
         for (name, text) in event.take_texts() {
             own.string_field(name, &text);
         }
 
-        own.text.extend_from_slice(b"\"attrs\":{");
+        own.text.extend_from_slice(ATTRS_START);
         for (name, value) in &event.attrs {
             own.write_string(name, b':');
             own.write(value, b',');

@@ -32,6 +32,22 @@ pub struct TextSegment {
     /// If this text is one part of a line that was split for being too long, the number of the
     /// part, starting at 1. It is 0 for a complete line.
     pub part: u32,
+    /// Whether the text may lack the start or the end of its line for another reason.
+    pub completeness: Completeness,
+}
+
+/// How much of its line a [`TextSegment`] has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Completeness {
+    /// Nothing is known to be missing.
+    #[default]
+    Whole,
+    /// The input ends without a line break, as many complete files do.
+    Unterminated,
+    /// The start of a line that a container runtime has split.
+    Start,
+    /// The rest of such a line.
+    Rest,
 }
 
 /// Splits pushed bytes into lines.
@@ -154,7 +170,7 @@ impl LineFramer {
         self.parts += u32::from(self.parts > 0);
         let rest = self.cut(self.pending.len(), 0);
         self.parts = 0;
-        Some(rest)
+        Some(TextSegment { completeness: Completeness::Unterminated, ..rest })
     }
 
     fn cut(&mut self, length: usize, end: usize) -> TextSegment {
@@ -176,7 +192,16 @@ impl LineFramer {
             self.parts = 0;
             self.line = line.map(|line| line.saturating_add(1));
         }
-        TextSegment { text, end: self.position, line, end_line: self.line, invalid, part }
+        let completeness = Completeness::Whole;
+        TextSegment {
+            text,
+            end: self.position,
+            line,
+            end_line: self.line,
+            invalid,
+            part,
+            completeness,
+        }
     }
 
     /// The number of bytes in a line break.

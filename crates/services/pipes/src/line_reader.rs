@@ -1,18 +1,25 @@
-//! Reads the log lines of a pipe's file, so that the basic layout keeps no field from a `mask` or
-//! `remove`.
+//! Reads the log lines of a pipe's file, so that neither the basic layout nor a part of a line keeps
+//! a field from a `mask` or `remove`.
 
 use serde_json::json;
 
+use crate::line_framing::{Completeness, TextSegment};
+use crate::log_layout::wrappers::Wrapper;
+use crate::log_line_parser::json_object;
 use crate::log_normalization::Event;
 use crate::log_reader::{Extraction, LineLayout, LineSyntax, LogOptions, LogReader};
 use crate::pipe_record::Item;
 use crate::transform::Transform;
+
+/// A program that buffers its output writes it in multiples of this size.
+const BLOCK_BYTES: u64 = 4096;
 
 /// A [`LogReader`] that reads a line in full if a transform would otherwise miss its field.
 #[derive(Debug)]
 pub struct LineReader {
     reader: LogReader,
     hidden: Option<Box<HiddenFields>>,
+    hides_fields: bool,
 }
 
 /// The transforms that hide data, and a reader that extracts every field.
@@ -26,7 +33,46 @@ impl LineReader {
     /// A reader for a pipe with the transforms `steps`.
     pub fn new(options: LogOptions, steps: &[Transform]) -> Self {
         let hidden = HiddenFields::of(&options, steps).map(Box::new);
-        Self { reader: LogReader::new(options), hidden }
+        let hides_fields = steps.iter().any(Transform::is_protective);
+        Self { reader: LogReader::new(options), hidden, hides_fields }
+    }
+
+    /// The reason why no record may have the text of `line`, not even a dead-letter record: it is
+    /// only a part of a line, and a transform hides fields.
+    pub fn refusal(&self, line: &TextSegment) -> Option<String> {
+        if !self.hides_fields || !self.is_part(line) {
+            return None;
+        }
+
+        let number = line.line.map(|number| format!(" in line {number}")).unwrap_or_default();
+        let advice = if line.part > 0 { ", and check source.event.bytes.max" } else { "" };
+        Some(format!(
+            "the text{number} that ends at byte {} is left out, because it is only a part of a line, \
+             in which `mask` and `remove` cannot find their fields: take it from the file{advice}",
+            line.end
+        ))
+    }
+
+    fn is_part(&self, line: &TextSegment) -> bool {
+        if line.part == 0 && line.completeness == Completeness::Whole {
+            return false;
+        }
+        if line.invalid.is_some() {
+            return true;
+        }
+
+        let wrapper = Wrapper::parse(&line.text);
+        let text = wrapper.as_ref().map_or(&*line.text, |it| &*it.text);
+        if text.trim().is_empty() || json_object(text).is_some() {
+            return false;
+        }
+        // A missing line break alone shows nothing.
+        line.part > 0
+            || line.completeness != Completeness::Unterminated
+            || text.starts_with('{')
+            || !text.matches('"').count().is_multiple_of(2)
+            || line.end.is_multiple_of(BLOCK_BYTES)
+            || self.reader.lacks_usual_fields(&line.text)
     }
 
     /// See [`LogReader::preview`].

@@ -13,6 +13,7 @@ pub(crate) mod header;
 pub(crate) mod invalid_json;
 pub(crate) mod key_values;
 pub(crate) mod levels;
+pub(crate) mod line_prefix;
 pub(crate) mod line_scan;
 pub(crate) mod times;
 pub(crate) mod trace_lines;

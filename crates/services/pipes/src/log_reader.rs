@@ -16,8 +16,9 @@ use crate::log_layout::dates::{LogZone, RuledOut};
 use crate::log_layout::entry_start::with_whole_header;
 use crate::log_layout::file_layout::FileLayout;
 use crate::log_layout::invalid_json;
+use crate::log_layout::line_prefix::without_prefix;
 use crate::log_layout::line_scan::{ColumnScan, LineScan};
-use crate::log_layout::trace_lines::{has_trace, starts_with_error};
+use crate::log_layout::trace_lines::{TraceLine, has_trace};
 use crate::log_layout::wrappers::Wrapper;
 use crate::log_level::{Level, LevelScale};
 use crate::log_line_parser::{Line, json_object, syslog_priority};
@@ -67,7 +68,7 @@ pub struct LogOptions {
 pub struct LineLayout {
     /// The syntax of the application's text.
     pub syntax: LineSyntax,
-    /// `docker`, `cri` or `compose`, if a container runtime has wrapped the text.
+    /// `docker`, `cri`, `compose`, `kubectl` or `timestamps`, if a container's text is wrapped.
     pub wrapper: Option<&'static str>,
     /// Whether the line has a time.
     pub has_time: bool,
@@ -88,7 +89,7 @@ pub enum LineSyntax {
     Syslog,
     /// Any other columns with a time or a level.
     Columns,
-    /// A stack trace without a log header.
+    /// A stack trace or a runtime's warning without a log header.
     Trace,
     /// A blank or indented line.
     Continuation,
@@ -100,6 +101,10 @@ impl LineSyntax {
     /// Whether a line of this syntax starts an event.
     pub const fn is_event(self) -> bool {
         !matches!(self, Self::Continuation | Self::Unparsed)
+    }
+
+    const fn has_fields(self) -> bool {
+        matches!(self, Self::Access | Self::Logfmt)
     }
 
     /// The name in reports and in the `parse` transform.
@@ -136,6 +141,8 @@ pub struct LogReader {
     follows_request: bool,
     /// Whether the last line had a stack trace, which ends its event.
     follows_trace: bool,
+    /// Whether the file has had a request or a line of logfmt.
+    has_field_lines: bool,
     /// When the file was last written, if that is known.
     modified_ns: Option<i64>,
 }
@@ -158,6 +165,7 @@ impl LogReader {
             previous: None,
             follows_request: false,
             follows_trace: false,
+            has_field_lines: false,
             modified_ns: None,
         }
     }
@@ -206,7 +214,7 @@ impl LogReader {
         let level = Level::of_name(&event.level);
         let previous = self.previous.filter(|it| now_ns - it.read_ns <= CONTINUATION_NS);
         if event.ts_ns == NO_TIME {
-            event.ts_ns = previous.map_or(now_ns, |it| it.ts_ns);
+            event.ts_ns = previous.map_or(self.written_by(now_ns), |it| it.ts_ns);
         }
         if layout.syntax.is_event() {
             let read_ns = previous.filter(|_| !layout.has_time).map_or(now_ns, |it| it.read_ns);
@@ -233,11 +241,7 @@ impl LogReader {
         let ts_ns = access.time.resolve(&self.options.zone, now_ns, RuledOut::default())?;
         self.previous = Some(PreviousEvent { ts_ns, level: None, read_ns: now_ns });
 
-        let event = Event {
-            level: access.level().name().to_owned(),
-            ..Event::of_text(access.message(), ts_ns)
-        };
-        let mut text = EventText::new(event, line.len());
+        let mut text = EventText::of_message(ts_ns, access.level(), access.message(), line.len());
         access.fields(|name, value| match value {
             AccessValue::Text(value) => text.string_field(name, value),
             AccessValue::Number(value) => text.number_field(name, value),
@@ -245,25 +249,18 @@ impl LogReader {
         Some(text.into_item(file, now_ns.div_euclid(1_000_000)))
     }
 
+    /// Whether `line` has no fields, although earlier lines were requests or logfmt.
+    pub(crate) fn lacks_usual_fields(&self, line: &str) -> bool {
+        self.has_field_lines && !self.clone().read(line, 0).1.syntax.has_fields()
+    }
+
     fn read_line(&mut self, line: &str, now_ns: i64, learns: bool) -> (Event, LineLayout) {
         let line = without_colours(line);
         let wrapper = Wrapper::parse(&line);
         let text = wrapper.as_ref().map_or(Cow::Borrowed(&*line), |it| without_colours(&it.text));
         let (mut event, mut layout) = self.read_text(&with_whole_header(&text), now_ns, learns);
-        self.follows_trace = has_trace(&text);
-        let names_error = || text.contains("Error") || text.contains("Exception");
-        let is_error = (self.follows_trace
-            || layout.syntax == LineSyntax::Unparsed && names_error())
-            && starts_with_error(&text);
-        if is_error || self.follows_trace && !layout.has_level {
-            let level = Level::of_name(&event.level).unwrap_or(Level::Error).max(Level::Error);
-            level.name().clone_into(&mut event.level);
-        }
-        if self.follows_trace && (is_error || !layout.syntax.is_event()) {
-            // A class such as `Error`, or a time in the exception's message, is no header.
-            event = Event { level: event.level, ..Event::of_text(&*text, NO_TIME) };
-            layout = LineLayout { syntax: LineSyntax::Trace, has_time: false, ..layout };
-        }
+        self.has_field_lines |= layout.syntax.has_fields();
+        self.read_trace(&text, &mut event, &mut layout);
         layout.wrapper = wrapper.as_ref().map(|it| it.name);
         layout.has_time |= wrapper.as_ref().is_some_and(|it| it.time_ns.is_some());
 
@@ -292,6 +289,39 @@ impl LogReader {
         (event, layout)
     }
 
+    /// Corrects the reading of `text` if it has a stack trace, or is the output of a runtime.
+    fn read_trace(&mut self, text: &str, event: &mut Event, layout: &mut LineLayout) {
+        let is_unparsed = layout.syntax == LineSyntax::Unparsed;
+        let may_be_trace = text.contains('\n')
+            || is_unparsed && (text.contains("Error") || text.contains("Exception"))
+            || layout.syntax != LineSyntax::Json && text.contains("Warning: ");
+        self.follows_trace = false;
+        if !may_be_trace {
+            return;
+        }
+
+        let output = without_prefix(text);
+        let first = TraceLine::of_first(output);
+        self.follows_trace = has_trace(output);
+        let is_warning = first == TraceLine::Warning;
+        let is_error = (self.follows_trace || is_unparsed) && first.starts_error();
+        if is_warning {
+            Level::Warn.name().clone_into(&mut event.level);
+            layout.has_level = true;
+        } else if is_error || self.follows_trace && !layout.has_level {
+            let level = Level::of_name(&event.level).unwrap_or(Level::Error).max(Level::Error);
+            level.name().clone_into(&mut event.level);
+        }
+
+        // A class such as `Error`, or a time in the exception's message, is no header.
+        let is_trace = self.follows_trace && (is_error || !layout.syntax.is_event());
+        if (is_warning || is_trace) && output.len() == text.len() {
+            let level = std::mem::take(&mut event.level);
+            *event = Event { level, ..Event::of_text(text, NO_TIME) };
+            *layout = LineLayout { syntax: LineSyntax::Trace, has_time: false, ..*layout };
+        }
+    }
+
     fn read_text(&mut self, text: &str, now_ns: i64, learns: bool) -> (Event, LineLayout) {
         let is_basic = self.options.extraction == Extraction::Basic;
         let layout = |syntax, event: &Event, has_level| LineLayout {
@@ -301,7 +331,8 @@ impl LogReader {
             has_level,
         };
 
-        if let Some(object) = json_object(text) {
+        let repaired = || json_object(&invalid_json::with_quoted_constants(text)?);
+        if let Some(object) = json_object(text).or_else(|| (!is_basic).then(repaired)?) {
             let mut event = match is_basic {
                 true => Event::of_json_scaled(Value::Object(object), NO_TIME, self.options.scale),
                 false => self.of_fields(object, now_ns),

@@ -6,7 +6,7 @@
 //! | JSON | one event, an array, or one event per line |
 //! | CloudEvents | structured, batched or binary mode |
 //! | a form | one event, as Python's `HTTPHandler` sends it |
-//! | plain text | one event per line or stack trace |
+//! | plain text | one event per line or stack trace, with the level that it states |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -136,11 +136,10 @@ fn values(headers: &HeaderMap, body: &[u8], is_log: bool) -> Result<Vec<Value>, 
             if looks_like_json && let Ok(values) = json_request_bodies::values_of_text(&text) {
                 return Ok(values);
             }
-            let events = match is_log {
+            Ok(match is_log {
                 true => events_of_text(&text),
-                false => text.lines().map(str::to_owned).collect(),
-            };
-            Ok(events.into_iter().filter(|event| !event.is_empty()).map(Value::from).collect())
+                false => text.lines().filter(|line| !line.is_empty()).map(Value::from).collect(),
+            })
         }
         _ => json_request_bodies::values_of_text(&text()?),
     }
@@ -222,6 +221,30 @@ mod tests {
         let expected =
             json!({ "specversion": "1.0", "type": "order made", "data": { "total": 5 } });
         assert_eq!(event, [expected]);
+    }
+
+    #[test]
+    fn plain_text_has_its_levels_and_whole_traces() {
+        let events = [
+            ("debug", "12:00:00 DEBUG cache miss"),
+            ("error", "12:00:01 ERROR broke\njava.io.IOException: closed\n\tat a.B.c(B.java:8)"),
+            ("warn", "[2026-12-24 12:00:02,120] WARN slow"),
+            ("error", "TypeError: no price\n    at total (/srv/cart.js:1:2)"),
+            ("info", "listening"),
+        ];
+        let body = events.map(|(_, text)| text).join("\n");
+        let headers = [(header::CONTENT_TYPE, header::HeaderValue::from_static("text/plain"))];
+        let headers: HeaderMap = headers.into_iter().collect();
+
+        let sent = values(&headers, body.as_bytes(), true).expect("text");
+        let found: Vec<_> = sent.into_iter().map(|it| Event::of_json(it, 0).into_json()).collect();
+        let expected = events.map(
+            |(level, msg)| json!({ "ts": "1970-01-01T00:00:00.000Z", "level": level, "msg": msg }),
+        );
+        assert_eq!(found, expected);
+
+        let lines = body.lines().map(Value::from).collect();
+        assert_eq!(values(&headers, body.as_bytes(), false), Ok(lines));
     }
 
     #[test]

@@ -6,8 +6,9 @@ use std::time::Duration;
 use regex::Regex;
 
 use super::container_entries::{ContainerEntry, with_content};
-use super::extent::{Extent, are_alike};
-use crate::line_framing::TextSegment;
+use super::extent::{Extent, Gap, LineContext, are_alike};
+use super::held_line::{HeldLine, WrappedLine};
+use crate::line_framing::{Completeness, TextSegment};
 
 /// How long an event waits for another line.
 const EVENT_TIMEOUT: Duration = Duration::from_millis(750);
@@ -18,7 +19,7 @@ const CUT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for a line whose rest is probably in the program's output buffer.
 const BUFFERED_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The same if a transform hides fields, which it cannot find in a part of a line.
+/// The same if a transform hides fields, because the pipe then refuses a part of a line.
 const HIDDEN_FIELDS_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The size at which Docker and containerd split a line.
@@ -27,8 +28,11 @@ const SPLIT_BYTES: usize = 16 << 10;
 /// How far a part of an oversized line may exceed the size limit to end with a whole character.
 const OVERRUN_BYTES_MAX: usize = 4 * SPLIT_BYTES;
 
-/// A logger writes an entry at once, so a container's line after such a pause is not a part of it.
-const PAUSE_NS: i64 = 2_000_000_000;
+/// How many lines with other prefixes may stand between two lines of an event.
+const OTHER_LINES_MAX: usize = 256;
+
+/// How many writers' events may overlap in a file with prefixes. Each needs a place in the position.
+pub(super) const OVERLAPPING_MAX: usize = 4;
 
 /// Bounds the memory for an event of very short lines.
 const EVENT_LINES_MAX: usize = 32_768;
@@ -46,23 +50,6 @@ pub enum EventStart {
     Matching(Regex),
 }
 
-/// A line as the application wrote it.
-#[derive(Debug)]
-pub(super) struct HeldLine {
-    /// The byte position of the line, or of its first entry.
-    pub(super) start: u64,
-    /// The file's line. For several entries it has the text of the first and the end of the last.
-    pub(super) segment: TextSegment,
-    pub(super) wrapped: Option<Box<WrappedLine>>,
-}
-
-/// The application's text inside a container runtime's entries.
-#[derive(Debug)]
-pub(super) struct WrappedLine {
-    text: String,
-    time_ns: i64,
-}
-
 /// The first entries of a line that a container runtime has split.
 #[derive(Debug)]
 struct SplitLine {
@@ -78,29 +65,26 @@ pub(super) struct Stream {
     lines: VecDeque<HeldLine>,
     /// The event that starts at the first of `lines`, once another line has been compared with it.
     extent: Option<Extent>,
-    /// The size of the lines that `extent` has examined.
+    /// The indexes in `lines` of the further lines that `extent` has examined.
+    examined: Vec<usize>,
+    /// The size of those lines.
     extent_bytes: usize,
+    /// The index of the last line that was examined, or passed over for its prefix.
+    scanned: usize,
     split: Option<Box<SplitLine>>,
     /// How many parts of an oversized split line are complete.
     parts: u32,
-    /// The end of the last event that was returned.
+    /// The end of the last event that was returned. An event whose lines alternate with those of
+    /// another writer counts only up to the first of those.
     pub(super) emitted: u64,
+    /// The writer and the end of each such event, while an earlier line is held.
+    pub(super) overlapping: Vec<(u32, u64)>,
+    /// Whether a transform hides fields. Only then are the parts of a line marked as such.
+    pub(super) hides_fields: bool,
+    /// Whether the last event that was returned lacks its end, so that the next line is that end.
+    pub(super) expects_rest: bool,
     /// When the last line or entry was read.
     pub(super) arrived: Duration,
-}
-
-impl HeldLine {
-    fn text(&self) -> &str {
-        self.wrapped.as_ref().map_or(&self.segment.text, |it| &it.text)
-    }
-
-    fn can_join(&self) -> bool {
-        self.segment.part == 0 && self.segment.invalid.is_none()
-    }
-
-    fn pause_since(&self, previous: &Self) -> Option<i64> {
-        Some(self.wrapped.as_ref()?.time_ns.saturating_sub(previous.wrapped.as_ref()?.time_ns))
-    }
 }
 
 impl Stream {
@@ -109,8 +93,15 @@ impl Stream {
         Self { emitted, ..Self::default() }
     }
 
+    /// Adds `line`, unless it is in an event that has been returned.
     pub(super) fn push(&mut self, line: HeldLine) {
-        self.lines.push_back(line);
+        let is_emitted = line.prefix.as_ref().is_some_and(|prefix| {
+            let mut events = self.overlapping.iter();
+            events.any(|(writer, end)| *writer == prefix.writer && line.segment.end <= *end)
+        });
+        if !is_emitted {
+            self.lines.push_back(line);
+        }
     }
 
     pub(super) fn push_entry(
@@ -138,13 +129,15 @@ impl Stream {
             split.last_entry_bytes = last_entry_bytes;
             split.segment.end = segment.end;
             split.segment.end_line = segment.end_line;
+            split.segment.completeness = segment.completeness;
         } else if is_partial || self.parts > 0 {
             let split = SplitLine { start, segment, joined: entry, last_entry_bytes };
             self.split = Some(Box::new(split));
         } else {
             let text = entry.text().unwrap_or_default().into_owned();
-            let wrapped = Some(Box::new(WrappedLine { text, time_ns: entry.time_ns }));
-            self.lines.push_back(HeldLine { start, segment, wrapped });
+            let ContainerEntry { time_ns, is_stderr, .. } = entry;
+            let wrapped = Some(Box::new(WrappedLine { text, time_ns, is_stderr }));
+            self.lines.push_back(HeldLine { start, segment, wrapped, prefix: None });
         }
         if !is_partial {
             self.end_split_line();
@@ -165,26 +158,38 @@ impl Stream {
             Some(text) => with_content(&segment, text, joined.is_partial),
             None => String::new(),
         };
-        segment.invalid = text.is_none().then(|| joined.content.into());
+        let ContainerEntry { time_ns, is_stderr, is_partial, content, .. } = joined;
+        segment.invalid = text.is_none().then(|| content.into());
         segment.part = part;
+        if is_partial && self.hides_fields {
+            segment.completeness = Completeness::Start;
+        }
 
-        let wrapped = text.map(|text| Box::new(WrappedLine { text, time_ns: joined.time_ns }));
-        self.lines.push_back(HeldLine { start, segment, wrapped });
+        let wrapped = text.map(|text| Box::new(WrappedLine { text, time_ns, is_stderr }));
+        self.lines.push_back(HeldLine { start, segment, wrapped, prefix: None });
     }
 
     pub(super) fn has_split_line(&self) -> bool {
         self.split.is_some()
     }
 
+    /// Whether a transform hides fields, and the stream's next entry would continue a line.
+    pub(super) fn lacks_rest(&self) -> bool {
+        let is_start = |line: &HeldLine| line.segment.completeness == Completeness::Start;
+        self.hides_fields
+            && (self.has_split_line() || self.lines.back().map_or(self.expects_rest, is_start))
+    }
+
     /// Ends a split line whose rest is not expected any more.
-    pub(super) fn expire_split_line(&mut self, now: Duration, hides_fields: bool) {
+    pub(super) fn expire_split_line(&mut self, now: Duration) {
         let Some(split) = &self.split else { return };
         let content = split.joined.content.trim_ascii();
         let is_buffered = split.last_entry_bytes >= SPLIT_BYTES
             || content.starts_with(b"{")
                 && (!content.ends_with(b"}") || split.last_entry_bytes.is_multiple_of(1024));
+        let is_object = content.starts_with(b"{") && !is_buffered;
         let timeout = match is_buffered {
-            true if hides_fields => HIDDEN_FIELDS_TIMEOUT,
+            _ if self.hides_fields && !is_object => HIDDEN_FIELDS_TIMEOUT,
             true => BUFFERED_TIMEOUT,
             false => CUT_TIMEOUT,
         };
@@ -209,46 +214,89 @@ impl Stream {
     }
 
     /// Whether the first event has waited long enough for another line.
-    pub(super) fn is_overdue(&mut self, now: Duration, starts: &EventStart) -> bool {
-        let Some(first) = self.lines.front() else { return false };
-        let timeout = match self.extent.get_or_insert_with(|| Extent::new(first.text())) {
+    pub(super) fn is_overdue(&self, now: Duration, starts: &EventStart) -> bool {
+        let (Some(first), Some(last)) = (self.lines.front(), self.lines.get(self.last_examined()))
+        else {
+            return false;
+        };
+        let timeout = |extent: &Extent| match extent {
             extent if extent.is_whole() && matches!(starts, EventStart::Auto) => Duration::ZERO,
             extent if extent.is_cut() => CUT_TIMEOUT,
             _ => EVENT_TIMEOUT,
         };
-        now.saturating_sub(self.arrived) >= timeout
+        let timeout =
+            self.extent.as_ref().map_or_else(|| timeout(&Extent::new(&first.text(true))), timeout);
+
+        // The lines of other writers must not delay the event.
+        let arrived = last.prefix.as_ref().map_or(self.arrived, |prefix| prefix.arrived);
+        now.saturating_sub(arrived) >= timeout
+    }
+
+    fn last_examined(&self) -> usize {
+        self.examined.last().copied().unwrap_or(0)
+    }
+
+    /// The writer of the first event, if its lines have prefixes. Above a line without one, a
+    /// prefix is the application's own header.
+    fn writer(&self) -> Option<u32> {
+        let prefix = self.lines.front()?.prefix.as_ref()?;
+        self.lines.get(1)?.prefix.as_ref().map(|_| prefix.writer)
+    }
+
+    /// Whether a position can describe one more overlapping event, which starts at the byte `start`.
+    fn can_overlap(&self, start: u64) -> bool {
+        self.overlapping.iter().filter(|(_, end)| *end > start).count() < OVERLAPPING_MAX
     }
 
     /// Whether the lines that are held show where the first event ends.
     pub(super) fn has_event(&mut self, starts: &EventStart, bytes_max: usize) -> bool {
         let Some(first) = self.lines.front() else { return false };
-        if matches!(starts, EventStart::Each) || !first.can_join() {
+        if matches!(starts, EventStart::Each) || !first.can_join() || self.expects_rest {
             return true;
         }
 
+        let writer = self.writer();
         loop {
-            let at = self.extent.as_ref().map_or(1, Extent::examined);
-            let (Some(line), Some(previous)) = (self.lines.get(at), self.lines.get(at - 1)) else {
+            let (at, last) = (self.scanned + 1, self.last_examined());
+            let (Some(line), Some(previous)) = (self.lines.get(at), self.lines.get(last)) else {
                 return false;
             };
-            let text = line.text();
+            if writer.is_some() && line.prefix.as_ref().map(|it| it.writer) != writer {
+                let may_continue = line.prefix.is_some()
+                    && line.gap_since(previous) != Gap::Pause
+                    && at - last <= OTHER_LINES_MAX
+                    && at < EVENT_LINES_MAX
+                    && self.can_overlap(first.start);
+                if !may_continue {
+                    return true;
+                }
+                self.scanned = at;
+                continue;
+            }
+
+            let (first_text, text) = (first.text(writer.is_some()), line.text(writer.is_some()));
             let is_detected = !matches!(starts, EventStart::Matching(_));
-            let is_indented = || text.is_empty() || text.starts_with([' ', '\t']);
-            let must_join = matches!(starts, EventStart::Unindented) && is_indented();
-            if at == 1 && is_detected && !must_join && are_alike(first.text(), text) {
+            let is_attached = matches!(starts, EventStart::Unindented)
+                && writer.is_none()
+                && (text.is_empty() || text.starts_with([' ', '\t']));
+            if last == 0 && is_detected && !is_attached && are_alike(&first_text, &text) {
                 return true;
             }
 
             self.extent_bytes += text.len() + 1;
-            let is_full = first.text().len() + self.extent_bytes > bytes_max;
+            let is_full = first.text(false).len() + self.extent_bytes > bytes_max;
             if is_full || at >= EVENT_LINES_MAX || !line.can_join() {
                 return true;
             }
 
-            let extent = self.extent.get_or_insert_with(|| Extent::new(first.text()));
-            let is_open = match starts {
-                EventStart::Matching(pattern) => extent.join_if(!pattern.is_match(text)),
-                _ => extent.add(text, line.pause_since(previous) > Some(PAUSE_NS), must_join),
+            self.scanned = at;
+            self.examined.push(at);
+            let extent = self.extent.get_or_insert_with(|| Extent::new(&first_text));
+            let is_open = if let EventStart::Matching(pattern) = starts {
+                extent.join_if(!pattern.is_match(&text))
+            } else {
+                let gap = line.gap_since(previous);
+                extent.add(&text, LineContext { origin: line.origin(), gap, is_attached })
             };
             if !is_open {
                 return true;
@@ -258,24 +306,62 @@ impl Stream {
 
     /// Removes the first event, with the lines that are known to belong to it.
     pub(super) fn take_event(&mut self) -> Option<TextSegment> {
-        let count = self.extent.take().map_or(1, |extent| extent.lines);
-        self.extent_bytes = 0;
-        let HeldLine { mut segment, wrapped, .. } = self.lines.pop_front()?;
-
-        if count > 1 {
-            let is_wrapped = wrapped.is_some();
-            let mut text = wrapped.map_or_else(|| std::mem::take(&mut segment.text), |it| it.text);
-            for line in self.lines.drain(..count - 1) {
-                text.push('\n');
-                text.push_str(line.text());
-                segment.end = line.segment.end;
-                segment.end_line = line.segment.end_line;
-            }
-            let text = text.trim_matches('\n');
-            segment.text =
-                if is_wrapped { with_content(&segment, text, false) } else { text.to_owned() };
+        let count = self.extent.take().map_or(1, |extent| extent.lines());
+        let writer = self.writer();
+        let mut first = self.lines.pop_front()?;
+        if self.hides_fields {
+            self.mark_rest(&mut first);
         }
-        self.emitted = segment.end;
-        Some(segment)
+
+        self.emitted = first.segment.end;
+        self.overlapping.retain(|(_, end)| *end > first.start);
+        let event = if count > 1 { self.join(first, count, writer) } else { first.segment };
+        self.expects_rest = event.completeness == Completeness::Start;
+        self.examined.clear();
+        (self.scanned, self.extent_bytes) = (0, 0);
+        Some(event)
+    }
+
+    /// Marks `line`, the next to be returned, if its start was in an earlier event or file.
+    fn mark_rest(&self, line: &mut HeldLine) {
+        let ends_object = |text: &str| {
+            text.ends_with('}')
+                && text.contains("\":")
+                && text.matches('}').count() > text.matches('{').count()
+        };
+        let is_rest = self.expects_rest || self.emitted == 0 && ends_object(&line.text(false));
+        if is_rest && line.segment.completeness != Completeness::Start {
+            line.segment.completeness = Completeness::Rest;
+        }
+    }
+
+    /// Removes the other lines of the event that has `count` of them, and joins them to `first`.
+    fn join(&mut self, first: HeldLine, count: usize, writer: Option<u32>) -> TextSegment {
+        let mut others = Vec::with_capacity(count - 1);
+        for index in self.examined.iter().take(count - 1) {
+            let passed_over = index - 1 - others.len();
+            let Some(line) = self.lines.remove(passed_over) else { break };
+            if passed_over == 0 {
+                self.emitted = line.segment.end;
+            }
+            others.push(line);
+        }
+
+        // The event keeps the prefix of its first line that is not empty.
+        let lines = std::iter::once(&first).chain(&others);
+        let lines = lines.skip_while(|line| line.text(writer.is_some()).is_empty());
+        let texts: Vec<_> =
+            lines.enumerate().map(|(at, line)| line.text(writer.is_some() && at > 0)).collect();
+        let mut text = texts.join("\n");
+        text.truncate(text.trim_end_matches('\n').len());
+        if first.wrapped.is_some() {
+            text = with_content(&first.segment, &text, false);
+        }
+
+        let TextSegment { end, end_line, .. } = others.last().unwrap_or(&first).segment;
+        if let Some(writer) = writer.filter(|_| end > self.emitted) {
+            self.overlapping.push((writer, end));
+        }
+        TextSegment { text, end, end_line, ..first.segment }
     }
 }

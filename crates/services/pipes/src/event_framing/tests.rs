@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Extraction, LogOptions, LogReader};
+use crate::LineReader;
 
 const TIME: &str = "2026-12-24T12:00:00.100Z";
 const BYTES_MAX: usize = 100_000;
@@ -61,12 +61,35 @@ fn texts(events: &[Value], name: &str) -> Vec<String> {
     events.iter().map(|event| event[name].as_str().unwrap_or_default().to_owned()).collect()
 }
 
+/// Each case of `traces.txt`, with the level and the lines of each event.
+fn cases() -> impl Iterator<Item = (&'static str, Vec<&'static str>, Vec<&'static str>)> {
+    include_str!("traces.txt").split("=== ").skip(1).map(|case| {
+        let parts = case.split("§ ").skip(1).filter_map(|event| event.split_once('\n'));
+        let (levels, lines) = parts.unzip();
+        (case, levels, lines)
+    })
+}
+
+fn hiding_steps() -> [Transform; 1] {
+    [Transform::parse("remove .attrs.card").expect("a transform")]
+}
+
+fn hiding_framer(position: EventPosition) -> EventFramer {
+    framer(position).with_transforms(&hiding_steps())
+}
+
+/// Whether a pipe with `remove` refuses each of `events`.
+fn refusals(events: &[TextSegment]) -> Vec<bool> {
+    let options = LogOptions { extraction: Extraction::Full, ..LogOptions::default() };
+    let mut reader = LineReader::new(options, &hiding_steps());
+    reader.preview(events.iter().map(|event| event.text.as_str()));
+    events.iter().map(|event| reader.refusal(event).is_some()).collect()
+}
+
 #[test]
 fn each_trace_is_one_event_in_a_file_and_in_a_container() {
     let mut wrong = Vec::new();
-    for case in include_str!("traces.txt").split("=== ").skip(1) {
-        let parts = case.split("§ ").skip(1).filter_map(|event| event.split_once('\n'));
-        let (levels, lines): (Vec<_>, Vec<_>) = parts.unzip();
+    for (case, levels, lines) in cases() {
         let expected: Vec<_> = lines.iter().map(|event| event.trim_matches('\n')).collect();
         let log = lines.concat();
 
@@ -92,6 +115,133 @@ fn each_trace_is_one_event_in_a_file_and_in_a_container() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn each_trace_is_one_event_behind_a_prefix_and_between_other_writers() {
+    let mut wrong = Vec::new();
+    for form in [
+        "Dec 24 12:00:00 web NAME[33]: ",
+        "2026-12-24T12:00:00.100000+01:00 web NAME: ",
+        "NAME-1  | ",
+        "\x1b[36mNAME-1  | \x1b[0m",
+        "[pod/NAME-7/main] 2026-12-24T12:00:00.100000000Z ",
+        "2026-12-24T12:00:00.100000000Z ",
+    ] {
+        let prefix = form.replace("NAME", "shop");
+        let has_writer = form.contains("NAME");
+        let noise = format!("{}  noise", form.replace("NAME", "till"));
+        for (case, levels, lines) in cases() {
+            let mut log = String::new();
+            for (at, line) in lines.concat().lines().enumerate() {
+                let tab =
+                    if form.starts_with("Dec") && line.starts_with('\t') { "#011" } else { "\t" };
+                log.extend([prefix.as_str(), &line.replacen('\t', tab, 1), "\n"]);
+                if has_writer && at % 3 == 0 {
+                    log.extend([noise.as_str(), "\n"]);
+                }
+            }
+
+            let (others, found): (Vec<_>, Vec<_>) =
+                events(log.as_bytes()).into_iter().partition(|event| *event == noise);
+            assert_eq!(others.len(), log.matches("  noise").count());
+            let plain: Vec<_> = found.iter().map(|it| it.replacen("#011", "\t", 1)).collect();
+            let expected: Vec<_> =
+                lines.iter().map(|it| format!("{prefix}{}", it.trim_matches('\n'))).collect();
+
+            // Behind syslog's header, a word such as `Fatal` is only a part of the message.
+            let class = |level: &str| level.replace("fatal", "error");
+            let found_levels = texts(&read(&found, Extraction::Full), "level");
+            let mut compared = found.iter().zip(found_levels.iter().zip(&levels));
+            let differs = compared.any(|(it, (a, b))| it.contains('\n') && class(a) != class(b));
+            if plain != expected || differs {
+                let name = case.lines().next().unwrap_or_default();
+                let counts = [plain.len(), expected.len()];
+                wrong.push(format!("{form}{name}: {counts:?}\n{found_levels:?}\n{levels:?}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn overlapping_traces_give_each_line_once() {
+    let trace = ["java.io.IOException: closed", "\tat a.B.c(B.java:8)", "\tat a.B.d(B.java:9)"];
+    let log_of = |writers: usize| -> String {
+        let lines = trace.iter().flat_map(|line| (0..writers).map(move |at| (at, line)));
+        lines.map(|(at, line)| format!("web-{at}  | {line}\n")).collect()
+    };
+    let expected: Vec<_> =
+        (0..OVERLAPPING_MAX).map(|at| format!("web-{at}  | {}", trace.join("\n"))).collect();
+    assert_eq!(events(log_of(OVERLAPPING_MAX).as_bytes()), expected);
+
+    let found = events(log_of(9).as_bytes()).join("\n");
+    assert_eq!(trace.map(|line| found.matches(line).count()), [9; 3]);
+}
+
+#[test]
+fn a_journal_without_empty_lines_has_whole_crashes() {
+    let crash = "panic: no price\ngoroutine 1 [running]:\nmain.a()\n\t/srv/m.go:4\n\
+                 goroutine 2 [select]:\nmain.b()\n\t/srv/m.go:5";
+    let prefix = "Dec 24 12:00:00 web shop[33]: ";
+    let log: String = crash.lines().map(|line| format!("{prefix}{line}\n")).collect();
+    assert_eq!(events(log.as_bytes()), [format!("{prefix}{crash}")]);
+}
+
+#[test]
+fn a_time_with_nine_digits_may_be_the_applications_own() {
+    let time = "2026-12-24T12:00:00.123456789Z";
+    let expected = [
+        format!("{time} worker-1 INFO started"),
+        format!("{time}     main INFO padded"),
+        format!("{time} ERROR broke\njava.io.IOException: closed\n\tat a.B.c(B.java:8)"),
+    ];
+    assert_eq!(events((expected.join("\n") + "\n").as_bytes()), expected);
+}
+
+#[test]
+fn other_writers_do_not_delay_an_event() {
+    let mut framer = framer(EventPosition::default());
+    framer.push(b"web-1  | ERROR broke\n", Duration::ZERO);
+    assert_eq!(framer.next_event(), None);
+
+    let later = Duration::from_secs(1);
+    framer.push(b"db-1   | INFO ready\n", later);
+    let found = std::iter::from_fn(|| framer.next_event().or_else(|| framer.overdue(later)));
+    assert_eq!(found.map(|it| it.text).collect::<Vec<_>>(), ["web-1  | ERROR broke"]);
+}
+
+#[test]
+fn a_containers_streams_and_times_show_which_lines_were_written_together() {
+    let count = |stream: &str, lines: &[(u32, &str)]| {
+        let entry = |(micros, line): &(u32, &str)| {
+            format!("2026-12-24T12:00:00.{micros:06}Z {stream} F {line}\n")
+        };
+        events(lines.iter().map(entry).collect::<String>().as_bytes()).len()
+    };
+    let traceback = [
+        (1, "Traceback (most recent call last):"),
+        (2, "  File \"shop.py\", line 2, in total"),
+        (3, "KeyError: 'lamp'"),
+        (4, "order 42"),
+        (50_004, "restarting"),
+    ];
+    assert_eq!(["stderr", "stdout"].map(|stream| count(stream, &traceback)), [2, 3]);
+
+    let java = [(1, "INFO paid"), (2, "java.io.IOException: closed"), (3, "\tat a.B.c(B.java:8)")];
+    assert_eq!(["stderr", "stdout"].map(|stream| count(stream, &java)), [2, 1]);
+}
+
+#[test]
+fn coloured_traces_are_whole() {
+    let python = "Traceback (most recent call last):\n\
+        \x20 File \x1b[35m\"t.py\"\x1b[0m, line \x1b[35m5\x1b[0m, in \x1b[35mtotal\x1b[0m\n\
+        \x1b[1;35mKeyError\x1b[0m: \x1b[35m'lamp'\x1b[0m\n\x1b[36morder 42\x1b[0m";
+    let node = "Error: ENOENT\n\x1b[90m    at node:internal/main/eval_string:71:3\x1b[39m {\n\
+        \x20 errno: \x1b[33m-2\x1b[39m\n}";
+    let found = events(format!("{python}\n{node}\nnext\n").as_bytes());
+    assert_eq!(found, [python, node, "next"]);
+    assert_eq!(texts(&read(&found, Extraction::Full), "level"), ["error", "error", "info"]);
 }
 
 #[test]
@@ -121,8 +271,7 @@ fn split_lines_are_joined_per_stream_even_inside_a_character() {
 #[test]
 fn a_quiet_log_gives_its_last_event_but_no_half_of_a_line() {
     let seconds = Duration::from_secs;
-    let hides = [Transform::parse("remove .attrs.card").expect("a transform")];
-    let mut framer = framer(EventPosition::default()).with_transforms(&hides);
+    let mut framer = framer(EventPosition::default());
     let mut poll = |bytes: &[u8], now| {
         if !bytes.is_empty() {
             framer.push(bytes, now);
@@ -136,11 +285,60 @@ fn a_quiet_log_gives_its_last_event_but_no_half_of_a_line() {
 
     let half = [cri("stdout", b"{\"card\":4,", false), cri("stderr", b"other", true)].concat();
     assert_eq!(poll(&half, seconds(2)), 0);
-    assert_eq!(poll(b"", seconds(600)), 1);
-    assert_eq!(poll(&cri("stdout", b"\"a\":1}", true), seconds(601)), 1);
+    assert_eq!(poll(b"", seconds(15)), 1);
+    assert_eq!(poll(&cri("stdout", b"\"a\":1}", true), seconds(16)), 1);
 
     assert_eq!(poll(&docker("stdout", b"no line break", false), seconds(602)), 0);
     assert_eq!(poll(b"", seconds(605)), 1);
+}
+
+#[test]
+fn a_pipe_that_hides_fields_refuses_both_parts_of_a_line_whose_rest_is_late() {
+    let hour = Duration::from_secs(3600);
+    for wrap in [docker as Wrap, cri] {
+        for [start, rest] in [[r#"{"card":"4111","a":"#, "1}"], ["msg=paid ca", "rd=4111"]] {
+            let start = wrap("stdout", start.as_bytes(), false);
+            let mut old = hiding_framer(EventPosition::default());
+            old.push(&start, Duration::ZERO);
+            assert_eq!(old.next_event().or_else(|| old.overdue(hour / 2)), None);
+            assert_eq!(refusals(&[old.overdue(hour).expect("the start")]), [true]);
+
+            let later = [("stderr", "other"), ("stdout", rest), ("stdout", "next")];
+            let later = later.map(|(stream, text)| wrap(stream, text.as_bytes(), true)).concat();
+            let stored = serde_json::to_string(&old.position()).expect("JSON");
+            let restarted = hiding_framer(serde_json::from_str(&stored).expect("a position"));
+            let found = rest_of(restarted, &[start, later.clone()].concat());
+            assert_eq!(refusals(&found), [false, true, false]);
+
+            let mut rotated = hiding_framer(EventPosition::default());
+            assert!(old.is_unfinished() && old.finish_with(&mut rotated).is_empty());
+            let found = rest_of(hiding_framer(rotated.position()), &later);
+            assert_eq!(refusals(&found), [false, true, false]);
+        }
+    }
+}
+
+#[test]
+fn a_pipe_that_hides_fields_refuses_only_parts_of_lines() {
+    let long = format!("{{\"card\":4111,\"a\":\"{}\"}}\n", "x".repeat(BYTES_MAX));
+    let cases: [(Vec<u8>, &[bool]); 10] = [
+        (long.into(), &[true, true]),
+        (b"x\",\"card\":4111}\n".into(), &[true]),
+        (cri("stdout", br#"x","card":4111}"#, true), &[true]),
+        (br#"{"card":4111,"a":1"#.into(), &[true]),
+        (br#"card=4111 msg="no sto"#.into(), &[true]),
+        (b"a=1 b=2\ncard=4111 ms".into(), &[false, true]),
+        (b"a=1 b=2\ncard=4111 b=2".into(), &[false, false]),
+        (br#"{"card":4111}"#.into(), &[false]),
+        (cri("stdout", br#"{"card":4111}"#, false), &[false]),
+        (b"12:00:00 INFO no line break".into(), &[false]),
+    ];
+    for (log, expected) in cases {
+        let found = rest_of(hiding_framer(EventPosition::default()), &log);
+        assert_eq!(refusals(&found), expected, "{:.40}", String::from_utf8_lossy(&log));
+        let reader = LineReader::new(LogOptions::default(), &[]);
+        assert!(found.iter().all(|event| reader.refusal(event).is_none()));
+    }
 }
 
 #[test]

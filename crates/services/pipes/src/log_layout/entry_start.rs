@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::file_layout::FileLayout;
+use super::line_prefix::without_prefix;
 use super::line_scan::LineScan;
 use super::times;
 use crate::log_level::Level;
@@ -26,7 +27,7 @@ pub(crate) enum EntryStart {
     /// JSON, logfmt or a request. Their loggers escape line breaks.
     Whole,
     /// A time or a level before a message, which may have more lines.
-    Header(Level),
+    Header(Option<Level>),
 }
 
 impl EntryStart {
@@ -38,7 +39,7 @@ impl EntryStart {
         let LineScan::Columns(columns) = &scan else { return Some(Self::Whole) };
         let level = FileLayout::default().level(line, &scan);
         let has_header = columns.is_time_certain || level.is_some_and(|it| !it.is_guessed);
-        has_header.then(|| Self::Header(level.map_or(Level::Info, |it| it.level)))
+        has_header.then(|| Self::Header(level.map(|it| it.level)))
     }
 }
 
@@ -61,7 +62,7 @@ pub(crate) fn java_level(first: &str, second: &str) -> Option<Level> {
 /// Puts an entry's level on the line of its time, where `java.util.logging` has broken the line.
 pub(crate) fn with_whole_header(text: &str) -> Cow<'_, str> {
     match text.split_once('\n') {
-        Some((first, rest)) if java_level(first, rest).is_some() => {
+        Some((first, rest)) if java_level(without_prefix(first), rest).is_some() => {
             Cow::Owned(format!("{first} {rest}"))
         }
         _ => Cow::Borrowed(text),

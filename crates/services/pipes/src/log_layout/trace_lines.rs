@@ -19,7 +19,11 @@ pub(crate) enum TraceLine {
     /// Python's sentence between an exception and the one that it caused.
     Chain,
     PythonFrame,
-    /// A line that database drivers add to the message of a Python exception.
+    /// The title of a thread's frames in the output of Python's `faulthandler`.
+    PythonThread,
+    /// The first line of a warning that Python or Node.js prints.
+    Warning,
+    /// A line that a database driver or the runtime adds to the message of an exception.
     Detail,
     Goroutine,
     GoFrame,
@@ -36,13 +40,27 @@ pub(crate) enum TraceLine {
 }
 
 /// The first pattern that matches gives the role.
-const PATTERNS: [(TraceLine, &str); 26] = [
+const PATTERNS: [(TraceLine, &str); 38] = [
     (TraceLine::Crash, r"^Exception (?:in thread |ignored )"),
     (TraceLine::Crash, r"^(?:panic: |fatal error: |SIG[A-Z]{3,4}: [a-z])"),
     (TraceLine::Crash, r"^thread '.*' (?:\(\d+\) )?(?:panicked at |has overflowed)"),
     (TraceLine::Crash, r"^(?:Unhandled [Ee]xception[.:]|Stack overflow\.$)"),
     (TraceLine::Crash, r"^(?:PHP )?Fatal error: +Uncaught "),
     (TraceLine::Crash, r"^#<Thread:.*> terminated with exception"),
+    (TraceLine::Crash, r"^(?:Fatal Python error: |Windows fatal exception: )"),
+    (TraceLine::Crash, r"^(?:Timeout \(\d+:[\d:.]+\)!|<--- Last few GCs --->)$"),
+    (
+        TraceLine::PythonThread,
+        r"^(?:Current thread|Thread 0x|Stack ).*\(most recent call first\):$",
+    ),
+    (
+        TraceLine::Warning,
+        r"^(?:[^\s:]+|<.*>|(?:/|[A-Z]:\\)[^:]*\.py):\d+: \w*(?:Warning|Deprecat\w*): ",
+    ),
+    (TraceLine::Warning, r"^\(node:\d+\) (?:\[\w+\] )?\w*Warning: "),
+    // `faulthandler` has no comma before a function's name.
+    (TraceLine::Frame, r#"^  (?:File ".*", line [\d?]+ in |Binary file "|<no Python frame>)"#),
+    (TraceLine::Frame, r"^Extension modules: .*\(total: \d+\)$"),
     (TraceLine::SourceLocation, r"^(?:node:\S+|\S+\.[cm]?[jt]sx?|\[eval\]|\[stdin\]):\d+$"),
     (TraceLine::RubyError, r"^\S+:\d+:in [`'][^']*': "),
     (TraceLine::Traceback, r"^(?:  \+ Exception Group )?Traceback \(most recent call last\):"),
@@ -50,11 +68,13 @@ const PATTERNS: [(TraceLine, &str); 26] = [
     (TraceLine::PythonFrame, r#"^[ >] File ".*", line \d+"#),
     (TraceLine::Detail, r"^(?:\[SQL: |\[parameters: |\(Background on this |LINE \d+: )"),
     (TraceLine::Detail, r"^(?:(?:DETAIL|HINT|CONTEXT):  |Stack \(most recent call last\):)"),
-    (TraceLine::Goroutine, r"^goroutine \d+ .*\[.*\]:$"),
+    (TraceLine::Detail, r"^\[\d+:(?:0x)?[0-9a-fA-F]+\] +\d+ ms: "),
+    (TraceLine::Goroutine, r"^goroutine \d+ .*\[.*\].*:$"),
     (TraceLine::GoFrame, r"^\s+\S+\.(?:go|s):\d+(?: .*)?$"),
     // Java and .NET, then Node.js.
     (TraceLine::Frame, r"^\s+at (?:[^\s(]+\(.*\)|.*[^\d\s]:\d+:\d+|.*<anonymous>|.*\(index \d)"),
     (TraceLine::Frame, r"^(?:\s*--- End of .*---|Node\.js v\d+\.\d+\.\d+$|Did you mean\?  )"),
+    (TraceLine::Frame, r"^(?:\(Use `node --trace-| ?\d+: 0x[0-9a-f]{6,} )"),
     // Ruby, with the tags and the names of gems that Rails adds.
     (TraceLine::Frame, r"^(?:\[.*\] )?\s*(?:from |\S+ \(\S+\) )?\S+:\d+:in [`'][^']*'$"),
     // PHP, and the end of Laravel's context.
@@ -63,6 +83,7 @@ const PATTERNS: [(TraceLine, &str); 26] = [
         r#"^(?:#\d+ (?:\{main\}|\[internal function\]|\S.*\(\d+\): )|"\}+ *[\[\] ]*$)"#,
     ),
     (TraceLine::Frame, r"^(?:[Ss]tack backtrace:$|note: .*`RUST_BACKTRACE=)"),
+    (TraceLine::Frame, r"^thread caused non-unwinding panic"),
     (TraceLine::Cause, r"^\s*(?:Caused by:|Suppressed: |---> )"),
     (
         TraceLine::Cause,
@@ -70,6 +91,8 @@ const PATTERNS: [(TraceLine, &str); 26] = [
     ),
     (TraceLine::Cause, r"^(?:Emitted 'error' event |Original Stack Trace:$)"),
     (TraceLine::Title, r"^(?:Stack trace:|\[stacktrace\])$"),
+    (TraceLine::Title, r"^----- (?:Native|JavaScript) stack trace -----$"),
+    (TraceLine::Exception, r"^(?:fatal runtime error: |FATAL ERROR: .* out of memory$)"),
     (
         TraceLine::Exception,
         r"^(?:Uncaught )?(?:[\w$]+(?:\.|::|\\))*[\w$]*(?:Exception|Error|Throwable)(?:$|:| \(| \[)",
@@ -83,6 +106,17 @@ static PATTERN_SET: LazyLock<RegexSet> = LazyLock::new(|| {
 });
 
 impl TraceLine {
+    /// The role of the first line of the event `text`.
+    pub(crate) fn of_first(text: &str) -> Self {
+        Self::of(text.lines().next().unwrap_or_default())
+    }
+
+    /// Whether an event that starts with this line is an exception or a crash without a log header.
+    pub(crate) fn starts_error(self) -> bool {
+        use TraceLine::{Crash, Exception, RubyError, SourceLocation, Traceback};
+        matches!(self, Crash | Exception | RubyError | SourceLocation | Traceback)
+    }
+
     pub(crate) fn of(line: &str) -> Self {
         if line.trim_ascii().is_empty() {
             return Self::Blank;
@@ -102,11 +136,4 @@ pub(crate) fn has_trace(text: &str) -> bool {
                 Crash | RubyError | Traceback | PythonFrame | GoFrame | Frame
             )
         })
-}
-
-/// Whether the event `text` starts with an exception or a crash, and so has no log header.
-pub(crate) fn starts_with_error(text: &str) -> bool {
-    use TraceLine::{Crash, Exception, RubyError, SourceLocation, Traceback};
-    let first = text.lines().next().unwrap_or_default();
-    matches!(TraceLine::of(first), Crash | Exception | RubyError | SourceLocation | Traceback)
 }

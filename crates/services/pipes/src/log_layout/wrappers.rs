@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value};
 
-use crate::log_level::Level;
-use crate::{ascii_runs, timestamps};
+use super::line_prefix::{LinePrefix, PrefixKind};
+use super::trace_lines::TraceLine;
+use crate::timestamps;
 
 /// The first bytes of a line of Docker's `json-file` driver.
 pub(crate) const DOCKER_START: &str = "{\"log\":";
@@ -46,7 +47,8 @@ pub(crate) fn cri_header(line: &[u8]) -> Option<CriHeader<'_>> {
     })
 }
 
-/// A line of Docker's `json-file` driver or of a CRI runtime, or JSON from Docker Compose.
+/// A line of Docker's `json-file` driver or of a CRI runtime, or one that Docker Compose or
+/// `kubectl` has printed.
 #[derive(Debug)]
 pub(crate) struct Wrapper<'a> {
     pub(crate) name: &'static str,
@@ -61,11 +63,7 @@ impl<'a> Wrapper<'a> {
         if line.starts_with(DOCKER_START) {
             return Self::docker(line);
         }
-        match ascii_runs::split(line, |it| it != b' ').1.trim_start().as_bytes() {
-            [b's', ..] => Self::cri(line),
-            [b'|', ..] => Self::compose(line),
-            _ => None,
-        }
+        Self::cri(line).or_else(|| Self::prefixed(line))
     }
 
     fn docker(line: &str) -> Option<Self> {
@@ -81,14 +79,28 @@ impl<'a> Wrapper<'a> {
         Some(Self { name: "docker", text: Cow::Owned(text), time_ns: Some(time_ns), attrs })
     }
 
-    fn compose(line: &'a str) -> Option<Self> {
-        let (container, rest) = line.split_once(' ')?;
-        let text = rest.trim_start().strip_prefix("| ").filter(|it| it.starts_with("{\""))?;
-        let is_name =
-            container.starts_with(char::is_lowercase) && Level::of_label(container).is_none();
+    fn prefixed(line: &'a str) -> Option<Self> {
+        let LinePrefix { kind, writer, time_ns, text } = LinePrefix::of_container(line)?;
+        // Before any other text, a time may be the start of the application's own header.
+        let has_no_header = || {
+            text.starts_with("{\"")
+                || text.contains('\n')
+                    && !matches!(TraceLine::of_first(text), TraceLine::Text | TraceLine::Indented)
+        };
+        let (name, pod, container) = match kind {
+            PrefixKind::Compose => ("compose", "", writer),
+            PrefixKind::Kubectl => {
+                let (pod, container) = writer.split_once('/')?;
+                ("kubectl", pod, container)
+            }
+            PrefixKind::Time if has_no_header() => ("timestamps", "", ""),
+            PrefixKind::Time | PrefixKind::Syslog => return None,
+        };
 
-        let attrs = Map::from_iter([("container".to_owned(), container.into())]);
-        is_name.then(|| Self { name: "compose", text: text.into(), time_ns: None, attrs })
+        let names = [("pod", pod), ("container", container)].into_iter();
+        let names = names.filter(|(_, value)| !value.is_empty());
+        let attrs = names.map(|(name, value)| (name.to_owned(), Value::from(value))).collect();
+        Some(Self { name, text: text.into(), time_ns, attrs })
     }
 
     fn cri(line: &'a str) -> Option<Self> {

@@ -169,6 +169,11 @@ fn incomplete_times_follow_the_stated_rules() {
         (&["type=LOGIN msg=audit(1750762800.000:7): pid=1"], "2025-06-24T11:00"),
         (&["L 2025:06:24-11:00:00: a"], "2025-06-24T09:00"),
         (&["[01-May-2025 10:00:00 Asia/Tokyo] a"], "2025-05-01T01:00"),
+        (&["2025-06-24 11:00:00 ACST a"], "2025-06-24T01:30"),
+        (&["2025-06-24 11:00:00 BST a"], "2025-06-24T10:00"),
+        (&["2025-06-24 06:00:00 CST a"], "2025-06-24T12:00"),
+        (&["2025-06-24 20:00:00 CST a"], "2025-06-24T12:00"),
+        (&["2025-06-24 11:00:00 IST a"], "2025-06-24T09:00"),
         (&["01-Mai-2025 10:00:00 a"], "2025-05-01T08:00"),
         (&["déc. 24, 2024 10:00:00 AM a"], "2024-12-24T08:00"),
         (&["01-Foo-2025 10:00:00 a"], "2025-06-24T12:00"),
@@ -211,6 +216,7 @@ fn a_files_modification_time_completes_its_times() {
         ("2024-10-27 02:30:00 a", "2024-10-27T01:30:01Z", "2024-10-27T01:30"),
         ("2024-10-27 02:30:00 a", "2024-10-27T00:30:01Z", "2024-10-27T00:30"),
         ("Mar  1 12:00:00 a", "2021-03-07T00:00:00Z", "2021-03-01T11:00"),
+        ("no time", "2025-01-07T13:00:00Z", "2025-01-07T13:00"),
         ("12:00:00 a", "2025-01-07T13:00:00Z", "2025-01-07T11:00"),
     ] {
         let mut reader = LogReader::new(LogOptions { zone: zone.clone(), ..full() });
@@ -328,9 +334,33 @@ fn an_event_has_the_same_text_with_and_without_its_tree() {
 }
 
 #[test]
+fn json_with_pythons_constants_keeps_its_fields() {
+    let line = r#"{"msg": "NaN \" NaN", "ratio": NaN, "range": [-Infinity, -1, Infinity]}"#;
+    assert_eq!(field("msg", &[line]), ["NaN \" NaN"]);
+    let expected = json!({ "ratio": "NaN", "range": ["-Infinity", -1, "Infinity"] });
+    assert_eq!(field("attrs", &[line]), [expected]);
+}
+
+#[test]
+fn the_prefix_of_a_container_gives_fields() {
+    let [time, text] = ["2025-06-24T11:00:00.000000000Z", r#"{"level":"warn","msg":"slow"}"#];
+    for (line, attrs) in [
+        (format!("web-1  | {time} WARN slow"), json!({ "container": "web-1" })),
+        (
+            format!("[pod/shop-7/main] {time} {text}"),
+            json!({ "pod": "shop-7", "container": "main" }),
+        ),
+        (format!("{time} {text}"), Value::Null),
+    ] {
+        let found = ["ts", "level", "msg", "attrs"].map(|name| field(name, &[&line]).remove(0));
+        assert_eq!(json!(found), json!(["2025-06-24T11:00:00.000Z", "warn", "slow", attrs]));
+    }
+}
+
+#[test]
 fn invalid_json_keeps_its_text_time_and_level() {
     for line in [
-        r#"{"time": "2025-06-24T11:00:00Z", "ratio": NaN, "levelname": "ERROR"}"#,
+        r#"{"time": "2025-06-24T11:00:00Z", "ratio": nan, "levelname": "ERROR"}"#,
         r#"{"a":[{"b":"\",}","level":"debug"}],"ts":1750762800,"level":50,"msg":"cut o"#,
         r#"{"ts":1750762800,"level":"error"}{"a":1,"level":"debug"}"#,
     ] {

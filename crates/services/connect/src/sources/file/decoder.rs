@@ -58,7 +58,7 @@ impl Cursor {
 
     /// The byte position after the last written text. A container's streams may be ahead of `end`.
     pub(super) fn reach(&self) -> u64 {
-        self.events.emitted.into_iter().flatten().fold(self.end(), u64::max)
+        self.events.reach()
     }
 }
 

@@ -91,6 +91,11 @@ impl RecordFormat {
         now_ns: i64,
     ) -> (Item, LineSyntax) {
         let now_ms = now_ns.div_euclid(1_000_000);
+        if let Some(reason) = reader.refusal(piece) {
+            let parse_error = Some(format!("{path}: {reason}"));
+            let item = Item { timestamp_ms: now_ms, parse_error, ..Item::default() };
+            return (item, LineSyntax::Continuation);
+        }
         if piece.part > self.parts_max {
             let bytes = piece.invalid.clone().unwrap_or_else(|| piece.text.clone().into());
             let item = Item {
