@@ -161,10 +161,16 @@ impl AllowedDirectories {
             let Self::Granted(_, FileOwner(owner)) = self else { return Ok(()) };
             return owner.check_path(operation, &real);
         }
+
+        let subject = match real == path {
+            true => path.display().to_string(),
+            false => format!("{} leads to {}, which", path.display(), real.display()),
+        };
+        let directory = real.parent().filter(|_| !real.is_dir()).unwrap_or(&real);
         Err(PipeError::config(format!(
-            "{} is outside the directories that pipes on this node may use: add its directory to \
+            "{subject} is outside the directories that pipes on this node may use: add {} to \
              keld.pipes.folders, or run the pipe with `keld pipe run`",
-            path.display()
+            directory.display()
         )))
     }
 }
@@ -189,6 +195,10 @@ mod tests {
             let refused = folders.check(&outside).expect_err("outside").to_string();
             assert!(refused.contains("keld.pipes.folders"), "{refused}");
         }
+        let refused = folders.check(&logs.join("b")).expect_err("outside").to_string();
+        let target = keys.canonicalize().expect("there").display().to_string();
+        assert!(refused.contains(&format!("b leads to {target}/a, which is outside")), "{refused}");
+        assert!(refused.contains(&format!("add {target} to")), "{refused}");
         assert!(folders.check(&logs.join("c")).is_err(), "not there");
         assert_eq!(AllowedDirectories::Any.check(&keys), Ok(()));
     }
