@@ -183,10 +183,12 @@ impl<'a> Placement<'a> {
             let transactions = self.fence("*").await?;
             self.reader.catch_up().await?;
             let (_, Some(claims)) = self.plan().await? else { continue };
-            let change = vec![(CLAIMS.to_owned(), Some(to_value(&claims)))];
+            let claims = to_value(&claims);
+            let change = vec![(CLAIMS.to_owned(), Some(claims.clone()))];
             attempts += 1;
             match store(transactions, &self.job.pipe.name, change).await {
-                Ok(()) => self.reader.catch_up().await?,
+                // Another pipe's open transaction may keep the reader from the new record.
+                Ok(()) => drop(self.reader.known.insert(CLAIMS.to_owned(), claims)),
                 Err(error) if attempts >= ATTEMPTS_MAX => return Err(error),
                 Err(_) => {
                     let backoff_ms = env.random.below(attempts * BACKOFF_STEP_MS);

@@ -193,6 +193,7 @@ impl Drop for PipeTransactions {
         let Some(producer) = self.producer.take() else { return };
         // If this fails, the coordinator aborts the transaction after its timeout.
         let close = async move { drop(producer.close(CLOSE_TIMEOUT).await) };
+        let close = self.report.closing.track_future(close);
         self.env.spawn.spawn("end a pipe's transaction", Box::pin(close));
     }
 }

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use keld_client::{Client, ClientError, SharedLog};
-use keld_record::{RecordBatch, RecordError};
+use keld_record::{Record, RecordBatch, RecordError};
 use keld_transport::timer;
-use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
 /// The compacted single-partition topic that stores how far each source has read its input.
@@ -92,16 +91,52 @@ impl PositionReader {
         self.log.read(self.next, timeout).await.map(drop)
     }
 
-    /// Reads the topic to its current end.
+    /// Reads the positions up to the topic's current end.
+    ///
+    /// The open transaction of a killed pipe hides all later records until it times out. A reader
+    /// with a prefix waits for that only if one of those records has the prefix.
     pub(crate) async fn catch_up(&mut self) -> Result<(), ClientError> {
         let end = self.log.end().await?;
-        while self.next < end {
-            if !self.read_more().await? {
-                // Wait for another pipe's open transaction to end.
-                timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
+        let mut needed = self.prefix.is_empty().then_some(end);
+        while self.next < needed.unwrap_or(end) {
+            if self.read_more().await? {
+                continue;
+            }
+            match needed {
+                Some(_) => timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await,
+                None => needed = Some(Box::pin(self.own_end(end)).await?),
             }
         }
         Ok(())
+    }
+
+    /// The offset after the last unread batch before `end` that has one of this reader's positions,
+    /// whether or not it is committed.
+    async fn own_end(&self, end: Offset) -> Result<Offset, ClientError> {
+        let (mut from, mut own_end) = (self.next, self.next);
+        while from < end {
+            let read = self.log.stored_batches_for(from, IsolationLevel::ReadUncommitted).await?;
+            if read.next == from {
+                return Ok(end);
+            }
+            for batch in &read.batches {
+                let is_foreign = batch.records().is_ok_and(|mut records| {
+                    records.all(|record| record.is_ok_and(|it| self.name_of(&it).is_none()))
+                });
+                if !is_foreign {
+                    own_end = batch.header().next_offset();
+                }
+            }
+            from = read.next;
+        }
+        Ok(own_end.min(end))
+    }
+
+    /// The key of `record` without the prefix, if it is one of this reader's positions.
+    fn name_of(&self, record: &Record) -> Option<String> {
+        let key = String::from_utf8_lossy(record.key.as_ref()?);
+        let is_wanted = (self.is_wanted)(&key) && key.contains(self.infix);
+        key.strip_prefix(&self.prefix).filter(|_| is_wanted).map(str::to_owned)
     }
 
     /// Reads one fetch. Returns false at the end of the topic, or at an open transaction.
@@ -120,18 +155,13 @@ impl PositionReader {
     fn apply(&mut self, batch: &RecordBatch) -> Result<(), RecordError> {
         for record in batch.records()? {
             let record = record?;
-            let key = record.key.as_ref().map(|key: &Bytes| String::from_utf8_lossy(key));
-            let key =
-                key.as_deref().filter(|key| (self.is_wanted)(key) && key.contains(self.infix));
-            let Some(name) = key.and_then(|key| key.strip_prefix(&self.prefix)) else {
-                continue;
-            };
-            self.changed.extend((!self.infix.is_empty()).then(|| name.to_owned()));
+            let Some(name) = self.name_of(&record) else { continue };
+            self.changed.extend((!self.infix.is_empty()).then(|| name.clone()));
             self.changed_ms = self.changed_ms.max(record.timestamp);
             let value = record.value.and_then(|value| serde_json::from_slice(&value).ok());
             match value {
-                Some(value) => self.known.insert(name.to_owned(), value),
-                None => self.known.remove(name),
+                Some(value) => self.known.insert(name, value),
+                None => self.known.remove(&name),
             };
         }
         Ok(())

@@ -73,7 +73,6 @@ impl Positions {
         let id = (&*ctx.pipe.name, worker);
         let transactions =
             PipeTransactions::init(client, &ctx.report, id, TRANSACTION_TIMEOUT).await?;
-        // Another pipe's transaction may hold this up for its timeout, which is no fault of this one.
         let mut reader = PositionReader::new(client, &prefix).await?;
         reader.catch_up().await?;
         let known = reader.known;

@@ -16,6 +16,7 @@ use keld_pipes::{
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
+use tokio_util::task::TaskTracker;
 
 pub(crate) use self::publisher::StatusPublisher;
 
@@ -95,6 +96,8 @@ pub(crate) struct StatusReporter {
     gaps: Mutex<BTreeMap<String, InputGap>>,
     /// The matches of each transform. They outlast restarts after a failure.
     pub(crate) matches: Arc<MatchCounts>,
+    /// The tasks that end the open transactions of stopped attempts.
+    pub(crate) closing: TaskTracker,
     /// Wakes the task that publishes pipe statuses when this pipe's status changes.
     news: Arc<Notify>,
 }
@@ -199,6 +202,7 @@ impl StatusReporter {
             tables: Mutex::default(),
             gaps: Mutex::default(),
             rate: Mutex::new(RateMeter::new(clock.monotonic())),
+            closing: TaskTracker::new(),
             news: Arc::clone(news),
         })
     }

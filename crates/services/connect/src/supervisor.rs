@@ -39,6 +39,15 @@ const SECRET_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs and restarts a pipe until it is cancelled.
 pub(crate) async fn supervise(job: PipeContext) {
+    let closing = job.report.closing.clone();
+    Box::pin(run_until_cancelled(job)).await;
+
+    // A process that exits before this leaves its transaction open until the timeout.
+    closing.close();
+    closing.wait().await;
+}
+
+async fn run_until_cancelled(job: PipeContext) {
     let clock = Arc::clone(&job.worker.env.clock);
     let mut restarts = RestartBackoff::default();
     while job.end.run_until_cancelled(until_permitted(&job)).await.is_some() {

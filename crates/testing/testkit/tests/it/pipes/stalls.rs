@@ -1,13 +1,14 @@
 //! A pipe that makes no progress shows in `keld pipe list`, in `keld cluster health` and in a metric.
 
-use super::node_with;
+use super::{Killed, create, node, node_with, try_read};
 use crate::console::http;
 use crate::dashboards::scrape;
 use crate::transactions::commands::keld;
 use keld_testkit::{eventually, setup};
 use serde_json::Value;
+use std::io::Write as _;
 use std::net::TcpListener;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 #[test]
 fn a_pipe_without_progress_is_reported_without_its_secrets() {
@@ -77,4 +78,35 @@ fn a_pipe_without_progress_is_reported_without_its_secrets() {
     }
     let all = format!("{output}{findings}{}", node.output());
     assert!(output.contains("(hidden)@") && !all.contains("hush"), "{all}");
+}
+
+#[test]
+fn an_open_transaction_in_the_positions_topic_does_not_delay_a_new_pipe() {
+    const TOPIC: &str = "__keld_pipe_positions";
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = node(directory.path());
+    create(&node, "first", &["source=generate", "source.count=1"]);
+    eventually("a position is stored", || try_read(&node, TOPIC, "%k\n"));
+
+    // The transaction stays open for as long as the input does.
+    let mut kcat = Command::new(setup::kcat().expect("installed"));
+    kcat.args(["-b", &node.bootstrap(), "-P", "-t", TOPIC, "-k", "killed/host/file"]);
+    kcat.args(["-X", "transactional.id=killed", "-X", "transaction.timeout.ms=600000"]);
+    let mut kcat = Killed(kcat.stdin(Stdio::piped()).spawn().expect("kcat runs"));
+    let input = kcat.0.stdin.as_mut().expect("piped");
+    input.write_all("{}\n".repeat(2000).as_bytes()).expect("written");
+    eventually("the transaction is open", || {
+        let words =
+            format!("consume {TOPIC} -o beginning -e -f %k -X isolation.level=read_uncommitted");
+        let keys = keld(&node, &Vec::from_iter(words.split(' ')), "")?;
+        keys.contains("killed/").then_some(()).ok_or(keys)
+    });
+
+    let log = directory.path().join("a.log");
+    std::fs::write(&log, "one\n").expect("written");
+    create(&node, "logs", &["source=file", &format!("source.paths={}", log.display()), "to=lines"]);
+    eventually("the line arrives", || {
+        let lines = try_read(&node, "lines", "%s\n")?;
+        (lines.len() == 1).then_some(()).ok_or(format!("{lines:?}"))
+    });
 }
